@@ -1,4 +1,4 @@
-import { useEffect, useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 import { useLocation } from 'preact-iso';
 import { ask, type Block, type EnvelopeSummary, useAnswer } from './api';
 import { commonName, count, counted, size } from './format';
@@ -32,7 +32,8 @@ export function BlockPage({ number, live }: { number: string; live: Live }) {
 function Neighbours({ at, height }: { at: number; height: number }) {
   const { route } = useLocation();
   const [before, after] = [at > 0 && `/blocks/${at - 1}`, at + 1 < height && `/blocks/${at + 1}`];
-  useEffect(() => {
+  // Before the page is painted, so that a key never leads to a neighbour of the block shown before.
+  useLayoutEffect(() => {
     const follow = (event: KeyboardEvent) => {
       const address = { ArrowLeft: before, ArrowRight: after }[event.key];
       const typing = event.target instanceof HTMLInputElement;

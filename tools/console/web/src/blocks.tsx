@@ -1,4 +1,4 @@
-import { useCallback, useEffect, useReducer, useRef, useState } from 'preact/hooks';
+import { useCallback, useEffect, useLayoutEffect, useReducer, useRef, useState } from 'preact/hooks';
 import { useLocation } from 'preact-iso';
 import { ask, type BlockPage, type BlockSummary, type ConfigView, type Problem, useAnswer } from './api';
 import { count, counted, kinds, size } from './format';
@@ -62,11 +62,7 @@ function Chain({ live, before, onNewest }: { live: Live; before: number | null; 
     if (index === ROWS_MAX) return <a href={`/?before=${top - ROWS_MAX}`}>Older blocks</a>;
     const number = numberAt(index);
     const block = rows.get(number);
-    return block ? (
-      <BlockRow block={block} arrived={block === live.newest} />
-    ) : (
-      <MissingRow number={number} loading={block === undefined} />
-    );
+    return <BlockRow number={number} block={block} arrived={block === live.newest} />;
   };
   if (!top) return null;
   return (
@@ -127,7 +123,7 @@ interface FilterInputProps {
 function FilterInput({ name, label, value, onChange }: FilterInputProps) {
   const input = useRef<HTMLInputElement>(null);
   // With the attribute `value`, each new block would undo what somebody types.
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (input.current) input.current.value = value;
   }, [value]);
   return (
@@ -176,26 +172,37 @@ function FoundBlocks({ filter }: { filter: string }) {
       <Rows
         label="Blocks found"
         count={blocks.length}
-        row={index => blocks[index] && <BlockRow block={blocks[index]} />}
+        row={index => blocks[index] && <BlockRow number={blocks[index].number} block={blocks[index]} />}
         onSeen={setSeen}
       />
     </>
   );
 }
 
-const BlockRow = ({ block, arrived }: { block: BlockSummary; arrived?: boolean }) => (
-  <a class={arrived ? 'block-row arrived' : 'block-row'} href={`/blocks/${block.number}`}>
-    <b>{count(block.number)}</b>
-    <Time utc={block.time} />
-    <span class={block.isConfig ? 'config' : ''}>{kinds(block.types)}</span>
-    <span>{size(block.bytes)}</span>
-    <code>{block.hash.slice(0, 16)}</code>
-  </a>
-);
+interface BlockRowProps {
+  number: number;
+  /** Undefined while it loads, null where the node lacks it. */
+  block: BlockSummary | null | undefined;
+  arrived?: boolean;
+}
 
-const MissingRow = ({ number, loading }: { number: number; loading: boolean }) => (
-  <a class="block-row quiet" href={`/blocks/${number}`}>
-    <b>{count(number)}</b>
-    <span>{loading ? '…' : 'not on this node'}</span>
-  </a>
-);
+/** One component for all three states, so that the link keeps the focus when its block has loaded. */
+function BlockRow({ number, block, arrived }: BlockRowProps) {
+  if (!block) {
+    return (
+      <a class="block-row quiet" href={`/blocks/${number}`}>
+        <b>{count(number)}</b>
+        <span>{block === undefined ? '…' : 'not on this node'}</span>
+      </a>
+    );
+  }
+  return (
+    <a class={arrived ? 'block-row arrived' : 'block-row'} href={`/blocks/${number}`}>
+      <b>{count(number)}</b>
+      <Time utc={block.time} />
+      <span class={block.isConfig ? 'config' : ''}>{kinds(block.types)}</span>
+      <span>{size(block.bytes)}</span>
+      <code>{block.hash.slice(0, 16)}</code>
+    </a>
+  );
+}

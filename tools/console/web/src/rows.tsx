@@ -44,9 +44,10 @@ export function Rows({ label, count, row, rowKey, onSeen, onScroll }: RowsProps)
     const position = Number(from.getAttribute('aria-posinset')) + step;
     if (position < 1 || position > count) return;
     list.current?.scrollToRow({ index: position - 1 });
-    requestAnimationFrame(() =>
-      list.current?.element?.querySelector<HTMLElement>(`[aria-posinset="${position}"] a`)?.focus(),
-    );
+    const link = () => list.current?.element?.querySelector<HTMLElement>(`[aria-posinset="${position}"] a`);
+    // At once where the row exists: the next key may come before the next frame.
+    if (link()) link()?.focus();
+    else requestAnimationFrame(() => link()?.focus());
   };
   return (
     <List

@@ -137,6 +137,26 @@ test('the keyboard alone leads to an envelope', () =>
     assert.match((await download).url(), /\/api\/blocks\/4708\/envelopes\/0\/bytes$/);
   }));
 
+test('keys that come faster than frames are not lost, nor is the focus when a row has loaded', () =>
+  withPage({}, async ({ page }) => {
+    /** @type {() => void} */
+    let answer = () => {};
+    const answered = new Promise(resolve => {
+      answer = () => resolve(undefined);
+    });
+    await page.route('**/api/blocks?*', route => answered.then(() => route.continue()));
+    await page.reload();
+    await page.getByRole('link', { name: /^4,711/ }).focus();
+    await page.evaluate(() => {
+      for (const key of ['ArrowDown', 'ArrowDown']) {
+        document.activeElement?.dispatchEvent(new KeyboardEvent('keydown', { key, bubbles: true }));
+      }
+    });
+    answer();
+    await page.getByRole('link', { name: /^4,709.*transaction/ }).waitFor();
+    assert.equal(await page.locator(':focus').getAttribute('href'), '/blocks/4709');
+  }));
+
 test('hashes are copied in full', () =>
   withPage({ window: { permissions: ['clipboard-read', 'clipboard-write'] } }, async ({ page }) => {
     await page.goto('/blocks/4710');
