@@ -6,7 +6,7 @@
 //!
 //! Both run all the time, each on a node or more of its own with a channel of their own. Of more nodes, the load goes to
 //! the one that leads, and on a BFT channel to all. Runs come in pairs, and every other pair begins with the other build. What is looked at is
-//! the ratio within a pair, and the geometric mean of all: whatever else the machine does, it does to both. A first pair
+//! the ratio within a pair, and the geometric mean and range of all: whatever else the machine does, it does to both. A first pair
 //! warms up and does not count. Nothing is asserted.
 //!
 //! | variable | default | says |
@@ -112,26 +112,32 @@ async fn compare(options: &Options, [a, b]: &[Program; 2]) {
     for candidate in &candidates {
         measure(options, candidate).await;
     }
-    let mut logarithms: Row = [0.0; COLUMNS.len()];
+    let mut pairs = Vec::new();
     for pair in 1..=options.pairs {
         let rows = measure_pair(options, &candidates, pair).await;
-        let ratios: Vec<f64> = rows[0].iter().zip(rows[1]).map(|(a, b)| a / b).collect();
-        for (sum, ratio) in logarithms.iter_mut().zip(&ratios) {
-            *sum += ratio.ln();
-        }
         println!(
             "pair {pair:>2}{}   load average {}",
-            line(&rows, &ratios),
+            line(&rows),
             cpu::load_average()
         );
+        pairs.push(rows);
     }
-    let means = logarithms.map(|sum| (sum / to_f64(options.pairs)).exp());
-    let means: Vec<_> = COLUMNS
-        .iter()
-        .zip(means)
-        .map(|((name, _), mean)| format!("{name} {mean:.3}"))
-        .collect();
-    println!("geometric mean of A / B: {}", means.join(", "));
+    for (column, (name, unit)) in COLUMNS.iter().enumerate() {
+        let of_a: Vec<_> = pairs.iter().map(|[a, _]| a[column]).collect();
+        let ratios: Vec<_> = pairs.iter().map(|[a, b]| a[column] / b[column]).collect();
+        let lowest = ratios.iter().copied().fold(f64::INFINITY, f64::min);
+        let highest = ratios.iter().copied().fold(0.0, f64::max);
+        println!(
+            "{name}: A {:.1}{unit}, A / B {:.3} ({lowest:.3} to {highest:.3})",
+            geometric_mean(&of_a),
+            geometric_mean(&ratios)
+        );
+    }
+}
+
+fn geometric_mean(values: &[f64]) -> f64 {
+    let logarithms: f64 = values.iter().map(|value| value.ln()).sum();
+    (logarithms / to_f64(values.len())).exp()
 }
 
 /// Every other pair begins with the second candidate.
@@ -148,10 +154,10 @@ async fn measure(options: &Options, candidate: &Candidate) -> Row {
     [figures.rate, figures.p50_ms, figures.processor_us]
 }
 
-fn line([a, b]: &[Row; 2], ratios: &[f64]) -> String {
-    let figures = COLUMNS.iter().zip(a.iter().zip(b)).zip(ratios);
-    let columns = figures
-        .map(|(((name, unit), (a, b)), ratio)| format!("   {name} {a:.1} / {b:.1}{unit} = {ratio:.3}"));
+fn line([a, b]: &[Row; 2]) -> String {
+    let figures = COLUMNS.iter().zip(a.iter().zip(b));
+    let columns =
+        figures.map(|((name, unit), (a, b))| format!("   {name} {a:.1} / {b:.1}{unit} = {:.3}", a / b));
     columns.collect::<Vec<_>>().concat()
 }
 
