@@ -84,6 +84,8 @@ General:
     Acknowledge: accepted
     # How long an envelope waits while nobody leads. Nothing: one and a half election timeouts, 5 s at most.
     LeaderWait:
+    # Whether a block is cut at once when no other is in flight, and not after the channel's BatchTimeout.
+    CutWhenIdle: false
 
   # The way of single envelopes, told to an OpenTelemetry collector. Nothing: told to nobody.
   Tracing:

@@ -154,6 +154,7 @@ fn batch_config() -> BatchConfig {
     BatchConfig {
         limits: BatchLimits::new(BATCH_LEN, 10 << 20, 2 << 20).expect("legal limits"),
         timeout: Duration::from_secs(2),
+        cut_when_idle: false,
     }
 }
 

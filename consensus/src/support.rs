@@ -45,7 +45,7 @@ pub struct RevalidateError {
     pub reason: String,
 }
 
-/// How the config in force wants batches cut.
+/// How batches are cut under the config in force.
 ///
 /// All a chain needs of the orderer config, so that cores and their tests need no config tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +54,8 @@ pub struct BatchConfig {
     pub limits: BatchLimits,
     /// How long the first envelope of a batch waits for others.
     pub timeout: Duration,
+    /// The node's own choice: a batch is cut before its timeout when no earlier block is in flight.
+    pub cut_when_idle: bool,
 }
 
 /// What the orderer provides to a channel's chain. The driver calls it; cores use only [`Revalidate`] and

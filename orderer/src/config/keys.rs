@@ -76,6 +76,7 @@ pub const KEYS: &[Key] = &[
         "accepted",
     ),
     key("General.Broadcast.LeaderWait", Kind::Duration, ""),
+    key("General.Broadcast.CutWhenIdle", Kind::Flag, "false"),
     key("General.Tracing.Endpoint", Kind::Text, ""),
     key("General.Tracing.SampleRatio", Kind::Decimal, "0.01"),
     or_zero(key("General.Cluster.SendBufferSize", Kind::Count, "100")),

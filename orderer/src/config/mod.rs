@@ -118,6 +118,8 @@ pub struct General {
     pub cert_reload_interval: Option<Duration>,
     /// How long an envelope waits for a leader before it is refused; none: by the channel's election timeout.
     pub leader_wait: Option<Duration>,
+    /// A batch does not wait for its timeout while no block is in flight. Off by default.
+    pub cut_when_idle: bool,
     /// Section `Cluster`: connections to other orderers.
     pub cluster: ClusterSettings,
     /// Section `Tracing`; none without an endpoint.

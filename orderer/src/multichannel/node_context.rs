@@ -22,6 +22,8 @@ pub struct NodeContext {
     pub identity: Arc<SigningIdentity>,
     /// `General.Authentication.NoExpirationChecks`.
     pub no_expiration_checks: bool,
+    /// `General.Broadcast.CutWhenIdle`.
+    pub cut_when_idle: bool,
     /// Verifies signatures of envelopes.
     pub signatures: Arc<BatchVerifier>,
     /// Checks what other consenters propose.
@@ -53,6 +55,7 @@ impl NodeContext {
         Self {
             identity,
             no_expiration_checks: false,
+            cut_when_idle: false,
             signatures: Arc::default(),
             proposals: ProposalChecks::default(),
             space: DiskSpace::default(),

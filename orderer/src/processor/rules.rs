@@ -84,6 +84,7 @@ impl Rules {
                 size.preferred_max_bytes,
             )?,
             timeout: orderer.batch_timeout,
+            cut_when_idle: false,
         };
         let checks_expiry = !no_expiration_checks && orderer.capabilities.expiration_check();
         Ok(Self {

@@ -284,6 +284,7 @@ fn open_manager(
     let reports = Reports::below(&config.ledger.location);
     let node = NodeContext {
         no_expiration_checks: config.general.authentication.no_expiration_checks,
+        cut_when_idle: config.general.cut_when_idle,
         cluster: Arc::new(network),
         metrics: common.metrics,
         telemetry: common.telemetry,

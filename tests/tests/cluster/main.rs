@@ -11,6 +11,7 @@
 //! | `membership` | nodes come and go, certificates are rotated, a node misses its own removal |
 //! | `wiped` | nodes that lost their data or their log |
 //! | `copied` | nodes on copies of their data folders |
+//! | `cutting` | blocks that do not wait for the batch timeout |
 //! | `damaged` | blocks that are damaged on one disk |
 //! | `damaged_log` | damaged raft logs |
 //! | `random_damage` | any file of a member, damaged in any way |
@@ -39,6 +40,7 @@ mod bft_clients;
 mod bft_fabric;
 mod channels;
 mod copied;
+mod cutting;
 mod damaged;
 mod damaged_log;
 mod ending;
@@ -108,6 +110,7 @@ fn main() -> ExitCode {
         faults::envelopes_at_a_follower_while_the_leader_dies_are_ordered_once,
         faults::a_leader_that_is_told_to_end_hands_over_before_it_goes,
         faults::a_leader_that_is_never_idle_hands_over_before_it_goes,
+        cutting::lone_envelopes_do_not_wait_for_the_batch_timeout_where_nodes_cut_when_idle,
         ending::a_leader_ends_in_time_although_a_follower_is_down,
         ending::a_node_without_a_majority_ends_in_time_and_keeps_what_it_accepted,
         ending::a_second_signal_ends_a_node_at_once,

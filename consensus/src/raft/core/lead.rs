@@ -269,6 +269,9 @@ impl RaftCore {
                 continue;
             }
             let Some(mut queued) = leading.queue.pop_front() else {
+                if self.config.batch.cut_when_idle && leading.proposed.is_empty() {
+                    self.cut(leading);
+                }
                 return;
             };
             if let Some(own) = queued.own.and_then(|place| self.pending.get(place)) {

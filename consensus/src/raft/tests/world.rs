@@ -285,6 +285,7 @@ impl ConsenterSupport for Support {
         BatchConfig {
             limits: BatchLimits::new(BATCH_LEN, 10 << 20, 2 << 20).unwrap(),
             timeout: Duration::from_millis(50),
+            cut_when_idle: false,
         }
     }
 

@@ -122,7 +122,7 @@ pub enum Action {
 #[derive(Debug)]
 pub struct SoloCore {
     cutter: Receiver,
-    batch_timeout: Duration,
+    batch: BatchConfig,
     config_seq: ConfigSeq,
     next_number: BlockNumber,
     in_flight: VecDeque<InFlight>,
@@ -155,7 +155,7 @@ impl SoloCore {
     pub fn new(height: Height, config_seq: ConfigSeq, batch: BatchConfig) -> Self {
         Self {
             cutter: Receiver::new(batch.limits),
-            batch_timeout: batch.timeout,
+            batch,
             config_seq,
             next_number: height.next_number(),
             in_flight: VecDeque::new(),
@@ -194,7 +194,7 @@ impl SoloCore {
             } => {
                 self.config_seq = config_seq;
                 self.cutter.set_limits(batch.limits);
-                self.batch_timeout = batch.timeout;
+                self.batch = batch;
                 self.durable(number, true, actions);
             }
             Event::TypeChanged { number } => {
@@ -206,6 +206,9 @@ impl SoloCore {
             }
             Event::WriteFailed(error) => self.fail(error, actions),
             Event::Halt => self.halt(actions),
+        }
+        if self.batch.cut_when_idle && self.in_flight.is_empty() {
+            self.cut(actions);
         }
         self.retime(actions);
     }
@@ -350,7 +353,7 @@ impl SoloCore {
                 self.timer = Some(token);
                 actions.push(Action::ArmBatchTimer {
                     token,
-                    after: self.batch_timeout,
+                    after: self.batch.timeout,
                 });
             }
             (false, Some(_)) => {

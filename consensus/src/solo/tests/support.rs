@@ -178,6 +178,7 @@ impl ConsenterSupport for Shared {
         BatchConfig {
             limits: BatchLimits::new(3, 1 << 30, 1000).unwrap(),
             timeout: Duration::from_secs(2),
+            cut_when_idle: false,
         }
     }
 

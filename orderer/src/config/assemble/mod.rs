@@ -74,6 +74,7 @@ fn general(assembly: &mut Assembly<'_>) -> General {
         cert_reload_interval: Some(assembly.values.duration("General.CertReloadInterval"))
             .filter(|interval| !interval.is_zero()),
         leader_wait: assembly.values.duration_if_set("General.Broadcast.LeaderWait"),
+        cut_when_idle: assembly.values.flag("General.Broadcast.CutWhenIdle"),
         cluster,
         tls,
         tracing: tracing(assembly),

@@ -37,6 +37,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("General.CertReloadInterval", "10s"),
     ("General.Broadcast.Acknowledge", "\"accepted\""),
     ("General.Broadcast.LeaderWait", "\"\""),
+    ("General.Broadcast.CutWhenIdle", "false"),
     ("General.Tracing.Endpoint", "\"\""),
     ("General.Tracing.SampleRatio", "0.01"),
     ("General.Cluster.SendBufferSize", "100"),

@@ -126,7 +126,10 @@ impl ConsenterSupport for ChannelLedger {
     }
 
     fn batch_config(&self) -> BatchConfig {
-        self.rules().batch()
+        BatchConfig {
+            cut_when_idle: self.node.cut_when_idle,
+            ..self.rules().batch()
+        }
     }
 
     fn consensus_type(&self) -> String {

@@ -202,6 +202,21 @@ fn the_timer_cuts_what_waits() {
 }
 
 #[test]
+fn an_idle_leader_that_is_told_so_cuts_at_once_and_gathers_while_a_block_is_in_flight() {
+    let mut world = World::of(&[1, 2, 3]);
+    (world.batch, world.cut_when_idle) = (3, true);
+    world.start_all();
+    world.elect();
+    let leader = world.leader().unwrap();
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        world.submit(leader, name);
+    }
+    world.run();
+    assert_eq!(world.names(leader), [&["a"][..], &["b", "c", "d"], &["e", "f"]]);
+    assert_eq!(world.nodes[&leader].timer, None);
+}
+
+#[test]
 fn no_more_blocks_are_proposed_than_may_be_uncommitted() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();

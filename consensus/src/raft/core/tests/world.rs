@@ -68,6 +68,7 @@ pub(super) struct World {
     pub(super) cut: BTreeSet<(u64, u64)>,
     pub(super) genesis: Block,
     pub(super) batch: u32,
+    pub(super) cut_when_idle: bool,
     pub(super) channel: &'static str,
     pub(super) snapshot_interval: u32,
     /// Nodes that show the certificate of another one's name.
@@ -114,6 +115,7 @@ impl World {
             cut: BTreeSet::new(),
             genesis,
             batch: 1,
+            cut_when_idle: false,
             channel: "ch",
             snapshot_interval: 0,
             shows: BTreeMap::new(),
@@ -185,6 +187,7 @@ impl World {
             batch: BatchConfig {
                 limits: BatchLimits::new(self.batch, 1 << 20, 1 << 16).unwrap(),
                 timeout: Duration::from_secs(1),
+                cut_when_idle: self.cut_when_idle,
             },
             consenters,
             options: RaftOptions {

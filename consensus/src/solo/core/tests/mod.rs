@@ -59,6 +59,7 @@ fn batch_config(count: u32, preferred: u32, timeout_s: u64) -> BatchConfig {
     BatchConfig {
         limits: BatchLimits::new(count, 1 << 30, preferred).unwrap(),
         timeout: Duration::from_secs(timeout_s),
+        cut_when_idle: false,
     }
 }
 
@@ -187,6 +188,20 @@ fn told(outcome: &Outcome) -> String {
 #[test]
 fn the_timer_follows_what_is_pending_and_nothing_else() {
     Transcript::run(include_str!("../../testdata/timer.txt"));
+}
+
+#[test]
+fn an_idle_chain_that_is_told_so_cuts_at_once_and_gathers_while_a_block_is_in_flight() {
+    let mut transcript = Transcript::new();
+    transcript.core.batch.cut_when_idle = true;
+    assert_eq!(transcript.answer("submit a"), "write 5 a");
+    assert_eq!(transcript.answer("submit b"), "arm 1 2s");
+    assert_eq!(transcript.answer("submit c"), "");
+    assert_eq!(
+        transcript.answer("written 5"),
+        "resolve through 1: block 5\nwrite 6 b c\ndisarm"
+    );
+    assert_eq!(transcript.answer("written 6"), "resolve through 3: block 6");
 }
 
 #[test]

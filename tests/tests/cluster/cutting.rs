@@ -1,0 +1,15 @@
+//! `General.Broadcast.CutWhenIdle`.
+
+use std::time::Duration;
+
+use tests::fixture::cluster::check::oracle;
+use tests::fixture::cluster::{Cluster, ClusterSpec};
+
+pub(crate) async fn lone_envelopes_do_not_wait_for_the_batch_timeout_where_nodes_cut_when_idle() {
+    let mut spec = ClusterSpec::of(3);
+    spec.batch.timeout = Duration::from_hours(1);
+    let setting = "ORDERER_GENERAL_BROADCAST_CUTWHENIDLE";
+    spec.variables.push((setting.to_owned(), "true".to_owned()));
+    let cluster = Cluster::start(&spec).await;
+    cluster.assert_converged(&cluster.all(), &oracle()).await;
+}
