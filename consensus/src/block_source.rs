@@ -6,7 +6,7 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, Height};
 
 use crate::member::Member;
-use crate::support::{ConsenterSupport, WriteError, read_block};
+use crate::support::{ConsenterSupport, WriteError};
 
 /// Blocks of one channel from other orderers. They are verified, since orderers may be dishonest.
 pub trait BlockSource: Send + Sync {
@@ -92,7 +92,8 @@ impl Heights {
 /// Fetched blocks that are read at once.
 const PULLED_AT_ONCE_MAX: u64 = 32;
 
-/// Reads some of the blocks that a source has appended, from `first` on. Returns the number of the next one too.
+/// Reads some of the blocks that a source has appended, from `first` on, as far as they are not pruned. Returns the number of the
+/// next one too.
 pub(crate) fn read_pulled(
     support: &dyn ConsenterSupport,
     BlockNumber(first): BlockNumber,
@@ -100,7 +101,7 @@ pub(crate) fn read_pulled(
     let mut blocks = Vec::new();
     let end = support.height().0.min(first + PULLED_AT_ONCE_MAX);
     for number in (first..end).map(BlockNumber) {
-        blocks.push(read_block(support, number)?);
+        blocks.extend(support.block(number)?);
     }
     Ok((blocks, BlockNumber(end.max(first))))
 }

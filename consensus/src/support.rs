@@ -85,7 +85,7 @@ pub trait ConsenterSupport: Keys {
     /// The consenter's part of the config in force.
     fn consensus_metadata(&self) -> Bytes;
 
-    /// A durable block; none above the tip.
+    /// A durable block; none above the tip, or if it is pruned.
     ///
     /// # Errors
     /// In words.

@@ -5,6 +5,7 @@
 //! goes on with the next one that has an intact head. What the blocks say to each other (links, data hashes, signatures)
 //! is for the caller.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use protos::{BlockNumber, Height, SealedBlock};
 
 use crate::disk::{Directory, File};
+use crate::kept;
 use crate::reader::ReadError;
 use crate::segment::record::RecordFault;
 use crate::segment::recover::{Damage, ReadFault, read_head, read_record};
@@ -51,12 +53,14 @@ pub struct DamagedPart {
     pub is_in_newest_file: bool,
 }
 
-/// The records of one channel, in order.
+/// The records in the segment files of one channel, in order.
 #[derive(Debug)]
 pub struct Inspection {
     folder: Arc<dyn Directory>,
     /// All segment files, by their first blocks.
     segments: Vec<BlockNumber>,
+    first: BlockNumber,
+    kept: BTreeSet<BlockNumber>,
     entered: usize,
     current: Option<OpenSegment>,
     due: BlockNumber,
@@ -74,15 +78,32 @@ struct OpenSegment {
 impl Inspection {
     /// The records in `folder`. Their number of bytes is that of now; what is written later is not read.
     pub fn open(folder: Arc<dyn Directory>) -> Result<Self, FolderFault> {
-        let segments = segment::list(&*folder)?;
+        let listing = segment::list(&*folder)?;
         Ok(Self {
             folder,
-            segments,
+            segments: listing.segments,
+            first: listing.first,
+            kept: listing.kept,
             entered: 0,
             current: None,
-            due: BlockNumber::GENESIS,
+            due: listing.first,
             known_durable: Height::EMPTY,
         })
+    }
+
+    /// The block that the records begin with: 0, unless the chain is pruned.
+    pub fn first(&self) -> BlockNumber {
+        self.first
+    }
+
+    /// The single blocks before it.
+    pub fn kept(&self) -> &BTreeSet<BlockNumber> {
+        &self.kept
+    }
+
+    /// Reads one of the [`kept`](Self::kept) blocks.
+    pub fn read_kept(&self, number: BlockNumber) -> Result<SealedBlock, ReadError> {
+        kept::read(&*self.folder, number)
     }
 
     /// Bytes in all segment files.

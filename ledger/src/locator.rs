@@ -6,6 +6,7 @@
 //! * the beginning of its segment file, which exists even if the index fails.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use protos::{BlockNumber, ChannelId};
@@ -24,6 +25,8 @@ const READ_LATELY_MAX: usize = 64;
 pub(crate) struct RecordLocator {
     channel: ChannelId,
     index: Arc<dyn Index>,
+    /// Blocks before this one are in no segment file.
+    first: AtomicU64,
     newest: RwLock<RecentLocations>,
     /// Behind the blocks that were read lately, the latest at the back.
     read_lately: Mutex<VecDeque<RecordStart>>,
@@ -50,14 +53,27 @@ impl RecordLocator {
         Self {
             channel,
             index,
+            first: AtomicU64::new(0),
             newest: RwLock::new(newest),
             read_lately: Mutex::default(),
         }
     }
 
-    /// Sets the list of segment files.
-    pub(crate) fn set_segments(&self, segments: Vec<BlockNumber>) {
+    /// Sets the list of segment files, of which those before block `first` are pruned.
+    pub(crate) fn set_segments(&self, first: BlockNumber, mut segments: Vec<BlockNumber>) {
+        segments.retain(|segment| *segment >= first);
+        self.first.store(first.0, Ordering::Release);
         self.write().segments = segments;
+    }
+
+    pub(crate) fn first(&self) -> BlockNumber {
+        BlockNumber(self.first.load(Ordering::Acquire))
+    }
+
+    /// First blocks of all segment files, ascending.
+    pub(crate) fn segments(&self) -> Vec<BlockNumber> {
+        let newest = self.newest.read().unwrap_or_else(PoisonError::into_inner);
+        newest.segments.clone()
     }
 
     /// Adds the locations of the blocks that come next; they are durable.
@@ -140,7 +156,7 @@ impl RecordLocator {
         let after = newest.segments.partition_point(|first| *first <= number);
         let before = after.checked_sub(1).and_then(|at| newest.segments.get(at));
         let next = newest.segments.get(after).copied();
-        (before.copied().unwrap_or(BlockNumber::GENESIS), next)
+        (before.copied().unwrap_or(self.first()), next)
     }
 
     /// Takes over the locations in the segment file that begins with `first` and was written anew. Only the one writer of

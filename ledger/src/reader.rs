@@ -1,10 +1,10 @@
 //! Reading a channel's blocks, from any thread, while the one writer appends.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
@@ -16,7 +16,7 @@ use crate::segment::record::Head;
 use crate::segment::recover::{Damage, ReadFault, read_record};
 use crate::segment::search::{SearchFault, find_record};
 use crate::segment::{RecordLocation, RecordStart, file_name};
-use crate::spare;
+use crate::{kept, spare};
 
 /// How many segment files of a channel are kept open for reading.
 const OPEN_FILES_MAX: usize = 8;
@@ -34,18 +34,21 @@ pub enum ReadError {
         file: PathBuf,
         source: io::Error,
     },
+    /// It has left the disk, or the chain was begun behind it.
+    #[error("block {block} is not on this node's disk, where the chain begins with block {first}")]
+    Pruned { block: BlockNumber, first: BlockNumber },
     /// The channel was removed while the reader was in use.
     #[error("channel {channel} was removed")]
     Removed { channel: ChannelId },
 }
 
 impl ReadError {
-    /// The block that cannot be read; none if the channel is gone.
+    /// The block that cannot be read; none if it is pruned, or the channel is gone.
     pub fn block(&self) -> Option<BlockNumber> {
         match self {
             Self::Damaged(damage) => Some(damage.block),
             Self::Disk { block, .. } => Some(*block),
-            Self::Removed { .. } => None,
+            Self::Pruned { .. } | Self::Removed { .. } => None,
         }
     }
 }
@@ -56,6 +59,8 @@ pub(crate) struct Shared {
     pub(crate) channel: ChannelId,
     pub(crate) locator: RecordLocator,
     pub(crate) cache: RecentBlocks,
+    /// Single blocks before the first segment file.
+    kept: Mutex<BTreeSet<BlockNumber>>,
     height: AtomicU64,
     removed: AtomicBool,
     watchers: Watchers<Height>,
@@ -68,12 +73,14 @@ impl Shared {
         channel: ChannelId,
         folder: Arc<dyn Directory>,
         locator: RecordLocator,
+        kept: BTreeSet<BlockNumber>,
         cache_bytes_max: usize,
     ) -> Self {
         Self {
             channel,
             locator,
             cache: RecentBlocks::new(cache_bytes_max),
+            kept: Mutex::new(kept),
             height: AtomicU64::new(0),
             removed: AtomicBool::new(false),
             watchers: Watchers::default(),
@@ -106,8 +113,40 @@ impl Shared {
         self.locator.relocate(first, locations);
     }
 
+    /// The chain is pruned up to block `first`. Only the one writer of the channel calls this.
+    pub(crate) fn begin_with(
+        &self,
+        first: BlockNumber,
+        more: BTreeSet<BlockNumber>,
+        less: Option<BlockNumber>,
+    ) {
+        let mut kept = self.kept();
+        kept.extend(more);
+        if let Some(number) = less {
+            kept.remove(&number);
+        }
+        self.locator.set_segments(first, self.locator.segments());
+    }
+
+    /// The room of a deleted file is free only once it is closed.
+    pub(crate) fn close_file(&self, segment: BlockNumber) {
+        self.files.forget(segment);
+    }
+
+    fn kept(&self) -> MutexGuard<'_, BTreeSet<BlockNumber>> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn check_not_pruned(&self, block: BlockNumber) -> Result<(), ReadError> {
+        let first = self.locator.first();
+        if block < first && !self.kept().contains(&block) {
+            return Err(ReadError::Pruned { block, first });
+        }
+        Ok(())
+    }
+
     /// Reads a durable block from disk, or its second copy if it has one and cannot be read.
-    fn read_any(&self, number: BlockNumber) -> Result<SealedBlock, ReadError> {
+    pub(crate) fn read_any(&self, number: BlockNumber) -> Result<SealedBlock, ReadError> {
         self.read(number).or_else(|error| self.spare(number).ok_or(error))
     }
 
@@ -117,6 +156,23 @@ impl Shared {
 
     /// Reads a durable block from disk.
     pub(crate) fn read(&self, number: BlockNumber) -> Result<SealedBlock, ReadError> {
+        let is_in_segment = || number >= self.locator.first();
+        let read = is_in_segment().then(|| self.read_in_segment(number));
+        // Its file may have been pruned while it was read.
+        let read = read.filter(|read| read.is_ok() || is_in_segment());
+        let read = read.unwrap_or_else(|| {
+            kept::read(&*self.files.folder, number)
+                .or_else(|error| self.check_not_pruned(number).and(Err(error)))
+        });
+        read.inspect_err(|error| {
+            if let Some(number) = error.block() {
+                let reason = error.to_string();
+                self.damage_watchers.tell(&UnreadableBlock { number, reason });
+            }
+        })
+    }
+
+    fn read_in_segment(&self, number: BlockNumber) -> Result<SealedBlock, ReadError> {
         let read = match self.read_from(self.locator.find(number), number) {
             // The index may be wrong where the files are right.
             Err((_, ReadFault::Record(_))) => {
@@ -124,14 +180,7 @@ impl Shared {
             }
             other => other,
         };
-        read.map_err(|(at, fault)| {
-            let error = self.error(at, fault);
-            if let Some(number) = error.block() {
-                let reason = error.to_string();
-                self.damage_watchers.tell(&UnreadableBlock { number, reason });
-            }
-            error
-        })
+        read.map_err(|(at, fault)| self.error(at, fault))
     }
 
     /// Reads block `number`, whose record is at `start` or behind it.
@@ -210,6 +259,14 @@ impl OpenFiles {
     }
 }
 
+/// The blocks of one segment file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Segment {
+    pub first: BlockNumber,
+    /// The block behind its last one.
+    pub end: BlockNumber,
+}
+
 /// Reads one channel's blocks. Cheap to clone; usable from any thread.
 #[derive(Clone, Debug)]
 pub struct BlockReader(Arc<Shared>);
@@ -228,6 +285,33 @@ impl BlockReader {
         self.0.height()
     }
 
+    /// All blocks from this one on are here: 0, unless the chain was pruned or begun later. Never falls.
+    pub fn first(&self) -> BlockNumber {
+        self.0.locator.first()
+    }
+
+    /// The single blocks that are here before the [`first`](Self::first) one, ascending.
+    pub fn kept(&self) -> Vec<BlockNumber> {
+        self.0.kept().iter().copied().collect()
+    }
+
+    /// The segment files that hold durable blocks, the oldest first. The last one may grow.
+    pub fn segments(&self) -> Vec<Segment> {
+        let height = self.height().next_number();
+        let mut firsts = self.0.locator.segments();
+        // The oldest file may be lost.
+        firsts.insert(0, self.first());
+        firsts.dedup();
+        firsts.retain(|first| *first < height);
+        let ends = firsts.iter().skip(1).chain([&height]);
+        let segments = firsts.iter().zip(ends);
+        segments.map(|(&first, &end)| Segment { first, end }).collect()
+    }
+
+    pub fn path_of(&self, segment: Segment) -> PathBuf {
+        self.0.files.folder.path().join(file_name(segment.first))
+    }
+
     /// The block with this number; none at or above the [`height`](Self::height).
     ///
     /// The newest blocks come from memory, others from disk with their checksum verified.
@@ -239,6 +323,7 @@ impl BlockReader {
         if number.0 >= self.height().0 {
             return Ok(None);
         }
+        self.0.check_not_pruned(number)?;
         match self.0.cache.get(number) {
             Some(block) => Ok(Some(block)),
             None => self.0.read_any(number).map(Some),
@@ -250,6 +335,7 @@ impl BlockReader {
         if number.0 >= self.height().0 || self.0.removed.load(Ordering::Acquire) {
             return None;
         }
+        self.0.check_not_pruned(number).ok()?;
         self.0.cache.get(number)
     }
 

@@ -111,7 +111,9 @@ fn newest_blocks(support: &dyn ConsenterSupport) -> Result<Vec<Block>, String> {
     let mut blocks = Vec::new();
     let mut bytes = 0;
     for number in (1..support.height().0).rev() {
-        let block = read_block(support, BlockNumber(number))?;
+        let Some(block) = support.block(BlockNumber(number))? else {
+            break; // it is pruned
+        };
         bytes += data_bytes(&block);
         if bytes > REMEMBERED_BYTES && !blocks.is_empty() {
             break;
@@ -142,8 +144,8 @@ fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Result<Vec<R
         if waiting.is_empty() {
             break;
         }
-        let block = read_block(support, BlockNumber(number))?;
-        for entry in block.data.iter().flat_map(|data| &data.data) {
+        let data = support.block(BlockNumber(number))?.and_then(|block| block.data);
+        for entry in data.iter().flat_map(|data| &data.data) {
             if let Some(id) = RequestId::of(entry) {
                 waiting.remove(&id);
             }

@@ -10,11 +10,13 @@
 use std::io;
 use std::sync::Arc;
 
-use protos::{ChannelId, Height};
+use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
 use super::removal::{has_entry, marked_channel, remove_folder};
 use super::{Channel, LedgerFactory};
+use crate::disk::Directory;
 use crate::store::{BlockStore, StoreError, WriteError};
+use crate::{kept, segment};
 
 /// How the name of an unfinished chain begins.
 pub const UNFINISHED_PREFIX: &str = ".import-";
@@ -49,6 +51,22 @@ pub struct ChainImport<'a> {
 impl LedgerFactory {
     /// Begins to import a channel that does not exist here. Deletes an earlier unfinished import of it.
     pub fn begin_import(&self, channel: &ChannelId) -> Result<ChainImport<'_>, ImportError> {
+        self.begin_import_behind(channel, &[])
+    }
+
+    /// Makes the chain of a channel that does not exist here as if it were pruned: it has only the blocks `kept`, and goes on behind
+    /// the last of them. After a crash the channel has all of them or none.
+    ///
+    /// They must be verified and ascending, and include those that [`BlockStore::prune`] keeps.
+    pub fn create_pruned(&self, channel: &ChannelId, kept: &[SealedBlock]) -> Result<Height, ImportError> {
+        self.begin_import_behind(channel, kept)?.finish()
+    }
+
+    fn begin_import_behind(
+        &self,
+        channel: &ChannelId,
+        kept: &[SealedBlock],
+    ) -> Result<ChainImport<'_>, ImportError> {
         let mut incoming = ChainImport {
             factory: self,
             channel: channel.clone(),
@@ -58,6 +76,7 @@ impl LedgerFactory {
         let folder = incoming.clear().and_then(|()| {
             let folder = self.chains.folder(&incoming.name())?;
             self.chains.sync_dir()?;
+            write_pruned(&*folder, kept)?;
             Ok(folder)
         });
         let folder = folder.map_err(|source| incoming.disk(source))?;
@@ -68,6 +87,18 @@ impl LedgerFactory {
         })?);
         Ok(incoming)
     }
+}
+
+fn write_pruned(folder: &dyn Directory, blocks: &[SealedBlock]) -> io::Result<()> {
+    let Some(tip) = blocks.last() else {
+        return Ok(());
+    };
+    for block in blocks {
+        kept::write(folder, block)?;
+    }
+    let first = tip.number().next();
+    folder.create(&segment::file_name(first))?;
+    kept::mark(folder, BlockNumber::GENESIS, first)
 }
 
 impl ChainImport<'_> {
@@ -160,8 +191,6 @@ impl Drop for ChainImport<'_> {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-
-    use protos::BlockNumber;
 
     use super::*;
     use crate::disk::SimDisk;

@@ -37,7 +37,8 @@ impl LedgerFactory {
                 let folder = self.chains.folder(channel.as_str()).ok();
                 folder.is_none_or(|folder| {
                     let files = segment::list(&*folder);
-                    files.is_ok_and(|files| !files.is_empty()) || spare::read(&*folder).is_some()
+                    files.is_ok_and(|files| !files.segments.is_empty() || !files.kept.is_empty())
+                        || spare::read(&*folder).is_some()
                 })
             }
             Ok(false) => false,

@@ -17,6 +17,7 @@ pub(crate) mod record;
 pub(crate) mod recover;
 pub(crate) mod search;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 use protos::{BlockNumber, Height};
 
 use crate::disk::{Directory, Entry, EntryKind, File, is_disk_full};
+use crate::kept;
 use record::Head;
 
 /// How a segment file's name begins.
@@ -99,6 +101,9 @@ pub(crate) fn file_name(first: BlockNumber) -> String {
 #[derive(Debug, PartialEq, Eq)]
 enum FileKind {
     Segment(BlockNumber),
+    /// The chain is pruned up to this block.
+    Mark(BlockNumber),
+    Kept(BlockNumber),
     OtherVersion,
     Foreign,
     Unknown,
@@ -108,6 +113,9 @@ fn classify(name: &str) -> FileKind {
     if name.starts_with(FOREIGN_PREFIX) {
         return FileKind::Foreign;
     }
+    if let Some(number) = kept::number_of(name) {
+        return FileKind::Kept(number);
+    }
     let Some((number, version)) = name
         .strip_prefix(NAME_PREFIX)
         .and_then(|rest| rest.split_once('.'))
@@ -116,6 +124,7 @@ fn classify(name: &str) -> FileKind {
     };
     match number.parse() {
         Ok(first) if file_name(BlockNumber(first)) == name => FileKind::Segment(BlockNumber(first)),
+        Ok(first) if kept::mark_name(BlockNumber(first)) == name => FileKind::Mark(BlockNumber(first)),
         Ok(_) if version.starts_with('v') => FileKind::OtherVersion,
         _ => FileKind::Unknown,
     }
@@ -138,24 +147,51 @@ pub enum FolderFault {
     Disk { folder: PathBuf, source: io::Error },
 }
 
-/// The first blocks of all segment files in `folder`, ascending.
-pub(crate) fn list(folder: &dyn Directory) -> Result<Vec<BlockNumber>, FolderFault> {
+/// The files of a channel's folder.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    /// The chain is pruned up to this block.
+    pub(crate) first: BlockNumber,
+    /// The first blocks of the segment files from there on, ascending.
+    pub(crate) segments: Vec<BlockNumber>,
+    /// Single blocks before it.
+    pub(crate) kept: BTreeSet<BlockNumber>,
+    /// Names of files that an interrupted pruning has left.
+    pub(crate) leftovers: Vec<String>,
+}
+
+pub(crate) fn list(folder: &dyn Directory) -> Result<Listing, FolderFault> {
     let entries = folder.list().map_err(|source| FolderFault::Disk {
         folder: folder.path(),
         source,
     })?;
-    let mut segments = Vec::new();
-    for entry in entries.into_iter().filter(|e| e.kind == EntryKind::File) {
+    let files = || entries.iter().filter(|e| e.kind == EntryKind::File);
+    let marks = files().filter_map(|entry| match classify(&entry.name) {
+        FileKind::Mark(first) => Some(first),
+        _ => None,
+    });
+    let mut listing = Listing {
+        first: marks.max().unwrap_or_default(),
+        ..Listing::default()
+    };
+    for entry in files() {
         let file = || folder.path().join(&entry.name);
         match classify(&entry.name) {
-            FileKind::Segment(first) => segments.push(first),
+            FileKind::Segment(first) if first >= listing.first => listing.segments.push(first),
+            FileKind::Kept(number) if number < listing.first => {
+                listing.kept.insert(number);
+            }
+            FileKind::Mark(first) if first == listing.first => {}
+            FileKind::Segment(_) | FileKind::Kept(_) | FileKind::Mark(_) => {
+                listing.leftovers.push(entry.name.clone());
+            }
             FileKind::Foreign => return Err(FolderFault::Foreign { file: file() }),
             FileKind::OtherVersion => return Err(FolderFault::OtherVersion { file: file() }),
             FileKind::Unknown => {}
         }
     }
-    segments.sort_unstable();
-    Ok(segments)
+    listing.segments.sort_unstable();
+    Ok(listing)
 }
 
 /// Removes empty folders that stand where segment files should be: no file could be made there.
@@ -364,6 +400,14 @@ mod tests {
             FileKind::Segment(BlockNumber(42))
         );
         assert_eq!(classify("blocks-00000000000000000042.v2"), FileKind::OtherVersion);
+        assert_eq!(
+            classify("blocks-00000000000000000042.v1-first"),
+            FileKind::Mark(BlockNumber(42))
+        );
+        assert_eq!(
+            classify("kept-00000000000000000042.v1"),
+            FileKind::Kept(BlockNumber(42))
+        );
         assert_eq!(classify("blockfile_000000"), FileKind::Foreign);
         for other in ["blocks-42.tmp", "notes.txt", "blocks-"] {
             assert_eq!(classify(other), FileKind::Unknown, "{other}");

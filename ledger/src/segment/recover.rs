@@ -127,13 +127,15 @@ pub(crate) struct ScanPosition {
 }
 
 impl ScanPosition {
-    /// The beginning of a chain.
-    pub(crate) const BEGINNING: Self = Self {
-        segment: BlockNumber::GENESIS,
-        offset: 0,
-        number: BlockNumber::GENESIS,
-        previous: None,
-    };
+    /// The beginning of a chain's segment files: block `first`, which follows the hash `previous`.
+    pub(crate) fn beginning(first: BlockNumber, previous: Option<Hash>) -> Self {
+        Self {
+            segment: first,
+            offset: 0,
+            number: first,
+            previous,
+        }
+    }
 
     /// The position after `block`, whose record is at `location`.
     pub(crate) fn after(block: &SealedBlock, location: &RecordLocation) -> Self {

@@ -1,6 +1,7 @@
 //! [`BlockStore`]: the one writer of a channel's chain.
 
 mod error;
+mod prune;
 mod recovery_start;
 mod repair;
 
@@ -14,13 +15,14 @@ use crate::disk::Directory;
 use crate::index::Index;
 use crate::locator::RecordLocator;
 use crate::reader::{BlockReader, Shared};
-use crate::segment::record::{BLOCK_BYTES_MAX, Head};
+use crate::segment::record::{BLOCK_BYTES_MAX, Head, RecordFault};
 use crate::segment::recover::{Damage, Recovered, TornTail, links, recover};
-use crate::segment::{self, RecordLocation, SegmentWriter, WriteFault};
-use crate::spare;
+use crate::segment::{self, Listing, RecordLocation, SegmentWriter, WriteFault};
+use crate::{kept, spare};
 use recovery_start::RecoveryStart;
 
 pub use error::{AppendError, StoreError, SyncError, WriteError};
+pub use prune::PruneError;
 pub use repair::{Gap, RepairError, SegmentRepair};
 
 /// What opening a channel found.
@@ -70,14 +72,16 @@ impl BlockStore {
         limits: StoreLimits,
     ) -> Result<Self, StoreError> {
         segment::remove_folders(&*folder);
-        let segments = segment::list(&*folder)?;
-        let start = RecoveryStart::from_index(channel, &*folder, &*index, &segments);
+        let listing = segment::list(&*folder)?;
+        check_pruned(&*folder, &listing)?;
+        let segments = &listing.segments;
+        let start = RecoveryStart::from_index(channel, &*folder, &*index, &listing);
         let locator = RecordLocator::new(channel.clone(), Arc::clone(&index), start.from.number);
         let reindexed_from = start.from.number;
         let mut batch = Vec::new();
         let found = recover(
             &*folder,
-            &segments,
+            segments,
             start.from,
             start.known_durable,
             &mut |location| {
@@ -89,11 +93,12 @@ impl BlockStore {
             },
         )?;
         locator.add(&batch);
-        locator.set_segments(segments.clone());
+        locator.set_segments(listing.first, segments.clone());
         let shared = Shared::new(
             channel.clone(),
             Arc::clone(&folder),
             locator,
+            listing.kept,
             limits.cache_bytes_max,
         );
         let mut store = Self::resume(shared, folder, index, limits, found, segments.last().copied());
@@ -281,6 +286,23 @@ impl BlockStore {
     }
 }
 
+/// Finishes an interrupted pruning. A pruned chain always has a segment file: without one it has lost its newest blocks, and must
+/// not go on from an old one.
+fn check_pruned(folder: &dyn Directory, listing: &Listing) -> Result<(), StoreError> {
+    if listing.first > BlockNumber::GENESIS && listing.segments.is_empty() {
+        return Err(StoreError::Damaged(Damage {
+            file: folder.path().join(segment::file_name(listing.first)),
+            offset: 0,
+            block: listing.first,
+            fault: RecordFault::Short,
+        }));
+    }
+    kept::finish_pruning(folder, listing).map_err(|source| StoreError::Disk {
+        file: folder.path(),
+        source,
+    })
+}
+
 /// What readers need of a chain that is damaged from block `damaged` on: those before it, which recovery has seen or
 /// the index knew as durable.
 pub(crate) fn read_before(
@@ -291,8 +313,9 @@ pub(crate) fn read_before(
     cache_bytes_max: usize,
 ) -> Result<Arc<Shared>, StoreError> {
     let locator = RecordLocator::new(channel.clone(), index, damaged);
-    locator.set_segments(segment::list(&*folder)?);
-    let shared = Shared::new(channel.clone(), folder, locator, cache_bytes_max);
+    let listing = segment::list(&*folder)?;
+    locator.set_segments(listing.first, listing.segments);
+    let shared = Shared::new(channel.clone(), folder, locator, listing.kept, cache_bytes_max);
     shared.publish(Height(damaged.0));
     Ok(Arc::new(shared))
 }

@@ -4,8 +4,9 @@ use protos::{BlockNumber, ChannelId, Height};
 
 use crate::disk::Directory;
 use crate::index::Index;
+use crate::kept;
 use crate::segment::recover::{ScanPosition, read_record};
-use crate::segment::{RecordLocation, file_name};
+use crate::segment::{Listing, RecordLocation, file_name};
 
 pub(super) struct RecoveryStart {
     /// Where reading has to begin.
@@ -19,21 +20,25 @@ impl RecoveryStart {
         channel: &ChannelId,
         folder: &dyn Directory,
         index: &dyn Index,
-        segments: &[BlockNumber],
+        listing: &Listing,
     ) -> Self {
         let known_durable = index.height(channel).unwrap_or(Height::EMPTY);
-        let beginning = |known_durable| Self {
-            from: ScanPosition::BEGINNING,
-            known_durable,
+        let beginning = |known_durable| {
+            let before = listing.first.0.checked_sub(1).map(BlockNumber);
+            let before = before.and_then(|number| kept::read(folder, number).ok());
+            Self {
+                from: ScanPosition::beginning(listing.first, before.map(|block| *block.hash())),
+                known_durable,
+            }
         };
-        if segments.is_empty() {
+        if listing.segments.is_empty() {
             // The folder is new, or was emptied on purpose.
             if known_durable > Height::EMPTY {
                 let _ = index.forget(channel);
             }
             return beginning(Height::EMPTY);
         }
-        if let Some(from) = position_from_index(channel, folder, index, segments, known_durable) {
+        if let Some(from) = position_from_index(channel, folder, index, listing, known_durable) {
             return Self { from, known_durable };
         }
         // What is wrong in it is written over as the files are read. Until then it says which blocks were durable.
@@ -47,10 +52,11 @@ fn position_from_index(
     channel: &ChannelId,
     folder: &dyn Directory,
     index: &dyn Index,
-    segments: &[BlockNumber],
+    listing: &Listing,
     known_durable: Height,
 ) -> Option<ScanPosition> {
-    let tip = known_durable.tip()?;
+    let segments = &listing.segments;
+    let tip = known_durable.tip().filter(|tip| *tip >= listing.first)?;
     let location = location_of(channel, index, tip)?;
     let file = folder.open(&file_name(location.segment)).ok()?;
     let block = read_record(&*file, location.offset, location.len, tip).ok()?;
@@ -59,7 +65,7 @@ fn position_from_index(
         let last = next.0.checked_sub(1).map(BlockNumber);
         next.0 > known_durable.0 || last.is_some_and(|last| ends_with(channel, folder, index, *first, last))
     });
-    (fits && segments.first() == Some(&BlockNumber::GENESIS)).then(|| ScanPosition::after(&block, &location))
+    (fits && segments.first() == Some(&listing.first)).then(|| ScanPosition::after(&block, &location))
 }
 
 /// True when the file that begins with `first` ends with the record of block `last`.

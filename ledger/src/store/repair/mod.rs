@@ -26,8 +26,8 @@ const UNFINISHED: &str = "repair.tmp";
 /// Why blocks were not replaced. The chain is as it was.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
-    /// There is no such block yet.
-    #[error("block {0} is not below the height")]
+    /// There is no such block yet, or it is pruned.
+    #[error("block {0} is in no segment file")]
     NoSuchBlock(BlockNumber),
     /// It is not the one that is missing next.
     #[error("block {got} is not the next one, {expected}")]
@@ -77,7 +77,7 @@ impl BlockStore {
     /// begins another one.
     pub fn begin_repair(&mut self, number: BlockNumber) -> Result<SegmentRepair, RepairError> {
         self.sync()?;
-        if number.0 >= self.height().0 {
+        if number.0 >= self.height().0 || number < self.shared.locator.first() {
             return Err(RepairError::NoSuchBlock(number));
         }
         let (segment, next) = self.shared.locator.segments_around(number);
@@ -93,6 +93,10 @@ impl BlockStore {
     /// # Errors
     /// Blocks are missing in it, or the disk fails.
     pub fn finish_repair(&mut self, mut repair: SegmentRepair) -> Result<(), RepairError> {
+        if repair.segment < self.shared.locator.first() {
+            // It was pruned meanwhile.
+            return Ok(());
+        }
         repair.replace_old()?;
         self.shared.replaced(repair.segment, &repair.locations);
         Ok(())

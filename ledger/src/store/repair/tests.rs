@@ -122,7 +122,7 @@ fn several_damaged_blocks_a_cut_file_and_a_missing_one_are_replaced() {
     let blocks = chain(60);
     let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
     let store = filled(&disk, &index, &blocks);
-    let files = segment::list(&*disk.root()).unwrap();
+    let files = segment::list(&*disk.root()).unwrap().segments;
     let (file, offset) = place(&store, 0);
     disk.flip_bit(&file, offset + 50, 0).unwrap();
     let (file, offset) = place(&store, 1);
@@ -161,7 +161,7 @@ fn a_folder_in_the_place_of_a_file_counts_as_its_loss() {
     let blocks = chain(20);
     let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
     drop(filled(&disk, &index, &blocks));
-    let files = segment::list(&*disk.root()).unwrap();
+    let files = segment::list(&*disk.root()).unwrap().segments;
     let name = segment::file_name(files[1]);
     disk.root().remove_file(&name).unwrap();
     disk.root().folder(&name).unwrap();
@@ -177,7 +177,7 @@ fn the_file_of_another_member_that_holds_more_blocks_is_as_good() {
     let blocks = chain(20);
     let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
     drop(filled(&disk, &index, &blocks));
-    let files = segment::list(&*disk.root()).unwrap();
+    let files = segment::list(&*disk.root()).unwrap().segments;
     let file = disk.root().open(&segment::file_name(files[0])).unwrap();
     let mut offset = 0;
     for block in &blocks {
@@ -199,7 +199,7 @@ fn a_missing_first_file_is_made_again() {
     let blocks = chain(20);
     let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
     drop(filled(&disk, &index, &blocks));
-    let files = segment::list(&*disk.root()).unwrap();
+    let files = segment::list(&*disk.root()).unwrap().segments;
     disk.root().remove_file(&segment::file_name(files[0])).unwrap();
     let mut store = open(&disk, &index);
     assert_eq!(repair(&mut store, 0, &blocks).unwrap(), [(0, files[1].0)]);

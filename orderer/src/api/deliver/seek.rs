@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use ledger::{Cursor, SeekStatus, Step};
+use ledger::{Cursor, ReadError, SeekStatus, Step};
 use logging::limiter::ClientErrorLimiter;
 use protos::wire::common::Status as WireStatus;
 use protos::wire::orderer::seek_info::{SeekContentType, SeekErrorResponse};
@@ -219,6 +219,9 @@ impl Seek {
                 Err(error) => error,
             };
             drop(permit);
+            if let ReadError::Pruned { .. } = error {
+                return Err(NoBlock::Status(WireStatus::NotFound));
+            }
             let channel = self.request.channel();
             let Some(damaged) = error.block() else {
                 tracing::error!(target: LOGGER, "channel {channel}: cannot deliver block {first}: {error}");

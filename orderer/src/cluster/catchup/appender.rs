@@ -27,7 +27,7 @@ pub trait Appender: Send + Sync {
     /// The ledger cannot be read, so nothing may be appended.
     fn config_block(&self) -> Result<BlockNumber, WriteError>;
 
-    /// A durable block; none above the tip.
+    /// A durable block; none above the tip, or if it is pruned.
     ///
     /// # Errors
     /// In words.

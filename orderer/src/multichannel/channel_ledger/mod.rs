@@ -13,7 +13,7 @@ use configtx::Bundle;
 use consensus::{ConsenterMetadata, WriteError};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use ledger::{BlockReader, BlockStore, RepairError, SegmentRepair, UnreadableBlock};
+use ledger::{BlockReader, BlockStore, ReadError, RepairError, SegmentRepair, UnreadableBlock};
 use parking_lot::Mutex;
 use protos::block::{self, Hash};
 use protos::wire::common::Block;
@@ -201,8 +201,10 @@ impl Appender for ChannelLedger {
     }
 
     fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, String> {
-        let read = self.view.reader().get(number);
-        read.map_err(|error| error.to_string())
+        match self.view.reader().get(number) {
+            Err(ReadError::Pruned { .. }) => Ok(None),
+            read => read.map_err(|error| error.to_string()),
+        }
     }
 
     fn append(

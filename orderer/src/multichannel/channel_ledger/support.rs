@@ -17,6 +17,7 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, ConfigSeq, Envelope, Height, block};
 
 use super::ChannelLedger;
+use crate::cluster::catchup::Appender;
 use crate::processor::{self, ProcessError, Verdict, config_update};
 
 impl ChannelLedger {
@@ -138,7 +139,7 @@ impl ConsenterSupport for ChannelLedger {
     }
 
     fn block(&self, number: BlockNumber) -> Result<Option<Block>, String> {
-        let read = self.reader().get(number).map_err(|error| error.to_string())?;
+        let read = Appender::block(self, number)?;
         let decoded = read.map(|sealed| sealed.decode()).transpose();
         decoded.map_err(|error| error.to_string())
     }

@@ -97,8 +97,11 @@ impl BlockCheck {
         }
         let channel = self.channels.pop_front()?;
         let view = view(&channel)?;
-        let left = view.reader().height().0;
-        let next = BlockNumber(rand::random_range(0..left.max(1)));
+        let reader = view.reader();
+        let (first, kept) = (reader.first().0, reader.kept().len() as u64);
+        let in_segments = reader.height().0.saturating_sub(first);
+        let next = BlockNumber(first + rand::random_range(0..in_segments.max(1)));
+        let left = in_segments + kept;
         Some((Rest { channel, next, left }, view))
     }
 }
@@ -107,15 +110,21 @@ impl Rest {
     /// Reads until a step is full; how many bytes.
     fn read(&mut self, reader: &BlockReader) -> u64 {
         let (height, mut bytes) = (reader.height().next_number(), 0);
+        let (first, kept) = (reader.first(), reader.kept());
         for _ in 0..STEP_BLOCKS_MAX {
             if self.left == 0 || bytes >= STEP_BYTES {
                 break;
             }
+            if self.next >= height {
+                self.next = BlockNumber::GENESIS;
+            }
+            if self.next < first {
+                let behind = kept.partition_point(|number| *number < self.next);
+                self.next = kept.get(behind).copied().unwrap_or(first);
+            }
             bytes += reader.check(self.next).map_or(0, |len| len as u64);
             self.left -= 1;
-            self.next = Some(self.next.next())
-                .filter(|next| *next < height)
-                .unwrap_or_default();
+            self.next = self.next.next();
         }
         bytes
     }
@@ -157,7 +166,7 @@ mod tests {
             }
             assert_eq!(steps.iter().sum::<u64>(), total, "from block {first}");
             assert!(steps.iter().all(|bytes| *bytes < 2 * STEP_BYTES), "{steps:?}");
-            assert_eq!(rest.next, BlockNumber(first));
+            assert_eq!(rest.next.0 % 20, first);
         }
     }
 }

@@ -1,0 +1,199 @@
+//! What an archive has of one segment: an object with its blocks, and a manifest that says where they are in it.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use protos::block::{Hash, data_hash};
+use protos::{BlockNumber, SealedBlock, block_file};
+use serde::{Deserialize, Serialize};
+
+use crate::reader::Segment;
+
+const VERSION: u32 = 1;
+const SUFFIX: &str = ".json";
+
+/// The beginning of a header hash: enough to tell chains apart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ShortHash(u64);
+
+impl ShortHash {
+    pub(super) fn of(hash: &[u8]) -> Self {
+        Self(hash.first_chunk().copied().map_or(0, u64::from_be_bytes))
+    }
+}
+
+/// A segment of one chain. It is the name of its manifest, so that a listing is enough to follow a chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Span {
+    pub(super) segment: Segment,
+    /// Of the block before the first one; zero before block 0.
+    pub(super) previous: ShortHash,
+    pub(super) last: ShortHash,
+}
+
+impl Span {
+    pub(super) fn name(&self) -> String {
+        let (previous, last) = (self.previous.0, self.last.0);
+        format!("{}-{previous:016x}-{last:016x}{SUFFIX}", numbers(self.segment))
+    }
+
+    pub(super) fn parse(name: &str) -> Option<Self> {
+        let mut fields = name.strip_suffix(SUFFIX)?.split('-');
+        let mut next = |radix| u64::from_str_radix(fields.next()?, radix).ok();
+        let span = Self {
+            segment: Segment {
+                first: BlockNumber(next(10)?),
+                end: BlockNumber(next(10)?).next(),
+            },
+            previous: ShortHash(next(16)?),
+            last: ShortHash(next(16)?),
+        };
+        (span.segment.first < span.segment.end && span.name() == name).then_some(span)
+    }
+}
+
+fn numbers(segment: Segment) -> String {
+    format!("{:020}-{:020}", segment.first.0, segment.end.0.saturating_sub(1))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Manifest {
+    version: u32,
+    pub(super) object: String,
+    first: u64,
+    last: u64,
+    previous_hash: String,
+    last_hash: String,
+    pub(super) parts: Vec<Part>,
+}
+
+/// Whole blocks in a row, which are read and checked together.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Part {
+    pub(super) first: u64,
+    offset: u64,
+    bytes: u64,
+    sha256: String,
+}
+
+impl Manifest {
+    pub(super) fn parse(bytes: &[u8], span: &Span) -> Result<Self, String> {
+        let manifest: Self = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+        if manifest.version != VERSION {
+            return Err(format!("it has version {}", manifest.version));
+        }
+        let begins = manifest.parts.first().map(|part| part.first);
+        let is_named = manifest.object == object_name(span.segment, &manifest.parts);
+        if begins != Some(span.segment.first.0) || !is_named {
+            return Err("it is not that of these blocks".to_owned());
+        }
+        Ok(manifest)
+    }
+
+    pub(super) fn part_of(&self, number: BlockNumber) -> Option<&Part> {
+        self.parts.iter().rfind(|part| part.first <= number.0)
+    }
+}
+
+/// Named by its content: copies of a segment differ in their signatures, between nodes and after a repair.
+fn object_name(segment: Segment, parts: &[Part]) -> String {
+    let content = data_hash(parts.iter().map(|part| part.sha256.as_bytes()));
+    format!("{}-{:016x}.blocks", numbers(segment), ShortHash::of(&content).0)
+}
+
+impl Part {
+    pub(super) fn range(&self) -> Range<u64> {
+        self.offset..self.offset.saturating_add(self.bytes)
+    }
+
+    /// The blocks in `bytes`, which were read from its range.
+    pub(super) fn blocks(&self, mut bytes: Bytes) -> Result<Vec<SealedBlock>, String> {
+        if sha256(&bytes) != self.sha256 {
+            return Err(format!(
+                "the bytes from {} on are not those that were written",
+                self.offset
+            ));
+        }
+        let mut blocks = Vec::new();
+        while !bytes.is_empty() {
+            let due = self.first.saturating_add(blocks.len() as u64);
+            let block = next_block(&mut bytes).filter(|block| block.number().0 == due);
+            blocks.push(block.ok_or_else(|| format!("block {due} is not in its place"))?);
+        }
+        Ok(blocks)
+    }
+}
+
+fn next_block(bytes: &mut Bytes) -> Option<SealedBlock> {
+    let len = usize::try_from(block_file::number(bytes)?).ok()?;
+    let record = (len <= bytes.len()).then(|| bytes.split_to(len))?;
+    SealedBlock::seal(&block_file::read(record)?).ok()
+}
+
+fn sha256(bytes: &[u8]) -> String {
+    hex::encode(data_hash([bytes]))
+}
+
+/// Makes the object of a segment, in memory: a store takes an object whole if it must not replace one.
+pub(super) struct ObjectBuilder {
+    part_bytes: usize,
+    bytes: Vec<u8>,
+    /// First block and offset of each part.
+    starts: Vec<(u64, usize)>,
+    previous_hash: String,
+    last_hash: Hash,
+}
+
+impl ObjectBuilder {
+    pub(super) fn new(part_bytes: usize) -> Self {
+        Self {
+            part_bytes,
+            bytes: Vec::new(),
+            starts: Vec::new(),
+            previous_hash: String::new(),
+            last_hash: Hash::default(),
+        }
+    }
+
+    /// None if it is no block.
+    pub(super) fn push(&mut self, block: &SealedBlock) -> Option<()> {
+        let offset = self.bytes.len();
+        if self.starts.is_empty() {
+            self.previous_hash = hex::encode(block.previous_hash());
+        }
+        if self
+            .starts
+            .last()
+            .is_none_or(|(_, start)| offset - start >= self.part_bytes)
+        {
+            self.starts.push((block.number().0, offset));
+        }
+        self.bytes
+            .extend_from_slice(&block_file::record(&block.decode().ok()?));
+        self.last_hash = *block.hash();
+        Some(())
+    }
+
+    pub(super) fn finish(self, segment: Segment) -> (Manifest, Bytes) {
+        let ends = self.starts.iter().skip(1).map(|(_, offset)| *offset);
+        let parts = self.starts.iter().zip(ends.chain([self.bytes.len()]));
+        let parts = parts.map(|(&(first, offset), end)| Part {
+            first,
+            offset: offset as u64,
+            bytes: (end - offset) as u64,
+            sha256: sha256(&self.bytes[offset..end]),
+        });
+        let parts: Vec<_> = parts.collect();
+        let manifest = Manifest {
+            version: VERSION,
+            object: object_name(segment, &parts),
+            first: segment.first.0,
+            last: segment.end.0.saturating_sub(1),
+            previous_hash: self.previous_hash,
+            last_hash: hex::encode(self.last_hash),
+            parts,
+        };
+        (manifest, self.bytes.into())
+    }
+}

@@ -1,0 +1,63 @@
+//! The seam to where an archive is kept, and the one for folders.
+
+use std::fmt;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protos::ChannelId;
+
+use crate::disk::{Directory, clear};
+
+/// Objects that never change, by channel and name. Calls block.
+pub trait ObjectStore: Send + Sync + fmt::Debug {
+    /// Stores an object, whole and durably. [`io::ErrorKind::AlreadyExists`] leaves the one that has the name.
+    fn create(&self, channel: &ChannelId, name: &str, bytes: Bytes) -> io::Result<()>;
+
+    /// The bytes of `range`, or fewer where the object ends. [`io::ErrorKind::NotFound`] if there is none.
+    fn read(&self, channel: &ChannelId, name: &str, range: Range<u64>) -> io::Result<Bytes>;
+
+    fn list(&self, channel: &ChannelId) -> io::Result<Vec<String>>;
+}
+
+/// A folder with one for each channel in it. It is never made here: if it is missing, its disk may not be mounted.
+#[derive(Debug)]
+pub struct FolderStore(pub Arc<dyn Directory>);
+
+impl ObjectStore for FolderStore {
+    fn create(&self, channel: &ChannelId, name: &str, bytes: Bytes) -> io::Result<()> {
+        let folder = self.0.folder(channel.as_str())?;
+        self.0.sync_dir()?;
+        if folder.open(name).is_ok() {
+            folder.sync_dir()?;
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        let unfinished = format!("{name}.tmp");
+        clear(&*folder, &unfinished);
+        let file = folder.create(&unfinished)?;
+        let written = file.write_at(0, &[&bytes]).and_then(|()| file.sync());
+        written.inspect_err(|_| clear(&*folder, &unfinished))?;
+        folder.rename(&unfinished, name)?;
+        folder.sync_dir()
+    }
+
+    fn read(&self, channel: &ChannelId, name: &str, range: Range<u64>) -> io::Result<Bytes> {
+        let file = self.0.folder(channel.as_str())?.open(name)?;
+        let len = range.end.min(file.len()?).saturating_sub(range.start);
+        let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+        let count = file.read_at(range.start, &mut bytes)?;
+        bytes.truncate(count);
+        Ok(bytes.into())
+    }
+
+    fn list(&self, channel: &ChannelId) -> io::Result<Vec<String>> {
+        if self.0.list()?.iter().all(|entry| entry.name != channel.as_str()) {
+            return Ok(Vec::new());
+        }
+        let folder = self.0.folder(channel.as_str())?;
+        // A process may have been killed before its sync. One that may only read cannot do it.
+        let _ = folder.sync_dir();
+        Ok(folder.list()?.into_iter().map(|entry| entry.name).collect())
+    }
+}

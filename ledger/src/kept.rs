@@ -1,0 +1,112 @@
+//! What a pruned chain has below its first segment file: a mark, and single blocks.
+//!
+//! ```text
+//! blocks-<first>.v1-first   empty; all blocks from <first> on are in segment files
+//! kept-<n>.v1               one record, of a block below <first>
+//! ```
+//!
+//! The mark is named like a segment file of another version. So a program that knows no pruning refuses the folder, and does not
+//! take it for a damaged one.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use protos::{BlockNumber, Height, SealedBlock};
+
+use crate::disk::{Directory, clear};
+use crate::reader::ReadError;
+use crate::segment::record::Head;
+use crate::segment::recover::{Damage, ReadFault, read_head, read_record};
+use crate::segment::{self, Listing};
+
+/// The name of a kept block until it is durable.
+const UNFINISHED: &str = "kept.tmp";
+
+pub(crate) fn file_name(number: BlockNumber) -> String {
+    format!("kept-{:020}.v1", number.0)
+}
+
+/// The block that a file of this name holds.
+pub(crate) fn number_of(name: &str) -> Option<BlockNumber> {
+    let number = BlockNumber(name.strip_prefix("kept-")?.strip_suffix(".v1")?.parse().ok()?);
+    (file_name(number) == name).then_some(number)
+}
+
+pub(crate) fn mark_name(first: BlockNumber) -> String {
+    format!("{}-first", segment::file_name(first))
+}
+
+pub(crate) fn read(folder: &dyn Directory, block: BlockNumber) -> Result<SealedBlock, ReadError> {
+    let name = file_name(block);
+    let read = || {
+        let file = folder.open(&name)?;
+        let head = read_head(&*file, 0)?;
+        read_record(&*file, 0, head.record_bytes(), block)
+    };
+    read().map_err(|fault| {
+        let file = folder.path().join(&name);
+        match fault {
+            ReadFault::Disk(source) => ReadError::Disk { block, file, source },
+            ReadFault::Record(fault) => ReadError::Damaged(Damage {
+                file,
+                offset: 0,
+                block,
+                fault,
+            }),
+        }
+    })
+}
+
+/// Its name is durable with the next sync of the folder.
+pub(crate) fn write(folder: &dyn Directory, block: &SealedBlock) -> io::Result<()> {
+    let number = block.number();
+    let head = Head::of(number, Height(number.0), block.bytes());
+    let head = head.ok_or_else(|| io::Error::other("the block is too long"))?;
+    clear(folder, UNFINISHED);
+    let file = folder.create(UNFINISHED)?;
+    file.write_at(0, &[&head.encode(), block.bytes()])?;
+    file.sync()?;
+    folder.rename(UNFINISHED, &file_name(number))
+}
+
+/// Moves the mark from `old` to `new`, after the kept blocks are durable. Durable when it returns.
+pub(crate) fn mark(folder: &dyn Directory, old: BlockNumber, new: BlockNumber) -> io::Result<()> {
+    folder.sync_dir()?;
+    match folder.create(&mark_name(new)) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+        _ => folder.sync_dir()?,
+    }
+    clear(folder, &mark_name(old));
+    Ok(())
+}
+
+/// Deletes what a pruning has left that a crash interrupted. What cannot be deleted is never read.
+pub(crate) fn finish_pruning(folder: &dyn Directory, listing: &Listing) -> io::Result<()> {
+    if listing.first > BlockNumber::GENESIS {
+        // The mark may be that of a process that was killed before its sync.
+        folder.sync_dir()?;
+    }
+    listing.leftovers.iter().for_each(|name| clear(folder, name));
+    Ok(())
+}
+
+/// Which of the blocks from `first - 1` to `end - 1` stay when those before `end` go: each config block and the one before it, by
+/// which a chain is verified; blocks 0 and 1, which identify it; and the one that block `end` links to.
+pub(crate) fn to_keep<E>(
+    first: BlockNumber,
+    end: BlockNumber,
+    mut last_config: impl FnMut(BlockNumber) -> Result<BlockNumber, E>,
+) -> Result<BTreeSet<BlockNumber>, E> {
+    let mut at = end.0.saturating_sub(1);
+    let mut keep = BTreeSet::from([0, 1, at]);
+    loop {
+        let config = last_config(BlockNumber(at))?.0.min(at);
+        at = config.saturating_sub(1);
+        keep.extend([config, at]);
+        if config <= first.0 {
+            break;
+        }
+    }
+    let range = first.0.saturating_sub(1)..end.0;
+    Ok(keep.range(range).copied().map(BlockNumber).collect())
+}

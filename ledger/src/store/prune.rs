@@ -1,0 +1,74 @@
+//! Deletes the oldest segment files of a chain.
+//!
+//! The order is: the blocks that stay are copied and synced; the mark is made and synced; the files are deleted. So a crash leaves
+//! the chain as it was, or pruned with files that the next start deletes.
+
+use std::io;
+
+use protos::{BlockNumber, SealedBlock, block};
+
+use super::BlockStore;
+use crate::disk::clear;
+use crate::kept;
+use crate::reader::ReadError;
+use crate::segment::file_name;
+
+/// Why blocks were not pruned. All of them can still be read.
+#[derive(Debug, thiserror::Error)]
+pub enum PruneError {
+    #[error("no segment file with blocks begins with block {0}")]
+    NoSegment(BlockNumber),
+    /// A block that has to stay, or that says which ones have to.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error("block {0} does not say which config it was made under")]
+    NoLastConfig(BlockNumber),
+    #[error("cannot write the blocks that stay: {0}")]
+    Disk(#[from] io::Error),
+}
+
+impl BlockStore {
+    /// Deletes the segment files before the one that begins with block `end`. Of their blocks these stay: 0 and 1, each config block
+    /// and the one before it, and the one before `end`. The height does not change.
+    pub fn prune(&mut self, end: BlockNumber) -> Result<(), PruneError> {
+        let reader = self.reader();
+        let (first, segments) = (reader.first(), self.shared.locator.segments());
+        if end <= first {
+            return Ok(());
+        }
+        if !segments.contains(&end) || end.0 >= self.height().0 {
+            return Err(PruneError::NoSegment(end));
+        }
+        let mut keep = kept::to_keep(first, end, |number| self.last_config(number))?;
+        for number in keep.range(first..) {
+            kept::write(&*self.folder, &self.shared.read_any(*number)?)?;
+        }
+        kept::mark(&*self.folder, first, end)?;
+        let linked_to = first.0.checked_sub(1).map(BlockNumber);
+        let unneeded = linked_to.filter(|number| !keep.contains(number));
+        self.shared.begin_with(end, keep.split_off(&first), unneeded);
+        for segment in segments.into_iter().filter(|segment| *segment < end) {
+            clear(&*self.folder, &file_name(segment));
+            self.shared.close_file(segment);
+        }
+        if let Some(number) = unneeded {
+            clear(&*self.folder, &kept::file_name(number));
+        }
+        Ok(())
+    }
+
+    /// Writes a [kept](crate::BlockReader::kept) block anew, durably. It must have been verified.
+    pub fn replace_kept(&mut self, block: &SealedBlock) -> io::Result<()> {
+        kept::write(&*self.folder, block)?;
+        self.folder.sync_dir()
+    }
+
+    fn last_config(&self, number: BlockNumber) -> Result<BlockNumber, PruneError> {
+        if number == BlockNumber::GENESIS {
+            return Ok(number);
+        }
+        let decoded = self.shared.read_any(number)?.decode().ok();
+        let named = decoded.and_then(|decoded| block::last_config(&decoded).ok());
+        named.ok_or(PruneError::NoLastConfig(number))
+    }
+}
