@@ -173,6 +173,13 @@ FileLedger:
   Prefix:
   # How many bytes of blocks are read a second to find damage on the disk; 0: none.
   CheckRate: 1 MB
+  # A file of blocks is closed at this size. Only closed files are archived and pruned.
+  SegmentSize: 64 MB
+  # How much of each channel stays on the disk at least: 30d, 500 GB or 100000 blocks. Empty: everything.
+  Retain:
+  # Where closed files are copied to, and pruned blocks are served from: a folder, or s3://, gs:// or
+  # az://BUCKET/PREFIX. See docs/operating/retention.md.
+  Archive:
 
 # Every request is written to a file of its own in these folders. For finding mistakes only.
 Debug:

@@ -29,6 +29,14 @@ groups:
           summary: "{{ $labels.instance }} cannot read a block of channel {{ $labels.channel }}, and no other node sends it"
           runbook: troubleshoot.md#blockdamaged
 
+      - alert: RetentionStalled
+        expr: ordain_ledger_retention_stalled == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot archive or prune channel {{ $labels.channel }}"
+          runbook: troubleshoot.md#retentionstalled
+
       - alert: NoQuorum
         expr: max by (channel) (ordain_raft_quorum_have) < max by (channel) (ordain_raft_quorum_need)
         for: 30s

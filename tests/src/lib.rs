@@ -20,6 +20,7 @@
 //! | `compatibility` | documents against sources: rules and their tests, crate edges, links, texts of messages |
 //! | `root` | cut links, full disks, an installation; needs root |
 //! | `ethereum` | ether that comes to a channel and leaves it again, with a real Ethereum node; needs `anvil` |
+//! | `s3` | an archive on a real S3 server that fails in several ways; needs `weed` |
 //!
 //! `tests/benches` measures; the head of each file says what, and how it is called.
 //!

@@ -94,7 +94,7 @@ fn a_forgotten_channel_has_no_entry_and_others_keep_theirs() {
         let other = ChannelId::parse("other").unwrap();
         index.insert(&other, BlockNumber(0), &[location(0)]).unwrap();
         index.forget(&channel()).unwrap();
-        assert_eq!(entries(index), []);
+        assert_eq!(entries(index), [0_u64; 0]);
         assert_eq!(index.height(&other).unwrap(), Height(1));
     });
 }

@@ -3,6 +3,7 @@
 //! The order is: the blocks that stay are copied and synced; the mark is made and synced; the files are deleted. So a crash leaves
 //! the chain as it was, or pruned with files that the next start deletes.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use protos::{BlockNumber, SealedBlock, block};
@@ -10,7 +11,7 @@ use protos::{BlockNumber, SealedBlock, block};
 use super::BlockStore;
 use crate::disk::clear;
 use crate::kept;
-use crate::reader::ReadError;
+use crate::reader::{BlockReader, ReadError};
 use crate::segment::file_name;
 
 /// Why blocks were not pruned. All of them can still be read.
@@ -39,7 +40,7 @@ impl BlockStore {
         if !segments.contains(&end) || end.0 >= self.height().0 {
             return Err(PruneError::NoSegment(end));
         }
-        let mut keep = kept::to_keep(first, end, |number| self.last_config(number))?;
+        let mut keep = reader.to_keep(end)?;
         for number in keep.range(first..) {
             kept::write(&*self.folder, &self.shared.read_any(*number)?)?;
         }
@@ -62,12 +63,19 @@ impl BlockStore {
         kept::write(&*self.folder, block)?;
         self.folder.sync_dir()
     }
+}
+
+impl BlockReader {
+    /// The blocks that [`BlockStore::prune`] would keep of those before `end`, from the one before the first on.
+    pub fn to_keep(&self, end: BlockNumber) -> Result<BTreeSet<BlockNumber>, PruneError> {
+        kept::to_keep(self.first(), end, |number| self.last_config(number))
+    }
 
     fn last_config(&self, number: BlockNumber) -> Result<BlockNumber, PruneError> {
         if number == BlockNumber::GENESIS {
             return Ok(number);
         }
-        let decoded = self.shared.read_any(number)?.decode().ok();
+        let decoded = self.get(number)?.and_then(|block| block.decode().ok());
         let named = decoded.and_then(|decoded| block::last_config(&decoded).ok());
         named.ok_or(PruneError::NoLastConfig(number))
     }

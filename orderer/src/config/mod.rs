@@ -10,6 +10,7 @@
 //! | [`locate`] | finds the file |
 //! | [`cluster`] | settings for messages between orderers |
 //! | [`metrics`] | how metrics are exposed |
+//! | `retention` | which blocks stay on the disk, and where the others go |
 //! | `assemble` | builds [`Config`], and checks relations between keys |
 //!
 //! Names, defaults and empty values are the reference's (`docs/spec/behaviour.md` §10.1, §10.2, `docs/spec/dropin.md` §1.1).
@@ -21,6 +22,7 @@ pub mod cluster;
 pub mod keys;
 mod locate;
 pub mod metrics;
+mod retention;
 
 #[cfg(test)]
 mod sample;
@@ -40,6 +42,7 @@ pub use ::settings::{
 };
 pub use cluster::{Backoff, ClusterListener, ClusterSettings, Consensus, Replication};
 pub use locate::locate;
+pub use retention::{ArchiveLocation, Cloud, Window};
 
 /// Why there is no [`Config`]. Ends the process with exit status 1.
 #[derive(Debug, thiserror::Error)]
@@ -189,6 +192,11 @@ pub struct FileLedger {
     pub location: PathBuf,
     /// How many bytes of blocks are read a second to find damage; 0: none. Default 1 MB.
     pub check_rate: u64,
+    /// Size at which a file of blocks is closed. Default 64 MB.
+    pub segment_bytes: u64,
+    /// The blocks of each channel that stay on the disk; none: all.
+    pub retain: Option<Window>,
+    pub archive: Option<ArchiveLocation>,
 }
 
 /// Section `Admin`: the listener of the channel participation API.

@@ -14,7 +14,8 @@ use super::places;
 use super::report::Finding;
 use crate::cluster::Cluster;
 use crate::cluster::catchup::Puller;
-use crate::config::{Config, Environment, Listen, ServerTls};
+use crate::config::{ArchiveLocation, Config, Environment, Listen, ServerTls};
+use crate::server::archive;
 use crate::server::expiry::{files, warnings::ExpiryWarnings};
 use crate::server::foreign;
 use crate::server::local_msp;
@@ -32,6 +33,7 @@ pub(super) fn all(config: &Config, environment: &Environment) -> Vec<Finding> {
     findings.extend(listeners(config));
     findings.push(calls(config));
     findings.extend(folders(config));
+    findings.extend(config.ledger.archive.as_ref().map(archive));
     findings.extend(dates(config));
     findings.extend(tls_files::warnings(config).into_iter().map(Finding::warning));
     findings.extend(names::certificates_without_names(config));
@@ -194,6 +196,25 @@ fn folders(config: &Config) -> Vec<Finding> {
         );
     }
     findings
+}
+
+/// A node starts although its archive is away.
+fn archive(location: &ArchiveLocation) -> Finding {
+    let key = "FileLedger.Archive";
+    match (location, archive::open(location)) {
+        (_, Err(error)) => Finding::problem(format!("{key}: {error}")),
+        (ArchiveLocation::Bucket { name, .. }, Ok(_)) => Finding::ok(format!(
+            "{key}: bucket {name}; ordain channel info tells whether the running node reaches it"
+        )),
+        (ArchiveLocation::Folder(folder), Ok(_)) if folder.exists() => {
+            let unusable = places::unusable(key, folder).map(|finding| Finding::warning(finding.text));
+            unusable.unwrap_or_else(|| places::folder(key, folder))
+        }
+        (ArchiveLocation::Folder(folder), Ok(_)) => Finding::warning(format!(
+            "{key}: {} does not exist, so nothing is archived or pruned; make it, or mount its disk",
+            folder.display()
+        )),
+    }
 }
 
 /// The warnings about certificates that the node would log, one for each: listeners often share theirs.

@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use protos::{ChannelId, ConsenterId};
 
 use crate::cluster::catchup::Appender;
+use crate::cluster::catchup::holder::Wanted;
 use crate::cluster::onboarding::{FollowerEnd, FollowerState, FollowerStatus, Gap, Host, JoinBlock};
 
 /// Connects channels to the other orderers.
@@ -49,6 +50,11 @@ pub trait ClusterServices: Send + Sync {
     /// them.
     fn fetch_gap(&self, _gap: Gap) -> BoxFuture<'static, Result<(), String>> {
         async { Err("there is no other orderer to ask".to_owned()) }.boxed()
+    }
+
+    /// The address of another orderer that serves these blocks.
+    fn find_holder(&self, _wanted: Wanted) -> BoxFuture<'static, Option<String>> {
+        async { None }.boxed()
     }
 
     /// Starts a follower. Must be called within a `tokio` runtime, which then runs it.

@@ -16,6 +16,7 @@
 //! | `block_writer`, [`writer_pool`] | how blocks get to the disk, and the threads for it |
 //! | [`disk_space`] | pauses intake while the disk is full |
 //! | [`damage`], [`repair`] | blocks that cannot be read, and how they are replaced by those of other orderers |
+//! | [`retention`] | archives and prunes old blocks, and reads them back |
 //! | [`node_context`] | [`NodeContext`]: what all channels share |
 //! | [`proposals`] | checks what other consenters propose |
 //! | [`membership`] | whether a config lists this node as a consenter |
@@ -46,6 +47,7 @@ pub mod node_context;
 pub mod proposals;
 pub mod refused;
 pub mod repair;
+pub mod retention;
 pub mod view;
 pub mod writer_pool;
 

@@ -11,6 +11,7 @@ use super::damage::RepairSignal;
 use super::disk_space::DiskSpace;
 use super::proposals::ProposalChecks;
 use super::refused::Reports;
+use super::retention::Retention;
 use super::writer_pool::WriterPool;
 use crate::metrics::Metrics;
 use crate::telemetry::Telemetry;
@@ -38,6 +39,7 @@ pub struct NodeContext {
     pub cluster: Arc<dyn ClusterServices>,
     /// Tells that a block cannot be read.
     pub damage: RepairSignal,
+    pub retention: Arc<Retention>,
     pub metrics: Arc<Metrics>,
     /// Exports traces, if that is enabled.
     pub telemetry: Option<Telemetry>,
@@ -62,6 +64,7 @@ impl NodeContext {
             consenters: consenters.into(),
             cluster: Arc::new(Standalone::default()),
             damage: RepairSignal::default(),
+            retention: Retention::new(None, None),
             metrics: Arc::default(),
             telemetry: None,
         }

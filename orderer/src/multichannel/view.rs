@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use super::damage::DamagedBlocks;
 use super::node_context::NodeContext;
 use super::refused::{self, RefusedConfig};
+use super::retention::ChannelRetention;
 use crate::processor::Rules;
 
 /// One channel's config in force, and its blocks.
@@ -28,6 +29,7 @@ pub struct View {
     /// The last known result of [`newest_hash`](Self::newest_hash).
     newest_hash: Mutex<Option<(BlockNumber, Hash)>>,
     damage: Arc<DamagedBlocks>,
+    retention: Arc<ChannelRetention>,
 }
 
 /// The newest block of a channel.
@@ -102,6 +104,7 @@ impl View {
             heights: watch_heights(&reader, last_block.clone()),
             last_block,
             newest_hash: Mutex::default(),
+            retention: ChannelRetention::new(&node.retention, reader.clone()),
             reader,
             damage,
         })
@@ -140,6 +143,11 @@ impl View {
     /// Blocks that cannot be read.
     pub fn damage(&self) -> &Arc<DamagedBlocks> {
         &self.damage
+    }
+
+    /// Blocks that have left the disk.
+    pub fn retention(&self) -> &Arc<ChannelRetention> {
+        &self.retention
     }
 
     /// The durable height, as it grows.

@@ -137,6 +137,7 @@ fn sample_channel(
     counted
         .member(&families.ordain.channels.damaged, &[])
         .set_flag(damage.is_some());
+    sample_retention(counted, families, channel, info);
     let cluster = match &*channel.role() {
         ChannelRole::Chain { chain, .. } => {
             let status = chain.status();
@@ -164,6 +165,28 @@ fn sample_channel(
         }
         None => forget_consensus(families, channel.id().as_str()),
     }
+}
+
+fn sample_retention(
+    counted: &ChannelMetrics,
+    families: &Families,
+    channel: &ChainSupport,
+    info: &ChannelInfo,
+) {
+    let (families, retention) = (&families.ordain.channels, info.retention.as_ref());
+    let first = retention.map_or(0, |retention| retention.first.0);
+    counted.member(&families.first_block, &[]).set_count(first);
+    let archived = retention.and_then(|retention| retention.archived.as_ref());
+    let archived = archived.map_or(0, |blocks| blocks.end.0);
+    counted.member(&families.archived_height, &[]).set_count(archived);
+    let is_stalled = retention.is_some_and(|retention| retention.trouble.is_some());
+    counted
+        .member(&families.retention_stalled, &[])
+        .set_flag(is_stalled);
+    let missing = channel
+        .view()
+        .map_or(0, |view| view.retention().missing_requests());
+    counted.member(&families.missing_requests, &[]).raise_to(missing);
 }
 
 /// The load of a follower: blocks that it still has to fetch.
@@ -291,6 +314,7 @@ mod tests {
             height: Height(5),
             consensus: None,
             reason: None,
+            retention: None,
         };
         let cluster = ClusterStatus {
             id: ConsenterId(2),

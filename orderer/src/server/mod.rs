@@ -15,6 +15,7 @@
 //! | `listeners`, [`routes`] | the listeners, and the services behind their gRPC methods |
 //! | `peer_network` | the other orderers, for the channels |
 //! | `authorities` | TLS authorities from the channels' configs |
+//! | [`archive`] | the folder or bucket that old blocks go to |
 //! | `gauges` | metrics that are read from the node |
 //! | [`signals`], `running_node`, [`report`] | signals of the process, and what the node does on them |
 //! | [`shutdown`] | the order of stopping |
@@ -27,6 +28,7 @@
 //!
 //! Not here: settings, logging and exit codes, which are the binary's.
 
+pub mod archive;
 mod authorities;
 pub mod disk_guard;
 pub mod expiry;
@@ -81,6 +83,8 @@ pub enum RunError {
     LocalMsp(#[from] LocalMspError),
     #[error("FileLedger.Location: {0}")]
     Manager(#[from] OpenError),
+    #[error("FileLedger.Archive: {0}")]
+    Archive(std::io::Error),
     /// A folder of a reference orderer.
     #[error(transparent)]
     Foreign(#[from] ForeignError),

@@ -18,7 +18,7 @@ use super::listeners::{
 };
 use super::peer_network::PeerNetwork;
 use super::running_node::{Listener, RunningNode};
-use super::{LOGGER, RunError, authorities};
+use super::{LOGGER, RunError, archive, authorities};
 use crate::api::deliver::memory_budget::MemoryBudget;
 use crate::cluster::catchup::Puller;
 use crate::cluster::{Cluster, Step};
@@ -30,6 +30,7 @@ use crate::multichannel::consenters::NodeConsenters;
 use crate::multichannel::manager::Manager;
 use crate::multichannel::refused::Reports;
 use crate::multichannel::repair;
+use crate::multichannel::retention::{self, Retention};
 use crate::server::disk_guard;
 use crate::server::expiry;
 use crate::server::foreign;
@@ -151,6 +152,7 @@ impl Node {
         expiry::start(config, &manager, own.clone());
         disk_guard::start(config, &manager);
         repair::start(&manager, config.ledger.check_rate);
+        retention::start(&manager);
         Ok(Self {
             manager,
             cluster,
@@ -282,14 +284,20 @@ fn open_manager(
     common: Common,
 ) -> Result<Manager, RunError> {
     let reports = Reports::below(&config.ledger.location);
+    let archive = config.ledger.archive.as_ref().map(archive::open).transpose();
     let node = NodeContext {
+        retention: Retention::new(config.ledger.retain, archive.map_err(RunError::Archive)?),
         no_expiration_checks: config.general.authentication.no_expiration_checks,
         cluster: Arc::new(network),
         metrics: common.metrics,
         telemetry: common.telemetry,
         ..NodeContext::standalone(identity, reports, common.consenters)
     };
-    Ok(Manager::open(&LedgerOptions::at(&config.ledger.location), node)?)
+    let options = LedgerOptions {
+        segment_bytes_max: config.ledger.segment_bytes,
+        ..LedgerOptions::at(&config.ledger.location)
+    };
+    Ok(Manager::open(&options, node)?)
 }
 
 /// Sends metrics to a statsd server, if that is enabled.

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use protos::{ChannelId, ConsenterId};
 
 use crate::cluster::Cluster;
+use crate::cluster::catchup::holder::{self, Wanted};
 use crate::cluster::catchup::{Appender, ChannelSource, Puller};
 use crate::cluster::onboarding::{self, FollowerEnd, FollowerStatus, Gap, gap};
 use crate::multichannel::cluster_services::{ClusterServices, Follower, FollowerSpec, NoClusterIdentity};
@@ -55,6 +56,10 @@ impl ClusterServices for PeerNetwork {
 
     fn fetch_gap(&self, gap: Gap) -> BoxFuture<'static, Result<(), String>> {
         gap::fetch(Arc::clone(&self.puller), gap).boxed()
+    }
+
+    fn find_holder(&self, wanted: Wanted) -> BoxFuture<'static, Option<String>> {
+        holder::find(Arc::clone(&self.puller), wanted).boxed()
     }
 
     fn follow(&self, spec: FollowerSpec) -> Arc<dyn Follower> {

@@ -12,6 +12,7 @@
 //! | `wiped` | nodes that lost their data or their log |
 //! | `copied` | nodes on copies of their data folders |
 //! | `damaged` | blocks that are damaged on one disk |
+//! | `pruned` | old blocks that leave the disk, with archives and without |
 //! | `damaged_log` | damaged raft logs |
 //! | `random_damage` | any file of a member, damaged in any way |
 //! | `bft` | four members of which one is dead, late or a liar |
@@ -48,6 +49,7 @@ mod listeners;
 mod many;
 mod membership;
 mod migration;
+mod pruned;
 mod quorum;
 mod random_damage;
 mod refused;
@@ -80,6 +82,7 @@ fn main() -> ExitCode {
         bft_fabric::two_of_each_program_lead_in_turn_as_each_is_killed_under_load,
         bft_fabric::a_member_of_each_program_is_removed_and_added_through_the_other_under_load,
         bft_fabric::a_channel_of_both_programs_goes_from_raft_to_bft,
+        pruned::fabrics_orderer_catches_up_past_pruned_members,
         bft_fabric::a_stopped_channel_of_fabrics_goes_on_with_our_nodes,
     ];
     let with_fabric = with_fabric.map(|case| case.only_if(Program::other().is_some()));
@@ -129,6 +132,14 @@ fn main() -> ExitCode {
         wiped::a_wiped_node_does_not_vote_and_the_command_mends_it,
         wiped::a_node_that_lost_its_log_does_not_vote_and_the_command_mends_it,
         wiped::checkpoints_that_were_deleted_are_made_again,
+        pruned::raft_members_with_archives_serve_the_whole_chain_after_they_were_killed,
+        pruned::bft_members_with_archives_serve_the_whole_chain_after_they_were_killed,
+        pruned::while_the_archive_is_away_nothing_is_pruned_and_the_node_says_so,
+        pruned::a_lone_node_repairs_damaged_blocks_from_its_archive,
+        pruned::a_newcomer_catches_up_past_pruned_members_from_the_complete_one,
+        pruned::members_without_archives_never_prune_the_last_copy,
+        pruned::an_absent_member_holds_blocks_back_for_another_window_and_is_named,
+        pruned::the_last_copy_goes_only_when_the_operator_says_so,
         damaged::a_reader_gets_the_whole_chain_of_a_member_with_a_damaged_block,
         damaged::a_damaged_block_that_nobody_reads_is_found_and_replaced,
         damaged::a_member_takes_part_although_its_start_finds_damage,

@@ -155,6 +155,10 @@ fn assert_blocks(scrape: &Scrape, height: f64) {
     for idle in [
         "ordain_channel_quarantined",
         "ordain_channel_damaged",
+        "ordain_ledger_first_block",
+        "ordain_ledger_archived_height",
+        "ordain_ledger_retention_stalled",
+        "ordain_deliver_missing_blocks_count",
         "ordain_channel_lag_blocks",
         "ordain_chain_mailbox_bytes",
         "ordain_submissions_dropped_count",

@@ -1,4 +1,4 @@
-//! The commands of `docs/operating/backup.md` and `recover.md`, run as they stand there, against networks of a quickstart.
+//! The commands of `docs/operating/backup.md`, `recover.md` and `retention.md`, run as they stand there, against networks of a quickstart.
 
 use tests::fixture::page::{self, Shell};
 
@@ -18,4 +18,9 @@ fn the_commands_of_the_page_about_backups_make_copies_that_are_good() {
 #[test]
 fn the_commands_of_the_page_about_recovery_bring_back_what_was_lost() {
     run("operating/recover.md");
+}
+
+#[test]
+fn the_commands_of_the_page_about_retention_prune_and_copy_a_channel() {
+    run("operating/retention.md");
 }

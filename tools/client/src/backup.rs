@@ -75,6 +75,10 @@ pub struct BlockCopy {
     newest: Option<SealedBlock>,
     verifier: Option<ChainVerifier>,
     cut_bytes: u64,
+    /// The block that the copy begins with.
+    first: BlockNumber,
+    /// The channel's config blocks, for a copy that begins behind some of them.
+    configs: Vec<SealedBlock>,
 }
 
 /// A record's position and header.
@@ -87,6 +91,12 @@ struct Head {
 impl BlockCopy {
     /// Opens the copy at `path`, or creates it, and cuts off an unfinished write.
     pub fn open(path: &Path) -> Result<Self, CopyError> {
+        Self::open_from(path, BlockNumber::GENESIS, Vec::new())
+    }
+
+    /// The same for a copy that begins with block `first`. `configs` are the channel's config blocks up to that one at least,
+    /// ascending; they are trusted.
+    pub fn open_from(path: &Path, first: BlockNumber, configs: Vec<SealedBlock>) -> Result<Self, CopyError> {
         let disk = |source| CopyError::Disk {
             path: path.to_owned(),
             source,
@@ -115,6 +125,8 @@ impl BlockCopy {
             newest: None,
             verifier: None,
             cut_bytes: 0,
+            first,
+            configs,
         };
         copy.read()?;
         Ok(copy)
@@ -124,7 +136,7 @@ impl BlockCopy {
     pub fn next(&self) -> BlockNumber {
         self.newest
             .as_ref()
-            .map_or(BlockNumber::GENESIS, |newest| newest.number().next())
+            .map_or(self.first, |newest| newest.number().next())
     }
 
     /// The newest block of the copy.
@@ -155,7 +167,7 @@ impl BlockCopy {
     pub fn append(&mut self, block: &SealedBlock) -> Result<(), AppendError> {
         match &mut self.verifier {
             Some(verifier) => verifier.check(block)?,
-            None => self.verifier = Some(ChainVerifier::from_genesis(block)?),
+            None => self.verifier = Some(self.verify_first(block)?),
         }
         let record = block_file::record(&block.decode().map_err(VerifyError::from)?);
         self.file.write_all(&record)?;
@@ -167,6 +179,30 @@ impl BlockCopy {
     /// Makes all appended blocks durable.
     pub fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
+    }
+
+    fn verify_first(&self, block: &SealedBlock) -> Result<ChainVerifier, VerifyError> {
+        match self
+            .config_before_first()
+            .filter(|_| block.number() == self.first)
+        {
+            Some(config) if config.number() == block.number() && config.hash() == block.hash() => {
+                ChainVerifier::after(block, block)
+            }
+            Some(config) => {
+                let (verifier, decoded) = (ChainVerifier::after(block, config)?, block.decode()?);
+                configtx::block_verify::verify_content(&decoded)?;
+                verify_signatures(&decoded, verifier.bundle())?;
+                Ok(verifier)
+            }
+            None => ChainVerifier::from_genesis(block),
+        }
+    }
+
+    /// The config in force with the first block of a copy that begins later than the chain.
+    fn config_before_first(&self) -> Option<&SealedBlock> {
+        let config = self.configs.iter().rfind(|config| config.number() <= self.first);
+        config.filter(|_| self.first > BlockNumber::GENESIS)
     }
 
     fn read(&mut self) -> Result<(), CopyError> {
@@ -189,8 +225,13 @@ impl BlockCopy {
             .map_err(|error| self.broken(newest.offset, error.to_string()))?;
         let config =
             block::last_config(&decoded).map_err(|error| self.broken(newest.offset, error.to_string()))?;
-        let config = match self.read_heads(Some(config))? {
-            Some(head) if head.header.number == config.0 => self.block(&head)?,
+        let earlier = self
+            .config_before_first()
+            .filter(|block| block.number() == config)
+            .cloned();
+        let config = match (earlier, self.read_heads(Some(config))?) {
+            (Some(earlier), _) => earlier,
+            (None, Some(head)) if head.header.number == config.0 => self.block(&head)?,
             _ => {
                 return Err(self.broken(
                     newest.offset,
@@ -200,7 +241,8 @@ impl BlockCopy {
         };
         self.verifier = Some(self.verify_newest(&block, &config)?);
         self.newest = Some(block);
-        Ok(())
+        let ready = self.file.seek(SeekFrom::Start(self.end));
+        ready.map(drop).map_err(|source| self.disk(source))
     }
 
     fn verify_newest(&self, newest: &SealedBlock, config: &SealedBlock) -> Result<ChainVerifier, CopyError> {
@@ -234,7 +276,7 @@ impl BlockCopy {
                 Err(HeadFault::NoRecord) if self.is_zero_from(offset, len)? => break,
                 Err(HeadFault::NoRecord) => return Err(self.broken(offset, "there is no block".to_owned())),
             };
-            if let Err(what) = follows(last.as_ref(), &head.header) {
+            if let Err(what) = follows(last.as_ref(), self.first, &head.header) {
                 return Err(self.broken(offset, what));
             }
             offset += head.len;
@@ -351,8 +393,8 @@ fn read_head(input: &mut BufReader<&File>, offset: u64, file_len: u64) -> Result
 }
 
 /// Checks that a header is that of the next block.
-fn follows(last: Option<&Head>, header: &BlockHeader) -> Result<(), String> {
-    let due = last.map_or(0, |last| last.header.number + 1);
+fn follows(last: Option<&Head>, first: BlockNumber, header: &BlockHeader) -> Result<(), String> {
+    let due = last.map_or(first.0, |last| last.header.number + 1);
     if header.number != due {
         return Err(format!("it is block {}, where block {due} is due", header.number));
     }
@@ -490,6 +532,28 @@ mod tests {
             fs::write(world.path(), other).unwrap();
             assert!(matches!(world.open(), Err(CopyError::Broken { .. })), "{other:?}");
             assert_eq!(world.bytes(), other);
+        }
+    }
+
+    #[test]
+    fn a_copy_may_begin_with_any_block_which_is_verified_under_its_config() {
+        let chain = chain();
+        let is_config = |sealed: &&SealedBlock| block::is_config_block(&sealed.decode().unwrap());
+        let configs: Vec<_> = chain.iter().filter(is_config).cloned().collect();
+        for first in 1..chain.len() {
+            let world = World::of(&[]);
+            let open = || BlockCopy::open_from(&world.path(), chain[first].number(), configs.clone());
+            let mut changed = chain[first].decode().unwrap();
+            changed.header.as_mut().unwrap().previous_hash = vec![7; 32].into();
+            open()
+                .unwrap()
+                .append(&SealedBlock::seal(&changed).unwrap())
+                .unwrap_err();
+            for block in &chain[first..] {
+                open().unwrap().append(block).unwrap();
+            }
+            assert!(World::of(&chain).bytes().ends_with(&world.bytes()));
+            assert!(matches!(world.open(), Err(CopyError::Broken { .. })));
         }
     }
 

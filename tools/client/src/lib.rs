@@ -27,6 +27,7 @@
 //! | [`config_update`] | updates made, signed, submitted, seen in a block |
 //! | [`participation`] | the admin API: join, list, info, update, remove |
 //! | [`operations`] | the operations listener: readiness, version |
+//! | [`retention`] | what a node has pruned and archived; requests to prune |
 //! | [`status`] | how the nodes of a cluster stand, side by side |
 //! | [`doctor`] | what is wrong with them, and what to do |
 //! | [`transaction_index`] | in which block a transaction is, in a local file |
@@ -52,6 +53,7 @@ pub mod genesis;
 pub mod load;
 pub mod msp_folder;
 pub mod operations;
+pub mod retention;
 pub mod status;
 pub mod transaction_index;
 pub mod yaml;

@@ -12,6 +12,7 @@
 //! | [`participation`] | [`Participation`]: the Manager behind that seam |
 //! | [`routes`] | paths, methods, the order of checks |
 //! | [`form`] | the multipart body of a join or an update |
+//! | `prune` | request and answer of a pruning |
 //! | [`reply`] | statuses, headers and JSON texts |
 //!
 //! Unlike the reference, a bad block id is answered once, and block id `-1` is refused.
@@ -20,6 +21,7 @@
 
 pub mod form;
 pub mod participation;
+mod prune;
 pub mod registrar;
 pub mod reply;
 pub mod routes;

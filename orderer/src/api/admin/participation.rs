@@ -6,6 +6,7 @@ use bytes::Bytes;
 use consensus::{ClusterStatus, Member};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use ledger::ReadError;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
@@ -15,6 +16,7 @@ use crate::cluster::onboarding::FollowerState;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 use crate::multichannel::manager::Joined;
 use crate::multichannel::membership::ConfiguredRole;
+use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest, Pruning};
 use crate::multichannel::{ChainSupport, ChannelRole, Health, Manager};
 
 /// Answers the admin API from the Manager.
@@ -44,6 +46,21 @@ impl Registrar for Participation {
         self.0.remove(channel.clone()).boxed()
     }
 
+    fn prune(
+        &self,
+        channel: &ChannelId,
+        request: PruneRequest,
+    ) -> Option<BoxFuture<'_, Result<PruneReport, PruneError>>> {
+        let channel = self.0.get(channel.as_str())?;
+        let pruning = Pruning::of(&channel, tokio::runtime::Handle::current());
+        let pruned = tokio::task::spawn_blocking(move || pruning?.on_request(request));
+        Some(
+            pruned
+                .map(|pruned| pruned.unwrap_or(Err(PruneError::Stopped)))
+                .boxed(),
+        )
+    }
+
     fn block<'a>(
         &'a self,
         channel: &'a ChannelId,
@@ -52,9 +69,17 @@ impl Registrar for Participation {
         let found = self.0.get(channel.as_str()).ok_or(FetchError::NoChannel);
         async move {
             let channel = found?;
+            let retention = channel.view().map(|view| Arc::clone(view.retention()));
             let read = tokio::task::spawn_blocking(move || fetch(&channel, choice));
-            read.await
-                .map_err(|error| FetchError::Failed(error.to_string()))?
+            let read = read
+                .await
+                .map_err(|error| FetchError::Failed(error.to_string()))?;
+            match (read, retention) {
+                (Err(pruned @ FetchError::Pruned { block, .. }), Some(retention)) => {
+                    retention.serve(block, 1).await.pop().ok_or(pruned)
+                }
+                (read, _) => read,
+            }
         }
         .boxed()
     }
@@ -81,6 +106,7 @@ fn info(channel: &ChainSupport) -> ChannelInfo {
         height: channel.height(),
         consensus: consensus(channel, &role),
         reason: reason(channel, &role),
+        retention: channel.view().and_then(|view| view.retention().info()),
     }
 }
 
@@ -190,10 +216,11 @@ fn fetch(channel: &ChainSupport, choice: BlockChoice) -> Result<SealedBlock, Fet
         BlockChoice::Number(number) => number,
         BlockChoice::Config => last_config(channel).map_err(|error| failed(&error))?,
     };
-    reader
-        .get(number)
-        .map_err(|error| failed(&error))?
-        .ok_or(FetchError::NoBlock(number))
+    match reader.get(number) {
+        Ok(block) => block.ok_or(FetchError::NoBlock(number)),
+        Err(ReadError::Pruned { block, first }) => Err(FetchError::Pruned { block, first }),
+        Err(error) => Err(failed(&error)),
+    }
 }
 
 fn last_config(channel: &ChainSupport) -> Result<BlockNumber, String> {

@@ -7,6 +7,7 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, ConsenterId, Height, SealedBlock};
 
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
+use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest, RetentionInfo};
 
 /// The channels of this node.
 pub trait Registrar: Send + Sync + 'static {
@@ -25,6 +26,13 @@ pub trait Registrar: Send + Sync + 'static {
 
     /// Removes a channel and its blocks from this node.
     fn remove<'a>(&'a self, channel: &'a ChannelId) -> BoxFuture<'a, Result<(), RemoveError>>;
+
+    /// Deletes old blocks of a channel from the disk; none if there is no such channel.
+    fn prune(
+        &self,
+        channel: &ChannelId,
+        request: PruneRequest,
+    ) -> Option<BoxFuture<'_, Result<PruneReport, PruneError>>>;
 
     fn block<'a>(
         &'a self,
@@ -46,6 +54,8 @@ pub struct ChannelInfo {
     pub consensus: Option<ConsensusInfo>,
     /// Why the channel is not simply active. Not in the reference's answer.
     pub reason: Option<String>,
+    /// Unless all blocks stay on the disk and none is archived. Not in the reference's answer.
+    pub retention: Option<RetentionInfo>,
 }
 
 /// A channel's cluster as one member knows it.
@@ -115,6 +125,10 @@ pub enum FetchError {
     /// Above the tip.
     #[error("no such block number [{}] in index", .0.0)]
     NoBlock(BlockNumber),
+    #[error(
+        "block {block} is pruned here and not read from an archive; the disk has the blocks from {first} on"
+    )]
+    Pruned { block: BlockNumber, first: BlockNumber },
     /// The block cannot be read.
     #[error("{0}")]
     Failed(String),

@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::registrar::{ChannelInfo, ConsensusInfo, FetchError, Relation, Status};
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
+use crate::multichannel::retention::RetentionInfo;
 
 /// Prefix of all channel paths.
 pub const CHANNELS_PATH: &str = "/participation/v1/channels";
@@ -43,6 +44,24 @@ pub(crate) struct InfoJson<'a> {
     consensus: Option<ConsensusJson<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retention: Option<RetentionJson<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct RetentionJson<'a> {
+    first_block: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retain: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archived_from: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archived_height: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    held_back: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trouble: Option<&'a str>,
 }
 
 /// Ids are those of the consensus type; leader 0 is none.
@@ -183,6 +202,19 @@ pub(crate) fn info_json(channel: &ChannelInfo) -> InfoJson<'_> {
         height: channel.height.0,
         consensus: channel.consensus.as_ref().map(consensus_json),
         reason: channel.reason.as_deref(),
+        retention: channel.retention.as_ref().map(retention_json),
+    }
+}
+
+fn retention_json(retention: &RetentionInfo) -> RetentionJson<'_> {
+    let archived = retention.archived.as_ref();
+    RetentionJson {
+        first_block: retention.first.0,
+        retain: retention.window.as_ref().map(ToString::to_string),
+        archived_from: archived.map(|blocks| blocks.start.0),
+        archived_height: archived.map(|blocks| blocks.end.0),
+        held_back: retention.held_back.as_deref(),
+        trouble: retention.trouble.as_deref(),
     }
 }
 
@@ -205,7 +237,7 @@ fn consensus_json(consensus: &ConsensusInfo) -> ConsensusJson<'_> {
     }
 }
 
-fn json(status: StatusCode, body: &impl Serialize) -> Response<Body> {
+pub(super) fn json(status: StatusCode, body: &impl Serialize) -> Response<Body> {
     // These types have text keys and no map: they always serialize.
     let text = serde_json::to_string(body).unwrap_or_default();
     let mut reply = Response::new(Body::from(Bytes::from(escaped(&text))));
@@ -231,7 +263,7 @@ fn escaped(json: &str) -> String {
     text
 }
 
-fn uncached(mut reply: Response<Body>) -> Response<Body> {
+pub(super) fn uncached(mut reply: Response<Body>) -> Response<Body> {
     let headers = reply.headers_mut();
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     reply

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Path, Request, State};
 use axum::http::header::ACCEPT;
-use axum::http::{HeaderMap, Method, Response, StatusCode};
+use axum::http::{HeaderMap, Method, Response, StatusCode, Uri};
 use axum::middleware;
 use axum::routing::any;
 use http_server::http1::{no_such_path, with_request_id};
@@ -15,6 +15,7 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId};
 
 use super::form::{self, FormError};
+use super::prune;
 use super::registrar::{BlockChoice, Registrar};
 use super::reply::{self, CHANNELS_PATH};
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
@@ -53,11 +54,16 @@ pub fn router<R: Registrar>(registrar: Arc<R>, body_bytes_max: usize) -> Router 
         let (name, id): (String, String) = names;
         one_block::<R>(&api, (&name, &id), &method, &headers).await
     };
+    let blocks = async |State(api), Path(name), method, uri, headers| {
+        let name: String = name;
+        old_blocks::<R>(&api, &name, &method, &uri, &headers).await
+    };
     Router::new()
         .route("/participation/v1", any(to_slash))
         .route("/participation/v1/", any(to_channels))
         .route(CHANNELS_PATH, any(channels))
         .route("/participation/v1/channels/{channel}", any(channel))
+        .route("/participation/v1/channels/{channel}/old-blocks", any(blocks))
         .route("/participation/v1/channels/{channel}/blocks/{block}", any(block))
         .layer(middleware::from_fn(with_request_id))
         .fallback(async || no_such_path())
@@ -203,6 +209,27 @@ async fn remove<R: Registrar>(api: &Api<R>, channel: &ChannelId) -> Response<Bod
             report_remove(channel, &error);
             reply::remove_error(&error)
         }
+    }
+}
+
+async fn old_blocks<R: Registrar>(
+    api: &Api<R>,
+    name: &str,
+    method: &Method,
+    uri: &Uri,
+    headers: &HeaderMap,
+) -> Response<Body> {
+    if ![Method::GET, Method::DELETE].contains(method) {
+        return reply::wrong_method(method, "GET, DELETE");
+    }
+    let channel = match channel_name(name, headers) {
+        Ok(channel) => channel,
+        Err(refusal) => return refusal,
+    };
+    match prune::request(method, uri.query()).map(|request| api.registrar.prune(&channel, request)) {
+        Ok(Some(pruning)) => prune::answer(&pruning.await),
+        Ok(None) => reply::error(StatusCode::NOT_FOUND, "channel does not exist"),
+        Err(text) => bad_request(&text),
     }
 }
 

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::config::Listen;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
+use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest};
 use crate::tls::testing::{Authority, Files, client};
 use crate::tls::{Acceptor, Incoming, bind};
 
@@ -56,10 +57,19 @@ fn channel(name: &str) -> ChannelInfo {
         height: Height(1),
         consensus: None,
         reason: None,
+        retention: None,
     }
 }
 
 impl Registrar for Fake {
+    fn prune(
+        &self,
+        _: &ChannelId,
+        _: PruneRequest,
+    ) -> Option<BoxFuture<'_, Result<PruneReport, PruneError>>> {
+        None
+    }
+
     fn channels(&self) -> Vec<ChannelId> {
         self.channels
             .lock()

@@ -57,7 +57,7 @@ impl Source for ChannelSource {
     }
 
     fn recent(&self, first: BlockNumber, end: BlockNumber) -> Vec<SealedBlock> {
-        let reader = self.view.reader();
+        let (reader, end) = (self.view.reader(), self.view.retention().served_until(first, end));
         let numbers = (first.0..end.0).map(BlockNumber);
         let recent = numbers.map_while(|number| reader.recent(number)).map(Ok);
         gather(recent, end).unwrap_or_default()
@@ -68,10 +68,23 @@ impl Source for ChannelSource {
         first: BlockNumber,
         end: BlockNumber,
     ) -> BoxFuture<'static, Result<Vec<SealedBlock>, ReadError>> {
-        let reader = self.view.reader().clone();
+        let (reader, end) = (
+            self.view.reader().clone(),
+            self.view.retention().served_until(first, end),
+        );
+        if end <= first {
+            let (block, first) = (first, reader.first());
+            return async move { Err(ReadError::Pruned { block, first }) }.boxed();
+        }
         let reading = tokio::task::spawn_blocking(move || gather(reader.iter(first), end));
         // After a panic there are no blocks, which the stream reports.
         async move { reading.await.unwrap_or_else(|_| Ok(Vec::new())) }.boxed()
+    }
+
+    fn archived(&self, first: BlockNumber, end: BlockNumber) -> BoxFuture<'static, Vec<SealedBlock>> {
+        let count = usize::try_from(end.0.saturating_sub(first.0)).unwrap_or(usize::MAX);
+        let serving = Arc::clone(self.view.retention()).serve(first, count.min(BLOCKS_AT_ONCE));
+        async move { gather(serving.await.into_iter().map(Ok), end).unwrap_or_default() }.boxed()
     }
 
     fn repaired(&self, number: BlockNumber) -> BoxFuture<'static, Result<(), String>> {

@@ -220,7 +220,10 @@ impl Seek {
             };
             drop(permit);
             if let ReadError::Pruned { .. } = error {
-                return Err(NoBlock::Status(WireStatus::NotFound));
+                let blocks = sink.unless_gone(self.source.archived(first, end)).await?;
+                // Also while the archive is away: peers and orderers take any other status for something else.
+                let found = (!blocks.is_empty()).then_some((blocks, None));
+                return found.ok_or(NoBlock::Status(WireStatus::NotFound));
             }
             let channel = self.request.channel();
             let Some(damaged) = error.block() else {

@@ -39,6 +39,11 @@ pub trait Source: Send + Sync {
         end: BlockNumber,
     ) -> BoxFuture<'static, Result<Vec<SealedBlock>, ReadError>>;
 
+    /// Blocks from `first` on, which is pruned, all before `end`; none if no archive has it.
+    fn archived(&self, _first: BlockNumber, _end: BlockNumber) -> BoxFuture<'static, Vec<SealedBlock>> {
+        async { Vec::new() }.boxed()
+    }
+
     /// Waits until block `number`, which cannot be read, was replaced by that of another orderer.
     ///
     /// # Errors

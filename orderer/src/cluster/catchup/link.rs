@@ -113,6 +113,16 @@ impl Link {
         Ok(self.stream(&connection, seek))
     }
 
+    /// Opens a stream of the blocks from `first` to `last`, their data left out where the source knows how to.
+    pub async fn headers(&self, first: BlockNumber, last: BlockNumber) -> Result<DeliverStream, SourceError> {
+        let seek = Seek {
+            headers_only: true,
+            fail_if_missing: true,
+            ..Seek::range(Position::Number(first), Position::Number(last))
+        };
+        Ok(self.stream(&self.own_connection().await?, seek))
+    }
+
     /// Uses new connections from now on.
     pub fn reset(&self) {
         *self.own.lock() = None;

@@ -18,6 +18,7 @@
 //! | [`endpoints`] | the orderers that a config lists |
 //! | [`channel_source`] | [`consensus::BlockSource`] |
 //! | `fork` | proof that another orderer has another history |
+//! | [`holder`] | who else has blocks that this node wants to prune |
 //! | [`appender`] | [`Appender`]: the seam to the channel's ledger |
 //! | `report` | log lines about sources |
 //!
@@ -28,6 +29,7 @@ pub mod channel_source;
 pub mod driver;
 pub mod endpoints;
 mod fork;
+pub mod holder;
 pub mod link;
 pub mod plan;
 pub mod puller;

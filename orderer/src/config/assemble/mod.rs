@@ -10,11 +10,14 @@ use std::path::{Path, PathBuf};
 use ::settings::{Assembly, Problem, Values};
 
 use super::{
-    Acknowledge, Admin, Authentication, Bccsp, ChannelParticipation, Config, Debug, FileLedger, General,
-    Operations, Tracing,
+    Acknowledge, Admin, ArchiveLocation, Authentication, Bccsp, ChannelParticipation, Config, Debug,
+    FileLedger, General, Operations, Tracing,
 };
 use cluster::{cluster, consensus};
 use protection::{disk_guard, throttling};
+
+/// Bounds of `FileLedger.SegmentSize`. A segment is in memory while it is archived.
+const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 30;
 
 /// Builds the configuration, or reports all faults.
 pub(super) fn config(file: &Path, values: &Values) -> Result<Config, Vec<Problem>> {
@@ -163,10 +166,42 @@ fn ledger(assembly: &mut Assembly<'_>, file: &Path) -> FileLedger {
             location.display()
         ));
     }
+    let segment_bytes = assembly.values.number("FileLedger.SegmentSize");
+    if !SEGMENT_BYTES.contains(&segment_bytes) {
+        assembly.problem(
+            "FileLedger.SegmentSize",
+            "FileLedger.SegmentSize must be from 4 KB to 1 GB",
+        );
+    }
+    let base = file.parent().unwrap_or(Path::new("."));
+    let retain = parsed(assembly, "FileLedger.Retain", str::parse);
+    let archive = parsed(assembly, "FileLedger.Archive", |text| {
+        ArchiveLocation::parse(text, base)
+    });
+    if retain.is_some() && archive.is_none() {
+        assembly.warn(
+            "FileLedger.Retain is set without FileLedger.Archive: blocks are pruned only while another orderer has them, \
+             and new peers, orderers, agents and backups will need that one",
+        );
+    }
     FileLedger {
         location,
         check_rate: assembly.values.number("FileLedger.CheckRate"),
+        segment_bytes,
+        retain,
+        archive,
     }
+}
+
+/// None for an empty text.
+fn parsed<T>(
+    assembly: &mut Assembly<'_>,
+    key: &str,
+    parse: impl FnOnce(&str) -> Result<T, &'static str>,
+) -> Option<T> {
+    let text = Some(assembly.values.text(key)).filter(|text| !text.is_empty())?;
+    let report = |expected| assembly.problem(key, format!("{key} is '{text}'; {expected}"));
+    parse(text).map_err(report).ok()
 }
 
 fn debug(assembly: &Assembly<'_>) -> Debug {

@@ -45,6 +45,11 @@ pub struct ChannelFamilies {
     pub quarantined: Family<Gauge>,
     /// Whether a block of the channel cannot be read.
     pub damaged: Family<Gauge>,
+    pub first_block: Family<Gauge>,
+    pub archived_height: Family<Gauge>,
+    pub retention_stalled: Family<Gauge>,
+    /// Requests for blocks that are pruned and not read from an archive.
+    pub missing_requests: Family<Counter>,
     /// Bytes in the chain's mailbox.
     pub mailbox_bytes: Family<Gauge>,
     /// Envelopes that are not in a block yet.
@@ -85,6 +90,26 @@ impl ChannelFamilies {
             damaged: registry.gauges(
                 "ordain.channel_damaged",
                 "1 while a block of the channel cannot be read on this node, else 0.",
+                CHANNEL,
+            ),
+            first_block: registry.gauges(
+                "ordain.ledger_first_block",
+                "All blocks from this one on are on the disk; 0 unless the channel was pruned or joined late.",
+                CHANNEL,
+            ),
+            archived_height: registry.gauges(
+                "ordain.ledger_archived_height",
+                "The block up to which the archive has the channel; 0 without an archive.",
+                CHANNEL,
+            ),
+            retention_stalled: registry.gauges(
+                "ordain.ledger_retention_stalled",
+                "1 while blocks cannot be archived, or are not pruned for lack of another copy; else 0.",
+                CHANNEL,
+            ),
+            missing_requests: registry.counters(
+                "ordain.deliver_missing_blocks_count",
+                "Requests for a block that is pruned here and could not be read from an archive.",
                 CHANNEL,
             ),
             mailbox_bytes: registry.gauges(

@@ -13,7 +13,7 @@ use configtx::Bundle;
 use consensus::{ConsenterMetadata, WriteError};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use ledger::{BlockReader, BlockStore, ReadError, RepairError, SegmentRepair, UnreadableBlock};
+use ledger::{BlockReader, BlockStore, PruneError, ReadError, RepairError, SegmentRepair, UnreadableBlock};
 use parking_lot::Mutex;
 use protos::block::{self, Hash};
 use protos::wire::common::Block;
@@ -109,6 +109,16 @@ impl ChannelLedger {
     /// Puts a complete repair in its place. Blocks on the disk.
     pub(super) fn finish_repair(&self, repair: SegmentRepair) -> Result<(), RepairError> {
         self.writer.with_store(|store| store.finish_repair(repair))
+    }
+
+    /// Deletes the segment files before block `end`. Blocks on the disk.
+    pub(super) fn prune(&self, end: BlockNumber) -> Result<(), PruneError> {
+        self.writer.with_store(|store| store.prune(end))
+    }
+
+    /// Replaces one of the single blocks before the first segment file. Blocks on the disk.
+    pub(super) fn replace_kept(&self, block: &SealedBlock) -> std::io::Result<()> {
+        self.writer.with_store(|store| store.replace_kept(block))
     }
 
     /// Waits for room on the disk no longer: blocks that are not durable fail.

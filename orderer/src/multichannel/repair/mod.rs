@@ -1,4 +1,4 @@
-//! Replaces blocks that cannot be read by those of other orderers, while their channels go on.
+//! Replaces blocks that cannot be read by those of the archive or of other orderers, while their channels go on.
 //!
 //! ```text
 //! readers, start, `check` ── DamagedBlocks ──> RepairTask ── gap ──> ClusterServices::fetch_gap ── verified blocks ──┐
@@ -19,8 +19,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use ledger::{Gap, SegmentRepair};
-use protos::{BlockNumber, ChannelId};
+use ledger::{Gap, ReadError, SegmentRepair};
+use protos::{BlockNumber, ChannelId, SealedBlock};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
@@ -134,10 +134,14 @@ impl ChannelRepair {
     /// Replaces all blocks that cannot be read in the file of block `number`. Answers the first block of the file and the
     /// one behind it.
     fn repair(&self, number: BlockNumber) -> Result<(BlockNumber, BlockNumber), String> {
-        if self.view.reader().check(number).is_ok() {
+        let reader = self.view.reader();
+        if let Ok(_) | Err(ReadError::Pruned { .. }) = reader.check(number) {
             return Ok((number, number.next()));
         }
-        if self.others.is_none() && self.view.reader().copy(number).is_none() {
+        if number < reader.first() {
+            return self.repair_kept(number).map(|()| (number, number.next()));
+        }
+        if self.others.is_none() && self.copy(number).is_none() {
             return Err(NO_OTHERS.to_owned());
         }
         let mut repair = self
@@ -155,6 +159,29 @@ impl ChannelRepair {
         Ok((first, end))
     }
 
+    /// Replaces one of the single blocks of a pruned chain.
+    fn repair_kept(&self, number: BlockNumber) -> Result<(), String> {
+        let replace = |block: &SealedBlock| {
+            self.ledger()?
+                .replace_kept(block)
+                .map_err(|error| error.to_string())
+        };
+        let gap = Gap {
+            first: number,
+            end: number.next(),
+        };
+        match self.copy(number) {
+            Some(block) => replace(&block),
+            None => self.fetch(gap, replace),
+        }
+    }
+
+    /// This node's own copy of a block: in memory, the second one on disk, or in the archive.
+    fn copy(&self, number: BlockNumber) -> Option<SealedBlock> {
+        let archived = || self.view.retention().read(number, 1).pop();
+        self.view.reader().copy(number).or_else(archived)
+    }
+
     fn ledger(&self) -> Result<Arc<ChannelLedger>, String> {
         let stopped = || "the channel has stopped; restart the node".to_owned();
         self.ledger.upgrade().ok_or_else(stopped)
@@ -165,7 +192,7 @@ impl ChannelRepair {
         let reader = self.view.reader();
         while repair.next_number() < gap.end {
             let first = repair.next_number();
-            if let Some(block) = reader.copy(first) {
+            if let Some(block) = self.copy(first) {
                 repair.fill(&block).map_err(|error| error.to_string())?;
                 continue;
             }
@@ -173,12 +200,18 @@ impl ChannelRepair {
             let end = behind
                 .find(|number| reader.copy(*number).is_some())
                 .unwrap_or(gap.end);
-            self.fetch(repair, Gap { first, end })?;
+            self.fetch(Gap { first, end }, |block| {
+                repair.fill(block).map_err(|error| error.to_string())
+            })?;
         }
         Ok(())
     }
 
-    fn fetch(&self, repair: &mut SegmentRepair, gap: Gap) -> Result<(), String> {
+    fn fetch(
+        &self,
+        gap: Gap,
+        mut fill: impl FnMut(&SealedBlock) -> Result<(), String>,
+    ) -> Result<(), String> {
         let others = self.others.as_ref().ok_or(NO_OTHERS)?;
         let reader = self.view.reader();
         let through = BlockNumber(gap.end.0.saturating_sub(1));
@@ -205,8 +238,7 @@ impl ChannelRepair {
             let _ = ended.send(fetched);
         });
         while let Some((block, written)) = received.blocking_recv() {
-            let filled = repair.fill(&block).map_err(|error| error.to_string());
-            let _ = written.send(filled);
+            let _ = written.send(fill(&block));
         }
         result.blocking_recv().map_err(|_| "the node is stopping")?
     }

@@ -10,6 +10,7 @@ const ADVICE: &[(&str, &str)] = &[
         "did you mean",
         "correct the key in that line; docs/operating/configuration.md lists them",
     ),
+    ("FileLedger.Archive", "see docs/operating/retention.md"),
     (
         "no private key in",
         "put the key that belongs to the certificate into the keystore folder, or the certificate of that key into \

@@ -12,6 +12,7 @@ use protos::{BlockNumber, ChannelId, SealedBlock, block_file};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
+use super::archived::ArchivedBlocks;
 use super::folder::{FolderArguments, speed};
 use super::reading::Reading;
 use super::{damaged, progress, say};
@@ -20,6 +21,7 @@ pub(super) const TEACHING: &str = "\
 The file has the format of Fabric's block files, so Fabric's tools can read it, and `orderer ledger import` loads it
 into another data folder. Only its owner can read it. It is written completely or not at all. If a node runs on the
 folder, its durable blocks are copied. Checksums and links are verified while copying; import verifies everything.
+Pruned blocks come from FileLedger.Archive. Without them the command fails and names the first block, for --from.
 
 Examples:
   orderer ledger export mychannel -o mychannel.blocks
@@ -69,6 +71,35 @@ struct Exported {
     newest_hash: String,
 }
 
+/// Where the blocks come from, in this order.
+struct Blocks {
+    archived: Option<ArchivedBlocks>,
+    disk: Reading,
+}
+
+impl Blocks {
+    /// `due` is the number that it should have.
+    fn next(&mut self, due: u64) -> Result<Option<SealedBlock>, Failure> {
+        let archived = self.archived.as_mut().map(ArchivedBlocks::next_block);
+        match archived.transpose()?.flatten() {
+            Some(block) => Ok(Some(block)),
+            None => self
+                .disk
+                .next_block()
+                .map_err(|what| damaged(what).hint(next_step(due))),
+        }
+    }
+}
+
+fn next_step(damaged: u64) -> String {
+    match damaged.checked_sub(1) {
+        None => "orderer ledger verify names everything that is damaged".to_owned(),
+        Some(last) => {
+            format!("orderer ledger verify names what is damaged; --to {last} copies what is before it")
+        }
+    }
+}
+
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.to.is_some_and(|to| to < arguments.from) {
         return Err(Failure::new("--to is before --from"));
@@ -79,7 +110,15 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let inspection = Inspection::open(folder.chain(&arguments.channel)?).map_err(Failure::new)?;
     let bytes = inspection.bytes().map_err(Failure::new)?;
     let bar = progress(bytes, arguments.channel.as_str());
-    let reading = Reading::new(inspection, usage.is_running());
+    let reading = Blocks {
+        archived: ArchivedBlocks::open(
+            &folder,
+            &arguments.channel,
+            &inspection,
+            BlockNumber(arguments.from),
+        )?,
+        disk: Reading::new(inspection, usage.is_running()),
+    };
     let began = Instant::now();
     let to_stdout = arguments.output.as_os_str() == "-";
     let exported = if to_stdout {
@@ -113,7 +152,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 /// Writes a temporary file and renames it.
 fn into_file(
     arguments: &Arguments,
-    reading: Reading,
+    reading: Blocks,
     bar: &indicatif::ProgressBar,
 ) -> Result<Exported, Failure> {
     let path = &arguments.output;
@@ -144,7 +183,7 @@ fn create(path: &Path) -> io::Result<File> {
 
 fn copy<W: Write>(
     arguments: &Arguments,
-    mut reading: Reading,
+    mut reading: Blocks,
     output: W,
     bar: &indicatif::ProgressBar,
 ) -> Result<(Exported, W), Failure> {
@@ -160,18 +199,7 @@ fn copy<W: Write>(
         sha256: String::new(),
         newest_hash: String::new(),
     };
-    let next_step = |number: u64| match number {
-        0 => "orderer ledger verify names everything that is damaged".to_owned(),
-        number => format!(
-            "orderer ledger verify names what is damaged; --to {} copies what is before it",
-            number - 1
-        ),
-    };
-    while let Some(block) = reading.next_block().map_err(|what| {
-        damaged(what).hint(next_step(
-            previous.as_ref().map_or(0, |block| block.number().0 + 1),
-        ))
-    })? {
+    while let Some(block) = reading.next(previous.as_ref().map_or(0, |block| block.height().0))? {
         let number = block.number().0;
         bar.inc(block.bytes().len() as u64);
         if previous
@@ -194,7 +222,7 @@ fn copy<W: Write>(
             break;
         }
     }
-    if let Some(Damage { file, offset, .. }) = reading.unfinished() {
+    if let Some(Damage { file, offset, .. }) = reading.disk.unfinished() {
         let file = file.display();
         eprintln!("{file} ends with an incomplete write from byte {offset} on, which was not copied");
     }

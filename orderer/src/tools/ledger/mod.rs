@@ -26,6 +26,7 @@
 //! block verified, or not at all.
 
 mod accept_copy;
+mod archived;
 mod export;
 mod folder;
 mod import;

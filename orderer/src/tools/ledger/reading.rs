@@ -48,6 +48,10 @@ impl Reading {
         self.inspection.known_durable()
     }
 
+    pub(super) fn inspection(&self) -> &Inspection {
+        &self.inspection
+    }
+
     pub(super) fn file(&self, place: &RecordLocation) -> PathBuf {
         self.inspection.file(place)
     }

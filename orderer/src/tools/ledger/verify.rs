@@ -1,6 +1,7 @@
 //! `orderer ledger verify`: checks all that can be checked without other nodes.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -44,8 +45,11 @@ const NEXT_FORGED: &str = "do not serve this chain: compare the block with anoth
 const NEXT_FOREIGN: &str =
     "move the file away, or copy the channels of such a folder with `orderer ledger import --fabric`";
 
-/// Prefix of our files in a channel's folder.
-const SEGMENT_PREFIX: &str = "blocks-";
+const NEXT_KEPT: &str = "start the node: it takes a damaged one from its archive or from other nodes; else remove the channel \
+                         from this node and join it again";
+
+/// Prefixes of our files in a channel's folder.
+const PREFIXES: [&str; 2] = ["blocks-", "kept-"];
 
 /// What `orderer ledger verify` can be told.
 #[derive(Clone, Debug, clap::Args)]
@@ -192,6 +196,8 @@ struct Check<'a> {
     reading: Reading,
     report: ChannelReport,
     sequence: Sequence,
+    /// The single blocks of a pruned chain that are still to be read.
+    kept: BTreeSet<BlockNumber>,
     /// Faults in the newest file, until it is known whether those blocks were durable.
     in_newest_file: Vec<DamagedPart>,
     /// The first missing block before the end.
@@ -209,7 +215,12 @@ impl<'a> Check<'a> {
         in_use: bool,
     ) -> Result<Self, Failure> {
         let bytes = inspection.bytes().map_err(Failure::new)?;
+        let mut kept = inspection.kept().clone();
+        if let Some(last) = inspection.first().0.checked_sub(1) {
+            kept.extend([0, last.min(1), last].map(BlockNumber));
+        }
         Ok(Self {
+            kept,
             channel,
             witnesses,
             in_use,
@@ -251,6 +262,9 @@ impl<'a> Check<'a> {
 
     /// Reads the next valid block, and notes the faults before it.
     fn next_job(&mut self) -> Result<Option<Job>, Failure> {
+        if let Some(job) = self.next_kept() {
+            return Ok(Some(job));
+        }
         loop {
             match self.reading.next().map_err(Failure::new)? {
                 None => return Ok(None),
@@ -285,6 +299,29 @@ impl<'a> Check<'a> {
         }
     }
 
+    fn next_kept(&mut self) -> Option<Job> {
+        while let Some(number) = self.kept.pop_first() {
+            match self.reading.inspection().read_kept(number) {
+                Ok(block) => {
+                    if self
+                        .sequence
+                        .newest()
+                        .is_some_and(|newest| newest.number().next() != number)
+                    {
+                        self.sequence.skip();
+                    }
+                    self.report.blocks += 1;
+                    return Some(self.sequence.take(block, None));
+                }
+                Err(error) => {
+                    self.sequence.skip();
+                    self.add(Problem::new("record", error, NEXT_KEPT).blocks(number, number));
+                }
+            }
+        }
+        None
+    }
+
     fn add(&mut self, problem: Problem) {
         self.report.problems.push(problem.of(self.channel));
     }
@@ -305,14 +342,17 @@ impl<'a> Check<'a> {
     /// Notes the result for a block.
     fn checked(&mut self, job: Job) {
         let number = job.block.number();
-        let Some(place) = job.place else { return };
         for fault in job.faults {
-            let problem = Problem::new(fault.kind.name(), fault.text, NEXT_FORGED)
-                .at(self.reading.file(&place), Some(place.offset))
-                .blocks(number, number);
+            let mut problem = Problem::new(fault.kind.name(), fault.text, NEXT_FORGED).blocks(number, number);
+            if let Some(place) = &job.place {
+                problem = problem.at(self.reading.file(place), Some(place.offset));
+            }
             self.add(problem);
         }
-        if self.witnesses.is_elsewhere(self.channel, number, &place) {
+        if job
+            .place
+            .is_some_and(|place| self.witnesses.is_elsewhere(self.channel, number, &place))
+        {
             self.misplaced.0 += 1;
             self.misplaced.1.get_or_insert(number);
         }
@@ -378,7 +418,19 @@ impl<'a> Check<'a> {
     }
 
     fn note_rest(&mut self, chain: &dyn Directory) -> Result<(), Failure> {
+        let begins = self.reading.inspection().first();
+        if begins > BlockNumber::GENESIS {
+            self.report.notes.push(format!(
+                "it is pruned: before block {begins} only the blocks that it is verified by are here; the archive was not checked"
+            ));
+        }
         if let Some((first, last)) = self.sequence.unchecked() {
+            if first < begins && self.report.problems.is_empty() {
+                let what = format!(
+                    "a block that has to stay when the chain is pruned is gone, before block {first}"
+                );
+                self.add(Problem::new("missing-blocks", what, NEXT_KEPT).blocks(first, first));
+            }
             self.report.notes.push(format!(
                 "signatures from block {first} to {last} were not all checked: a config block before them is missing"
             ));
@@ -391,7 +443,7 @@ impl<'a> Check<'a> {
         let entries = chain.list().map_err(Failure::new)?;
         for entry in entries
             .iter()
-            .filter(|entry| !entry.name.starts_with(SEGMENT_PREFIX))
+            .filter(|entry| !PREFIXES.iter().any(|prefix| entry.name.starts_with(prefix)))
         {
             let path = chain.path().join(&entry.name);
             self.report.notes.push(format!(

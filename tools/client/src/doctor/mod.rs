@@ -11,6 +11,7 @@
 //! | [`finding`] | findings, and their text |
 //! | [`nodes`] | problems that nodes report, with advice |
 //! | [`channel`] | the consenters of a config, and their certificates |
+//! | `history` | channels that no node serves from their first block on |
 //! | [`policies`] | policies that name unknown organisations |
 //! | [`dial`] | a TLS handshake that reports an invalid certificate instead of failing |
 //!
@@ -19,6 +20,7 @@
 pub mod channel;
 pub mod dial;
 pub mod finding;
+mod history;
 pub mod nodes;
 pub mod policies;
 

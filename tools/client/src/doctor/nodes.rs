@@ -16,7 +16,10 @@ const CLOCK_MS_MANY: i64 = 5 * 60 * 1000;
 /// All findings about the nodes.
 pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let of_nodes = status.nodes.iter().flat_map(of_node);
-    of_nodes.chain(differences(status)).collect()
+    of_nodes
+        .chain(differences(status))
+        .chain(super::history::findings(status))
+        .collect()
 }
 
 /// Findings about what the nodes should have in common: clocks and versions.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use client::connection::Address;
 use client::connection_file::{ConnectionFile, TlsFiles};
 use client::participation::{AdminClient, AdminError};
+use client::tls::ClientTls;
 use protos::ChannelId;
 
 use crate::connect::{TlsArgs, Wait, connection_file, unreachable};
@@ -77,26 +78,41 @@ impl AdminArgs {
         given.iter().map(parse).collect()
     }
 
-    /// The chosen node, or all of the connection file.
-    pub(super) async fn clients(self) -> Result<Vec<AdminClient>, Failure> {
+    /// The connection file, the chosen node, and the TLS files for either.
+    async fn resolve(self) -> Result<(Option<ConnectionFile>, Option<String>, Option<TlsFiles>), Failure> {
         let file = self.file()?;
         let from_file = match &file {
             Some(file) => admin_tls::of(file, self.admin.as_deref()).await?,
             None => None,
         };
         let tls = self.tls.over(from_file)?;
-        if let Some(text) = self.admin {
-            if text.starts_with("https://") && tls.is_none() {
-                return Err(Failure::usage("--ca is missing: whom to trust for https"));
-            }
+        if self
+            .admin
+            .as_ref()
+            .is_some_and(|text| text.starts_with("https://"))
+            && tls.is_none()
+        {
+            return Err(Failure::usage("--ca is missing: whom to trust for https"));
+        }
+        Ok((file, self.admin, tls))
+    }
+
+    /// As [`first`](Self::first), for a client of another kind.
+    pub(super) async fn first_listener(self) -> Result<(Address, Option<ClientTls>), Failure> {
+        let address = self.addresses()?.into_iter().next().ok_or_else(no_node)?;
+        let (_, _, tls) = self.resolve().await?;
+        Ok((address, tls.as_ref().map(TlsFiles::load).transpose()?))
+    }
+
+    /// The chosen node, or all of the connection file.
+    pub(super) async fn clients(self) -> Result<Vec<AdminClient>, Failure> {
+        let (file, admin, tls) = self.resolve().await?;
+        if let Some(text) = admin {
             let address = text.parse().map_err(Failure::usage)?;
             let tls = tls.as_ref().map(TlsFiles::load).transpose()?;
             return Ok(vec![AdminClient::new(&address, tls.as_ref())?]);
         }
-        let file = file.ok_or_else(|| {
-            Failure::usage("no node is given")
-                .hint("name its admin listener with --admin, or a connection file with -c")
-        })?;
+        let file = file.ok_or_else(no_node)?;
         let file = ConnectionFile {
             admin_tls: tls,
             ..file
@@ -132,6 +148,11 @@ impl AdminArgs {
         let first = self.clients().await?.into_iter().next();
         first.ok_or_else(|| Failure::usage("no node is given"))
     }
+}
+
+fn no_node() -> Failure {
+    Failure::usage("no node is given")
+        .hint("name its admin listener with --admin, or a connection file with -c")
 }
 
 /// Whether this may be a channel name, which is what `-c` takes in osnadmin.

@@ -3,6 +3,7 @@
 mod arguments;
 mod fetch;
 mod join;
+mod prune;
 mod update;
 
 use std::fmt::Write as _;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Subcommand;
 use client::participation::{AdminClient, AdminError, BlockChoice, ChannelInfo, Consensus};
+use client::retention::Retention;
 use client::status::missing_members;
 use configtx::consensus_metadata::ETCDRAFT;
 use protos::ChannelId;
@@ -22,7 +24,7 @@ use super::{Failure, output, prompt};
 use arguments::{AdminArgs, ChannelArgs};
 pub(super) use join::wait_for_listeners;
 
-/// Join and leave channels, list them, fetch blocks, submit config updates.
+/// Join and leave channels, list them, fetch and prune blocks, submit config updates.
 ///
 /// Talks to the admin listener of a node, as osnadmin does: https with --ca, --client-cert and --client-key, plain http
 /// without. Prints text, or with --json the node's own answer. If the node refuses, the exit status is 1, whatever the
@@ -88,7 +90,7 @@ enum Action {
     /// On a raft or BFT channel the second line has the node's id there, the leader, the term or view, and the active members,
     /// with BFT also how many are needed. Members
     /// that do not answer, and anything that keeps the channel from ordering or the node from taking part, are listed
-    /// below.
+    /// below. So is which blocks are on the disk and in the archive, on a node that prunes or archives.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Example:
@@ -119,6 +121,7 @@ enum Action {
         #[command(flatten)]
         admin: AdminArgs,
     },
+    Prune(prune::Args),
     /// Fetch one block of a channel from a node.
     ///
     /// The block is written as the node has it, a serialized common.Block: ordain block and ordain config read it, and
@@ -216,6 +219,7 @@ impl Args {
             } => info(&channel, admin).await,
             Action::Info { channel, admin } => info(&channel.id()?, admin).await,
             Action::Remove { channel, yes, admin } => remove(&channel.id()?, yes, admin).await,
+            Action::Prune(arguments) => arguments.run().await,
             Action::Fetch {
                 channel,
                 block,
@@ -334,9 +338,10 @@ fn print_info(info: &ChannelInfo, json: bool) -> Result<(), Failure> {
         .and_then(|consensus| consensus.trouble.as_ref());
     let missing = consensus.as_ref().and_then(missing_members);
     let missing = missing.as_ref().map(|missing| &missing.message);
+    let retention = Retention::of(info).map(prune::in_words).unwrap_or_default();
     let details = cluster.iter().chain(missing).chain(trouble).chain(reason);
     details
-        .into_iter()
+        .chain(&retention)
         .try_for_each(|what| output::line(format!("  {what}")))
 }
 

@@ -156,6 +156,8 @@ pub enum Code {
     Behind,
     /// A block cannot be read, and is not replaced yet.
     DamagedBlock,
+    /// Blocks cannot be archived, or are not pruned for lack of another copy.
+    RetentionStalled,
     /// A consenter that only follows.
     NotTakingPart,
     /// There is no leader, though a majority may be up.
@@ -334,6 +336,11 @@ fn judge_channel(facts: ChannelFacts) -> ChannelReport {
     );
     // It still orders, and serves all other blocks.
     reasons.extend(damaged.map(|text| Reason::warning(Code::DamagedBlock, text)));
+    let stalled = info
+        .retention
+        .as_ref()
+        .and_then(|retention| retention.trouble.as_ref());
+    reasons.extend(stalled.map(|text| Reason::warning(Code::RetentionStalled, text)));
     ChannelReport {
         info,
         behind,

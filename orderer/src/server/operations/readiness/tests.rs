@@ -14,6 +14,7 @@ fn info(relation: Relation, status: ChannelStatus) -> ChannelInfo {
         height: Height(7),
         consensus: None,
         reason: None,
+        retention: None,
     }
 }
 

@@ -73,6 +73,7 @@ mod answers {
                 height: Height(1),
                 consensus: None,
                 reason: None,
+                retention: None,
             },
             behind: 0,
             since_block: Duration::ZERO,

@@ -1,11 +1,13 @@
 //! `ordain backup`
 
-use std::path::PathBuf;
+mod pruned;
+
+use std::path::{Path, PathBuf};
 
 use client::backup::BlockCopy;
 use client::connection::Connection;
 use client::connection_file::ConnectionFile;
-use client::deliver::{DeliverStream, Position, Resume, Seek};
+use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
 use client::envelope::EnvelopeSigner;
 use protos::{BlockNumber, SealedBlock};
 use serde::Serialize;
@@ -25,6 +27,8 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 /// run may use another node of the channel; a node whose newest common block differs is refused. Everybody who may read
 /// the channel may copy it. While no node orders the channel, the blocks that there are are copied. `orderer ledger import` loads the copy into the data folder of a node; the file has the
 /// format of Fabric's block files.
+///
+/// A node serves pruned blocks from its archive. If it cannot, the command fails and names the first block that it has, for --from.
 #[derive(Debug, clap::Args)]
 // Elsewhere -o is the orderer; one letter cannot be both.
 #[command(mut_arg("orderer", |orderer| orderer.short(None)))]
@@ -39,6 +43,9 @@ pub(super) struct Args {
     /// The copy; created if it does not exist.
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
+    /// First block of the copy; give it each time that the copy is continued. Such a copy cannot be imported by itself.
+    #[arg(long, value_name = "BLOCK", default_value_t = 0)]
+    from: u64,
     /// Last block [default: the newest, as of now].
     #[arg(long, value_name = "BLOCK")]
     to: Option<u64>,
@@ -52,7 +59,7 @@ pub(super) struct Args {
 #[derive(Debug, Serialize)]
 struct BackupResult {
     channel: String,
-    /// Number of blocks in the copy.
+    /// The block behind the newest one of the copy.
     height: u64,
     /// Blocks added by this run.
     added: u64,
@@ -66,7 +73,7 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let file = self.connection.resolve()?;
         let genesis = file.genesis.as_deref().map(read_block).transpose()?;
-        let mut copy = BlockCopy::open(&self.output)?;
+        let mut copy = open(&self.output, BlockNumber(self.from), &file, genesis.as_ref()).await?;
         if copy.cut_bytes() > 0 {
             eprintln!(
                 "removed {} bytes of an incomplete block from an earlier run",
@@ -77,9 +84,14 @@ impl Args {
         let newest = node.one(Position::Newest).await?;
         node.check_same(&mut copy, &newest).await?;
         let last = self.to.map_or(newest.number(), BlockNumber).min(newest.number());
-        let added = node.copy(&mut copy, last, genesis.as_ref()).await?;
+        let added = node
+            .copy(&mut copy, (last, newest.number()), genesis.as_ref())
+            .await?;
         let Some(newest) = copy.newest() else {
-            return Err(Failure::new("the channel has no block"));
+            return Err(Failure::new(format!(
+                "there is no block from {} to {last}",
+                self.from
+            )));
         };
         let result = BackupResult {
             channel: file.channel,
@@ -99,10 +111,26 @@ impl Args {
             ..
         } = result;
         output::line(format!(
-            "{channel}: {added} blocks added and verified, {height} in {}; newest hash {newest_hash}",
+            "{channel}: {added} blocks added and verified, {} in {}; newest hash {newest_hash}",
+            height - self.from,
             self.output.display()
         ))
     }
+}
+
+/// A copy that begins with a later block is verified by the channel's configs, which a node is asked for.
+async fn open(
+    path: &Path,
+    first: BlockNumber,
+    file: &ConnectionFile,
+    genesis: Option<&SealedBlock>,
+) -> Result<BlockCopy, Failure> {
+    if first == BlockNumber::GENESIS {
+        return Ok(BlockCopy::open(path)?);
+    }
+    let node = Node::connect(file).await?;
+    let configs = node.configs(&node.one(Position::Newest).await?, genesis).await?;
+    Ok(BlockCopy::open_from(path, first, configs)?)
 }
 
 /// The node that the blocks come from.
@@ -133,10 +161,16 @@ impl Node {
     }
 
     async fn one(&self, position: Position) -> Result<SealedBlock, Failure> {
+        Ok(self.ask(position).await??)
+    }
+
+    async fn ask(&self, position: Position) -> Result<Result<SealedBlock, DeliverError>, Failure> {
         let mut stream = self.stream(Seek::one(position));
         let answer = format_args!("an answer from {}", self.name);
-        let block = Wait::default().until(answer, stream.next()).await??;
-        block.ok_or_else(|| Failure::new("the node sent no block"))
+        let block = Wait::default().until(answer, stream.next()).await?;
+        block
+            .transpose()
+            .ok_or_else(|| Failure::new("the node sent no block"))
     }
 
     /// Checks that the newest common block is the same in the copy and on the node.
@@ -148,7 +182,10 @@ impl Node {
         let here = if common == newest.number() {
             *newest.hash()
         } else {
-            *self.one(Position::Number(common)).await?.hash()
+            match self.ask(Position::Number(common)).await? {
+                Ok(block) => *block.hash(),
+                Err(error) => return Err(self.explain(error, common, newest.number()).await),
+            }
         };
         if copy.hash_of(common)? == Some(here) {
             return Ok(());
@@ -161,11 +198,11 @@ impl Node {
         )
     }
 
-    /// Copies blocks up to `last`, and returns how many were added.
+    /// Copies blocks up to `last` of a chain that ends with `newest`, and returns how many were added.
     async fn copy(
         &self,
         copy: &mut BlockCopy,
-        last: BlockNumber,
+        (last, newest): (BlockNumber, BlockNumber),
         genesis: Option<&SealedBlock>,
     ) -> Result<u64, Failure> {
         let first = copy.next();
@@ -175,21 +212,15 @@ impl Node {
         let bar = cli::progress::bar(last.0 - first.0 + 1, BAR);
         let mut stream = self.stream(Seek::range(Position::Number(first), Position::Number(last)));
         let (mut added, mut synced, mut wait) = (0, copy.bytes(), Wait::default());
-        while let Some(block) = wait
-            .until(
-                format_args!("block {} from {}", copy.next(), self.name),
-                stream.next(),
-            )
-            .await??
-        {
-            if genesis
-                .is_some_and(|genesis| genesis.number() == block.number() && genesis.hash() != block.hash())
-            {
-                return Err(
-                    Failure::new("block 0 of this node is not the one in the genesis file")
-                        .hint("the node serves another channel of this name"),
-                );
-            }
+        loop {
+            let next = copy.next();
+            let what = format_args!("block {next} from {}", self.name);
+            let block = match wait.until(what, stream.next()).await? {
+                Ok(Some(block)) => block,
+                Ok(None) => break,
+                Err(error) => return Err(self.explain(error, next, newest).await),
+            };
+            check_genesis(genesis, &block)?;
             copy.append(&block)?;
             added += 1;
             bar.inc(1);
@@ -202,6 +233,16 @@ impl Node {
         bar.finish_and_clear();
         Ok(added)
     }
+}
+
+fn check_genesis(genesis: Option<&SealedBlock>, block: &SealedBlock) -> Result<(), Failure> {
+    if genesis.is_some_and(|genesis| genesis.number() == block.number() && genesis.hash() != block.hash()) {
+        return Err(
+            Failure::new("block 0 of this node is not the one in the genesis file")
+                .hint("the node serves another channel of this name"),
+        );
+    }
+    Ok(())
 }
 
 fn sync(copy: &BlockCopy) -> Result<(), Failure> {

@@ -1,0 +1,94 @@
+//! The old blocks of a channel as a resource: DELETE prunes them, and GET tells what that would do. Not in the reference.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Method, Response, StatusCode};
+use serde::Serialize;
+
+use super::reply;
+use crate::config::Window;
+use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest};
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ReportJson<'a> {
+    from: u64,
+    first_block: u64,
+    bytes: u64,
+    copy: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    held_back: Option<&'a str>,
+    unfinished: bool,
+}
+
+/// Anything unknown is refused: a mistyped parameter must not prune by the settings.
+pub(super) fn request(method: &Method, query: Option<&str>) -> Result<PruneRequest, String> {
+    let mut request = PruneRequest {
+        is_dry_run: method != Method::DELETE,
+        ..PruneRequest::default()
+    };
+    for parameter in query
+        .unwrap_or_default()
+        .split('&')
+        .filter(|text| !text.is_empty())
+    {
+        let wrong = || {
+            format!("invalid parameter '{parameter}': olderThanSeconds=NUMBER and lastCopy=true are known")
+        };
+        match parameter.split_once('=').ok_or_else(wrong)? {
+            ("olderThanSeconds", seconds) => {
+                let seconds = seconds.parse().map_err(|_| wrong())?;
+                request.window = Some(Window::Time(Duration::from_secs(seconds)));
+            }
+            ("lastCopy", flag) => request.last_copy = flag.parse().map_err(|_| wrong())?,
+            _ => return Err(wrong()),
+        }
+    }
+    Ok(request)
+}
+
+pub(super) fn answer(result: &Result<PruneReport, PruneError>) -> Response<Body> {
+    let report = match result {
+        Ok(report) => report,
+        Err(error) => return reply::error(status(error), &error.to_string()),
+    };
+    let body = ReportJson {
+        from: report.from.0,
+        first_block: report.first.0,
+        bytes: report.bytes,
+        copy: report.copy.as_deref(),
+        held_back: report.held_back.as_deref(),
+        unfinished: report.is_unfinished,
+    };
+    reply::uncached(reply::json(StatusCode::OK, &body))
+}
+
+fn status(error: &PruneError) -> StatusCode {
+    match error {
+        PruneError::NoWindow => StatusCode::BAD_REQUEST,
+        PruneError::Stopped | PruneError::LastCopy(_) => StatusCode::CONFLICT,
+        PruneError::Busy | PruneError::Archive(_) => StatusCode::SERVICE_UNAVAILABLE,
+        PruneError::Ledger(_) => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_delete_prunes_and_no_parameter_is_guessed() {
+        let asked = request(&Method::DELETE, Some("olderThanSeconds=60&lastCopy=true")).unwrap();
+        let expected = PruneRequest {
+            window: Some(Window::Time(Duration::from_mins(1))),
+            is_dry_run: false,
+            last_copy: true,
+        };
+        assert_eq!(asked, expected);
+        assert!(request(&Method::GET, None).unwrap().is_dry_run);
+        for query in ["dryRun=true", "olderThanSeconds=-1", "lastCopy", "lastCopy=yes"] {
+            assert!(request(&Method::DELETE, Some(query)).is_err(), "{query}");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! How many blocks stay on the disk, and where the others go: `FileLedger.{Retain,Archive}`.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::time::Duration;
+
+use ::settings::values::shown_bytes;
+
+use super::go_duration;
+
+const DAY_SECONDS: u64 = 24 * 3600;
+
+/// The newest blocks of a channel, which stay on the disk at least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Window {
+    Time(Duration),
+    Bytes(u64),
+    Blocks(u64),
+}
+
+impl Window {
+    #[must_use]
+    pub fn doubled(self) -> Self {
+        match self {
+            Self::Time(time) => Self::Time(time.saturating_mul(2)),
+            Self::Bytes(bytes) => Self::Bytes(bytes.saturating_mul(2)),
+            Self::Blocks(blocks) => Self::Blocks(blocks.saturating_mul(2)),
+        }
+    }
+}
+
+/// Every number needs a unit that can mean one thing only: `m` could be minutes or megabytes.
+impl FromStr for Window {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let expected = "a time (30d, 12h, 90s), a size (500 GB, 800 MB) or a number of blocks (100000 blocks) is expected";
+        let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).ok_or(expected)?);
+        let number: u64 = digits.parse().map_err(|_| expected)?;
+        let times = |factor: u64| number.checked_mul(factor).ok_or(expected);
+        let time = |seconds| times(seconds).map(|seconds| Self::Time(Duration::from_secs(seconds)));
+        match unit.trim().to_ascii_lowercase().as_str() {
+            _ if number == 0 => Err("0 would keep nothing; leave it empty to keep everything"),
+            "d" => time(DAY_SECONDS),
+            "h" => time(3600),
+            "s" => time(1),
+            "kb" => times(1 << 10).map(Self::Bytes),
+            "mb" => times(1 << 20).map(Self::Bytes),
+            "gb" => times(1 << 30).map(Self::Bytes),
+            "tb" => times(1 << 40).map(Self::Bytes),
+            "blocks" => Ok(Self::Blocks(number)),
+            _ => Err(expected),
+        }
+    }
+}
+
+impl fmt::Display for Window {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Time(time) if !time.is_zero() && time.as_secs().is_multiple_of(DAY_SECONDS) => {
+                write!(f, "{}d", time.as_secs() / DAY_SECONDS)
+            }
+            Self::Time(time) => f.write_str(&go_duration(time)),
+            Self::Bytes(bytes) => f.write_str(&shown_bytes(bytes)),
+            Self::Blocks(blocks) => write!(f, "{blocks} blocks"),
+        }
+    }
+}
+
+/// Where closed segments are copied to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ArchiveLocation {
+    Folder(PathBuf),
+    Bucket {
+        cloud: Cloud,
+        name: String,
+        /// Without slashes at its ends; may be empty.
+        prefix: String,
+    },
+}
+
+/// The protocol of an object store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cloud {
+    S3,
+    Google,
+    Azure,
+}
+
+impl ArchiveLocation {
+    /// A relative path starts from `base`.
+    pub(super) fn parse(text: &str, base: &Path) -> Result<Self, &'static str> {
+        let expected = "a folder, or s3://, gs:// or az:// with BUCKET/PREFIX is expected";
+        let Some((scheme, rest)) = text.split_once("://") else {
+            return Ok(Self::Folder(base.join(text)));
+        };
+        let cloud = match scheme {
+            "s3" => Cloud::S3,
+            "gs" => Cloud::Google,
+            "az" => Cloud::Azure,
+            _ => return Err(expected),
+        };
+        let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        if name.is_empty() || name.contains(['@', ':']) {
+            return Err(expected);
+        }
+        Ok(Self::Bucket {
+            cloud,
+            name: name.to_owned(),
+            prefix: prefix.trim_matches('/').to_owned(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_window_needs_a_unit_that_means_one_thing() {
+        for text in ["30d", "500 GB", "100000 blocks", "45s"] {
+            assert_eq!(text.parse::<Window>().unwrap().to_string(), text);
+        }
+        assert_eq!("48h".parse::<Window>(), "2d".parse());
+        for text in [
+            "30",
+            "30m",
+            "d",
+            "0d",
+            "-1d",
+            "1.5d",
+            "99999999999999999 TB",
+            "30 days",
+        ] {
+            assert!(text.parse::<Window>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_archive_is_a_folder_or_a_bucket() {
+        let parse = |text| ArchiveLocation::parse(text, Path::new("/etc/node"));
+        assert_eq!(parse("old"), Ok(ArchiveLocation::Folder("/etc/node/old".into())));
+        let bucket = ArchiveLocation::Bucket {
+            cloud: Cloud::Google,
+            name: "blocks".to_owned(),
+            prefix: "a/b".to_owned(),
+        };
+        assert_eq!(parse("gs://blocks/a/b/"), Ok(bucket));
+        for text in ["https://blocks", "s3://", "s3://host:9000/blocks"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Which segments of a channel may leave the disk.
+
+use std::time::Duration;
+
+use ledger::Segment;
+use protos::BlockNumber;
+
+use crate::config::Window;
+
+/// A segment file as the disk describes it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SegmentFile {
+    pub(super) segment: Segment,
+    pub(super) bytes: u64,
+    /// Since it was last written to.
+    pub(super) age: Duration,
+}
+
+/// Another consenter of the channel.
+#[derive(Clone, Debug)]
+pub(super) struct Consenter {
+    pub(super) address: String,
+    /// What it last reported; 0 if it never did.
+    pub(super) height: u64,
+    pub(super) answers: bool,
+}
+
+/// How many of the oldest `files` are outside of the window. The newest one never is.
+pub(super) fn outside(files: &[SegmentFile], window: Window) -> usize {
+    let Some((newest, closed)) = files.split_last() else {
+        return 0;
+    };
+    let mut bytes_behind = newest.bytes;
+    // From the newest on: a repair makes a file look younger than those behind it.
+    let last = closed.iter().rposition(|file| {
+        let is_outside = match window {
+            Window::Time(time) => file.age >= time,
+            Window::Bytes(bytes) => bytes_behind >= bytes,
+            Window::Blocks(blocks) => newest.segment.end.0 - file.segment.end.0 >= blocks,
+        };
+        bytes_behind += file.bytes;
+        is_outside
+    });
+    last.map_or(0, |last| last + 1)
+}
+
+/// How many of the oldest `files` may go, and who keeps more from going. What a consenter lacks stays as long as it answers,
+/// and else for another window.
+pub(super) fn may_go(files: &[SegmentFile], window: Window, others: &[Consenter]) -> (usize, Option<String>) {
+    let due = outside(files, window);
+    let allowed = |other: &Consenter| {
+        let has = files.partition_point(|file| file.segment.end <= BlockNumber(other.height));
+        if other.answers {
+            has
+        } else {
+            has.max(outside(files, window.doubled()))
+        }
+    };
+    let count = others.iter().map(allowed).fold(due, usize::min);
+    let holding = others.iter().filter(|other| allowed(other) < due);
+    let texts: Vec<_> = holding.map(|other| in_words(other, window)).collect();
+    (count, (!texts.is_empty()).then(|| texts.join("; ")))
+}
+
+fn in_words(other: &Consenter, window: Window) -> String {
+    let Consenter { address, height, .. } = other;
+    if other.answers {
+        format!("{address} has only {height} blocks, and those that it lacks stay")
+    } else {
+        let limit = window.doubled();
+        format!("{address} does not answer, and blocks that it may lack stay within {limit}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Ten files of 10 blocks and 100 bytes, of which the oldest is 10 s old and the newest 1 s.
+    fn files() -> Vec<SegmentFile> {
+        let file = |place: u64| SegmentFile {
+            segment: Segment {
+                first: BlockNumber(10 * place),
+                end: BlockNumber(10 * place + 10),
+            },
+            bytes: 100,
+            age: Duration::from_secs(10 - place),
+        };
+        (0..10).map(file).collect()
+    }
+
+    fn other(height: u64, answers: bool) -> Consenter {
+        Consenter {
+            address: "o2:7050".to_owned(),
+            height,
+            answers,
+        }
+    }
+
+    #[test]
+    fn the_whole_window_stays_and_the_newest_file_always() {
+        let seconds = |seconds| Window::Time(Duration::from_secs(seconds));
+        for (window, count) in [
+            (seconds(11), 0),
+            (seconds(8), 3),
+            (seconds(0), 9),
+            (Window::Bytes(1), 9),
+            (Window::Bytes(300), 7),
+            (Window::Bytes(301), 6),
+            (Window::Blocks(30), 7),
+            (Window::Blocks(31), 6),
+            (Window::Blocks(100), 0),
+        ] {
+            assert_eq!(outside(&files(), window), count, "{window}");
+        }
+        let mut repaired = files();
+        repaired[0].age = Duration::ZERO;
+        assert_eq!(outside(&repaired, seconds(8)), 3);
+    }
+
+    #[test]
+    fn what_a_consenter_lacks_stays_while_it_answers_and_else_for_another_window() {
+        let may_go = |others: &[Consenter]| may_go(&files(), Window::Blocks(20), others);
+        assert_eq!(may_go(&[other(80, true), other(99, false)]), (8, None));
+        let (count, named) = may_go(&[other(100, true), other(29, true)]);
+        assert_eq!(count, 2);
+        assert!(named.unwrap().starts_with("o2:7050 has only 29 blocks"));
+        let (count, named) = may_go(&[other(29, false)]);
+        assert_eq!(count, 6);
+        assert!(named.unwrap().starts_with("o2:7050 does not answer"));
+        assert_eq!(may_go(&[other(75, false)]).0, 7);
+    }
+}

@@ -1,0 +1,348 @@
+//! One turn of archiving and pruning a channel, for the node's own task or for an operator.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use consensus::{ConsenterSupport as _, Member};
+use ledger::Segment;
+use ledger::archive::{ArchiveError, ChannelArchive};
+use protos::BlockNumber;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+use super::ChannelRetention;
+use super::plan::{self, Consenter, SegmentFile};
+use crate::cluster::NEXT;
+use crate::cluster::catchup::holder::Wanted;
+use crate::config::Window;
+use crate::multichannel::cluster_services::ClusterServices;
+use crate::multichannel::membership::ConfiguredRole;
+use crate::multichannel::view::View;
+use crate::multichannel::{ChainSupport, ChannelLedger, LOGGER};
+
+/// No further segment is begun after this time: other channels wait, and so does the operator.
+const TURN_TIME: Duration = Duration::from_secs(10);
+/// How long a request waits for its turn.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PruneRequest {
+    /// None: that of the settings.
+    pub window: Option<Window>,
+    pub is_dry_run: bool,
+    /// Also blocks that neither the archive nor another orderer has.
+    pub last_copy: bool,
+}
+
+/// What has left the disk, or would.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PruneReport {
+    /// The blocks from this one on,
+    pub from: BlockNumber,
+    /// and before this one, which is the first on the disk then.
+    pub first: BlockNumber,
+    pub bytes: u64,
+    /// Who else has them: the archive, or an orderer by its address. None: nobody.
+    pub copy: Option<String>,
+    pub held_back: Option<String>,
+    /// More may go with another turn.
+    pub is_unfinished: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum PruneError {
+    #[error("the node keeps all blocks (FileLedger.Retain){NEXT}say which ones should go, with --older-than")]
+    NoWindow,
+    #[error("the channel is not in order on this node, so nothing is pruned")]
+    Stopped,
+    #[error("the node is busy with its archive{NEXT}try again later")]
+    Busy,
+    #[error(
+        "blocks {} to {} are not pruned: the node has no archive, and no other orderer serves them{NEXT}set \
+         FileLedger.Archive, or give them up with ordain channel prune --last-copy",
+        .0.first,
+        .0.end.0.saturating_sub(1)
+    )]
+    LastCopy(Segment),
+    #[error(
+        "{0}{NEXT}blocks stay on the disk until the archive (FileLedger.Archive) has them: \
+         docs/operating/retention.md#when-the-archive-fails"
+    )]
+    Archive(#[from] ArchiveError),
+    #[error("blocks are not pruned: {0}")]
+    Ledger(#[from] ledger::PruneError),
+}
+
+/// What a turn needs. It does not keep the channel open: that may be removed meanwhile.
+pub struct Pruning {
+    view: Arc<View>,
+    ledger: Weak<ChannelLedger>,
+    /// The other consenters, if this node is one.
+    members: Vec<Member>,
+    /// The other orderers, if they have the channel.
+    others: Option<Arc<dyn ClusterServices>>,
+    runtime: Handle,
+    end: Instant,
+}
+
+impl Pruning {
+    /// # Errors
+    /// The channel's ledger is not open for writing.
+    pub fn of(channel: &ChainSupport, runtime: Handle) -> Result<Self, PruneError> {
+        let ledger = channel.ledger().ok_or(PruneError::Stopped)?;
+        let (node, config) = (channel.node(), ledger.config());
+        let mut members = Vec::new();
+        if let Ok(ConfiguredRole::Consenter(own)) = node.role(&config) {
+            let all = node.members(&config).ok().flatten().into_iter().flatten();
+            members.extend(
+                all.enumerate()
+                    .filter(|(place, _)| *place != own)
+                    .map(|(_, member)| member),
+            );
+        }
+        Ok(Self {
+            view: Arc::clone(ledger.view()),
+            ledger: Arc::downgrade(ledger),
+            members,
+            others: node.has_others(&config).then(|| Arc::clone(&node.cluster)),
+            runtime,
+            end: Instant::now(),
+        })
+    }
+
+    /// Prunes as an operator asks. Blocks.
+    pub fn on_request(mut self, request: PruneRequest) -> Result<PruneReport, PruneError> {
+        let node = Arc::clone(&self.retention().node);
+        let window = request.window.or(node.window).ok_or(PruneError::NoWindow)?;
+        let _work = node.work.try_lock_for(WAIT_MAX).ok_or(PruneError::Busy)?;
+        self.end = Instant::now() + TURN_TIME;
+        self.prune(window, request)
+    }
+
+    /// Does what the settings ask for. Blocks.
+    pub(super) fn by_settings(mut self) -> Result<PruneReport, PruneError> {
+        let node = Arc::clone(&self.retention().node);
+        let work = node.work.lock();
+        self.end = Instant::now() + TURN_TIME;
+        // First what frees the disk: it archives the oldest segments on its way.
+        let pruned = node
+            .window
+            .map(|window| self.prune(window, PruneRequest::default()));
+        let mut report = pruned.transpose()?.unwrap_or_default();
+        report.is_unfinished |= self.archive_closed()?;
+        parking_lot::MutexGuard::unlock_fair(work);
+        Ok(report)
+    }
+
+    fn retention(&self) -> &Arc<ChannelRetention> {
+        self.view.retention()
+    }
+
+    /// True if segments are left for another turn.
+    fn archive_closed(&self) -> Result<bool, ArchiveError> {
+        let reader = self.view.reader();
+        let left = self.with_archive(|archive| {
+            while let Some(segment) = archive.next_to_write(reader) {
+                if Instant::now() >= self.end {
+                    return Ok(true);
+                }
+                archive.write(reader, segment)?;
+            }
+            Ok(false)
+        });
+        left.unwrap_or(Ok(false))
+    }
+
+    /// None without an archive. It is listed anew after each failure.
+    fn with_archive<T>(
+        &self,
+        work: impl FnOnce(&ChannelArchive) -> Result<T, ArchiveError>,
+    ) -> Option<Result<T, ArchiveError>> {
+        let retention = self.retention();
+        let archive = retention.archive.as_ref()?;
+        let is_stale = std::mem::take(&mut retention.state.lock().is_stale);
+        let done = retention.list_once(archive).and_then(|()| {
+            if is_stale {
+                archive.list(self.view.reader())?;
+            }
+            work(archive)
+        });
+        Some(done.inspect_err(|_| retention.state.lock().is_stale = true))
+    }
+
+    fn prune(&self, window: Window, request: PruneRequest) -> Result<PruneReport, PruneError> {
+        let files = self.files();
+        let is_due = plan::outside(&files, window) > 0;
+        let others = if is_due { self.consenters()? } else { Vec::new() };
+        let (count, held_back) = plan::may_go(&files, window, &others);
+        let from = self.view.reader().first();
+        let mut report = PruneReport {
+            from,
+            first: from,
+            held_back,
+            ..PruneReport::default()
+        };
+        for file in &files[..count] {
+            let has_begun = report.first > from;
+            if !has_begun || !request.is_dry_run {
+                match self.prune_segment(file.segment, request) {
+                    Ok(copy) => report.copy = copy.filter(|_| !has_begun || report.copy.is_some()),
+                    // The next turn begins with this segment, and tells why.
+                    Err(_) if has_begun => report.is_unfinished = true,
+                    Err(error) => return Err(error),
+                }
+            }
+            if report.is_unfinished {
+                break;
+            }
+            (report.first, report.bytes) = (file.segment.end, report.bytes + file.bytes);
+            if !request.is_dry_run && Instant::now() >= self.end {
+                report.is_unfinished = true;
+                break;
+            }
+        }
+        if report.first > from && !request.is_dry_run {
+            let (channel, last) = (self.view.reader().channel(), report.first.0 - 1);
+            let copy = report.copy.as_deref().unwrap_or("nobody");
+            tracing::info!(target: LOGGER, "channel {channel}: pruned blocks {from} to {last}; {copy} has them");
+        }
+        Ok(report)
+    }
+
+    /// Answers who else has its blocks.
+    fn prune_segment(&self, segment: Segment, request: PruneRequest) -> Result<Option<String>, PruneError> {
+        if request.is_dry_run {
+            let archived = self.with_archive(|archive| archive.list(self.view.reader()));
+            return match archived {
+                Some(listed) if listed.is_ok() || !request.last_copy => Ok(listed.map(|()| in_archive())?),
+                Some(_) => Ok(None),
+                None => self.holder(segment),
+            };
+        }
+        let pruned = self.secure(segment).and_then(|copy| {
+            if copy.is_none() && !request.last_copy {
+                return Err(PruneError::LastCopy(segment));
+            }
+            self.ledger()?.prune(segment.end)?;
+            Ok(copy)
+        });
+        self.retention().state.lock().leaving = None;
+        match pruned {
+            Err(PruneError::Archive(_)) if request.last_copy => {
+                Ok(self.ledger()?.prune(segment.end).map(|()| None)?)
+            }
+            pruned => pruned,
+        }
+    }
+
+    /// Sees to it that the blocks of `segment` are elsewhere, and answers where.
+    fn secure(&self, segment: Segment) -> Result<Option<String>, PruneError> {
+        let reader = self.view.reader();
+        let archived = self.with_archive(|archive| {
+            if archive.next_to_write(reader) == Some(segment) {
+                archive.write(reader, segment)
+            } else {
+                archive.confirm(segment)
+            }
+        });
+        if let Some(archived) = archived {
+            return Ok(archived.map(|()| in_archive())?);
+        }
+        if self.holder(segment)?.is_none() {
+            return Ok(None);
+        }
+        // Two nodes must not prune the same blocks because each has seen them at the other. So a node stops serving them before the
+        // question that counts. The one before spares the last holder that pause.
+        let staying = reader.to_keep(segment.end)?;
+        self.retention().state.lock().leaving = Some((first_leaving(segment)..segment.end, staying));
+        self.holder(segment)
+    }
+
+    /// Another orderer that serves all blocks that go with `segment`.
+    fn holder(&self, segment: Segment) -> Result<Option<String>, PruneError> {
+        let Some(others) = &self.others else {
+            return Ok(None);
+        };
+        let last = self.view.reader().get(BlockNumber(segment.end.0 - 1));
+        let last = last
+            .map_err(ledger::PruneError::from)?
+            .ok_or(PruneError::Stopped)?;
+        self.wait_for(others.find_holder(Wanted {
+            config: Arc::clone(self.view.rules().bundle()),
+            first: first_leaving(segment),
+            last: (last.number(), *last.hash()),
+        }))
+    }
+
+    /// Asks the other consenters for their heights.
+    fn consenters(&self) -> Result<Vec<Consenter>, PruneError> {
+        if self.members.is_empty() {
+            return Ok(Vec::new());
+        }
+        let asking = self.ledger()?.block_source().heights(self.members.clone());
+        let answers = self.wait_for(asking)?.consenters;
+        let mut state = self.retention().state.lock();
+        let consenters = self.members.iter().enumerate().map(|(place, member)| {
+            let address = member.address();
+            // One that is still joining answers as if it had no such channel.
+            let answer = answers.get(place).copied().flatten();
+            let answer = answer.map(|height| height.0).filter(|height| *height > 0);
+            let known = state.heights.iter().find(|(known, _)| *known == address);
+            Consenter {
+                height: answer.or(known.map(|(_, height)| *height)).unwrap_or(0),
+                answers: answer.is_some(),
+                address,
+            }
+        });
+        let consenters: Vec<_> = consenters.collect();
+        state.heights = consenters
+            .iter()
+            .map(|one| (one.address.clone(), one.height))
+            .collect();
+        Ok(consenters)
+    }
+
+    /// A file that is lost, or from the future, counts as new.
+    fn files(&self) -> Vec<SegmentFile> {
+        let reader = self.view.reader();
+        let file = |segment| {
+            let metadata = std::fs::metadata(reader.path_of(segment)).ok();
+            let age = metadata
+                .as_ref()
+                .and_then(|data| data.modified().ok()?.elapsed().ok());
+            SegmentFile {
+                segment,
+                bytes: metadata.map_or(0, |data| data.len()),
+                age: age.unwrap_or_default(),
+            }
+        };
+        reader.segments().into_iter().map(file).collect()
+    }
+
+    fn ledger(&self) -> Result<Arc<ChannelLedger>, PruneError> {
+        self.ledger.upgrade().ok_or(PruneError::Stopped)
+    }
+
+    /// As a task, which ends with the runtime when the node stops.
+    fn wait_for<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, PruneError> {
+        let (done, result) = oneshot::channel();
+        self.runtime.spawn(async move { drop(done.send(work.await)) });
+        result.blocking_recv().map_err(|_| PruneError::Stopped)
+    }
+}
+
+#[expect(
+    clippy::unnecessary_wraps,
+    reason = "it is one of the answers to who has a copy"
+)]
+fn in_archive() -> Option<String> {
+    Some("the archive".to_owned())
+}
+
+/// The block before a segment was kept for its sake, and goes with it.
+fn first_leaving(segment: Segment) -> BlockNumber {
+    BlockNumber(segment.first.0.saturating_sub(1))
+}

@@ -1,0 +1,125 @@
+//! The thread that archives and prunes all channels of a node, one after another.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use protos::{BlockNumber, ChannelId};
+use sdk::Backoff;
+use tokio::runtime::Handle;
+
+use super::{ChannelRetention, PruneError, PruneReport, Pruning};
+use crate::config::Window;
+use crate::multichannel::{LOGGER, Manager};
+
+/// How often the thread looks for new segments, and whether the node has ended.
+const LOOK_PAUSE: Duration = Duration::from_millis(250);
+/// A turn that has failed, or was held back, is repeated after this pause at first. It doubles each time.
+const RETRY_PAUSE_FIRST: Duration = Duration::from_secs(1);
+/// Every channel has a turn at least so often.
+const PAUSE_MAX: Duration = Duration::from_mins(1);
+
+/// Works until the channels are dropped. Must be called within a `tokio` runtime. Uses a thread: an archive that hangs must block
+/// nothing else.
+pub fn start(manager: &Arc<Manager>) {
+    let retention = &manager.node().retention;
+    let pause = match (retention.window, &retention.archive) {
+        (None, None) => return,
+        (Some(Window::Time(time)), _) => PAUSE_MAX.min(time / 2),
+        _ => PAUSE_MAX,
+    };
+    let (manager, runtime) = (Arc::downgrade(manager), Handle::current());
+    let work = move || run(&manager, &runtime, pause);
+    if let Err(error) = std::thread::Builder::new()
+        .name("retention".to_owned())
+        .spawn(work)
+    {
+        tracing::error!(target: LOGGER, "blocks are neither archived nor pruned: no thread could start: {error}");
+    }
+}
+
+/// When a channel has its next turn.
+struct Schedule {
+    at: Instant,
+    /// Its newest segment at the last turn. Another one brings the next turn forward.
+    newest: Option<BlockNumber>,
+    /// Turns in a row that could not do all.
+    failures: u32,
+}
+
+fn run(manager: &Weak<Manager>, runtime: &Handle, pause: Duration) {
+    let mut schedules: HashMap<ChannelId, Schedule> = HashMap::new();
+    let names = || Some(manager.upgrade()?.channels().keys().cloned().collect::<Vec<_>>());
+    while let Some(channels) = names() {
+        schedules.retain(|channel, _| channels.contains(channel));
+        for channel in channels {
+            let schedule = schedules.entry(channel.clone()).or_insert_with(|| Schedule {
+                at: Instant::now(),
+                newest: None,
+                failures: 0,
+            });
+            if let Some((pruning, retention)) = schedule.due(manager, &channel, runtime) {
+                let result = pruning.by_settings();
+                schedule.plan(&result, pause);
+                retention.note(result);
+            }
+        }
+        std::thread::sleep(LOOK_PAUSE);
+    }
+}
+
+impl Schedule {
+    fn due(
+        &mut self,
+        manager: &Weak<Manager>,
+        channel: &ChannelId,
+        runtime: &Handle,
+    ) -> Option<(Pruning, Arc<ChannelRetention>)> {
+        let channel = manager.upgrade()?.get(channel.as_str())?;
+        let view = channel.view()?;
+        let newest = view.reader().segments().last().map(|segment| segment.first);
+        if Instant::now() < self.at && (newest == self.newest || self.failures > 0) {
+            return None;
+        }
+        self.newest = newest;
+        let pruning = Pruning::of(&channel, runtime.clone()).ok()?;
+        Some((pruning, Arc::clone(view.retention())))
+    }
+
+    fn plan(&mut self, result: &Result<PruneReport, PruneError>, pause: Duration) {
+        let (pause, failures) = match result {
+            Ok(report) if report.is_unfinished => (Duration::ZERO, 0),
+            Ok(report) if report.held_back.is_none() => (pause, 0),
+            _ => {
+                let failures = self.failures.saturating_add(1);
+                let pause = Backoff::new(RETRY_PAUSE_FIRST, PAUSE_MAX).pause_after(failures);
+                // Nodes that have given way to each other must not meet again.
+                (pause.mul_f64(rand::random_range(0.5..1.0)), failures)
+            }
+        };
+        (self.at, self.failures) = (Instant::now() + pause, failures);
+    }
+}
+
+impl ChannelRetention {
+    /// Keeps what a turn has met for operators, and logs when that begins and ends.
+    fn note(&self, result: Result<PruneReport, PruneError>) {
+        let (held_back, trouble) = match result {
+            Ok(report) => (report.held_back, None),
+            Err(PruneError::Stopped) => return,
+            Err(error) => (None, Some(error.to_string())),
+        };
+        let (channel, mut state) = (self.reader.channel(), self.state.lock());
+        match (&state.trouble, &trouble) {
+            (None, Some(trouble)) => tracing::warn!(target: LOGGER, "channel {channel}: {trouble}"),
+            (Some(_), None) => {
+                tracing::info!(target: LOGGER, "channel {channel}: archiving and pruning go on")
+            }
+            _ => {}
+        }
+        if let (None, Some(held_back)) = (&state.held_back, &held_back) {
+            tracing::warn!(target: LOGGER, "channel {channel}: pruning is held back: {held_back}");
+        }
+        (state.held_back, state.trouble) = (held_back, trouble);
+    }
+}

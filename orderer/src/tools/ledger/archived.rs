@@ -1,0 +1,79 @@
+//! The blocks of a pruned channel that only its archive has.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use cli::Failure;
+use ledger::Inspection;
+use ledger::archive::ChannelArchive;
+use protos::{BlockNumber, ChannelId, SealedBlock};
+
+use super::damaged;
+use super::folder::Folder;
+use crate::server;
+
+/// The blocks from some block on and before the first one of the disk, in order.
+pub(super) struct ArchivedBlocks {
+    archive: ChannelArchive,
+    left: Range<BlockNumber>,
+    read: VecDeque<SealedBlock>,
+}
+
+impl ArchivedBlocks {
+    /// None if the disk has block `from`. Fails unless the archive has all that the disk lacks from there on.
+    pub(super) fn open(
+        folder: &Folder,
+        channel: &ChannelId,
+        inspection: &Inspection,
+        from: BlockNumber,
+    ) -> Result<Option<Self>, Failure> {
+        let first = inspection.first();
+        if from >= first {
+            return Ok(None);
+        }
+        let pruned = format!("channel {channel} is pruned here and begins with block {first}");
+        let Some(location) = folder
+            .config
+            .as_ref()
+            .and_then(|config| config.ledger.archive.as_ref())
+        else {
+            return Err(
+                Failure::new(format!("{pruned}, and no archive is set")).hint(format!(
+                    "give --config FILE with FileLedger.Archive, or export what there is with --from {first}"
+                )),
+            );
+        };
+        let unreadable = |error: &dyn std::fmt::Display| {
+            Failure::new(format!("{pruned}: {error}")).hint(format!("--from {first} needs no archive"))
+        };
+        let archive = server::archive::open(location).map_err(|error| unreadable(&error))?;
+        let archive = archive.channel(channel.clone());
+        let last = inspection.read_kept(BlockNumber(first.0 - 1)).map_err(damaged)?;
+        archive.list_through(&last).map_err(|error| unreadable(&error))?;
+        let oldest = archive.around(first).start;
+        if oldest > from {
+            let what = format!("{pruned}, and its archive has no block before {oldest}");
+            return Err(Failure::new(what).hint(format!("export what there is with --from {oldest}")));
+        }
+        Ok(Some(Self {
+            archive,
+            left: from..first,
+            read: VecDeque::new(),
+        }))
+    }
+
+    pub(super) fn next_block(&mut self) -> Result<Option<SealedBlock>, Failure> {
+        if self.left.is_empty() {
+            return Ok(None);
+        }
+        if self.read.is_empty() {
+            self.read = self
+                .archive
+                .read(self.left.start, usize::MAX)
+                .map_err(Failure::new)?
+                .into();
+        }
+        self.left.start = self.left.start.next();
+        Ok(self.read.pop_front())
+    }
+}

@@ -1,0 +1,356 @@
+//! Nodes that prune their channel, with a folder as archive or with none.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use client::deliver::DeliverError;
+use client::participation::BlockChoice;
+use protos::wire::common::Status;
+use tests::fixture::candidate::Program;
+use tests::fixture::cluster::check::oracle;
+use tests::fixture::cluster::load::{Load, LoadSpec};
+use tests::fixture::cluster::retention::ended_with;
+use tests::fixture::cluster::{Cluster, ClusterSpec};
+
+const THREE: [usize; 3] = [0, 1, 2];
+const RETAIN: &str = "4 blocks";
+
+fn archive(cluster: &Cluster, node: usize) -> PathBuf {
+    cluster.members[node].folder().join("archive")
+}
+
+fn chain_folder(cluster: &Cluster, node: usize) -> PathBuf {
+    cluster.members[node].data_folder().join("chains/fixture")
+}
+
+/// Nodes that all prune, each with its own archive. Not started.
+fn archiving(spec: ClusterSpec) -> Cluster {
+    let spec = spec.with_small_segments().with_ledger("Retain", RETAIN);
+    let cluster = Cluster::new(&spec.with_ledger("Archive", "archive"));
+    for node in cluster.all() {
+        fs::create_dir(archive(&cluster, node)).expect("a folder");
+    }
+    cluster
+}
+
+async fn start(mut cluster: Cluster, nodes: &[usize]) -> Cluster {
+    cluster.launch(nodes);
+    cluster.join(nodes).await;
+    cluster.leader().await;
+    cluster
+}
+
+async fn assert_has_a_gap(cluster: &Cluster, node: usize) {
+    let error = cluster
+        .chain_of(node, &cluster.signer())
+        .await
+        .expect_err("a gap");
+    assert!(
+        matches!(error, DeliverError::Refused { status } if status == Status::NotFound as i32),
+        "{error}"
+    );
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "no {part:?} in:\n{text}");
+}
+
+fn read(cluster: &Cluster, file: &str) -> Vec<u8> {
+    fs::read(cluster.folder().join(file)).expect("a copy")
+}
+
+/// The files of a folder that have `part` in their names, sorted.
+fn files(folder: &Path, part: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder)
+        .expect("a folder")
+        .map(|entry| entry.expect("an entry"));
+    let entries = entries.filter(|entry| entry.file_name().to_string_lossy().contains(part));
+    let paths: BTreeSet<_> = entries.map(|entry| entry.path()).collect();
+    paths.into_iter().collect()
+}
+
+async fn goes_on_with_archives(spec: ClusterSpec) {
+    let (oracle, members): (_, Vec<_>) = (oracle(), (0..spec.members).collect());
+    let mut cluster = start(archiving(spec.with_spares(1)), &members).await;
+    cluster.grow(0, 6, &oracle).await;
+    cluster.set_batch_count(0, 10).await;
+    let load = Load::start(&cluster, &members, &oracle, LoadSpec::default());
+    for node in &members {
+        cluster.until_pruned(*node, 15).await;
+    }
+    for node in &members {
+        cluster.members[*node].node.kill();
+    }
+    cluster.launch(&members);
+    load.goes_on(20).await;
+    load.stop().await;
+    let chain = cluster.assert_converged(&members, &oracle).await;
+
+    let newcomer = members.len();
+    cluster.launch(&[newcomer]);
+    cluster.join(&[newcomer]).await;
+    cluster.until_height(newcomer, chain.len() as u64).await;
+
+    ended_with(0, &cluster.ordain_at(0, &["backup", "-o", "backup"]));
+    cluster.stop(&cluster.all());
+    ended_with(0, &cluster.ledger_tool(0, &["export", "fixture", "-o", "export"]));
+    assert!(read(&cluster, "backup") == read(&cluster, "export"));
+    assert_has(
+        &ended_with(0, &cluster.ledger_tool(0, &["verify"])),
+        "it is pruned",
+    );
+}
+
+pub(crate) async fn raft_members_with_archives_serve_the_whole_chain_after_they_were_killed() {
+    goes_on_with_archives(ClusterSpec::of(3)).await;
+}
+
+pub(crate) async fn bft_members_with_archives_serve_the_whole_chain_after_they_were_killed() {
+    goes_on_with_archives(ClusterSpec::bft(4)).await;
+}
+
+pub(crate) async fn while_the_archive_is_away_nothing_is_pruned_and_the_node_says_so() {
+    let oracle = oracle();
+    let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
+    cluster.grow(0, 12, &oracle).await;
+    cluster.until_pruned(0, 7).await;
+    cluster.stop(&[0]);
+    let away = cluster.folder().join("away");
+    fs::rename(archive(&cluster, 0), &away).expect("moved");
+    cluster.launch(&[0]);
+    let first = cluster.until_pruned(0, 7).await.first_block;
+    cluster.grow(0, 8, &oracle).await;
+    let said = cluster
+        .until_retention(0, "trouble", |said| said.trouble.is_some())
+        .await;
+    assert_eq!(said.first_block, first);
+    assert_has_a_gap(&cluster, 0).await;
+    assert_has(
+        &ended_with(2, &cluster.ordain_at(0, &["doctor"])),
+        "cannot list fixture/ in the archive",
+    );
+    let refused = cluster.ordain_at(0, &["channel", "prune", "fixture"]);
+    assert_has(&ended_with(1, &refused), "blocks stay on the disk");
+
+    fs::rename(&away, archive(&cluster, 0)).expect("moved");
+    ended_with(0, &cluster.ordain_at(0, &["channel", "prune", "fixture"]));
+    cluster.until_pruned(0, first + 6).await;
+    cluster
+        .until_retention(0, "no trouble", |said| said.trouble.is_none())
+        .await;
+    let chain = cluster.assert_converged(&[0], &oracle).await;
+    let fetched = cluster
+        .admin(0)
+        .block(cluster.channel(), BlockChoice::Number(3))
+        .await;
+    assert_eq!(fetched.expect("an archived block"), chain[3]);
+    assert_has(
+        &cluster.channel_info(0, cluster.channel()),
+        "archived: blocks 0 to ",
+    );
+}
+
+pub(crate) async fn a_lone_node_repairs_damaged_blocks_from_its_archive() {
+    let oracle = oracle();
+    let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
+    cluster.grow(0, 12, &oracle).await;
+    cluster
+        .until_retention(0, "all archived", |said| {
+            said.archived_height >= Some(11) && said.first_block == 9
+        })
+        .await;
+    cluster.stop(&[0]);
+    for name in ["kept-00000000000000000001.v1", "blocks-00000000000000000009.v1"] {
+        let file = fs::OpenOptions::new()
+            .write(true)
+            .open(chain_folder(&cluster, 0).join(name));
+        file.expect("a file")
+            .write_all_at(b"DAMAGED", 1000)
+            .expect("damaged");
+    }
+    assert_has(&ended_with(2, &cluster.ledger_tool(0, &["verify"])), "2 problems");
+    cluster.launch(&[0]);
+    cluster.agree(&[0], &oracle).await;
+    cluster.stop(&[0]);
+    ended_with(0, &cluster.ledger_tool(0, &["verify"]));
+
+    // The objects alone are a copy of the chain.
+    let objects = files(&archive(&cluster, 0).join("fixture"), ".blocks");
+    let objects: Vec<_> = objects
+        .iter()
+        .map(|file| fs::read(file).expect("an object"))
+        .collect();
+    fs::write(cluster.folder().join("joined"), objects.concat()).expect("a copy");
+    ended_with(
+        0,
+        &cluster.ledger_tool(0, &["import", "joined", "--location", "restored"]),
+    );
+}
+
+pub(crate) async fn a_newcomer_catches_up_past_pruned_members_from_the_complete_one() {
+    let oracle = oracle();
+    let mut cluster = Cluster::new(&ClusterSpec::of(3).with_spares(1).with_small_segments());
+    for node in [0, 1] {
+        cluster.set_ledger(node, "Retain", RETAIN);
+    }
+    let mut cluster = start(cluster, &THREE).await;
+    cluster.grow(0, 6, &oracle).await;
+    cluster.set_batch_count(0, 2).await;
+    cluster.grow(0, 14, &oracle).await;
+    for node in [0, 1] {
+        cluster.until_pruned(node, 16).await;
+        assert_has_a_gap(&cluster, node).await;
+    }
+    cluster.launch(&[3]);
+    cluster.join(&[3]).await;
+    cluster.until_height(3, 22).await;
+    cluster.agree(&[2], &oracle).await;
+
+    let told = ended_with(1, &cluster.ordain_at(0, &["backup", "-o", "whole"]));
+    assert_has(&told, "has pruned block 2 ");
+    let (_, from) = told.trim_end().rsplit_once("--from ").expect("a hint");
+    let part = ["backup", "-o", "part", "--from", from];
+    ended_with(0, &cluster.ordain_at(0, &[&part[..], &["--to", "20"]].concat()));
+    ended_with(0, &cluster.ordain_at(2, &part));
+    let told = ended_with(1, &cluster.ledger_tool(0, &["export", "fixture", "-o", "export"]));
+    let (_, from) = told.trim_end().rsplit_once("--from ").expect("a hint");
+    ended_with(
+        0,
+        &cluster.ledger_tool(0, &["export", "fixture", "-o", "export", "--from", from]),
+    );
+
+    cluster.stop(&[0]);
+    ended_with(0, &cluster.ledger_tool(0, &["verify"]));
+    fs::remove_file(chain_folder(&cluster, 0).join("kept-00000000000000000007.v1"))
+        .expect("the config block");
+    assert_has(
+        &ended_with(2, &cluster.ledger_tool(0, &["verify"])),
+        "has to stay",
+    );
+}
+
+pub(crate) async fn members_without_archives_never_prune_the_last_copy() {
+    let oracle = oracle();
+    let spec = ClusterSpec::of(3)
+        .with_small_segments()
+        .with_ledger("Retain", RETAIN);
+    let cluster = Cluster::start(&spec).await;
+    cluster.grow(0, 24, &oracle).await;
+    let settled = async || {
+        let mut said = Vec::new();
+        for node in THREE {
+            said.push(cluster.until_retention(node, "an answer", |_| true).await);
+        }
+        let is_done = |first| first >= 19;
+        let done = said.iter().filter(|said| is_done(said.first_block)).count();
+        let last = said
+            .iter()
+            .position(|said| !is_done(said.first_block) && said.trouble.is_some());
+        assert!(done < 3, "nobody has the old blocks");
+        last.filter(|_| done == 2)
+    };
+    cluster
+        .wait_for_some("one node that is left with the old blocks", settled)
+        .await;
+    for number in 0..25 {
+        let mut holders = 0;
+        for node in THREE {
+            let fetched = cluster
+                .admin(node)
+                .block(cluster.channel(), BlockChoice::Number(number))
+                .await;
+            holders += usize::from(fetched.is_ok());
+        }
+        assert!(holders > 0, "block {number} is gone");
+    }
+}
+
+pub(crate) async fn an_absent_member_holds_blocks_back_for_another_window_and_is_named() {
+    let oracle = oracle();
+    let mut cluster = start(archiving(ClusterSpec::of(3)), &THREE).await;
+    cluster.stop(&[2]);
+    cluster.grow(0, 20, &oracle).await;
+    let said = cluster.until_retention(0, "held back", |said| {
+        said.first_block >= 12 && said.held_back.is_some()
+    });
+    assert!(said.await.first_block <= 21 - 8);
+    let absent = format!(
+        "{} does not answer, and blocks",
+        cluster.members[2].addresses().cluster
+    );
+    assert_has(&cluster.channel_info(0, cluster.channel()), &absent);
+    cluster.launch(&[2]);
+    cluster.assert_converged(&THREE, &oracle).await;
+    cluster
+        .until_retention(0, "going on", |said| {
+            said.first_block >= 16 && said.held_back.is_none()
+        })
+        .await;
+}
+
+pub(crate) async fn the_last_copy_goes_only_when_the_operator_says_so() {
+    let oracle = oracle();
+    let mut cluster = Cluster::start(&ClusterSpec::of(1).with_small_segments()).await;
+    cluster.grow(0, 8, &oracle).await;
+    let before = files(&chain_folder(&cluster, 0), "");
+    let prune = |status, flags: &[&str]| {
+        ended_with(
+            status,
+            &cluster.ordain_at(0, &[&["channel", "prune", "fixture"], flags].concat()),
+        )
+    };
+    assert_has(&prune(1, &[]), "--older-than");
+    assert_has(
+        &prune(0, &["--older-than", "30d", "--last-copy"]),
+        "nothing to prune",
+    );
+    let told = prune(0, &["--older-than", "0s", "--dry-run"]);
+    for part in ["blocks 0 to 6 would go", "needs --last-copy", "new peers"] {
+        assert_has(&told, part);
+    }
+    prune(0, &["--older-than", "0s", "--dry-run", "--last-copy"]);
+    assert_has(&prune(1, &["--older-than", "0s"]), "no other orderer serves them");
+    assert_eq!(files(&chain_folder(&cluster, 0), ""), before);
+    assert_has(
+        &prune(0, &["--older-than", "0s", "--last-copy"]),
+        "blocks 0 to 6 are pruned",
+    );
+    assert_has_a_gap(&cluster, 0).await;
+    assert_has(
+        &ended_with(2, &cluster.ordain_at(0, &["doctor"])),
+        "serves its blocks before 7",
+    );
+
+    cluster.members[0].node.kill();
+    cluster.members[0].wipe_log();
+    cluster.launch(&[0]);
+    cluster.grow(0, 1, &oracle).await;
+    cluster.admin(0).remove(cluster.channel()).await.expect("removed");
+    assert!(!chain_folder(&cluster, 0).exists());
+}
+
+/// Fabric's orderer joins as a follower, once with archives and once with one complete member.
+pub(crate) async fn fabrics_orderer_catches_up_past_pruned_members() {
+    let program = Program::other().expect("ORDAIN_OTHER names Fabric's orderer");
+    let mut spec = ClusterSpec::of(3).with_spares(1).for_fabric();
+    spec.key = client::crypto::KeyType::P256;
+    let mut with_complete = Cluster::new(&spec.clone().with_small_segments());
+    for node in [0, 1] {
+        with_complete.set_ledger(node, "Retain", RETAIN);
+    }
+    for cluster in [archiving(spec), with_complete] {
+        let (oracle, mut cluster) = (oracle(), start(cluster, &THREE).await);
+        cluster.grow(0, 30, &oracle).await;
+        cluster.set_batch_count(0, 2).await;
+        for node in [0, 1] {
+            cluster.until_pruned(node, 20).await;
+        }
+        cluster.members[3].node.set_program(program.path.clone());
+        cluster.launch(&[3]);
+        cluster.join_with(3, &cluster.config_block(0).await).await;
+        cluster.until_height(3, 32).await;
+    }
+}

@@ -1,0 +1,161 @@
+//! A node whose archive is a real S3 server: `weed` of the package `seaweedfs`, which must be in `PATH`.
+//!
+//! `cargo suite s3`. `ORDAIN_ARCHIVE_MB` says how much the second case archives and reads back; `-- --nocapture` prints its figures.
+
+mod server;
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use client::deliver::{DeliverStream, Position, Resume, Seek};
+use server::{Fault, Relay, Server, archiving_at};
+use tests::fixture::cluster::check::oracle;
+use tests::fixture::cluster::retention::ended_with;
+use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::{memory, variables};
+use tests::oracle::Oracle;
+
+/// Ordering goes on, the node reports its archive, and no block leaves the disk.
+async fn assert_waits(cluster: &Cluster, oracle: &Oracle) {
+    let first = cluster.until_pruned(0, 0).await.first_block;
+    cluster.grow(0, 6, oracle).await;
+    let said = cluster
+        .until_retention(0, "trouble", |said| said.trouble.is_some())
+        .await;
+    println!("{}", said.trouble.unwrap_or_default());
+    assert_eq!(said.first_block, first);
+}
+
+/// All that may go has gone.
+async fn assert_catches_up(cluster: &Cluster) {
+    let height = cluster.info(0).await.expect("an answer").height;
+    let pruned = async || {
+        cluster
+            .ordain_at(0, &["channel", "prune", "fixture"])
+            .status
+            .success()
+            .then_some(())
+    };
+    cluster.wait_for_some("a pruning that succeeds", pruned).await;
+    cluster
+        .until_retention(0, "no trouble", |said| {
+            said.first_block + 5 >= height && said.trouble.is_none()
+        })
+        .await;
+}
+
+/// Empties the node's cache.
+fn restart(cluster: &mut Cluster) {
+    cluster.members[0].node.kill();
+    cluster.launch(&[0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_lost_to_a_server_that_is_stopped_slow_silent_or_answers_half() {
+    let mut server = Server::new();
+    let relay = Relay::before(server.address()).await;
+    let spec = ClusterSpec::of(1)
+        .with_small_segments()
+        .with_ledger("Retain", "4 blocks");
+    let (mut cluster, oracle) = (Cluster::start(&archiving_at(spec, relay.address)).await, oracle());
+    cluster.grow(0, 12, &oracle).await;
+    assert_catches_up(&cluster).await;
+
+    for fault in [Fault::HalfRequests, Fault::HalfAnswers, Fault::Silent] {
+        relay.set(fault);
+        restart(&mut cluster);
+        assert_waits(&cluster, &oracle).await;
+        if fault != Fault::HalfRequests {
+            let error = cluster
+                .chain_of(0, &cluster.signer())
+                .await
+                .expect_err("no old blocks");
+            assert!(error.to_string().contains("NOT_FOUND"), "{fault:?}: {error}");
+        }
+        relay.set(Fault::None);
+        assert_catches_up(&cluster).await;
+    }
+
+    server.kill();
+    assert_waits(&cluster, &oracle).await;
+    server.start();
+    assert_catches_up(&cluster).await;
+
+    relay.set(Fault::Slow);
+    restart(&mut cluster);
+    cluster.grow(0, 2, &oracle).await;
+    assert_catches_up(&cluster).await;
+    cluster.assert_converged(&[0], &oracle).await;
+
+    relay.set(Fault::Silent);
+    cluster.grow(0, 2, &oracle).await;
+    cluster.stop(&[0]);
+    relay.set(Fault::None);
+    ended_with(0, &cluster.ledger_tool(0, &["export", "fixture", "-o", "copy"]));
+    ended_with(
+        0,
+        &cluster.ledger_tool(0, &["import", "copy", "--location", "restored"]),
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn memory_stays_flat_while_blocks_are_archived_and_read_back() {
+    const ENVELOPE_BYTES: usize = 1 << 20;
+    /// A segment, the cache of the archive, and what the allocator keeps.
+    const MORE_BYTES_MAX: u64 = 256 << 20;
+    let blocks: u64 = variables::number("ORDAIN_ARCHIVE_MB", 640);
+    let server = Server::new();
+    let mut spec = archiving_at(ClusterSpec::of(1), server.address()).with_ledger("Retain", "64 MB");
+    spec.batch.max_message_count = 1;
+    let mut cluster = Cluster::start(&spec).await;
+    let (signer, began) = (cluster.signer(), Instant::now());
+    let peak = |cluster: &Cluster| memory::peak_bytes(cluster.members[0].node.id());
+    let data: Bytes = (0..ENVELOPE_BYTES).map(|_| rand::random::<u8>()).collect();
+    let mut peaks = Vec::new();
+    for part in 1..=4 {
+        for _ in 0..blocks / 4 {
+            cluster
+                .submit(0, signer.transaction(data.clone()).bytes)
+                .await
+                .expect("committed");
+        }
+        let due = (part * (blocks / 4)).saturating_sub(128);
+        while cluster.until_pruned(0, 0).await.first_block < due {
+            assert!(
+                began.elapsed().as_secs() < 120 + blocks,
+                "the archive is too slow"
+            );
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        peaks.push(peak(&cluster));
+    }
+    let in_mb = |peaks: &[u64]| peaks.iter().map(|bytes| bytes >> 20).collect::<Vec<_>>();
+    println!(
+        "{blocks} MB ordered and archived in {:?}; peak MB by quarter: {:?}",
+        began.elapsed(),
+        in_mb(&peaks)
+    );
+    assert!(peaks[3] < peaks[0] + MORE_BYTES_MAX);
+
+    restart(&mut cluster);
+    cluster.leader().await;
+    let (connection, began) = (cluster.connect(0).await.expect("a connection"), Instant::now());
+    let mut stream = DeliverStream::new(
+        &connection,
+        signer,
+        Seek::range(Position::Oldest, Position::Newest),
+        Resume::NEVER,
+    );
+    let mut peaks = Vec::new();
+    while let Some(block) = stream.next().await.expect("every block") {
+        if block.number().0.is_multiple_of(blocks / 4) {
+            peaks.push(peak(&cluster));
+        }
+    }
+    println!(
+        "read back in {:?}; peak MB at the start and by quarter: {:?}",
+        began.elapsed(),
+        in_mb(&peaks)
+    );
+    assert!(peaks[4] < peaks[0] + MORE_BYTES_MAX);
+}

@@ -1,0 +1,64 @@
+//! Whether a channel can be read from its first block on, as new peers, orderers, agents and backups do.
+
+use std::collections::BTreeMap;
+
+use super::finding::Finding;
+use crate::retention::Retention;
+use crate::status::ClusterStatus;
+
+/// A warning for each channel of which no node serves all blocks, or will go on to.
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let mut channels: BTreeMap<&str, Vec<Retention>> = BTreeMap::new();
+    for channel in status.nodes.iter().flat_map(|node| &node.channels) {
+        let info = &channel.said.info;
+        channels
+            .entry(&info.name)
+            .or_default()
+            .push(Retention::of(info).unwrap_or_default());
+    }
+    let found = channels
+        .iter()
+        .filter_map(|(name, nodes)| of_channel(name, nodes));
+    found.collect()
+}
+
+fn of_channel(name: &str, nodes: &[Retention]) -> Option<Finding> {
+    let stays_whole =
+        |node: &Retention| node.serves_from() == 0 && (node.retain.is_none() || node.archived_from.is_some());
+    if nodes.iter().any(stays_whole) {
+        return None;
+    }
+    let what = match nodes.iter().map(Retention::serves_from).min()? {
+        0 => "each of these nodes is set to prune it without an archive".to_owned(),
+        first => format!("none of these nodes serves its blocks before {first}"),
+    };
+    Some(Finding::warning(
+        format!("channel {name}"),
+        format!("{what}; new peers, Fabric's orderers, agents and ordain backup read it from block 0 on"),
+        "set FileLedger.Archive before blocks go, or keep one node without FileLedger.Retain: docs/operating/retention.md",
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pruning(first_block: u64, archived_from: Option<u64>) -> Retention {
+        Retention {
+            first_block,
+            retain: Some("30d".to_owned()),
+            archived_from,
+            ..Retention::default()
+        }
+    }
+
+    #[test]
+    fn one_node_that_keeps_or_archives_everything_is_enough() {
+        let what = |nodes: &[Retention]| of_channel("ch", nodes).map(|finding| finding.what);
+        assert_eq!(what(&[pruning(50, None), Retention::default()]), None);
+        assert_eq!(what(&[pruning(50, Some(0))]), None);
+        assert!(what(&[pruning(0, None)]).unwrap().contains("is set to prune"));
+        let late = what(&[pruning(50, None), pruning(60, Some(20))]).unwrap();
+        assert!(late.contains("blocks before 20"), "{late}");
+    }
+}

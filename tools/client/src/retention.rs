@@ -1,0 +1,118 @@
+//! Which blocks of a channel a node has pruned and archived, and requests to prune (`docs/operating/retention.md`). Fabric's
+//! orderers know neither.
+
+use std::time::Duration;
+
+use protos::ChannelId;
+use reqwest::Method;
+use serde::{Deserialize, Serialize};
+
+use crate::connection::Address;
+use crate::participation::{AdminError, ChannelInfo, answer, http, refused};
+use crate::tls::ClientTls;
+
+/// A node may wait for its archive for some minutes.
+const TIMEOUT: Duration = Duration::from_mins(15);
+
+/// Where a node has the blocks of a channel.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Retention {
+    /// All blocks from this one on are on its disk.
+    pub first_block: u64,
+    /// What `FileLedger.Retain` keeps; none: everything.
+    pub retain: Option<String>,
+    /// The first block in its archive; none without one.
+    pub archived_from: Option<u64>,
+    /// The block behind the last one there.
+    pub archived_height: Option<u64>,
+    /// Which member keeps blocks from being pruned.
+    pub held_back: Option<String>,
+    /// Why blocks are not archived, or not pruned.
+    pub trouble: Option<String>,
+}
+
+impl Retention {
+    /// None if the node has all blocks, keeps them, and has no archive.
+    pub fn of(info: &ChannelInfo) -> Option<Self> {
+        Self::deserialize(info.more.get("retention")?).ok()
+    }
+
+    /// The node serves all blocks from this one on.
+    pub fn serves_from(&self) -> u64 {
+        self.archived_from.unwrap_or(self.first_block)
+    }
+}
+
+/// Which blocks to prune.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PruneRequest {
+    /// In whole seconds. None: as `FileLedger.Retain` says.
+    pub older_than: Option<Duration>,
+    /// Only tells what would go.
+    pub dry_run: bool,
+    /// Also blocks that neither the archive nor another orderer has.
+    pub last_copy: bool,
+}
+
+/// What has left a node's disk, or would.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct PruneReport {
+    /// The first block on the disk before.
+    pub from: u64,
+    /// The first one afterwards.
+    pub first_block: u64,
+    /// Size of the files in between.
+    pub bytes: u64,
+    /// Who else has their blocks: `the archive`, or an orderer by its address.
+    pub copy: Option<String>,
+    /// Which member keeps more from going.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held_back: Option<String>,
+    /// A node works for some seconds on each request. Another one goes on.
+    #[serde(skip_serializing)]
+    pub unfinished: bool,
+}
+
+/// Asks the admin listener of a node to prune.
+#[derive(Clone, Debug)]
+pub struct PruneClient {
+    http: reqwest::Client,
+    base: String,
+}
+
+impl PruneClient {
+    /// Prepares requests to `address`, without connecting.
+    pub fn new(address: &Address, tls: Option<&ClientTls>) -> Result<Self, AdminError> {
+        let (http, base) = http(address, tls, TIMEOUT)?;
+        Ok(Self { http, base })
+    }
+
+    /// One request: see [`PruneReport::unfinished`].
+    pub async fn prune(&self, channel: &ChannelId, request: PruneRequest) -> Result<PruneReport, AdminError> {
+        let age = request
+            .older_than
+            .map(|age| format!("&olderThanSeconds={}", age.as_secs()));
+        let url = format!(
+            "{}/participation/v1/channels/{channel}/old-blocks?lastCopy={}{}",
+            self.base,
+            request.last_copy,
+            age.unwrap_or_default()
+        );
+        let method = if request.dry_run {
+            Method::GET
+        } else {
+            Method::DELETE
+        };
+        let (status, body) = answer(self.http.request(method, url), &self.base).await?;
+        if !status.is_success() {
+            return Err(refused(status, &body));
+        }
+        serde_json::from_slice(&body).map_err(|error| AdminError::Malformed {
+            reason: error.to_string(),
+        })
+    }
+}
