@@ -129,7 +129,7 @@ pub(crate) async fn while_the_archive_is_away_nothing_is_pruned_and_the_node_say
     assert_eq!(said.first_block, first);
     assert_has_a_gap(&cluster, 0).await;
     assert_has(
-        &ended_with(2, &cluster.ordain_at(0, &["doctor"])),
+        &ended_with(3, &cluster.ordain_at(0, &["doctor"])),
         "cannot list fixture/ in the archive",
     );
     let refused = cluster.ordain_at(0, &["channel", "prune", "fixture"]);
@@ -308,7 +308,7 @@ pub(crate) async fn the_last_copy_goes_only_when_the_operator_says_so() {
         "nothing to prune",
     );
     let told = prune(0, &["--older-than", "0s", "--dry-run"]);
-    for part in ["blocks 0 to 6 would go", "needs --last-copy", "new peers"] {
+    for part in ["blocks 0 to 7 would go", "needs --last-copy", "new peers"] {
         assert_has(&told, part);
     }
     prune(0, &["--older-than", "0s", "--dry-run", "--last-copy"]);
@@ -316,12 +316,12 @@ pub(crate) async fn the_last_copy_goes_only_when_the_operator_says_so() {
     assert_eq!(files(&chain_folder(&cluster, 0), ""), before);
     assert_has(
         &prune(0, &["--older-than", "0s", "--last-copy"]),
-        "blocks 0 to 6 are pruned",
+        "blocks 0 to 7 are pruned",
     );
     assert_has_a_gap(&cluster, 0).await;
     assert_has(
-        &ended_with(2, &cluster.ordain_at(0, &["doctor"])),
-        "serves its blocks before 7",
+        &ended_with(3, &cluster.ordain_at(0, &["doctor"])),
+        "serves its blocks before 8",
     );
 
     cluster.members[0].node.kill();

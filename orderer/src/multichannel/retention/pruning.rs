@@ -24,6 +24,8 @@ use crate::multichannel::{ChainSupport, ChannelLedger, LOGGER};
 const TURN_TIME: Duration = Duration::from_secs(10);
 /// How long a request waits for its turn.
 const WAIT_MAX: Duration = Duration::from_secs(30);
+/// Who has the copy, for people.
+const ARCHIVE: &str = "the archive";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PruneRequest {
@@ -214,7 +216,9 @@ impl Pruning {
         if request.is_dry_run {
             let archived = self.with_archive(|archive| archive.list(self.view.reader()));
             return match archived {
-                Some(listed) if listed.is_ok() || !request.last_copy => Ok(listed.map(|()| in_archive())?),
+                Some(listed) if listed.is_ok() || !request.last_copy => {
+                    Ok(listed.map(|()| Some(ARCHIVE.to_owned()))?)
+                }
                 Some(_) => Ok(None),
                 None => self.holder(segment),
             };
@@ -246,7 +250,7 @@ impl Pruning {
             }
         });
         if let Some(archived) = archived {
-            return Ok(archived.map(|()| in_archive())?);
+            return Ok(archived.map(|()| Some(ARCHIVE.to_owned()))?);
         }
         if self.holder(segment)?.is_none() {
             return Ok(None);
@@ -332,14 +336,6 @@ impl Pruning {
         self.runtime.spawn(async move { drop(done.send(work.await)) });
         result.blocking_recv().map_err(|_| PruneError::Stopped)
     }
-}
-
-#[expect(
-    clippy::unnecessary_wraps,
-    reason = "it is one of the answers to who has a copy"
-)]
-fn in_archive() -> Option<String> {
-    Some("the archive".to_owned())
 }
 
 /// The block before a segment was kept for its sake, and goes with it.

@@ -112,6 +112,8 @@ pub(super) struct Sequence {
     consenters: ConsenterTable,
     /// The newest consenter metadata.
     carried: ConsenterMetadata,
+    /// Blocks are missing since then, so the next one need not follow it.
+    is_behind_gap: bool,
     /// Blocks whose signatures could not be checked, since the config before them is missing.
     unchecked: Option<(BlockNumber, BlockNumber)>,
     configs: u64,
@@ -158,6 +160,7 @@ impl Sequence {
     /// Notes missing blocks: the next one links to nothing, and a config may be missing.
     pub(super) fn skip(&mut self) {
         self.newest = None;
+        self.is_behind_gap = true;
         self.chain.skip();
     }
 
@@ -193,7 +196,8 @@ impl Sequence {
         else {
             return Vec::new();
         };
-        let membership = self.consenters.membership(bundle);
+        let follows = !std::mem::take(&mut self.is_behind_gap);
+        let membership = self.consenters.membership(bundle).ok().filter(|_| follows);
         let texts = membership.map(|rules| rules.check_block(number, &carried, &self.carried, bundle));
         self.carried = carried;
         let texts = texts.unwrap_or_default().into_iter();
