@@ -139,7 +139,7 @@ General:
     Enabled: false
     Address: 0.0.0.0:6060
 
-  # Where and how the signing key is held. SW: in a file.
+  # Where and how the signing key is held. SW: in a file. PKCS11: in an HSM (docs/operating/hsm.md).
   BCCSP:
     Default: SW
     SW:
@@ -149,13 +149,19 @@ General:
         # Nothing: keystore in LocalMSPDir.
         KeyStore:
     PKCS11:
+      # The vendor's library, and the label of the token.
       Library:
       Label:
+      # Better from a file: {File: path}.
       Pin:
+      # The CKA_ID of the key, if it is not found by the certificate; or a list of SKI and ID.
+      AltID:
+      KeyIds:
+      # Without effect, as all below.
       Hash:
       Security: 0
+      SoftwareVerify: false
       Immutable: false
-      AltID:
       FileKeyStore:
         KeyStore:
 

@@ -30,8 +30,13 @@ pub trait Revalidate: Send + Sync {
 
 /// Signs and verifies under the config in force.
 pub trait Keys: Revalidate {
-    /// This node's signature with its enrolment key.
+    /// This node's signature with its enrolment key. Blocks for as long as an HSM with that key fails.
     fn sign(&self, message: &[u8]) -> Bytes;
+
+    /// The same, but none while the HSM fails. A core that gets none changes nothing, and asks again at a later event.
+    fn try_sign(&self, message: &[u8]) -> Option<Bytes> {
+        Some(self.sign(message))
+    }
 
     /// Whether this is a signature of the member's enrolment key, and the member may write blocks
     /// (`/Channel/Orderer/Writers`).
@@ -65,7 +70,7 @@ pub struct BatchConfig {
 /// and is ready when the block survives a crash. A chain has many of them open at once, so that one sync can
 /// cover many blocks; what becomes durable does so in order.
 ///
-/// A full disk is the support's to wait out: the future just takes longer, and the chain's bounded number of open
+/// A full disk or a failed HSM is the support's to wait out: the future just takes longer, and the chain's bounded number of open
 /// blocks pauses its intake. Any error is final: after it the chain writes nothing more.
 pub trait ConsenterSupport: Keys {
     fn channel_id(&self) -> &ChannelId;

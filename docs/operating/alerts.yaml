@@ -107,6 +107,13 @@ groups:
           summary: "{{ $labels.instance }} accepts no envelopes: a disk is full"
           runbook: troubleshoot.md#intakepaused
 
+      - alert: HsmFailing
+        expr: ordain_hsm_failing == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} writes no blocks: its HSM does not sign"
+          runbook: troubleshoot.md#hsmfailing
+
       - alert: DiskLow
         expr: ordain_disk_free_bytes < 1024 ^ 3
         for: 5m

@@ -34,6 +34,7 @@ pub const LOGGERS: LoggerNames = LoggerNames(&[
     ("http_server::tls", "core.comm"),
     ("http_server::tls::own_pair", "orderer.common.server"),
     ("client", "orderer.common.cluster.replication"),
+    ("sdk::pkcs11", "bccsp_p11"),
     ("h2", "grpc"),
     ("hyper", "grpc"),
     ("hyper_util", "grpc"),

@@ -18,6 +18,7 @@
 //! | `conformance` | the vectors of `tests/vectors`, run through the code paths of the node |
 //! | `simulation` | simulated clusters, one a seed |
 //! | `compatibility` | documents against sources: rules and their tests, crate edges, links, texts of messages |
+//! | `hsm` | nodes, `ordain` and agents with their keys in a token; needs `softhsm2` |
 //! | `root` | cut links, full disks, an installation; needs root |
 //! | `ethereum` | ether that comes to a channel and leaves it again, with a real Ethereum node; needs `anvil` |
 //!

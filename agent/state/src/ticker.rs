@@ -68,8 +68,11 @@ async fn send(client: &Client, replica: &Replica, beat: u64) {
     let message = ClockMessage {
         kind: Some(clock_message::Kind::Tick(tick)),
     };
-    let envelope = replica.sign(client.signer(), clock::NAME, message.encode_to_vec().into());
-    if let Err(error) = client.send_envelope(&envelope).await {
+    let sent = match replica.sign(client.signer(), clock::NAME, message.encode_to_vec().into()) {
+        Ok(envelope) => client.send_envelope(&envelope).await,
+        Err(error) => Err(error.into()),
+    };
+    if let Err(error) = sent {
         tracing::warn!("the tick for beat {beat} is not taken, and will be sent again: {error}");
     }
 }

@@ -101,6 +101,19 @@ impl<'a> Pair<'a> {
         (!r.is_empty() && !s.is_empty()).then_some(Self { r, s })
     }
 
+    /// Reads `r` and `s` of equal length, which may be less than that of the order. Zero is refused.
+    pub(crate) fn from_halves(raw: &'a [u8], curve: Curve) -> Option<Self> {
+        if !raw.len().is_multiple_of(2) || raw.len() > 2 * curve.order().len() {
+            return None;
+        }
+        let trimmed = |number: &'a [u8]| Some(&number[number.iter().position(|digit| *digit != 0)?..]);
+        let (r, s) = raw.split_at(raw.len() / 2);
+        Some(Self {
+            r: trimmed(r)?,
+            s: trimmed(s)?,
+        })
+    }
+
     /// True when `s` is at most half the order of `curve`.
     pub(crate) fn is_low_s(&self, curve: Curve) -> bool {
         at_most(self.s, curve.half_order())

@@ -18,6 +18,7 @@
 //! | [`principal`] | [`Principal`]: the signers that a policy allows |
 //! | [`tls`] | [`TlsAuthorities`]: do TLS certificates of consenters chain |
 //! | `signing` | [`SigningIdentity`]: an identity with its private key |
+//! | `external_key` | [`ExternalKey`]: a private key in an HSM |
 //! | `extensions`, `name_constraints`, `policy_rules`, `revocation` | further checks of a chain |
 //! | `pem`, `ecdsa`, `signature_algorithm` | encodings |
 //!
@@ -32,6 +33,7 @@ pub mod certificate;
 pub mod chain;
 mod ecdsa;
 mod extensions;
+mod external_key;
 pub mod go_reader;
 pub mod key;
 pub mod manager;
@@ -60,6 +62,7 @@ pub use cache::IdentityCache;
 pub use certificate::{Certificate, CertificateError};
 pub use chain::{ChainError, LinkFault};
 pub use extensions::Usage;
+pub use external_key::{ExternalKey, SignError};
 pub use go_reader::GoFault;
 pub use key::{
     BatchVerifier, HashFamily, KeyAlgorithm, KeyError, PublicKey, SignatureCheck, Signer, verify_each,

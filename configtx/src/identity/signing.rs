@@ -1,10 +1,14 @@
 //! An identity together with its private key.
 
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use prost::Message as _;
 use protos::wire::msp::SerializedIdentity;
 
 use super::certificate::{Certificate, CertificateError};
+use super::external_key::{ExternalKey, SignError};
 use super::key::{KeyError, Signer};
 
 /// Signs in the name of a certificate.
@@ -13,7 +17,14 @@ pub struct SigningIdentity {
     msp_id: String,
     certificate: Certificate,
     serialized: Bytes,
-    signer: Signer,
+    key: Key,
+}
+
+#[derive(Debug)]
+enum Key {
+    Local(Box<Signer>),
+    /// Callers rely on an identity being unwind safe, which a trait object is not by itself.
+    External(AssertUnwindSafe<Arc<dyn ExternalKey>>),
 }
 
 /// Why certificate and key make no [`SigningIdentity`].
@@ -40,17 +51,26 @@ impl SigningIdentity {
                 subject: certificate.subject().to_owned(),
             });
         }
+        Ok(Self::of(msp_id, certificate, Key::Local(Box::new(signer))))
+    }
+
+    /// `key` must be that of the certificate.
+    pub fn with_external_key(msp_id: &str, certificate: Certificate, key: Arc<dyn ExternalKey>) -> Self {
+        Self::of(msp_id, certificate, Key::External(AssertUnwindSafe(key)))
+    }
+
+    fn of(msp_id: &str, certificate: Certificate, key: Key) -> Self {
         let identity = SerializedIdentity {
             mspid: msp_id.to_owned(),
             id_bytes: certificate.to_pem().into(),
         };
         let serialized = identity.encode_to_vec().into();
-        Ok(Self {
+        Self {
             msp_id: msp_id.to_owned(),
             certificate,
             serialized,
-            signer,
-        })
+            key,
+        }
     }
 
     /// The name of the MSP it speaks for.
@@ -67,8 +87,49 @@ impl SigningIdentity {
         &self.serialized
     }
 
-    /// Signs `message`; see [`Signer::sign`].
+    /// Whether signing can fail.
+    pub fn has_external_key(&self) -> bool {
+        matches!(self.key, Key::External(_))
+    }
+
+    /// Why an [`ExternalKey`] does not sign at the moment.
+    pub fn fault(&self) -> Option<SignError> {
+        match &self.key {
+            Key::Local(_) => None,
+            Key::External(key) => key.fault(),
+        }
+    }
+
+    /// Signs `message`; see [`Signer::sign`]. Blocks for as long as an [`ExternalKey`] fails.
     pub fn sign(&self, message: &[u8]) -> Vec<u8> {
-        self.signer.sign(message)
+        self.until_signed(|| self.try_sign(message))
+    }
+
+    /// The same, but returns the fault instead of waiting for its end.
+    pub fn try_sign(&self, message: &[u8]) -> Result<Vec<u8>, SignError> {
+        match &self.key {
+            Key::Local(signer) => Ok(signer.sign(message)),
+            Key::External(key) => Ok(key.sign_all(&[message])?.concat()),
+        }
+    }
+
+    /// One signature for each message. An [`ExternalKey`] makes them at the same time.
+    pub fn try_sign_all(&self, messages: &[&[u8]]) -> Result<Vec<Vec<u8>>, SignError> {
+        match &self.key {
+            Key::External(key) if !messages.is_empty() => key.sign_all(messages),
+            _ => messages.iter().map(|message| self.try_sign(message)).collect(),
+        }
+    }
+
+    /// Repeats `attempt`, which signs with this identity, until it succeeds. Blocks while there is a fault.
+    pub fn until_signed<T>(&self, mut attempt: impl FnMut() -> Result<T, SignError>) -> T {
+        loop {
+            if let Ok(signed) = attempt() {
+                return signed;
+            }
+            if let Key::External(key) = &self.key {
+                key.wait_until_available();
+            }
+        }
     }
 }

@@ -14,10 +14,15 @@ use crate::bft::options::BftConfig;
 use crate::bft::proposal::{self, Decision};
 use crate::support::Keys;
 
-/// Signs the block that a proposal becomes. `nonce` must be new for each signature.
+/// Signs the block that a proposal becomes. `nonce` must be new for each signature. None while the HSM fails.
 ///
 /// The proposal must have been checked: of another one the signature is worth nothing.
-pub fn sign_block(proposal: &Proposal, own: ConsenterId, nonce: [u8; 24], keys: &dyn Keys) -> Signature {
+pub fn sign_block(
+    proposal: &Proposal,
+    own: ConsenterId,
+    nonce: [u8; 24],
+    keys: &dyn Keys,
+) -> Option<Signature> {
     let header = IdentifierHeader {
         // Configs have ids of 32 bits.
         identifier: u32::try_from(own.0).unwrap_or(u32::MAX),
@@ -28,11 +33,11 @@ pub fn sign_block(proposal: &Proposal, own: ConsenterId, nonce: [u8; 24], keys: 
         block_header: proposal.header.clone(),
         orderer_metadata: proposal::signed_value(proposal).unwrap_or_default(),
     };
-    Signature {
+    Some(Signature {
         signer: own.0,
-        value: keys.sign(&signed.message()),
+        value: keys.try_sign(&signed.message())?,
         msg: signed.encode(),
-    }
+    })
 }
 
 /// Checks the signature of a Commit, or of a last decision.
@@ -84,13 +89,14 @@ pub fn distinct_valid(decision: &Decision, config: &BftConfig, keys: &dyn Keys) 
     together.iter().map(Vec::len).max().unwrap_or(0)
 }
 
-pub fn sign_view_data(data: &ViewData, own: ConsenterId, keys: &dyn Keys) -> SignedViewData {
+/// None while the HSM fails.
+pub fn sign_view_data(data: &ViewData, own: ConsenterId, keys: &dyn Keys) -> Option<SignedViewData> {
     let raw_view_data = Bytes::from(data.encode_to_vec());
-    SignedViewData {
+    Some(SignedViewData {
         signer: own.0,
-        signature: keys.sign(&raw_view_data),
+        signature: keys.try_sign(&raw_view_data)?,
         raw_view_data,
-    }
+    })
 }
 
 /// Checks that view data is signed by the member that it names, and decodes it.

@@ -42,6 +42,38 @@ impl Revalidate for TestKeys {
     }
 }
 
+/// Verifies like [`TestKeys`], and signs nothing.
+pub(super) struct FailingHsm;
+
+impl Keys for FailingHsm {
+    fn sign(&self, _: &[u8]) -> Bytes {
+        panic!("a core must not wait for the HSM")
+    }
+
+    fn try_sign(&self, _: &[u8]) -> Option<Bytes> {
+        None
+    }
+
+    fn verify(&self, signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool {
+        TestKeys(0).verify(signer, message, signature)
+    }
+}
+
+impl Revalidate for FailingHsm {
+    fn config_seq(&self) -> ConfigSeq {
+        ConfigSeq(0)
+    }
+
+    fn revalidate_normal(&self, _: &Envelope) -> Result<(), RevalidateError> {
+        Ok(())
+    }
+
+    fn revalidate_config(&self, _: &Envelope, _: &Members) -> Result<Envelope, RevalidateError> {
+        let reason = "the HSM does not sign".to_owned();
+        Err(RevalidateError { reason })
+    }
+}
+
 /// A channel's first config, with these members.
 pub(super) fn config(ids: impl IntoIterator<Item = u64>) -> BftConfig {
     let member = |id: u64| Member {
@@ -165,5 +197,5 @@ pub(super) fn decide(last: &Decision, request: &'static str, signers: &[u64]) ->
 
 /// The block signature of the member with this id.
 pub(super) fn sign(proposal: &Proposal, id: u64) -> Signature {
-    sign_block(proposal, ConsenterId(id), [7; 24], &TestKeys(id))
+    sign_block(proposal, ConsenterId(id), [7; 24], &TestKeys(id)).unwrap()
 }

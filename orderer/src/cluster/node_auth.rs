@@ -29,7 +29,7 @@ pub(super) struct NodeIdentity {
 }
 
 impl NodeIdentity {
-    /// The framed message that opens a stream to consenter `to`; none if the connection is closed.
+    /// The framed message that opens a stream to consenter `to`; none if the connection is closed, or the HSM fails.
     pub(super) fn opening(
         &self,
         to: ConsenterId,
@@ -45,7 +45,7 @@ impl NodeIdentity {
         };
         let binding = session.keying_material(LABEL, &exporter_context(&request))?;
         request.session_binding = Bytes::copy_from_slice(&binding);
-        request.signature = self.signer.sign(&signed_bytes(&request)).into();
+        request.signature = self.signer.try_sign(&signed_bytes(&request)).ok()?.into();
         let message = ClusterNodeServiceStepRequest {
             payload: Some(Payload::NodeAuthrequest(request)),
         };

@@ -153,7 +153,7 @@ pub struct DiskGuard {
     pub interval: Duration,
 }
 
-/// Software key store (`General.BCCSP` with `Default: SW`).
+/// Where the signing key is (`General.BCCSP`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bccsp {
     /// `SHA2` or `SHA3`.
@@ -162,6 +162,8 @@ pub struct Bccsp {
     pub security_bits: u32,
     /// Folder with private keys; none: `<LocalMSPDir>/keystore`.
     pub key_store: Option<PathBuf>,
+    /// With `Default: PKCS11`: the token that has the key. No file is used then.
+    pub pkcs11: Option<sdk::pkcs11::Pkcs11Config>,
 }
 
 /// Checks on the age of requests and identities.

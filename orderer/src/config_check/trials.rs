@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
+use configtx::identity::SigningIdentity;
 use ledger::factory::INDEX;
 use logging::format::Format;
 use logging::spec::Spec;
@@ -57,13 +58,20 @@ fn identity(config: &Config) -> Vec<Finding> {
     let general = &config.general;
     let identity = match local_msp::load(general) {
         Ok(identity) => Arc::new(identity),
-        Err(error) => return vec![Finding::problem(format!("General.LocalMSPDir: {error}"))],
+        Err(error) => return vec![Finding::problem(format!("{}: {error}", error.setting()))],
     };
     let subject = identity.certificate().subject().to_owned();
     let mut findings = vec![Finding::ok(format!(
         "General.LocalMSPDir: {subject} of {}, with its private key",
         general.local_msp_id
     ))];
+    findings.extend(
+        general
+            .bccsp
+            .pkcs11
+            .as_ref()
+            .map(|token| signature(&identity, &token.label)),
+    );
     let puller = OwnPairs::read(general).and_then(|own| Puller::load(general, &own, identity));
     if let Err(error) = puller {
         findings.push(Finding::problem(format!(
@@ -71,6 +79,18 @@ fn identity(config: &Config) -> Vec<Finding> {
         )));
     }
     findings
+}
+
+/// Times one signature of the HSM, in a session that is open already.
+fn signature(identity: &SigningIdentity, label: &str) -> Finding {
+    let began = Instant::now();
+    match identity.try_sign(b"how long does it take?") {
+        Ok(_) => Finding::ok(format!(
+            "General.BCCSP.PKCS11: token {label:?} has signed in {:.1} ms",
+            began.elapsed().as_secs_f64() * 1000.0
+        )),
+        Err(error) => Finding::problem(format!("General.BCCSP.PKCS11: {error}")),
+    }
 }
 
 /// The certificate for outgoing calls, and the authorities.

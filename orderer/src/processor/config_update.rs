@@ -153,7 +153,7 @@ impl AdmittedUpdate {
     /// Wraps the new config and filters it, since it grew and has another signer.
     fn wrap(&self, bundle: &Bundle, proposer: &Proposer<'_>) -> Result<Envelope, ProcessError> {
         let final_checks = |error| ProcessError::FinalChecks(Box::new(error));
-        let wrapped = config_envelope(bundle, self.opened.envelope.entry(), proposer);
+        let wrapped = config_envelope(bundle, self.opened.envelope.entry(), proposer)?;
         let opened = super::open(wrapped).map_err(final_checks)?;
         self.rules
             .check_signed(&opened, proposer.now)
@@ -163,7 +163,11 @@ impl AdmittedUpdate {
 }
 
 /// The signed CONFIG envelope of `docs/spec/rules.md` §4. `last_update` is kept byte for byte.
-fn config_envelope(bundle: &Bundle, last_update: &Bytes, proposer: &Proposer<'_>) -> Bytes {
+fn config_envelope(
+    bundle: &Bundle,
+    last_update: &Bytes,
+    proposer: &Proposer<'_>,
+) -> Result<Bytes, ProcessError> {
     let since = proposer.now.duration_since(SystemTime::UNIX_EPOCH);
     let seconds = since.as_ref().map_or(0, Duration::as_secs);
     let channel_header = ChannelHeader {
@@ -187,11 +191,17 @@ fn config_envelope(bundle: &Bundle, last_update: &Bytes, proposer: &Proposer<'_>
         data: encode_config_envelope(bundle.config(), last_update).into(),
     };
     let payload = payload.encode_to_vec();
+    let signature = proposer
+        .identity
+        .try_sign(&payload)
+        .map_err(|error| ProcessError::Unavailable {
+            reason: error.to_string(),
+        })?;
     let envelope = WireEnvelope {
-        signature: proposer.identity.sign(&payload).into(),
+        signature: signature.into(),
         payload: payload.into(),
     };
-    envelope.encode_to_vec().into()
+    Ok(envelope.encode_to_vec().into())
 }
 
 /// The serialized update that a CONFIG envelope was made from.

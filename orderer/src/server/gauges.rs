@@ -59,6 +59,8 @@ impl GaugeSources {
                 .host
                 .intake_paused
                 .set_flag(manager.node().space.is_full());
+            let is_failing = manager.node().identity.fault().is_some();
+            families.ordain.host.hsm_failing.set_flag(is_failing);
         }
         self.sample_cluster(families);
         self.sample_disks(families);

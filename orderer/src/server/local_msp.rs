@@ -1,15 +1,17 @@
 //! Reads this node's certificate and key from its MSP folder.
 //!
 //! The certificate is the first in `signcerts/`, which may have other files too. The key is the file in `keystore/`
-//! that belongs to it, under any name (`docs/spec/dropin.md` §1.2). An expired certificate still signs; `expiry` warns
-//! of it.
+//! that belongs to it, under any name (`docs/spec/dropin.md` §1.2), unless `General.BCCSP` names a token. An
+//! expired certificate still signs; `expiry` warns of it.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use configtx::identity::{Certificate, SigningIdentity, SigningIdentityError};
 use http_server::key_file;
+use sdk::pkcs11::{self, Pkcs11Error};
 
 use crate::config::General;
 
@@ -37,10 +39,51 @@ pub enum LocalMspError {
         /// The error of the last key.
         source: SigningIdentityError,
     },
+    /// The HSM does not sign with the key of the certificate.
+    #[error(transparent)]
+    Token(#[from] Pkcs11Error),
+}
+
+impl LocalMspError {
+    /// The setting that an operator should look at.
+    pub fn setting(&self) -> &'static str {
+        match self {
+            Self::Token(_) => "General.BCCSP.PKCS11",
+            _ => "General.LocalMSPDir",
+        }
+    }
 }
 
 /// Reads the identity of `General.LocalMSPDir` and `General.LocalMSPID`.
 pub fn load(general: &General) -> Result<SigningIdentity, LocalMspError> {
+    load_observed(general, drop)
+}
+
+/// The same, and tells `on_signature` how long an HSM takes for each signature.
+pub fn load_observed(
+    general: &General,
+    on_signature: impl Fn(Duration) + Send + Sync + 'static,
+) -> Result<SigningIdentity, LocalMspError> {
+    let Some(token) = &general.bccsp.pkcs11 else {
+        return load_from_files(general);
+    };
+    let certificate = own_certificate(general)?;
+    Ok(pkcs11::signing_identity(
+        token,
+        &general.local_msp_id,
+        certificate,
+        on_signature,
+    )?)
+}
+
+/// Reads the certificate alone, which needs no HSM.
+pub fn own_certificate(general: &General) -> Result<Certificate, LocalMspError> {
+    let folder = general.local_msp_dir.join("signcerts");
+    let (_, pem) = certificate(&folder)?;
+    Certificate::from_pem(pem.as_bytes()).map_err(|_| LocalMspError::NoCertificate { folder })
+}
+
+fn load_from_files(general: &General) -> Result<SigningIdentity, LocalMspError> {
     let (certificate, pem) = certificate(&general.local_msp_dir.join("signcerts"))?;
     let keystore = match &general.bccsp.key_store {
         Some(folder) => folder.clone(),

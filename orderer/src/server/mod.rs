@@ -21,6 +21,7 @@
 //! | [`operations`] | health, readiness, logging spec, metrics and version over HTTP |
 //! | `reload`, [`tls_files`] | TLS files: reloading, and warnings |
 //! | [`disk_guard`] | stops intake before a disk is full |
+//! | `hsm` | hands leadership over while the HSM fails |
 //! | [`expiry`] | warns of certificates that expire |
 //! | [`local_msp`], [`foreign`] | this node's identity; refuses folders of a reference orderer |
 //! | [`file_modes`], [`open_files`] | permissions of files, limit of open files |
@@ -33,6 +34,7 @@ pub mod expiry;
 pub mod file_modes;
 pub mod foreign;
 mod gauges;
+mod hsm;
 mod listeners;
 pub mod local_msp;
 mod node;
@@ -77,7 +79,7 @@ pub enum RunError {
     #[error("cannot start: {0}")]
     Runtime(std::io::Error),
     /// This node's certificate and key.
-    #[error("General.LocalMSPDir: {0}")]
+    #[error("{setting}: {0}", setting = .0.setting())]
     LocalMsp(#[from] LocalMspError),
     #[error("FileLedger.Location: {0}")]
     Manager(#[from] OpenError),

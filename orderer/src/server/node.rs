@@ -33,6 +33,7 @@ use crate::multichannel::repair;
 use crate::server::disk_guard;
 use crate::server::expiry;
 use crate::server::foreign;
+use crate::server::hsm;
 use crate::server::local_msp;
 use crate::server::operations::Operations;
 use crate::server::shutdown;
@@ -84,7 +85,9 @@ impl Node {
         let cluster_error = |source| RunError::ClusterTls(Box::new(source));
         let own = own_pairs(&config.general)?;
         let cluster = Cluster::new(&config.general, &own, Arc::clone(&metrics)).map_err(cluster_error)?;
-        let identity = Arc::new(local_msp::load(&config.general)?);
+        let sign_time = metrics.families().ordain.host.hsm_sign_time.clone();
+        let identity = local_msp::load_observed(&config.general, move |time| sign_time.observe_time(time));
+        let identity = Arc::new(identity?);
         let enrolment_end = identity.certificate().expires_at();
         let puller = Puller::load(&config.general, &own, Arc::clone(&identity)).map_err(cluster_error)?;
         let serving = watch::Sender::new(false);
@@ -150,6 +153,7 @@ impl Node {
         }
         expiry::start(config, &manager, own.clone());
         disk_guard::start(config, &manager);
+        hsm::start(&manager);
         repair::start(&manager, config.ledger.check_rate);
         Ok(Self {
             manager,

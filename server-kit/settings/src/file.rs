@@ -1,5 +1,6 @@
 //! Flattens YAML to settings with paths and line numbers.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use yaml::{Entry, Map, Node, Value, YamlError, YamlFault, blanks};
@@ -8,6 +9,8 @@ use crate::SettingsError;
 
 /// Deepest nesting; real files need about five.
 const DEPTH_MAX: usize = 16;
+
+pub(crate) const NO_TEXTS: &str = "a list of something else than texts";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Setting {
@@ -23,11 +26,13 @@ pub(crate) enum Raw {
     Empty,
     Text(String),
     List(Vec<String>),
+    /// A list of maps of texts, by names in lower case.
+    Records(Vec<BTreeMap<String, String>>),
     /// A map; its entries follow as settings of their own.
     Section,
     /// The settings below a key of the kind `Map`, which the file has as a section.
     Parts(Vec<Setting>),
-    /// A value that no key takes, such as a list of maps.
+    /// A value that no key takes, such as a list of lists.
     Odd(&'static str),
 }
 
@@ -104,9 +109,27 @@ fn raw(value: &Value) -> Raw {
         Value::Map(_) => Raw::Section,
         Value::List(elements) => {
             let texts: Option<Vec<String>> = elements.iter().map(text).collect();
-            texts.map_or(Raw::Odd("a list of something else than texts"), Raw::List)
+            let records = || {
+                elements
+                    .iter()
+                    .map(record)
+                    .collect::<Option<_>>()
+                    .map(Raw::Records)
+            };
+            texts
+                .map(Raw::List)
+                .or_else(records)
+                .unwrap_or(Raw::Odd(NO_TEXTS))
         }
     }
+}
+
+fn record(node: &Node) -> Option<BTreeMap<String, String>> {
+    let Value::Map(map) = &node.value else {
+        return None;
+    };
+    let field = |entry: &Entry| Some((entry.key.to_lowercase(), text(&entry.value)?));
+    map.entries.iter().map(field).collect()
 }
 
 fn text(node: &Node) -> Option<String> {

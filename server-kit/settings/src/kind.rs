@@ -10,6 +10,8 @@ use crate::table::Kind;
 pub(crate) const NO_MAP: &str =
     "names with settings of their own are expected, such as {name: {setting: value}}";
 
+pub(crate) const NO_RECORDS: &str = "a list of maps is expected, such as [{name: value}]";
+
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Value {
     Text(String),
@@ -18,6 +20,8 @@ pub(crate) enum Value {
     Decimal(f64),
     Duration(Duration),
     List(Vec<String>),
+    /// Names are in lower case.
+    Records(Vec<BTreeMap<String, String>>),
     /// Keys are paths in lower case.
     Map(BTreeMap<String, String>),
 }
@@ -37,7 +41,17 @@ pub(crate) fn parse(kind: Kind, text: &str) -> Result<Value, String> {
         Kind::Decimal => decimal(text).map(Value::Decimal),
         Kind::Duration => duration(text).map(Value::Duration),
         Kind::Paths(_) | Kind::Texts => Ok(Value::List(list(text))),
+        Kind::Records => records(text).map(Value::Records),
         Kind::Map => map(text).map(Value::Map),
+    }
+}
+
+fn records(text: &str) -> Result<Vec<BTreeMap<String, String>>, String> {
+    let settings = file::settings(Path::new(""), &format!("list: {text}")).unwrap_or_default();
+    match settings.into_iter().next().map(|setting| setting.raw) {
+        Some(Raw::Records(records)) => Ok(records),
+        Some(Raw::Empty) => Ok(Vec::new()),
+        _ => Err(NO_RECORDS.to_owned()),
     }
 }
 
@@ -55,6 +69,7 @@ pub(crate) fn texts(parts: Vec<Setting>) -> Result<BTreeMap<String, String>, Str
             Raw::Empty => String::new(),
             Raw::Text(text) => text,
             Raw::List(elements) => elements.join(", "),
+            Raw::Records(_) => return Err(format!("{path}: {}", file::NO_TEXTS)),
             Raw::Odd(what) => return Err(format!("{path}: {what}")),
         };
         let path = path.to_lowercase();

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::Environment;
 use crate::error::{Origin, Problem};
-use crate::file::{Raw, Setting};
+use crate::file::{NO_TEXTS, Raw, Setting};
 use crate::kind::{self, Value};
 use crate::likely::{idle_variables, unknown_text};
 use crate::table::{Base, Key, Kind, Table};
@@ -278,6 +278,9 @@ fn typed(key: &Key, raw: Raw, folder: &Path) -> Result<Value, String> {
         (Kind::Map, Raw::Parts(parts)) => Value::Map(kind::texts(parts)?),
         (Kind::Map, _) => return Err(kind::NO_MAP.to_owned()),
         (Kind::Paths(_) | Kind::Texts, Raw::List(elements)) => Value::List(elements),
+        (Kind::Records, Raw::Records(records)) => Value::Records(records),
+        (Kind::Records, _) => return Err(kind::NO_RECORDS.to_owned()),
+        (_, Raw::Records(_)) => return Err(NO_TEXTS.to_owned()),
         (_, Raw::List(_)) => return Err("one value is expected, not a list".to_owned()),
         (_, Raw::Odd(what)) => return Err(what.to_owned()),
         (_, Raw::Empty | Raw::Section | Raw::Parts(_)) => return Err("a value is expected".to_owned()),

@@ -51,6 +51,8 @@ pub enum Kind {
     Path(Base),
     Paths(Base),
     Texts,
+    /// A list of maps of texts: `[{Name: a, Size: 1}]`.
+    Records,
     /// Texts by names of any depth, for a component that checks them itself. They are never printed.
     Map,
 }

@@ -54,6 +54,14 @@ impl Values {
         }
     }
 
+    /// The maps of a key of the kind records, by names in lower case; none if absent.
+    pub fn records(&self, path: &str) -> &[BTreeMap<String, String>] {
+        match self.value(path) {
+            Some(Value::Records(records)) => records,
+            _ => &[],
+        }
+    }
+
     /// The texts of a key of the kind map, by names in lower case; none if absent.
     pub fn map(&self, path: &str) -> impl Iterator<Item = (&str, &str)> {
         let texts = match self.value(path) {
@@ -162,7 +170,7 @@ impl Resolved {
             (Some(_), Kind::Secret) => "(secret)".to_owned(),
             (Some(Value::Number(bytes)), Kind::DiskSize) => shown_bytes(*bytes),
             (Some(value), _) => shown(value),
-            (None, Kind::Paths(_) | Kind::Texts) => "[]".to_owned(),
+            (None, Kind::Paths(_) | Kind::Texts | Kind::Records) => "[]".to_owned(),
             (None, Kind::Map) => "{}".to_owned(),
             (None, _) => "\"\"".to_owned(),
         };
@@ -192,6 +200,10 @@ fn shown(value: &Value) -> String {
         Value::Decimal(number) => number.to_string(),
         Value::Duration(duration) => go_duration(*duration),
         Value::List(elements) => format!("[{}]", elements.join(", ")),
+        Value::Records(records) => {
+            let records: Vec<_> = records.iter().map(|record| format!("{record:?}")).collect();
+            format!("[{}]", records.join(", "))
+        }
         // They may contain secrets.
         Value::Map(texts) => {
             let names: Vec<_> = texts.keys().map(String::as_str).collect();

@@ -29,8 +29,6 @@ use rules::Entry;
 use spec::Item;
 
 const RULES: &str = "tests/tests/compatibility/rules.txt";
-/// The node takes any key below it.
-const OPEN_SECTION: &str = "General.BCCSP.PKCS11.";
 
 fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -148,7 +146,6 @@ fn every_key_of_the_specification_is_one_that_the_node_reads() {
     let unknown: Vec<String> = items()
         .iter()
         .filter(|item| item.section == "behaviour §10.2")
-        .filter(|item| !item.text.starts_with(OPEN_SECTION))
         .filter(|item| !table.contains(&format!("\"{}\"", item.text)))
         .map(|item| item.text.clone())
         .collect();

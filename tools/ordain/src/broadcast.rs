@@ -195,7 +195,7 @@ impl Sender {
                 let name = EnvelopeName::File(file.display().to_string());
                 self.submit(name, content.into()).await;
             } else {
-                self.sign_and_submit(content.into()).await;
+                self.sign_and_submit(content.into()).await?;
             }
         }
         Ok(())
@@ -204,17 +204,18 @@ impl Sender {
     async fn send_lines(&self) -> Result<(), Failure> {
         let mut lines = BufReader::new(tokio::io::stdin()).split(b'\n');
         while let Some(line) = lines.next_segment().await.map_err(Failure::new)? {
-            self.sign_and_submit(line.into()).await;
+            self.sign_and_submit(line.into()).await?;
         }
         Ok(())
     }
 
-    async fn sign_and_submit(&self, data: Bytes) {
+    async fn sign_and_submit(&self, data: Bytes) -> Result<(), Failure> {
         let signed = self
             .signer
-            .sign(self.kind, data, rand::random(), SystemTime::now());
+            .try_sign(self.kind, data, rand::random(), SystemTime::now())?;
         self.submit(EnvelopeName::TxId(signed.tx_id.to_string()), signed.bytes)
             .await;
+        Ok(())
     }
 
     /// Never returns if the stream has ended: the receiver reports why.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::identity::{KeyAlgorithm, SigningIdentity};
+use configtx::identity::{KeyAlgorithm, SignError, SigningIdentity};
 use prost::Message as _;
 use protos::wire::common::{ChannelHeader, Envelope, Header, HeaderType, Payload, SignatureHeader};
 use protos::{ChannelId, TxId};
@@ -13,6 +13,8 @@ use protos::{ChannelId, TxId};
 pub type Nonce = [u8; 24];
 
 /// Signs envelopes of one identity for one channel. Cheap to clone, and usable from many threads.
+///
+/// While an HSM with the key fails, the methods that begin with `try_` say so, and the others block until it is back.
 #[derive(Clone, Debug)]
 pub struct EnvelopeSigner {
     identity: Arc<SigningIdentity>,
@@ -66,6 +68,11 @@ impl EnvelopeSigner {
         format!("{:?}", self.key_algorithm())
     }
 
+    /// Why the HSM with the key does not sign at the moment.
+    pub fn fault(&self) -> Option<SignError> {
+        self.identity.fault()
+    }
+
     /// Signs `data` as a transaction, with a new nonce and the present time.
     pub fn transaction(&self, data: Bytes) -> SignedEnvelope {
         let nonce = rand::random();
@@ -75,6 +82,12 @@ impl EnvelopeSigner {
     /// The same for one of several applications on the channel, whose name is in the header, so that others can skip the
     /// data.
     pub fn message(&self, application: &str, data: Bytes) -> SignedEnvelope {
+        self.identity
+            .until_signed(|| self.try_message(application, data.clone()))
+    }
+
+    /// [`message`](Self::message), unless the HSM fails.
+    pub fn try_message(&self, application: &str, data: Bytes) -> Result<SignedEnvelope, SignError> {
         let application = Bytes::copy_from_slice(application.as_bytes());
         let kind = HeaderType::EndorserTransaction;
         self.sign_for(kind, application, data, rand::random(), SystemTime::now())
@@ -82,6 +95,18 @@ impl EnvelopeSigner {
 
     /// Signs `data` with a header of type `kind`. Ed25519 signatures of the same arguments are the same.
     pub fn sign(&self, kind: HeaderType, data: Bytes, nonce: Nonce, now: SystemTime) -> SignedEnvelope {
+        self.identity
+            .until_signed(|| self.try_sign(kind, data.clone(), nonce, now))
+    }
+
+    /// [`sign`](Self::sign), unless the HSM fails.
+    pub fn try_sign(
+        &self,
+        kind: HeaderType,
+        data: Bytes,
+        nonce: Nonce,
+        now: SystemTime,
+    ) -> Result<SignedEnvelope, SignError> {
         self.sign_for(kind, Bytes::new(), data, nonce, now)
     }
 
@@ -92,7 +117,7 @@ impl EnvelopeSigner {
         data: Bytes,
         nonce: Nonce,
         now: SystemTime,
-    ) -> SignedEnvelope {
+    ) -> Result<SignedEnvelope, SignError> {
         let creator = self.identity.serialized();
         let tx_id = TxId::compute(&nonce, creator);
         let channel_header = ChannelHeader {
@@ -117,14 +142,14 @@ impl EnvelopeSigner {
             data,
         }
         .encode_to_vec();
-        let signature = self.identity.sign(&payload);
+        let signature = self.identity.try_sign(&payload)?;
         let envelope = Envelope {
             payload: payload.into(),
             signature: signature.into(),
         };
-        SignedEnvelope {
+        Ok(SignedEnvelope {
             bytes: envelope.encode_to_vec().into(),
             tx_id,
-        }
+        })
     }
 }

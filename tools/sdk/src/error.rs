@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use configtx::identity::SignError;
 use protos::TxId;
 
 use crate::connection_file::ConnectionFileError;
@@ -50,6 +51,9 @@ pub enum Error {
         /// The fault, with the number of the block.
         reason: String,
     },
+    /// The HSM with the key does not sign. A submission was not committed. Try again.
+    #[error(transparent)]
+    Sign(#[from] SignError),
     /// The cursor cannot be read or written, or belongs to another chain.
     #[error("cursor {}: {reason}", path.display())]
     Cursor {

@@ -30,6 +30,7 @@
 //! | [`verify`] | a chain's links, data hashes and signatures, checked block by block |
 //! | [`msp_folder`] | the identity that an MSP folder holds |
 //! | [`backoff`] | pauses between attempts |
+//! | `pkcs11` | with the feature `pkcs11`: keys in an HSM |
 //! | `participation`, `yaml` | with the feature `admin`: the admin API, and a type that tools for operators share |
 //!
 //! Not here: a command line, and what operators do (the crate `client`).
@@ -58,6 +59,8 @@ pub mod msp_folder;
 mod options;
 #[cfg(feature = "admin")]
 pub mod participation;
+#[cfg(feature = "pkcs11")]
+pub mod pkcs11;
 mod submit;
 pub mod tls;
 pub mod verify;
@@ -67,6 +70,7 @@ pub mod yaml;
 pub use application::Client;
 pub use backoff::Backoff;
 pub use blocks::Blocks;
+pub use configtx::identity::SignError;
 pub use connection::{Address, Connection, HostPort, Target};
 pub use connection_file::ConnectionFile;
 pub use cursor::Cursor;

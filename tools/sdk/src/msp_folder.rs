@@ -9,11 +9,14 @@ use configtx::identity::{Certificate, SigningIdentity, SigningIdentityError};
 #[cfg(feature = "admin")]
 use crate::yaml::YamlError;
 
+/// Names the token that has the key, in place of `keystore` (`docs/operating/hsm.md`).
+pub const PKCS11_FILE: &str = "pkcs11.yaml";
+
 /// Why an MSP folder is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum MspFolderError {
-    /// A file or folder cannot be read.
-    #[error("cannot read {}: {source}", path.display())]
+    /// A file or folder cannot be read, or the token that [`PKCS11_FILE`] names cannot be used.
+    #[error("cannot {} {}: {source}", if path.ends_with(PKCS11_FILE) { "use" } else { "read" }, path.display())]
     Read {
         /// The file or folder.
         path: PathBuf,
@@ -48,16 +51,38 @@ pub enum MspFolderError {
     },
 }
 
-/// Reads the signing identity: the certificate in `signcerts` and the key in `keystore`.
+/// Reads the signing identity: the certificate in `signcerts` and the key in `keystore`, or in the token that
+/// [`PKCS11_FILE`] names.
 pub fn signing_identity(folder: &Path, msp_id: &str) -> Result<SigningIdentity, MspFolderError> {
+    let invalid = |source| MspFolderError::Identity {
+        path: folder.to_owned(),
+        source,
+    };
     let certificate = read_first(&folder.join("signcerts"), "certificate", Certificate::text_of)?;
+    let path = folder.join(PKCS11_FILE);
+    // A broken link counts too: a key file is never used in place of the token.
+    if path.symlink_metadata().is_ok() {
+        let certificate =
+            Certificate::from_pem(certificate.as_bytes()).map_err(|error| invalid(error.into()))?;
+        return in_token(&path, msp_id, certificate).map_err(|source| MspFolderError::Read { path, source });
+    }
     let key = read_first(&folder.join("keystore"), "private key", |file| {
         String::from_utf8(file.to_vec()).ok()
     })?;
-    SigningIdentity::new(msp_id, &certificate, &key).map_err(|source| MspFolderError::Identity {
-        path: folder.to_owned(),
-        source,
-    })
+    SigningIdentity::new(msp_id, &certificate, &key).map_err(invalid)
+}
+
+#[cfg(feature = "pkcs11")]
+fn in_token(file: &Path, msp_id: &str, certificate: Certificate) -> io::Result<SigningIdentity> {
+    let config = crate::pkcs11::read_file(file)?;
+    crate::pkcs11::signing_identity(&config, msp_id, certificate, drop).map_err(io::Error::other)
+}
+
+#[cfg(not(feature = "pkcs11"))]
+fn in_token(_: &Path, _: &str, _: Certificate) -> io::Result<SigningIdentity> {
+    Err(io::Error::other(
+        "this program was built without the feature pkcs11 of the crate sdk",
+    ))
 }
 
 /// The content of the first file that `read` accepts; others are ignored.

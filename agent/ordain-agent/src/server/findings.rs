@@ -37,6 +37,8 @@ pub(crate) struct Snapshot {
     pub(crate) trouble: Option<String>,
     /// The error that keeps the agent from writing files.
     pub(crate) disk: Option<String>,
+    /// Why the HSM with the organisation's key does not sign.
+    pub(crate) hsm: Option<String>,
     /// Set if most agents have another state.
     pub(crate) difference: Option<Difference>,
     /// Money that does not add up.
@@ -88,6 +90,7 @@ impl Snapshot {
             no_orderer,
             trouble: position.trouble,
             disk: member.disk_trouble(),
+            hsm: member.submitter().signing_fault().map(|fault| fault.to_string()),
             difference: position.difference,
             wrong_sums: channel.sums.wrong(),
             lacks: position.lacks,
@@ -122,6 +125,10 @@ impl Snapshot {
             let what = format!("the agent's files cannot be written, and its payments wait: {reason}");
             let next = "make room on the disk, or mend it; the agent goes on by itself";
             Finding::problem(&place, what, next)
+        }));
+        findings.extend(self.hsm.as_ref().map(|fault| {
+            let what = format!("the agent's messages to the channel wait, since {fault}");
+            Finding::problem(&place, what, "bring the token back; the agent goes on by itself")
         }));
         findings.extend(
             self.difference

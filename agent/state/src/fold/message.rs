@@ -8,6 +8,7 @@ use prost::Message as _;
 use protos::envelope::Opened;
 use protos::wire::common::{HeaderType, MspPrincipal, SignatureHeader};
 use protos::wire::msp::SerializedIdentity;
+use sdk::SignError;
 use sdk::envelope::{EnvelopeSigner, SignedEnvelope};
 
 use crate::account::ChannelTag;
@@ -29,11 +30,29 @@ pub fn sign(
     module: &str,
     data: Bytes,
 ) -> SignedEnvelope {
+    let (application, data) = addressed(channel, rules, module, data);
+    signer.message(&application, data)
+}
+
+/// The same, unless the HSM with the key fails.
+pub(crate) fn try_sign(
+    signer: &EnvelopeSigner,
+    channel: &ChannelTag,
+    rules: RulesVersion,
+    module: &str,
+    data: Bytes,
+) -> Result<SignedEnvelope, SignError> {
+    let (application, data) = addressed(channel, rules, module, data);
+    signer.try_message(&application, data)
+}
+
+/// The name in the header of a message, and its data.
+fn addressed(channel: &ChannelTag, rules: RulesVersion, module: &str, data: Bytes) -> (String, Bytes) {
     if rules == RulesVersion::V1 {
-        return signer.message(module, data);
+        return (module.to_owned(), data);
     }
     let wrapped = Wrapped { message: data }.encode_to_vec();
-    signer.message(&format!("{module} {}", hex::encode(channel.0)), wrapped.into())
+    (format!("{module} {}", hex::encode(channel.0)), wrapped.into())
 }
 
 /// A message for a module, as it stands in a block.

@@ -27,6 +27,7 @@ use crate::modules::{Clock, Rules, RulesVersion, clock, setup};
 use crate::wire::clock::Digest;
 use crate::wire::setup::Setup;
 
+pub(crate) use message::try_sign;
 pub use message::{Message, sign};
 pub use module::{BlockCtx, Code, Module, beats};
 use state::{Done, due_until, module_of, read_due, scan};

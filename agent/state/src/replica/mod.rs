@@ -19,13 +19,13 @@ use configtx::Bundle;
 use futures::FutureExt as _;
 use protos::{SealedBlock, TxId};
 use sdk::envelope::{EnvelopeSigner, SignedEnvelope};
-use sdk::{Blocks, Client};
+use sdk::{Blocks, Client, SignError};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::account::ChannelTag;
 use crate::fold::state::Record;
-use crate::fold::{FoldError, Source as _, StateTx, Writes, sign};
+use crate::fold::{FoldError, Source as _, StateTx, Writes, try_sign};
 use crate::life::TaskGroup;
 use crate::modules::sums::{self, WrongSum};
 use crate::modules::{Rules, RulesVersion};
@@ -146,9 +146,14 @@ impl Replica {
     }
 
     /// Signs a message for a module, as the next block takes it.
-    pub(crate) fn sign(&self, signer: &EnvelopeSigner, module: &str, data: Bytes) -> SignedEnvelope {
+    pub(crate) fn sign(
+        &self,
+        signer: &EnvelopeSigner,
+        module: &str,
+        data: Bytes,
+    ) -> Result<SignedEnvelope, SignError> {
         let rules = self.position.borrow().rules;
-        sign(signer, &self.channel, rules, module, data)
+        try_sign(signer, &self.channel, rules, module, data)
     }
 
     /// How far it has come; changes with each block.

@@ -19,7 +19,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sdk::Client;
+use sdk::envelope::SignedEnvelope;
+use sdk::{Client, SignError};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
@@ -154,6 +155,11 @@ impl Submitter {
         self.wait(end).await
     }
 
+    /// Why messages wait for their signature: the HSM with the organisation's key fails.
+    pub fn signing_fault(&self) -> Option<SignError> {
+        self.0.client.signer().fault()
+    }
+
     /// Ends a submission that no orderer has got. False: it is or may come to be in a block, there is none, or a full disk holds that up.
     pub async fn take_back(&self, key: &[u8]) -> bool {
         let open = self.0.open.lock().get(key).cloned();
@@ -237,13 +243,16 @@ impl Submitter {
             .await
     }
 
+    /// While the HSM fails, envelope and id stay empty. The message is kept like any other, and signed before it is sent.
     fn sign(&self, module: String, data: Bytes) -> Submission {
         let signed = self.0.replica.sign(self.0.client.signer(), &module, data.clone());
+        let parts = |signed: SignedEnvelope| (signed.bytes, Bytes::copy_from_slice(signed.tx_id.as_bytes()));
+        let (envelope, tx_id) = signed.map(parts).unwrap_or_default();
         Submission {
             module,
             data,
-            envelope: signed.bytes,
-            tx_id: Bytes::copy_from_slice(signed.tx_id.as_bytes()),
+            envelope,
+            tx_id,
             earlier_tx_ids: Vec::new(),
         }
     }

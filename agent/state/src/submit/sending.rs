@@ -21,6 +21,8 @@ const PAUSE: Duration = if cfg!(test) {
 };
 /// Until a message is sent again while the replica is behind, and could not see it if it were in a block.
 const PAUSE_BEHIND: Duration = Duration::from_mins(1);
+/// Between two looks at an HSM that fails.
+const HSM_PAUSE: Duration = Duration::from_millis(250);
 /// Most copies with other signatures that are looked for. After that the last one is sent again as long as it can count.
 pub(super) const EARLIER_MAX: usize = 64;
 
@@ -42,7 +44,11 @@ impl Submitter {
                 .ok()
                 .filter(|_| !is_outdated && self.is_own(&submission.envelope))
             else {
-                submission = self.sign_anew(key, submission, progress).await;
+                if self.signing_fault().is_some() {
+                    sleep(HSM_PAUSE).await;
+                } else {
+                    submission = self.sign_anew(key, submission, progress).await;
+                }
                 continue;
             };
             let envelope = SignedEnvelope {
@@ -81,10 +87,11 @@ impl Submitter {
         progress: &Progress,
     ) -> Submission {
         let mut earlier = std::mem::take(&mut last.earlier_tx_ids);
-        if progress.may_be_ordered() {
+        let is_signed = !last.tx_id.is_empty();
+        if is_signed && progress.may_be_ordered() {
             earlier.push(last.tx_id.clone());
         }
-        let can_count = self.is_own(&last.envelope) && !self.is_outdated(&last.envelope);
+        let can_count = is_signed && self.is_own(&last.envelope) && !self.is_outdated(&last.envelope);
         if earlier.len() > EARLIER_MAX && can_count {
             earlier.pop();
             last.earlier_tx_ids = earlier;

@@ -114,7 +114,8 @@ async fn a_message_that_was_refused_many_times_is_signed_with_a_new_certificate(
         .submitter
         .0
         .replica
-        .sign(older.signer(), asset::NAME, data.clone());
+        .sign(older.signer(), asset::NAME, data.clone())
+        .unwrap();
     let last = Submission {
         module: asset::NAME.to_owned(),
         data: data.clone(),

@@ -183,6 +183,13 @@ impl PublicKey {
         }
     }
 
+    /// The low-S DER form of an ECDSA signature that is `r` and `s` in two halves, as PKCS#11 returns it. `None` if these
+    /// are no numbers of this key's curve. Does not verify it.
+    pub fn signature_from_raw(&self, raw: &[u8]) -> Option<Vec<u8>> {
+        let curve = self.curve()?;
+        Pair::from_halves(raw, curve)?.to_low_s_der(curve)
+    }
+
     /// Verifies a P-224 signature of a digest, whatever its `s`: certificates may have a high one.
     pub(crate) fn verify_p224_digest(&self, digest: &[u8], signature: &Pair<'_>) -> bool {
         let Kind::P224(key) = &self.kind else { return false };

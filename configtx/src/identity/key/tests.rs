@@ -37,6 +37,28 @@ fn every_curve_signs_low_s_over_sha256_and_verifies() {
 }
 
 #[test]
+fn a_raw_signature_with_either_s_becomes_the_low_one_in_der() {
+    for curve in CURVES {
+        let key = ecdsa(curve);
+        let (public, low) = (key.signer().public_key(), key.signer().sign(b"message"));
+        for signature in [low.clone(), with_high_s(curve, &low)] {
+            let raw = Pair::read(&signature).unwrap().to_fixed(curve).unwrap();
+            assert_eq!(public.signature_from_raw(&raw).as_ref(), Some(&low), "{curve:?}");
+        }
+        let length = 2 * curve.order().len();
+        for raw in [
+            vec![],
+            vec![0; length],
+            vec![0xff; length],
+            vec![1; length - 1],
+            vec![1; length + 2],
+        ] {
+            assert_eq!(public.signature_from_raw(&raw), None, "{curve:?}");
+        }
+    }
+}
+
+#[test]
 fn high_s_is_refused_though_the_mathematics_would_accept_it() {
     for curve in CURVES {
         let key = ecdsa(curve);

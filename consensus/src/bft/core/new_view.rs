@@ -63,10 +63,13 @@ impl BftCore {
     }
 
     fn send_view_data(&mut self, leader: ConsenterId, ctx: &mut StepContext<'_>) -> bool {
-        if std::mem::replace(&mut self.change.evidence.has_sent_data, true) {
+        if self.change.evidence.has_sent_data {
             return false;
         }
-        let signed = sign_view_data(&self.own_view_data(), self.own, ctx.keys);
+        let Some(signed) = sign_view_data(&self.own_view_data(), self.own, ctx.keys) else {
+            return false;
+        };
+        self.change.evidence.has_sent_data = true;
         send(leader, Content::ViewData(signed), ctx);
         true
     }
@@ -178,7 +181,9 @@ impl BftCore {
             self.change.evidence.undecided_of = Some(count);
             return false;
         };
-        let own = sign_view_data(&own, self.own, ctx.keys);
+        let Some(own) = sign_view_data(&own, self.own, ctx.keys) else {
+            return false;
+        };
         let message = NewView {
             signed_view_data: iter::once(own).chain(others).collect(),
         };
@@ -238,7 +243,7 @@ impl BftCore {
             NewViewVerdict::Sync => self.want_sync(),
             NewViewVerdict::Undecided(data) => self.withdraw_if_superseded(&data),
             NewViewVerdict::BringsDecision(decision) => self.deliver_brought(leader, decision, ctx),
-            NewViewVerdict::Start(InFlight::Finish(proposal)) => self.finish(leader, proposal, ctx),
+            NewViewVerdict::Start(InFlight::Finish(proposal)) => return self.finish(leader, proposal, ctx),
             NewViewVerdict::Start(_) => self.start_next_view(leader, ctx),
         }
         true
@@ -272,7 +277,8 @@ impl BftCore {
 
     /// Votes for a proposal that some member may have decided already. The log says so first: should this member forget it,
     /// the next view could decide another one.
-    fn finish(&mut self, leader: ConsenterId, proposal: Proposal, ctx: &mut StepContext<'_>) {
+    /// Returns false if this member cannot sign. Then the new view is judged again later, as if it had not come yet.
+    fn finish(&mut self, leader: ConsenterId, proposal: Proposal, ctx: &mut StepContext<'_>) -> bool {
         let metadata = view_metadata(&proposal);
         let at = Position {
             view: metadata.view_id,
@@ -283,9 +289,9 @@ impl BftCore {
             ..self.expected()
         };
         if let Err(reason) = proposal::check_block(&proposal, &expected) {
-            return self.refuse(leader, reason.to_string(), ctx);
+            self.refuse(leader, reason.to_string(), ctx);
+            return true;
         }
-        self.change.is_finishing = true;
         let mut accepted = Accepted {
             at,
             digest: proposal::digest(&proposal),
@@ -297,7 +303,13 @@ impl BftCore {
             stage: Stage::Preparing,
             sent_at: self.now,
         };
-        let commit = accepted.sign_commit(self.own, &mut self.nonces, ctx.keys);
+        let Some(commit) = accepted.sign_commit(self.own, &mut self.nonces, ctx.keys) else {
+            if let Some(received) = self.change.evidence.new_views.get_mut(&leader) {
+                received.is_judged = false;
+            }
+            return false;
+        };
+        self.change.is_finishing = true;
         let records = [
             proposed(at, &accepted.proposal, &accepted.digest),
             Record::Commit(commit.clone()),
@@ -308,5 +320,6 @@ impl BftCore {
         accepted.stage = Stage::LoggingCommit(self.record(&records, true, ctx));
         accepted.commit = Some(commit);
         self.accepted = Some(accepted);
+        true
     }
 }

@@ -32,7 +32,9 @@ impl BftCore {
             return;
         }
         let own = self.own_view_data();
-        let signed = sign_view_data(&own, self.own, ctx.keys);
+        let Some(signed) = sign_view_data(&own, self.own, ctx.keys) else {
+            return;
+        };
         let message = NewView {
             signed_view_data: iter::once(signed).chain(others).collect(),
         };

@@ -90,15 +90,20 @@ impl View {
 }
 
 impl Accepted {
-    pub(super) fn sign_commit(&self, own: ConsenterId, nonces: &mut Nonces, keys: &dyn Keys) -> Commit {
+    pub(super) fn sign_commit(
+        &self,
+        own: ConsenterId,
+        nonces: &mut Nonces,
+        keys: &dyn Keys,
+    ) -> Option<Commit> {
         let nonce = nonces.next(self.for_view);
-        Commit {
+        Some(Commit {
             view: self.at.view,
             seq: self.at.sequence,
             digest: self.digest.clone(),
-            signature: Some(sign_block(&self.proposal, own, nonce, keys)),
+            signature: Some(sign_block(&self.proposal, own, nonce, keys)?),
             assist: false,
-        }
+        })
     }
 }
 
@@ -300,7 +305,9 @@ impl BftCore {
             return false;
         }
         let sequence = accepted.at.sequence;
-        let commit = accepted.sign_commit(self.own, &mut self.nonces, ctx.keys);
+        let Some(commit) = accepted.sign_commit(self.own, &mut self.nonces, ctx.keys) else {
+            return false;
+        };
         let write = self.record(&[Record::Commit(commit.clone())], false, ctx);
         if let Some(accepted) = &mut self.accepted {
             accepted.commit = Some(commit);

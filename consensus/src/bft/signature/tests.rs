@@ -49,7 +49,7 @@ fn signatures_made_for_different_views_do_not_count_together() {
         let proposal = decide(&genesis(), "a", &[]).proposal;
         let signatures = (1..).zip(views).map(|(id, view)| {
             let nonce = configtx::bft::nonce(view, id);
-            sign_block(&proposal, ConsenterId(id), nonce, &TestKeys(id))
+            sign_block(&proposal, ConsenterId(id), nonce, &TestKeys(id)).unwrap()
         });
         Decision {
             signatures: signatures.collect(),
@@ -68,7 +68,7 @@ fn view_data_is_signed_as_carried() {
         ..ViewData::default()
     };
     let config = config(1..=4);
-    let mut signed = sign_view_data(&data, ConsenterId(4), &TestKeys(4));
+    let mut signed = sign_view_data(&data, ConsenterId(4), &TestKeys(4)).unwrap();
     assert_eq!(check_view_data(&signed, &config, &TestKeys(1)), Ok(data));
     signed.raw_view_data = Bytes::from_static(&[8, 4]);
     assert!(check_view_data(&signed, &config, &TestKeys(1)).is_err());

@@ -8,6 +8,7 @@ mod protection;
 use std::path::{Path, PathBuf};
 
 use ::settings::{Assembly, Problem, Values};
+use sdk::pkcs11::Pkcs11Config;
 
 use super::{
     Acknowledge, Admin, Authentication, Bccsp, ChannelParticipation, Config, Debug, FileLedger, General,
@@ -132,10 +133,12 @@ fn check_bootstrap(assembly: &mut Assembly<'_>) {
 }
 
 fn bccsp(assembly: &mut Assembly<'_>) -> Bccsp {
-    if assembly.values.text("General.BCCSP.Default") == "PKCS11" {
-        let what = "General.BCCSP.Default is PKCS11, which is not supported; refusing to look for the key in a \
-                    file instead";
-        assembly.problem("General.BCCSP.Default", what);
+    let is_in_token = assembly.values.text("General.BCCSP.Default") == "PKCS11";
+    if !is_in_token && assembly.values.is_set("General.BCCSP.PKCS11.Library") {
+        assembly.warn(
+            "General.BCCSP.PKCS11.Library is set, but the key is read from a file; to use the HSM, set \
+             General.BCCSP.Default to PKCS11",
+        );
     }
     let security = assembly.values.number("General.BCCSP.SW.Security");
     if security != 256 && security != 384 {
@@ -147,6 +150,7 @@ fn bccsp(assembly: &mut Assembly<'_>) -> Bccsp {
         hash: assembly.values.text("General.BCCSP.SW.Hash").to_owned(),
         security_bits: u32::try_from(security).unwrap_or_default(),
         key_store: Some(key_store).filter(|path| !path.is_empty()).map(PathBuf::from),
+        pkcs11: is_in_token.then(|| Pkcs11Config::assemble(assembly, "General.BCCSP.PKCS11.")),
     }
 }
 

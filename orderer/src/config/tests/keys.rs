@@ -64,6 +64,11 @@ const DEFAULTS: &[(&str, &str)] = &[
         "General.BCCSP.SW.FileKeyStore.KeyStore",
         "\"/etc/node/msp/keystore\"",
     ),
+    ("General.BCCSP.PKCS11.Library", "\"\""),
+    ("General.BCCSP.PKCS11.Label", "\"\""),
+    ("General.BCCSP.PKCS11.Pin", "\"\""),
+    ("General.BCCSP.PKCS11.AltID", "\"\""),
+    ("General.BCCSP.PKCS11.KeyIds", "[]"),
     ("General.Authentication.TimeWindow", "15m0s"),
     ("General.Authentication.NoExpirationChecks", "false"),
     ("FileLedger.Location", "\"/etc/node\""),
@@ -135,6 +140,7 @@ fn sample(key: &Key) -> (String, String) {
         Kind::Duration => ("1m7s".into(), "1m7s".into()),
         Kind::Path(_) => ("/some/path".into(), "\"/some/path\"".into()),
         Kind::Paths(_) | Kind::Texts => ("[/a, /b]".into(), "[/a, /b]".into()),
+        Kind::Records => ("[{A: b}]".into(), r#"[{"a": "b"}]"#.into()),
         Kind::Map => ("a: {b: c}".into(), "{a.b}".into()),
     }
 }

@@ -142,7 +142,7 @@ fn relations_between_keys_are_checked() {
         ("General: {BootstrapMethod: file}", "only 'none' exists since v3"),
         (
             "General: {BCCSP: {Default: PKCS11}}",
-            "PKCS11, which is not supported",
+            "General.BCCSP.PKCS11.Library is not set",
         ),
         ("General: {BCCSP: {SW: {Security: 512}}}", "must be 256 or 384"),
         (

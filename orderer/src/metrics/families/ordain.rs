@@ -199,6 +199,8 @@ pub struct HostFamilies {
     /// Whether intake waits for space.
     pub intake_paused: Gauge,
     pub certificate_days: Family<Gauge>,
+    pub hsm_sign_time: Histogram,
+    pub hsm_failing: Gauge,
 }
 
 impl HostFamilies {
@@ -222,6 +224,15 @@ impl HostFamilies {
                 "ordain.certificate_days_left",
                 "Days until the certificate ends that this node uses in a role; below 0 afterwards.",
                 &["role"],
+            ),
+            hsm_sign_time: registry.histogram(
+                "ordain.hsm_sign_duration",
+                "Seconds that the HSM took for a signature.",
+                STAGE_BOUNDS,
+            ),
+            hsm_failing: registry.gauge(
+                "ordain.hsm_failing",
+                "1 while the HSM does not sign, so that blocks wait and nothing is taken in; else 0.",
             ),
         }
     }

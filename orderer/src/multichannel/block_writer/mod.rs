@@ -5,13 +5,14 @@
 //!                                            seal or keep, check configs, append, sync
 //! ```
 //!
-//! All blocks that wait when a thread is free are appended together and made durable by one sync. While the disk is full
-//! they wait, off the threads. Any other fault ends the writer: it writes nothing more, and its chain learns why from
-//! the result of the block.
+//! All blocks that wait when a thread is free are appended together and made durable by one sync; an HSM signs them at
+//! the same time. While the disk is full or the HSM fails they wait, off the threads. Any other fault ends the writer: it
+//! writes nothing more, and its chain learns why from the result of the block.
 //!
 //! Blocks of the channel's own chain get metadata and a signature (`docs/spec/rules.md` §2), unless its consenters have
 //! signed them together; those of other orderers are kept as they were received.
 
+mod sealing;
 mod store_writer;
 
 #[cfg(test)]
@@ -22,15 +23,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
 use consensus::{ConsenterMetadata, WriteError};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ledger::BlockStore;
 use parking_lot::Mutex;
-use protos::block::{self, SealError};
 use protos::wire::common::Block;
 use protos::{BlockNumber, SealedBlock};
 use tokio::sync::oneshot;
@@ -38,14 +36,13 @@ use tokio::sync::oneshot;
 use super::writer_pool::{Next, Work, WriterPool};
 use crate::processor::verify_pool::panic_text;
 
+pub use sealing::seal;
 pub(super) use store_writer::StoreWriter;
 
 /// Most blocks that one sync covers.
 const GROUP_MAX: usize = 64;
-/// Pause before a write is tried again on a full disk.
+/// Pause before a write is tried again on a full disk, or with an HSM that fails.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// Random bytes in the header of each block signature.
-const NONCE_BYTES: usize = 24;
 
 /// Queues the blocks of one channel for the threads that write. Once it is dropped and the queue is empty, the ledger is
 /// closed.
@@ -208,7 +205,7 @@ impl Work for BlockQueue {
 }
 
 impl BlockQueue {
-    /// The blocks to write now: none while older ones wait for room.
+    /// The blocks to write now: none while older ones wait for room or for the HSM.
     fn next_group(&self, is_waiting: bool) -> (Vec<Job>, Option<&'static str>) {
         let mut state = self.state.lock();
         let count = match (is_waiting, state.given_up) {
@@ -234,22 +231,4 @@ fn write_error(number: BlockNumber, reason: &(impl ToString + ?Sized)) -> WriteE
 fn complete(done: oneshot::Sender<Result<(), WriteError>>, result: Result<(), WriteError>) {
     // Fails if the chain has ended.
     let _ = done.send(result);
-}
-
-/// Fills metadata slots 0 and 1 and signs (`docs/spec/rules.md` §2), then serializes the block once.
-pub fn seal(
-    mut block: Block,
-    metadata: ConsenterMetadata,
-    last_config: BlockNumber,
-    identity: &SigningIdentity,
-    nonce: &[u8; NONCE_BYTES],
-) -> Result<SealedBlock, SealError> {
-    let header = block.header.as_ref().ok_or(SealError::NoHeader)?;
-    let value = block::orderer_metadata_value(last_config, metadata.0);
-    let (creator, nonce) = (identity.serialized().clone(), Bytes::copy_from_slice(nonce));
-    let signature = block::signature(&value, header, creator, nonce, |signed| {
-        identity.sign(signed).into()
-    });
-    block::set_signatures(&mut block, last_config, value, vec![signature]);
-    SealedBlock::seal(&block)
 }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use configtx::Bundle;
-use consensus::{ConsenterMetadata, WriteError};
+use consensus::WriteError;
 use ledger::{AppendError, BlockStore, SyncError};
-use protos::block::SealError;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 use tokio::sync::oneshot;
 
-use super::{Job, QueuedBlock, RETRY_PAUSE, complete, number_of, seal, write_error};
+use super::sealing::UnsignedBlock;
+use super::{Job, QueuedBlock, RETRY_PAUSE, complete, number_of, write_error};
 use crate::metrics::ChannelMetrics;
 use crate::multichannel::LOGGER;
 use crate::multichannel::channel_ledger::keep_copy;
@@ -32,6 +32,8 @@ pub(in crate::multichannel) struct StoreWriter {
     last_config: BlockNumber,
     /// Rules of the block `last_config`, which may not be durable yet; none before the first block.
     newest: Option<Arc<Rules>>,
+    /// Blocks that wait for the HSM. They come after those in `waiting`.
+    unsigned: Vec<(BlockNumber, PreparedBlock<Draft>)>,
     /// Blocks that wait for room on the disk.
     waiting: Option<(Vec<PreparedBlock>, WaitingForRoom)>,
     /// Why nothing more is written.
@@ -39,11 +41,16 @@ pub(in crate::multichannel) struct StoreWriter {
 }
 
 /// A block that can be appended, and what follows when it is durable.
-struct PreparedBlock {
-    block: SealedBlock,
+struct PreparedBlock<B = SealedBlock> {
+    block: B,
     rules: Option<Arc<Rules>>,
     queued_at: Instant,
     done: oneshot::Sender<Result<(), WriteError>>,
+}
+
+enum Draft {
+    Sealed(SealedBlock),
+    Unsigned(Box<UnsignedBlock>),
 }
 
 impl StoreWriter {
@@ -63,6 +70,7 @@ impl StoreWriter {
             newest: last_config.map(|_| view.rules()),
             view,
             last_config: last_config.unwrap_or(BlockNumber::GENESIS),
+            unsigned: Vec::new(),
             waiting: None,
             failed: None,
         }
@@ -73,19 +81,22 @@ impl StoreWriter {
     }
 
     pub(super) fn is_waiting(&self) -> bool {
-        self.waiting.is_some()
+        self.waiting.is_some() || !self.unsigned.is_empty()
     }
 
-    /// Writes the blocks that wait for room, then `jobs`; the pause before the next try if there is no room.
+    /// Writes the blocks that wait, then `jobs`; the pause before the next try if some wait still.
     pub(super) fn write_group(&mut self, jobs: Vec<Job>, given_up: Option<&'static str>) -> Option<Duration> {
         if let Some((blocks, waiting)) = self.waiting.take() {
             self.persist(blocks, Some(waiting), given_up);
         }
-        if self.waiting.is_none() && !jobs.is_empty() {
-            let blocks = self.prepare_all(jobs);
-            self.persist(blocks, None, given_up);
+        if self.waiting.is_none() {
+            self.prepare_all(jobs);
+            let blocks = self.sign_all(given_up);
+            if !blocks.is_empty() {
+                self.persist(blocks, None, given_up);
+            }
         }
-        self.waiting.as_ref().map(|_| RETRY_PAUSE)
+        self.is_waiting().then_some(RETRY_PAUSE)
     }
 
     /// Ends the writer, unless it has failed before.
@@ -97,8 +108,7 @@ impl StoreWriter {
     }
 
     /// Prepares blocks up to the first that cannot be; that one and those behind it fail.
-    fn prepare_all(&mut self, jobs: Vec<Job>) -> Vec<PreparedBlock> {
-        let mut prepared = Vec::with_capacity(jobs.len());
+    fn prepare_all(&mut self, jobs: Vec<Job>) {
         for Job {
             number,
             block,
@@ -111,26 +121,81 @@ impl StoreWriter {
                 None => self.prepare(number, block),
             };
             match result {
-                Ok((block, rules)) => prepared.push(PreparedBlock {
-                    block,
-                    rules,
-                    queued_at,
-                    done,
-                }),
+                Ok((block, rules)) => {
+                    let prepared = PreparedBlock {
+                        block,
+                        rules,
+                        queued_at,
+                        done,
+                    };
+                    self.unsigned.push((number, prepared));
+                }
                 Err(error) => {
                     self.fail(&error.to_string());
                     complete(done, Err(error));
                 }
             }
         }
-        prepared
+    }
+
+    /// Signs the prepared blocks together, up to the first that cannot be sealed. Returns none while the HSM fails: they
+    /// are kept, unless the writer has given up.
+    fn sign_all(&mut self, given_up: Option<&'static str>) -> Vec<PreparedBlock> {
+        let messages = self
+            .unsigned
+            .iter()
+            .filter_map(|(_, prepared)| match &prepared.block {
+                Draft::Sealed(_) => None,
+                Draft::Unsigned(block) => Some(block.message()),
+            });
+        let signed = self.node.identity.try_sign_all(&messages.collect::<Vec<_>>());
+        let mut failure = match (&signed, given_up) {
+            (Ok(_), _) => None,
+            (Err(_), None) => return Vec::new(),
+            (Err(_), Some(reason)) => Some(reason.to_owned()),
+        };
+        let mut signatures = signed.unwrap_or_default().into_iter();
+        let mut sealed = Vec::with_capacity(self.unsigned.len());
+        for (
+            number,
+            PreparedBlock {
+                block,
+                rules,
+                queued_at,
+                done,
+            },
+        ) in std::mem::take(&mut self.unsigned)
+        {
+            let result = match (&failure, block) {
+                (Some(reason), _) => Err(reason.clone()),
+                (None, Draft::Sealed(block)) => Ok(block),
+                (None, Draft::Unsigned(block)) => {
+                    let signature = signatures.next().expect("a signature for each message");
+                    block.seal(signature).map_err(|error| error.to_string())
+                }
+            };
+            match result {
+                Ok(block) => sealed.push(PreparedBlock {
+                    block,
+                    rules,
+                    queued_at,
+                    done,
+                }),
+                Err(reason) => {
+                    self.fail(&reason);
+                    complete(done, Err(write_error(number, &reason)));
+                    failure = Some(reason);
+                }
+            }
+        }
+        sealed
     }
 
     fn prepare(
         &mut self,
         number: BlockNumber,
         block: QueuedBlock,
-    ) -> Result<(SealedBlock, Option<Arc<Rules>>), WriteError> {
+    ) -> Result<(Draft, Option<Arc<Rules>>), WriteError> {
         match block {
             QueuedBlock::Ordered {
                 block,
@@ -139,22 +204,21 @@ impl StoreWriter {
             } => {
                 let config = is_config.then(|| self.next_config(&block)).transpose()?;
                 let rules = config.map(|config| self.advance(number, config)).transpose()?;
-                let sealed = match metadata {
-                    Some(metadata) => self.seal(block, metadata),
-                    None => SealedBlock::seal(&block),
+                let identity = &self.node.identity;
+                let draft = match metadata {
+                    Some(metadata) => {
+                        UnsignedBlock::new(block, metadata, self.last_config, identity, &rand::random())
+                            .map(|block| Draft::Unsigned(Box::new(block)))
+                    }
+                    None => SealedBlock::seal(&block).map(Draft::Sealed),
                 };
-                Ok((sealed.map_err(|error| write_error(number, &error))?, rules))
+                Ok((draft.map_err(|error| write_error(number, &error))?, rules))
             }
             QueuedBlock::Fetched { block, config } => {
                 let rules = config.map(|config| self.advance(number, config)).transpose()?;
-                Ok((block, rules))
+                Ok((Draft::Sealed(block), rules))
             }
         }
-    }
-
-    fn seal(&self, block: Block, metadata: ConsenterMetadata) -> Result<SealedBlock, SealError> {
-        let identity = &self.node.identity;
-        seal(block, metadata, self.last_config, identity, &rand::random())
     }
 
     /// Makes `bundle`, of block `number`, the newest config.

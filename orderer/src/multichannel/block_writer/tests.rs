@@ -1,5 +1,7 @@
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use configtx::identity::{Certificate, ExternalKey, SignError, SigningIdentity};
 use consensus::ConsenterMetadata;
 use ledger::disk::{Fault, SimDisk};
 use ledger::index::MemoryIndex;
@@ -39,6 +41,45 @@ impl World {
         store.sync().unwrap();
         ChannelLedger::open(id, store, None, &self.node).unwrap()
     }
+}
+
+/// Signs as the node while it is plugged in, and notes how many messages each call has.
+#[derive(Debug)]
+struct FakeHsm {
+    key: SigningIdentity,
+    is_plugged_in: AtomicBool,
+    calls: Mutex<Vec<usize>>,
+}
+
+impl ExternalKey for FakeHsm {
+    fn sign_all(&self, messages: &[&[u8]]) -> Result<Vec<Vec<u8>>, SignError> {
+        let fault = self.fault();
+        self.calls.lock().push(messages.len());
+        fault.map_or_else(|| self.key.try_sign_all(messages), Err)
+    }
+
+    fn fault(&self) -> Option<SignError> {
+        (!self.is_plugged_in.load(Ordering::SeqCst)).then(|| SignError::new("unplugged"))
+    }
+
+    fn wait_until_available(&self) {
+        panic!("a thread of the pool must not wait for the HSM")
+    }
+}
+
+fn world_with_unplugged_hsm() -> (World, Arc<FakeHsm>) {
+    let hsm = Arc::new(FakeHsm {
+        key: testing::orderer(),
+        is_plugged_in: AtomicBool::new(false),
+        calls: Mutex::default(),
+    });
+    let certificate = Certificate::from_pem(hsm.key.certificate().to_pem().as_bytes()).unwrap();
+    let identity = SigningIdentity::with_external_key("OrdererMSP", certificate, Arc::clone(&hsm) as _);
+    let node = Arc::new(NodeContext {
+        identity: Arc::new(identity),
+        ..testing::node()
+    });
+    (World { node, ..World::new() }, hsm)
 }
 
 fn write(ledger: &ChannelLedger, text: &str) -> BoxFuture<'static, Result<(), WriteError>> {
@@ -105,6 +146,33 @@ async fn a_writer_that_waits_for_room_can_be_abandoned_and_lets_go_of_its_ledger
     let id = ledger.channel_id().clone();
     drop(ledger);
     testing::until(|| world.ledgers.remove(&id).is_ok()).await;
+}
+
+#[tokio::test]
+async fn blocks_wait_for_the_hsm_and_those_of_a_group_are_signed_together() {
+    let (world, hsm) = world_with_unplugged_hsm();
+    let ledger = world.channel("ch");
+    let mut written = vec![write(&ledger, "first")];
+    testing::until(|| !hsm.calls.lock().is_empty()).await;
+    written.extend((0..20).map(|number| write(&ledger, &number.to_string())));
+    assert_eq!(numbers(ledger.reader()), [0]);
+    hsm.is_plugged_in.store(true, Ordering::SeqCst);
+    futures::future::try_join_all(written).await.unwrap();
+    assert_eq!(numbers(ledger.reader()), (0..=21).collect::<Vec<_>>());
+    assert_eq!(hsm.calls.lock().last(), Some(&20));
+}
+
+#[tokio::test]
+async fn a_writer_that_waits_for_the_hsm_can_be_abandoned() {
+    let (world, hsm) = world_with_unplugged_hsm();
+    let ledger = world.channel("ch");
+    let first = write(&ledger, "a");
+    testing::until(|| !hsm.calls.lock().is_empty()).await;
+    let second = write(&ledger, "b");
+    ledger.abandon();
+    assert_eq!(first.await.unwrap_err().reason, "the channel is being removed");
+    second.await.unwrap_err();
+    assert_eq!(numbers(ledger.reader()), [0]);
 }
 
 #[tokio::test]

@@ -102,6 +102,10 @@ impl Keys for ChannelLedger {
         self.node.identity.sign(message).into()
     }
 
+    fn try_sign(&self, message: &[u8]) -> Option<Bytes> {
+        self.node.identity.try_sign(message).ok().map(Bytes::from)
+    }
+
     fn verify(&self, signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool {
         let claim = SignedData {
             identity: &signer.serialized(),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use configtx::identity::{SignError, SigningIdentity};
 use consensus::{Chain, EnqueueError, Submission, Tickets};
 use protos::ChannelId;
 use protos::wire::common::Status;
@@ -12,7 +13,7 @@ use crate::metrics::channel::Answers;
 use crate::metrics::{Counter, MessageType};
 use crate::telemetry::EnvelopeTrace;
 
-/// How long a client waits for room on the disk before it is refused.
+/// How long a client waits for room on the disk, or for the HSM, before it is refused.
 const FULL_DISK_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Envelopes of one channel that its chain has accepted.
@@ -36,6 +37,8 @@ enum NotEnqueued {
     Chain(EnqueueError),
     #[error("intake is paused: the disk of this node is full")]
     DiskFull,
+    #[error("intake is paused: {0}")]
+    Hsm(SignError),
 }
 
 impl NotEnqueued {
@@ -47,6 +50,7 @@ impl NotEnqueued {
             Self::Chain(EnqueueError::Failed(_)) => "chain_failed",
             Self::Chain(EnqueueError::NoLeader { .. }) => "no_leader",
             Self::DiskFull => "disk_full",
+            Self::Hsm(_) => "unavailable",
         }
     }
 }
@@ -141,7 +145,7 @@ impl Intake {
         })
     }
 
-    /// Waits while the chain is full, and for a bounded time while the disk is.
+    /// Waits while the chain is full, and for a bounded time while the disk is, or the HSM fails.
     async fn offer(&self, chain: &dyn Chain, submissions: Vec<Submission>) -> Result<Tickets, NotEnqueued> {
         let space = &self.node.space;
         let accepted = async {
@@ -152,6 +156,7 @@ impl Intake {
             biased;
             accepted = accepted => accepted.map_err(NotEnqueued::Chain),
             () = space.full_for(FULL_DISK_TIME_MAX) => Err(NotEnqueued::DiskFull),
+            fault = hsm_fault(&self.node.identity) => Err(NotEnqueued::Hsm(fault)),
         }
     }
 
@@ -193,6 +198,17 @@ impl Intake {
             channel.raft().proposal_failures.add(to_count(count));
         }
     }
+}
+
+/// Ready if the HSM is found failing, for envelopes that were let in before and now wait for a chain that is full.
+async fn hsm_fault(identity: &SigningIdentity) -> SignError {
+    while identity.has_external_key() {
+        tokio::time::sleep(FULL_DISK_TIME_MAX).await;
+        if let Some(fault) = identity.fault() {
+            return fault;
+        }
+    }
+    std::future::pending().await
 }
 
 fn to_count(count: usize) -> u64 {

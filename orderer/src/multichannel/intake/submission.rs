@@ -11,7 +11,7 @@ use crate::processor::config_update::AdmittedUpdate;
 use crate::processor::{ProcessError, Proposer, ValidEnvelope, Verdict};
 
 impl Manager {
-    /// Refuses everything once the node stops, and while its disks have little room.
+    /// Refuses everything once the node stops, and while its disks have little room or its HSM fails.
     pub(super) fn check_open(&self) -> Result<(), ProcessError> {
         if self.is_closed() {
             let reason = "the node is stopping".to_owned();
@@ -19,6 +19,10 @@ impl Manager {
         }
         if let Some(low) = self.node().space.low() {
             let reason = format!("intake is paused: {low}");
+            return Err(ProcessError::Unavailable { reason });
+        }
+        if let Some(fault) = self.node().identity.fault() {
+            let reason = format!("intake is paused: {fault}");
             return Err(ProcessError::Unavailable { reason });
         }
         Ok(())

@@ -133,13 +133,8 @@ impl GuardTask {
             return;
         }
         self.stepped_aside = Some(now);
-        let Some(manager) = self.manager.upgrade() else {
-            return;
-        };
-        for channel in manager.channels().values() {
-            if let Some(chain) = channel.chain() {
-                chain.transfer_leadership();
-            }
+        if let Some(manager) = self.manager.upgrade() {
+            manager.transfer_leadership();
         }
     }
 }

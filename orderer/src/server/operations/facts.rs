@@ -125,6 +125,9 @@ impl FactsSource {
                 self.disks(&mut unreadable)
             },
             no_room: manager.as_ref().and_then(|manager| no_room(manager)),
+            hsm_fault: manager
+                .as_ref()
+                .and_then(|manager| manager.node().identity.fault()),
             free_bytes_min: self.free_bytes_min,
             certificates: self.certificates(&mut unreadable),
             certificate_warning_time: self.certificate_warning_time,

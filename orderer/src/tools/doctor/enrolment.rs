@@ -9,8 +9,8 @@ use crate::server::local_msp;
 
 /// Whether `members` have this node's identity. Faults of the identity itself are found by the check of the settings.
 pub(super) fn own_place(config: &Config, place: &str, members: &[Member]) -> Option<Finding> {
-    let own = local_msp::load(&config.general).ok()?;
-    let own = key_of_pem(own.certificate().to_pem().as_bytes())?;
+    let own = local_msp::own_certificate(&config.general).ok()?;
+    let own = key_of_pem(own.to_pem().as_bytes())?;
     let has_own_key = |member: &&Member| {
         let identity = member.identity.as_ref();
         identity.and_then(|identity| key_of_pem(&identity.certificate)) == Some(own)

@@ -106,7 +106,7 @@ pub(super) struct OwnKey {
 impl OwnKey {
     /// Reads the certificates in the settings.
     pub(super) fn read(general: &General) -> Result<Self, String> {
-        let identity = local_msp::load(general).ok();
+        let enrolment = local_msp::own_certificate(general).ok();
         let listener = general.cluster_server_certificate().map(|file| {
             let chain = files::certificates(file).map_err(|error| error.to_string())?;
             let key = chain.first().map(|leaf| TlsKey::of_der(leaf)).transpose();
@@ -114,7 +114,7 @@ impl OwnKey {
         });
         Ok(Self {
             listener: listener.transpose()?.flatten(),
-            enrolment: identity.map(|identity| identity.certificate().public_key().clone()),
+            enrolment: enrolment.map(|certificate| certificate.public_key().clone()),
         })
     }
 

@@ -21,7 +21,7 @@ impl Traitors {
         {
             data.in_flight_proposal = Some(proposal);
             data.in_flight_prepared = false;
-            return sign_view_data(&data, sender.id, sender.checks);
+            return sign_view_data(&data, sender.id, sender.checks).expect("a signature");
         }
         if !self.chance.happens(self.habits[sender.node].forges) {
             return signed;
@@ -49,12 +49,12 @@ impl Traitors {
             }
             6 => data.next_view += self.chance.between(0, 2),
             _ => {
-                let mut signed = sign_view_data(&data, sender.id, sender.checks);
+                let mut signed = sign_view_data(&data, sender.id, sender.checks).expect("a signature");
                 signed.signature = Bytes::from_static(b"forged");
                 return signed;
             }
         }
-        sign_view_data(&data, sender.id, sender.checks)
+        sign_view_data(&data, sender.id, sender.checks).expect("a signature")
     }
 
     /// Of the two proposals for the next sequence the one that fewer members have.

@@ -85,7 +85,7 @@ impl Traitors {
     pub(super) fn sign(&mut self, sender: &Sender<'_>, proposal: &Proposal) -> Signature {
         let mut nonce = [0; 24];
         nonce[..8].copy_from_slice(&self.chance.draw().to_be_bytes());
-        sign_block(proposal, sender.id, nonce, sender.checks)
+        sign_block(proposal, sender.id, nonce, sender.checks).expect("a signature")
     }
 
     /// A vote for nothing, or with a signature that is none.

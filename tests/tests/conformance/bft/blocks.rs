@@ -133,7 +133,7 @@ impl Step {
             findings.verdict("signature", true, &verdict);
             // Behind the heads of three elements, the member's id and the head of the nonce.
             let nonce = known.msg.0[8..32].try_into().unwrap_or_default();
-            let made = sign_block(&proposal, signer, nonce, &keys);
+            let made = sign_block(&proposal, signer, nonce, &keys).expect("a signature");
             findings.hex("signed bytes", &hex::encode(&known.signed_bytes.0), made.value);
             findings.hex("signature's message", &hex::encode(&known.msg.0), made.msg);
         }

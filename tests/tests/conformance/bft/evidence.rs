@@ -179,7 +179,8 @@ fn signature_for(stated: &Signature, proposal: &Proposal) -> Signature {
         ConsenterId(stated.signer),
         [7; 24],
         &Signatures(is_good),
-    );
+    )
+    .expect("a signature");
     Signature {
         value: stated.value.clone(),
         ..signed

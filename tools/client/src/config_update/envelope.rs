@@ -6,7 +6,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use configtx::identity::SigningIdentity;
+use configtx::identity::{SignError, SigningIdentity};
 use prost::Message as _;
 use protos::ChannelId;
 use protos::envelope::{OpenError, Opened};
@@ -112,26 +112,42 @@ impl UpdateEnvelope {
         })
     }
 
-    /// Adds a signature after the existing ones.
+    /// Adds a signature after the existing ones. Blocks for as long as an HSM with the key fails.
     pub fn sign(&mut self, identity: &SigningIdentity, nonce: Nonce) {
+        identity.until_signed(|| self.try_sign(identity, nonce));
+    }
+
+    /// [`sign`](Self::sign), unless the HSM fails.
+    pub fn try_sign(&mut self, identity: &SigningIdentity, nonce: Nonce) -> Result<(), SignError> {
         let header = signature_header(identity, nonce);
-        let signature = identity.sign(&[&header[..], self.config_update()].concat());
+        let signature = identity.try_sign(&[&header[..], self.config_update()].concat())?;
         self.content.signatures.push(ConfigSignature {
             signature_header: header,
             signature: signature.into(),
         });
+        Ok(())
     }
 
     /// The envelope, signed by `sender`, for files and for submitting. This signature is for the channel's writers
     /// policy, and does not count for the update itself.
     pub fn seal(&self, sender: &SigningIdentity, nonce: Nonce, now: SystemTime) -> Bytes {
+        sender.until_signed(|| self.try_seal(sender, nonce, now))
+    }
+
+    /// [`seal`](Self::seal), unless an HSM with the key fails.
+    pub fn try_seal(
+        &self,
+        sender: &SigningIdentity,
+        nonce: Nonce,
+        now: SystemTime,
+    ) -> Result<Bytes, SignError> {
         let payload = self.payload(signature_header(sender, nonce), now).encode_to_vec();
-        let signature = sender.sign(&payload).into();
+        let signature = sender.try_sign(&payload)?.into();
         let envelope = Envelope {
             payload: payload.into(),
             signature,
         };
-        envelope.encode_to_vec().into()
+        Ok(envelope.encode_to_vec().into())
     }
 
     /// The envelope without a signature of its own, for the first signer.

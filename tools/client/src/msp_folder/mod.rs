@@ -10,7 +10,7 @@ use prost::Message as _;
 use protos::wire::msp::{FabricCryptoConfig, FabricMspConfig, MspConfig};
 
 use sdk::msp_folder::files;
-pub use sdk::msp_folder::{MspFolderError, signing_identity};
+pub use sdk::msp_folder::{MspFolderError, PKCS11_FILE, signing_identity};
 
 /// The content of an MSP folder for verification.
 #[derive(Clone, Debug)]

@@ -64,7 +64,8 @@ impl SendArgs {
     ) -> Result<Option<OrderedUpdate>, Failure> {
         let first = session.config().await?.newest.next();
         let submit = async || {
-            let sealed = update.seal(&session.identity, rand::random(), SystemTime::now());
+            let sealed = update.try_seal(&session.identity, rand::random(), SystemTime::now());
+            let sealed = sealed.map_err(Failure::from)?;
             match &self.admin {
                 None => by_broadcast(session, sealed).await,
                 Some(address) => by_rest(session, address, sealed).await,

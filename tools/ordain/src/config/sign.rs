@@ -35,11 +35,11 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let mut update = file::update(&self.file)?;
         let identities = identities(&self.sign_as, self.connection).await?;
-        signers::sign(&mut update, &identities);
+        signers::sign(&mut update, &identities)?;
         let Some(last) = identities.last() else {
             return Err(Failure::usage("no identity to sign with is given"));
         };
-        let sealed = update.seal(last, rand::random(), SystemTime::now());
+        let sealed = update.try_seal(last, rand::random(), SystemTime::now())?;
         file::write(&self.file, &sealed)?;
         let count = match update.signatures() {
             1 => "1 signature".to_owned(),

@@ -71,7 +71,7 @@ fn find_owner(folder: &Path, channel: Option<&Bundle>) -> Result<SigningIdentity
 }
 
 /// Adds the signature of each identity that has not signed yet.
-pub(super) fn sign(update: &mut UpdateEnvelope, identities: &[Arc<SigningIdentity>]) {
+pub(super) fn sign(update: &mut UpdateEnvelope, identities: &[Arc<SigningIdentity>]) -> Result<(), Failure> {
     for identity in identities {
         if update.is_signed_by(identity) {
             eprintln!(
@@ -80,9 +80,10 @@ pub(super) fn sign(update: &mut UpdateEnvelope, identities: &[Arc<SigningIdentit
                 identity.certificate().common_name()
             );
         } else {
-            update.sign(identity, rand::random());
+            update.try_sign(identity, rand::random())?;
         }
     }
+    Ok(())
 }
 
 #[cfg(test)]

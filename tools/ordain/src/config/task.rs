@@ -87,7 +87,7 @@ impl ChangeArgs {
             eprintln!("nothing to change: the config already has these settings");
             return self.show.nothing(&current);
         };
-        signers::sign(&mut update, &identities(&self.sign_as, session, &current)?);
+        signers::sign(&mut update, &identities(&self.sign_as, session, &current)?)?;
         let mut report = Report::new(&current, &update)?;
         self.show.print(&report)?;
         if let Some(path) = &self.output {
@@ -156,7 +156,7 @@ pub(super) fn identities(
 }
 
 fn write(path: &Path, update: &UpdateEnvelope, session: &Session) -> Result<(), Failure> {
-    let sealed = update.seal(&session.identity, rand::random(), SystemTime::now());
+    let sealed = update.try_seal(&session.identity, rand::random(), SystemTime::now())?;
     file::write(path, &sealed)
 }
 

@@ -17,7 +17,7 @@ use client::deliver::DeliverError;
 use client::genesis::GenesisSpecError;
 use client::json::JsonError;
 use client::load::{LoadError, ReadError};
-use client::msp_folder::MspFolderError;
+use client::msp_folder::{MspFolderError, PKCS11_FILE};
 use client::tls::TlsError;
 use client::transaction_index::FillError;
 use client::verify::VerifyError;
@@ -103,7 +103,11 @@ fn manifest(error: &ManifestError) -> Failure {
 }
 
 fn msp_folder(error: &MspFolderError) -> Failure {
-    Failure::new(error).hint(MSP_FOLDER)
+    match error {
+        // It says what to do itself.
+        MspFolderError::Read { path, .. } if path.ends_with(PKCS11_FILE) => Failure::new(error),
+        _ => Failure::new(error).hint(MSP_FOLDER),
+    }
 }
 
 fn yaml(error: &YamlError) -> Failure {
@@ -144,7 +148,7 @@ fn connection_file(error: &ConnectionFileError) -> Failure {
             ..
         } => "give certificate and key of one pair",
         ConnectionFileError::Tls { .. } => "authorities, certificate and key should be PEM files",
-        ConnectionFileError::Identity(_) => MSP_FOLDER,
+        ConnectionFileError::Identity(error) => return msp_folder(error),
         ConnectionFileError::Admin(_) => return Failure::new(error),
     };
     Failure::new(error).hint(hint)

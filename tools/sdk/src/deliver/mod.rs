@@ -258,7 +258,10 @@ impl DeliverStream {
         };
         let data = Bytes::from(seek.to_wire().encode_to_vec());
         let kind = HeaderType::DeliverSeekInfo;
-        let envelope = self.signer.sign(kind, data, rand::random(), SystemTime::now());
+        let envelope = self
+            .signer
+            .try_sign(kind, data, rand::random(), SystemTime::now());
+        let envelope = envelope.map_err(|error| Status::unavailable(error.to_string()))?;
         // Kept open after the request: some servers take its end for the end of the call.
         let (request, given_up) = oneshot::channel::<()>();
         let end = stream::once(given_up).filter_map(|_| std::future::ready(None));

@@ -75,8 +75,10 @@ impl Draft {
         }
     }
 
-    fn sign(&self, channel: &Channel, kind: HeaderType) -> SignedEnvelope {
-        channel.signer.sign(kind, self.data.clone(), self.nonce, self.now)
+    fn sign(&self, channel: &Channel, kind: HeaderType) -> Result<SignedEnvelope, Error> {
+        Ok(channel
+            .signer
+            .try_sign(kind, self.data.clone(), self.nonce, self.now)?)
     }
 }
 
@@ -115,12 +117,12 @@ impl Submissions {
         });
         let watch = watch.await?;
         let draft = Draft::new(data);
-        let first = draft.sign(&self.channel, self.channel.data_type());
+        let first = draft.sign(&self.channel, self.channel.data_type())?;
         let mut progress = Progress::default();
         let work = async {
             match self.commit(watch, &first, &mut progress).await {
                 Err(Error::Refused { reason, .. }) if reason.contains(ONLY_TRANSACTIONS) => {
-                    let again = draft.sign(&self.channel, HeaderType::EndorserTransaction);
+                    let again = draft.sign(&self.channel, HeaderType::EndorserTransaction)?;
                     self.commit(watch, &again, &mut progress).await
                 }
                 committed => committed,
@@ -138,10 +140,10 @@ impl Submissions {
         let work = async {
             // A stream is opened once it is known what the channel is.
             drop(self.accepted.current().await);
-            let first = draft.sign(&self.channel, self.channel.data_type());
+            let first = draft.sign(&self.channel, self.channel.data_type())?;
             match self.hand_over(&self.accepted, &first, &mut progress).await {
                 Err(Error::Refused { reason, .. }) if reason.contains(ONLY_TRANSACTIONS) => {
-                    let again = draft.sign(&self.channel, HeaderType::EndorserTransaction);
+                    let again = draft.sign(&self.channel, HeaderType::EndorserTransaction)?;
                     self.hand_over(&self.accepted, &again, &mut progress).await
                 }
                 handed_over => handed_over,

@@ -11,7 +11,7 @@ fn view_data(last: &Decision, signer: u64) -> SignedViewData {
         last_decision_signatures: last.signatures.clone(),
         ..ViewData::default()
     };
-    sign_view_data(&data, ConsenterId(signer), &TestKeys(signer))
+    sign_view_data(&data, ConsenterId(signer), &TestKeys(signer)).unwrap()
 }
 
 fn new_view(last: &Decision, signers: [u64; 3]) -> NewView {
@@ -72,7 +72,7 @@ fn a_proposal_in_flight_that_was_decided_here_is_finished() {
                 in_flight_prepared: true,
                 ..ViewData::default()
             };
-            sign_view_data(&data, ConsenterId(id), &TestKeys(id))
+            sign_view_data(&data, ConsenterId(id), &TestKeys(id)).unwrap()
         });
         let message = NewView {
             signed_view_data: signed.to_vec(),

@@ -4,5 +4,6 @@ mod configs;
 mod ordering;
 mod others;
 mod restarts;
+mod signing;
 mod view_changes;
 mod world;

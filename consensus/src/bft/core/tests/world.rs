@@ -19,6 +19,7 @@ pub(super) use crate::bft::request::Request;
 use crate::bft::testing::{self, TestKeys};
 pub(super) use crate::chain::{Ended, Submission, SubmissionKind};
 use crate::raft::log::{EnvelopeState, LogState, LogWrite};
+use crate::support::Keys;
 use crate::ticket::TimerToken;
 pub(super) use crate::ticket::{Outcome, TicketError, TicketId};
 use crate::transport::ClusterMessage;
@@ -52,6 +53,7 @@ pub(super) struct Node {
     pub(super) is_fetching_slow: bool,
     pub(super) timer: Option<TimerToken>,
     pub(super) may_have_forgotten: bool,
+    pub(super) can_sign: bool,
     tickets: u64,
 }
 
@@ -241,11 +243,16 @@ impl World {
     }
 
     pub(super) fn step(&mut self, id: u64, event: Event) {
+        let keys: &dyn Keys = if self.node(id).can_sign {
+            &TestKeys(id)
+        } else {
+            &testing::FailingHsm
+        };
         let Some(core) = &mut self.node(id).core else {
             return;
         };
         let mut actions = Vec::new();
-        core.step(event, &TestKeys(id), &mut actions);
+        core.step(event, keys, &mut actions);
         self.carry_out(id, actions);
     }
 
@@ -433,6 +440,7 @@ impl Node {
             is_fetching_slow: false,
             timer: None,
             may_have_forgotten: false,
+            can_sign: true,
             tickets: 0,
         }
     }

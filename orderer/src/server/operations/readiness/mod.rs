@@ -28,6 +28,7 @@ pub struct Facts {
     pub disks: Vec<Disk>,
     /// Why intake is refused for lack of space.
     pub no_room: Option<String>,
+    pub hsm_fault: Option<configtx::identity::SignError>,
     /// A file system with less free space causes a warning.
     pub free_bytes_min: u64,
     pub certificates: Vec<Certificate>,
@@ -138,6 +139,8 @@ pub enum Code {
     DiskFull,
     /// The disk will be full.
     DiskLow,
+    /// The HSM does not sign: blocks wait.
+    HsmFailing,
     CertificateExpired,
     CertificateExpires,
     /// A file or folder that the next start needs cannot be read.
@@ -215,6 +218,12 @@ pub fn judge(facts: Facts) -> Report {
                 .no_room
                 .map(|reason| Reason::blocking(Code::DiskFull, reason)),
         )
+        .chain(facts.hsm_fault.map(|fault| {
+            Reason::blocking(
+                Code::HsmFailing,
+                format!("blocks wait and intake is paused, since {fault}"),
+            )
+        }))
         .chain(
             facts
                 .disks

@@ -236,6 +236,7 @@ fn node(stage: Stage) -> Facts {
         stage,
         disks: vec![disk(50 * GIB, 100 * GIB)],
         no_room: None,
+        hsm_fault: None,
         free_bytes_min: GIB,
         certificates: vec![certificate(100 * DAY_SECONDS)],
         certificate_warning_time: Duration::from_hours(7 * 24),

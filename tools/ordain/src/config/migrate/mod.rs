@@ -149,7 +149,7 @@ impl Migration {
             return Ok(());
         };
         let identities = task::identities(&self.sign_as, &self.session, &current)?;
-        signers::sign(&mut update, &identities);
+        signers::sign(&mut update, &identities)?;
         Report::new(&current, &update)?.refuse_incomplete()?;
         let send = SendArgs::waiting(self.wait_max);
         let Some(ordered) = send.send(&self.session, current.sequence(), &update).await? else {

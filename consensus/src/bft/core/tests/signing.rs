@@ -1,0 +1,60 @@
+//! Members that cannot sign for a while, since their HSM fails.
+
+use super::world::*;
+
+#[test]
+fn a_member_that_cannot_sign_sends_its_commit_once_it_can() {
+    let mut world = World::running(1..=4);
+    world.crash(4); // now every vote counts
+    world.node(2).can_sign = false;
+    let ticket = world.submit(1, request("a"));
+    world.ticks(SECOND);
+    assert_eq!(world.node(2).votes(1).len(), 1, "only its prepare");
+    assert_eq!(world.node(1).height(), 1);
+    world.node(2).can_sign = true;
+    world.ticks(1);
+    assert_eq!(world.node(1).told[&ticket], Ok(BlockNumber(1)));
+}
+
+#[test]
+fn a_view_change_goes_on_once_the_next_leader_or_a_follower_can_sign() {
+    for member in [2, 3] {
+        let mut world = World::running(1..=4);
+        world.crash(1);
+        world.node(member).can_sign = false;
+        let ticket = world.submit(4, request("a"));
+        world.ticks(6 * SECOND);
+        assert!(world.core(4).view().is_stopped);
+        world.node(member).can_sign = true;
+        world.ticks(1);
+        assert_eq!(world.core(4).view().view, 1);
+        assert!(!world.core(4).view().is_stopped);
+        world.ticks(8 * SECOND);
+        assert_eq!(world.node(4).told[&ticket], Ok(BlockNumber(1)));
+    }
+}
+
+#[test]
+fn what_is_in_flight_is_finished_by_a_member_that_could_not_sign_when_the_new_view_came() {
+    let mut world = World::running(1..=4);
+    world.loses = |_, _, content| matches!(content, Content::Commit(_) | Content::NewView(_));
+    world.submit(1, request("a"));
+    world.run();
+    world.crash(1);
+    world.ticks(5 * SECOND);
+    let is_new_view = |sent: &&Content| matches!(sent, Content::NewView(_));
+    let new_view = world.node(2).sent.iter().find(is_new_view).unwrap().clone();
+    world.loses = |_, _, content| matches!(content, Content::NewView(_));
+    world.node(3).can_sign = false;
+    for member in [3, 4] {
+        world.forge(2, member, new_view.clone());
+    }
+    world.ticks(SECOND);
+    assert_eq!(world.node(3).height(), 1);
+    world.node(3).can_sign = true;
+    world.ticks(2 * SECOND);
+    for id in [2, 3, 4] {
+        assert_eq!(world.node(id).height(), 2, "member {id}");
+        assert_eq!(world.core(id).view().view, 1, "member {id}");
+    }
+}

@@ -1,0 +1,35 @@
+//! Hands Raft's leadership to other nodes while this node's HSM fails. A leader that writes no blocks would soon stop its
+//! channel.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::multichannel::Manager;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Until leadership is offered again. Nodes that share one HSM fail together, and would pass it round without a break.
+const STEP_ASIDE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Watches the HSM, if there is one, until the channels are dropped.
+pub fn start(manager: &Arc<Manager>) {
+    if !manager.node().identity.has_external_key() {
+        return;
+    }
+    let manager = Arc::downgrade(manager);
+    tokio::spawn(async move {
+        while let Some(pause) = manager.upgrade().map(|manager| check(&manager)) {
+            sleep(pause).await;
+        }
+    });
+}
+
+/// Returns the pause before the next check.
+fn check(manager: &Manager) -> Duration {
+    if manager.node().identity.fault().is_none() {
+        return CHECK_INTERVAL;
+    }
+    manager.transfer_leadership();
+    STEP_ASIDE_INTERVAL
+}

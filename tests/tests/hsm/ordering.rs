@@ -1,0 +1,212 @@
+//! Nodes that order with their keys in a token that is slow, hangs, or is gone for a while.
+
+use std::fs;
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::crypto::KeyType;
+use client::genesis::BatchSpec;
+use sdk::{Client, ConnectionFile, Options};
+use tests::fixture::clients::{read_chain, until};
+use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::load::{Load, LoadSpec};
+use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::http::Caller;
+use tests::fixture::metrics::Scrape;
+use tests::fixture::network::{Network, NetworkSpec};
+
+use crate::assert_contains;
+use crate::softhsm::{PIN, SoftHsm};
+
+const FAILS: &str = "nothing is signed until the HSM is back";
+const IS_BACK: &str = "the HSM is back: token";
+const CKR_PIN_INCORRECT: u64 = 0xa0;
+
+/// A cluster whose members have their keys in these tokens.
+async fn start(spec: ClusterSpec, tokens: &[SoftHsm]) -> Cluster {
+    let mut cluster = Cluster::new(&ClusterSpec {
+        key: KeyType::P256,
+        settings: "Metrics:\n  Provider: prometheus\n".to_owned(),
+        ..spec
+    });
+    for (node, hsm) in tokens.iter().enumerate() {
+        hsm.take_key(&cluster.node_msp(node));
+        hsm.configure(&mut cluster.members[node].node);
+    }
+    cluster.launch(&cluster.all());
+    cluster.join(&cluster.all()).await;
+    cluster.leader().await;
+    cluster
+}
+
+async fn get(cluster: &Cluster, node: usize, path: &str) -> (u16, String) {
+    let tls = cluster.admin_tls_files();
+    let shows = Some((tls.certificate.as_path(), tls.key.as_path()));
+    let caller = Caller::tls(
+        &cluster.members[node].addresses().operations,
+        &tls.authority,
+        shows,
+    );
+    caller.get(path).await.unwrap()
+}
+
+async fn metric(cluster: &Cluster, node: usize, name: &str) -> f64 {
+    Scrape::parse(&get(cluster, node, "/metrics").await.1).value(name)
+}
+
+async fn until_logged(cluster: &Cluster, node: usize, text: &str) {
+    until(text, PATIENCE, || cluster.members[node].node.log().contains(text)).await;
+}
+
+/// The leader's token goes while all nodes have clients. The others go on, and it has every block in the end.
+async fn leader_loses_its_token(spec: ClusterSpec) -> Cluster {
+    let tokens: Vec<_> = (0..spec.members).map(|_| SoftHsm::new()).collect();
+    let cluster = start(spec, &tokens).await;
+    let (all, oracle) = (cluster.all(), oracle());
+    let gentle = LoadSpec {
+        pause: Duration::from_millis(20),
+        ..LoadSpec::default()
+    };
+    let load = Load::start(&cluster, &all, &oracle, gentle);
+    load.goes_on(20).await;
+    let leader = cluster.leader().await;
+    tokens[leader].unplug();
+    until_logged(&cluster, leader, FAILS).await;
+
+    let (status, body) = get(&cluster, leader, "/readyz").await;
+    assert_eq!(status, 503, "{body}");
+    assert_contains(&body, "hsm_failing");
+    assert_contains(&body, "ForOrdain");
+    assert!(metric(&cluster, leader, "ordain_hsm_failing").await > 0.0);
+    let envelope = cluster.signer().transaction(Bytes::from_static(b"refused")).bytes;
+    let refusal = cluster.submit(leader, envelope).await.unwrap_err().unavailable();
+    assert_contains(&refusal, "intake is paused: the HSM does not sign");
+    cluster.leader_other_than(leader).await;
+    load.goes_on(50).await;
+
+    tokens[leader].plug_in();
+    until_logged(&cluster, leader, IS_BACK).await;
+    load.stop().await;
+    cluster.assert_converged(&all, &oracle).await;
+    let is_ready = async || (get(&cluster, leader, "/readyz").await.0 == 200).then_some(());
+    cluster.wait_for_some("readiness", is_ready).await;
+    assert!(!cluster.members[leader].node.log().contains(PIN));
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_raft_leader_whose_token_goes_under_load_steps_aside_and_loses_nothing() {
+    let mut cluster = leader_loses_its_token(ClusterSpec::of(3)).await;
+    cluster.stop(&cluster.all());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bft_leader_whose_token_goes_under_load_is_replaced_and_catches_up() {
+    let patient = ClusterSpec {
+        leader_silence: Duration::from_secs(3),
+        ..ClusterSpec::bft(4)
+    };
+    let mut cluster = leader_loses_its_token(patient).await;
+    cluster.stop(&cluster.all());
+}
+
+/// With a key of Ed25519, which the others do not have.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_solo_node_has_accepted_waits_for_its_token() {
+    let (hsm, mut network) = (SoftHsm::new(), Network::new(&NetworkSpec::default()));
+    hsm.take_key(&network.node_folders()[0]);
+    hsm.configure(&mut network.node);
+    network.node.start();
+    network.join().await;
+    let file = ConnectionFile::read(&network.connection_file()).unwrap();
+    let client = Client::new(&file, Options::default()).unwrap();
+    client.submit("before").await.unwrap();
+
+    hsm.unplug();
+    client.send("meanwhile").await.unwrap();
+    until(FAILS, PATIENCE, || network.node.log().contains(FAILS)).await;
+    assert_eq!(read_chain(&network).await.len(), 2);
+    hsm.plug_in();
+    let mut blocks = client.blocks(2).await.unwrap();
+    tokio::time::timeout(PATIENCE, blocks.next())
+        .await
+        .unwrap()
+        .unwrap();
+    let chain = read_chain(&network).await;
+    assert!(chain[2].bytes().windows(9).any(|bytes| bytes == b"meanwhile"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_token_signs_each_block_once_and_many_at_a_time() {
+    let tokens = [SoftHsm::behind_proxy(20)];
+    let batch = BatchSpec {
+        max_message_count: 1,
+        ..BatchSpec::default()
+    };
+    let cluster = start(
+        ClusterSpec {
+            batch,
+            ..ClusterSpec::of(1)
+        },
+        &tokens,
+    )
+    .await;
+    let oracle = oracle();
+    cluster.orders(&[0], &oracle).await;
+    let (signed_before, height_before) = (
+        tokens[0].calls("sign").len(),
+        cluster.info(0).await.unwrap().height,
+    );
+    let flood = LoadSpec {
+        pause: Duration::ZERO,
+        ..LoadSpec::default()
+    };
+    let load = Load::start(&cluster, &[0], &oracle, flood);
+    load.goes_on(300).await;
+    let at_a_time = || tokens[0].calls("sign").into_iter().max().unwrap();
+    until("eight signatures at a time", PATIENCE, || at_a_time() >= 8).await;
+    load.stop().await;
+    let height = cluster.assert_converged(&[0], &oracle).await.len() as u64;
+    assert!(at_a_time() <= 16, "{} sessions", at_a_time());
+    let signed = tokens[0].calls("sign").len();
+    assert_eq!((signed - signed_before) as u64, height - height_before);
+    let count = metric(&cluster, 0, "ordain_hsm_sign_duration_count").await;
+    assert_eq!(count.to_string(), signed.to_string());
+    assert!(metric(&cluster, 0, "ordain_hsm_sign_duration_sum").await >= count * 0.02);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_that_hangs_fails_until_it_answers_again() {
+    let tokens = [SoftHsm::behind_proxy(0)];
+    let (cluster, oracle) = (start(ClusterSpec::of(1), &tokens).await, oracle());
+    let load = Load::start(&cluster, &[0], &oracle, LoadSpec::default());
+    load.goes_on(10).await;
+    fs::write(tokens[0].path("hang"), "").unwrap();
+    until_logged(&cluster, 0, FAILS).await;
+    assert_contains(
+        &get(&cluster, 0, "/readyz").await.1,
+        "has not answered within 10s",
+    );
+    fs::remove_file(tokens[0].path("hang")).unwrap();
+    until_logged(&cluster, 0, IS_BACK).await;
+    load.stop().await;
+    cluster.assert_converged(&[0], &oracle).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pin_that_a_token_has_begun_to_refuse_is_tried_once() {
+    let tokens = [SoftHsm::behind_proxy(0)];
+    let (cluster, oracle) = (start(ClusterSpec::of(1), &tokens).await, oracle());
+    let hsm = &tokens[0];
+    let _load = Load::start(&cluster, &[0], &oracle, LoadSpec::default());
+    hsm.unplug();
+    hsm.make_token("another");
+    until_logged(&cluster, 0, "refuses the PIN").await;
+    let tries = hsm.calls("initialize").len();
+    until("more tries", PATIENCE, || {
+        hsm.calls("initialize").len() > tries + 2
+    })
+    .await;
+    let logins = hsm.calls("login").into_iter();
+    assert_eq!(logins.filter(|result| *result == CKR_PIN_INCORRECT).count(), 1);
+}

@@ -1,0 +1,139 @@
+//! How a node finds its key, and what it says if it cannot.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use client::crypto::KeyType;
+use tests::fixture::binaries;
+use tests::fixture::cluster::check::PATIENCE;
+use tests::fixture::network::{Network, NetworkSpec};
+
+use crate::assert_contains;
+use crate::softhsm::{LABEL, PIN, SoftHsm, ski};
+
+const SIGNED: &str = "General.BCCSP.PKCS11: token \"ForOrdain\" has signed in ";
+
+/// A node that is to use an empty token, with its MSP folder.
+fn node() -> (SoftHsm, Network, PathBuf) {
+    let hsm = SoftHsm::new();
+    let mut network = Network::new(&NetworkSpec {
+        key: KeyType::P256,
+        ..NetworkSpec::default()
+    });
+    hsm.configure(&mut network.node);
+    network.node.set_variable("FABRIC_LOGGING_SPEC", "debug");
+    let [msp, _] = network.node_folders();
+    (hsm, network, msp)
+}
+
+/// The last line of a start that fails.
+fn refusal(network: &mut Network) -> String {
+    let status = network.node.start_in_vain(PATIENCE);
+    let log = network.node.stderr();
+    assert_eq!(status.code(), Some(2), "{log}");
+    assert!(!log.contains(PIN), "{log}");
+    log.lines().last().unwrap().to_owned()
+}
+
+/// What `orderer config check` prints.
+fn check(hsm: &SoftHsm, network: &Network, variables: &[(&str, &str)]) -> String {
+    let output = Command::new(binaries::orderer())
+        .args(["config", "check"])
+        .env("FABRIC_CFG_PATH", network.node.folder())
+        .envs(hsm.variables())
+        .envs(variables.iter().copied())
+        .output()
+        .unwrap();
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(!printed.contains(PIN), "{printed}");
+    assert_eq!(output.status.success(), printed.contains(SIGNED), "{printed}");
+    printed
+}
+
+#[test]
+fn a_missing_library_ends_the_start_although_the_key_is_in_a_file() {
+    let (hsm, mut network, _) = node();
+    let missing = hsm.path("missing.so");
+    network
+        .node
+        .set_variable("ORDERER_GENERAL_BCCSP_PKCS11_LIBRARY", &missing);
+    let expected = format!("General.BCCSP.PKCS11: cannot load the PKCS#11 library {missing}");
+    assert_contains(&refusal(&mut network), &expected);
+}
+
+#[test]
+fn an_unknown_label_ends_the_start_with_the_labels_that_there_are() {
+    let (_hsm, mut network, _) = node();
+    network
+        .node
+        .set_variable("ORDERER_GENERAL_BCCSP_PKCS11_LABEL", "other");
+    let expected = "has no token with the label \"other\"; it has [\"ForOrdain\"]";
+    assert_contains(&refusal(&mut network), expected);
+}
+
+#[test]
+fn a_wrong_or_missing_pin_ends_the_start_and_is_not_printed() {
+    let (hsm, mut network, msp) = node();
+    hsm.take_key(&msp);
+    network
+        .node
+        .set_variable("ORDERER_GENERAL_BCCSP_PKCS11_PIN", &format!("{PIN}7"));
+    let expected = "refuses the PIN (C_Login returned CKR_PIN_INCORRECT)";
+    assert_contains(&refusal(&mut network), expected);
+    network.node.set_variable("ORDERER_GENERAL_BCCSP_PKCS11_PIN", "");
+    assert_contains(&refusal(&mut network), "requires a login; set Pin");
+}
+
+#[test]
+fn a_key_that_is_not_in_the_token_ends_the_start_with_library_labels_and_id() {
+    let (hsm, mut network, msp) = node();
+    let said = refusal(&mut network);
+    for expected in ["has no private key", hsm.library(), LABEL, &ski(&msp)] {
+        assert_contains(&said, expected);
+    }
+}
+
+#[test]
+fn a_key_with_another_id_is_found_by_alt_id_or_key_ids() {
+    let (hsm, network, msp) = node();
+    hsm.take_key_as(&msp, &hex::encode("node-1"), &["--no-public-key"]);
+    assert_contains(&check(&hsm, &network, &[]), "has no private key");
+    let alt_id = ("ORDERER_GENERAL_BCCSP_PKCS11_ALTID", "node-1");
+    assert_contains(&check(&hsm, &network, &[alt_id]), SIGNED);
+    let listed = format!("[{{SKI: {}, ID: node-1}}]", ski(&msp));
+    let key_ids = ("ORDERER_GENERAL_BCCSP_PKCS11_KEYIDS", listed.as_str());
+    assert_contains(&check(&hsm, &network, &[key_ids]), SIGNED);
+}
+
+#[test]
+fn a_key_is_found_by_its_public_point_with_a_pin_from_a_file() {
+    let (hsm, network, msp) = node();
+    hsm.take_key_as(&msp, "0a0b", &[]);
+    let file = hsm.path("pin");
+    fs::write(&file, format!("{PIN}\n")).unwrap();
+    let from_file = [
+        ("ORDERER_GENERAL_BCCSP_PKCS11_PIN", ""),
+        ("ORDERER_GENERAL_BCCSP_PKCS11_PIN_FILE", &file),
+    ];
+    assert_contains(&check(&hsm, &network, &from_file), SIGNED);
+}
+
+#[test]
+fn a_key_on_p384_signs_but_not_for_another_certificate() {
+    let (hsm, network, _) = node();
+    let vector = Path::new(env!("CARGO_MANIFEST_DIR")).join("vectors/ecdsa/crypto/extra/p384");
+    let msp = hsm.path("msp");
+    for (folder, file) in [("signcerts", "cert.pem"), ("keystore", "key.pem")] {
+        let folder = Path::new(&msp).join(folder);
+        fs::create_dir_all(&folder).unwrap();
+        fs::copy(vector.join(file), folder.join(file)).unwrap();
+    }
+    hsm.take_key_as(msp.as_ref(), &hex::encode("large"), &[]);
+    assert_contains(
+        &check(&hsm, &network, &[("ORDERER_GENERAL_LOCALMSPDIR", &msp)]),
+        SIGNED,
+    );
+    let other = check(&hsm, &network, &[("ORDERER_GENERAL_BCCSP_PKCS11_ALTID", "large")]);
+    assert_contains(&other, "signs with another key than that of the certificate");
+}

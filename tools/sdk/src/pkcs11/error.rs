@@ -1,0 +1,85 @@
+//! Why a token does not sign.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use configtx::identity::{KeyAlgorithm, SignError};
+use cryptoki::error::Error;
+
+/// Why a token does not sign. Never holds the PIN.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the texts say what the fields are")]
+pub enum Pkcs11Error {
+    #[error(
+        "cannot load the PKCS#11 library {}: {reason}; check Library, and the library's own configuration",
+        library.display()
+    )]
+    Library { library: PathBuf, reason: String },
+    #[error(
+        "the PKCS#11 library {} has no token with the label {label:?}; it has {found:?}",
+        library.display()
+    )]
+    NoToken {
+        library: PathBuf,
+        label: String,
+        found: Vec<String>,
+    },
+    #[error("token {label:?} requires a login; set Pin")]
+    NoPin { label: String },
+    #[error(
+        "token {label:?} refuses the PIN ({reason}); correct Pin and start again. It is not tried again before, \
+         since that could lock the token"
+    )]
+    PinRefused { label: String, reason: String },
+    #[error(
+        "token {label:?} of the PKCS#11 library {} has no private key for the certificate: none with the CKA_ID \
+         {}, and no public key with its point; the library has the tokens {found:?}. If the key has another CKA_ID, \
+         set AltID",
+        library.display(),
+        ids.join(" or ")
+    )]
+    NoKey {
+        library: PathBuf,
+        label: String,
+        found: Vec<String>,
+        ids: Vec<String>,
+    },
+    #[error(
+        "token {label:?} signs with another key than that of the certificate; check AltID, KeyIds and the \
+         certificate in signcerts"
+    )]
+    WrongKey { label: String },
+    #[error(
+        "the certificate has a key of the type {algorithm:?}; in a token it must be P-256, P-384 or Ed25519"
+    )]
+    Algorithm { algorithm: KeyAlgorithm },
+    #[error("token {label:?} fails: {reason}")]
+    Failed { label: String, reason: String },
+    #[error("token {label:?} has not answered within {time:?}")]
+    Timeout { label: String, time: Duration },
+}
+
+impl From<Pkcs11Error> for SignError {
+    fn from(error: Pkcs11Error) -> Self {
+        Self::new(error.to_string())
+    }
+}
+
+/// The call and its result by the names of the standard, which vendors' manuals use.
+pub(super) fn describe(error: &Error) -> String {
+    match error {
+        Error::Pkcs11(result, function) => {
+            let mut name = "CKR".to_owned();
+            for letter in format!("{result:?}").chars() {
+                if letter.is_ascii_uppercase() {
+                    name.push('_');
+                }
+                name.push(letter.to_ascii_uppercase());
+            }
+            format!("C_{function:?} returned {name}")
+        }
+        Error::LibraryLoading(error) => error.to_string(),
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,125 @@
+//! A vendor's library. PKCS#11 has one state for the whole process, so all keys of a library share it.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
+use cryptoki::error::{Error, RvError};
+use cryptoki::session::{Session, UserType};
+use cryptoki::types::AuthPin;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+
+use super::error::describe;
+use super::{Pin, Pkcs11Error};
+
+/// Never unloaded: libraries have threads of their own.
+static LOADED: Mutex<BTreeMap<PathBuf, Arc<Library>>> = Mutex::new(BTreeMap::new());
+
+pub(super) struct Library {
+    pub(super) calls: Pkcs11,
+    /// False if other code of this process has initialised it, whose sessions a restart would end.
+    may_restart: bool,
+    /// Counts the restarts. Each call is made under the read lock, since none may run during a restart.
+    generation: RwLock<u64>,
+    /// Tokens lock after a few wrong PINs, so each is tried once, and one login at a time.
+    refused: Mutex<Vec<RefusedLogin>>,
+}
+
+struct RefusedLogin {
+    label: String,
+    pin: Option<Pin>,
+    error: Pkcs11Error,
+}
+
+impl Library {
+    pub(super) fn load(path: &Path) -> Result<Arc<Self>, Pkcs11Error> {
+        let file = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        let mut loaded = LOADED.lock();
+        if let Some(library) = loaded.get(&file) {
+            return Ok(Arc::clone(library));
+        }
+        let failed = |error: Error| Pkcs11Error::Library {
+            library: path.to_owned(),
+            reason: describe(&error),
+        };
+        let calls = Pkcs11::new(path).map_err(failed)?;
+        let may_restart = match initialize(&calls) {
+            Ok(()) => true,
+            Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => false,
+            Err(error) => return Err(failed(error)),
+        };
+        let library = Arc::new(Self {
+            calls,
+            may_restart,
+            generation: RwLock::new(0),
+            refused: Mutex::default(),
+        });
+        loaded.insert(file, Arc::clone(&library));
+        Ok(library)
+    }
+
+    /// Holds off restarts while it is kept. Sessions of an earlier generation are void.
+    pub(super) fn generation(&self) -> RwLockReadGuard<'_, u64> {
+        self.generation.read()
+    }
+
+    /// Ends all sessions and initialises the library again: many see a token that has come back only then. Does nothing
+    /// while a call runs.
+    pub(super) fn restart(&self) {
+        let Some(mut generation) = self.generation.try_write().filter(|_| self.may_restart) else {
+            return;
+        };
+        *generation += 1;
+        // What goes wrong here shows in the next call.
+        let _ = self.calls.clone().finalize();
+        let _ = initialize(&self.calls);
+    }
+
+    pub(super) fn log_in(
+        &self,
+        session: &Session,
+        label: &str,
+        pin: Option<&Pin>,
+    ) -> Result<(), Pkcs11Error> {
+        let mut refused = self.refused.lock();
+        let is_same = |login: &&RefusedLogin| login.label == label && login.pin.as_ref() == pin;
+        if let Some(login) = refused.iter().find(is_same) {
+            return Err(login.error.clone());
+        }
+        let secret = pin.map(|pin| AuthPin::from(pin.0.as_str()));
+        let error = match session.login(UserType::User, secret.as_ref()) {
+            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => return Ok(()),
+            Err(error) => error,
+        };
+        let (label, reason) = (label.to_owned(), describe(&error));
+        if !is_about_pin(&error) {
+            return Err(Pkcs11Error::Failed { label, reason });
+        }
+        let error = Pkcs11Error::PinRefused {
+            label: label.clone(),
+            reason,
+        };
+        refused.push(RefusedLogin {
+            label,
+            pin: pin.cloned(),
+            error: error.clone(),
+        });
+        Err(error)
+    }
+}
+
+fn initialize(calls: &Pkcs11) -> Result<(), Error> {
+    calls.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
+}
+
+fn is_about_pin(error: &Error) -> bool {
+    use RvError::{PinExpired, PinIncorrect, PinInvalid, PinLenRange, PinLocked};
+    matches!(
+        error,
+        Error::Pkcs11(
+            PinIncorrect | PinInvalid | PinLenRange | PinExpired | PinLocked,
+            _
+        )
+    )
+}

@@ -1,0 +1,45 @@
+//! Signs with a key in an HSM, or in a cloud's key service, by PKCS#11 (`docs/operating/hsm.md`).
+//!
+//! ```text
+//! SigningIdentity ──> queue ──> a thread with its session ──> token
+//!        ^──────────────── verified ──────────────────────────┘
+//! ```
+//!
+//! | module | holds |
+//! |---|---|
+//! | `config` | [`Pkcs11Config`], read from a node's settings or from an MSP folder |
+//! | `library` | the vendor's library, loaded once in a process |
+//! | `token` | opens sessions, logs in, finds the key |
+//! | `pool` | the threads that sign; notices that the token fails, and that it is back |
+//!
+//! On tokio's multi-threaded runtime a task that waits for the token lets the others run. It must not be part of a
+//! `LocalSet`, where tokio forbids that.
+
+mod config;
+mod error;
+mod library;
+mod pool;
+mod token;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use configtx::identity::{Certificate, SigningIdentity};
+
+pub(crate) use config::read_file;
+pub use config::{Pin, Pkcs11Config};
+pub use error::Pkcs11Error;
+
+/// The identity of `certificate`, whose private key is in the token. Signs once, to prove that it is the right key.
+///
+/// `on_signature` is told how long the token took for each signature.
+pub fn signing_identity(
+    config: &Pkcs11Config,
+    msp_id: &str,
+    certificate: Certificate,
+    on_signature: impl Fn(Duration) + Send + Sync + 'static,
+) -> Result<SigningIdentity, Pkcs11Error> {
+    let token = token::Token::find(config, certificate.public_key())?;
+    let key = Arc::new(pool::SessionPool::start(token, Box::new(on_signature))?);
+    Ok(SigningIdentity::with_external_key(msp_id, certificate, key))
+}

@@ -1,0 +1,257 @@
+//! The threads that sign, each with one session. Callers never enter the library, so one that hangs holds none of them.
+//!
+//! After an error or a timeout the token *fails*: every signature is refused at once, and one more thread tries it each
+//! second until it signs again.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+use std::{fmt, thread};
+
+use configtx::identity::{ExternalKey, SignError};
+use parking_lot::{Condvar, Mutex};
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+use super::Pkcs11Error;
+use super::token::Token;
+
+/// Longest time for one signature, with connecting and the login before it.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long the threads may take to close their sessions. A library can crash if the process ends during a call.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
+/// Signed to try the token. It is no message of any protocol.
+const PROBE: &[u8] = b"does the token sign?";
+
+type Observer = Box<dyn Fn(Duration) + Send + Sync>;
+
+/// Starts threads as they are needed. They end when it is dropped.
+pub(super) struct SessionPool(Arc<Shared>);
+
+struct Shared {
+    token: Token,
+    on_signature: Observer,
+    state: Mutex<State>,
+    /// Whether `state` has a fault, for intake, which asks for each envelope.
+    is_failing: AtomicBool,
+    /// Notified of jobs, and of the end.
+    work: Condvar,
+    /// Notified when a fault, a thread or the pool ends.
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// Bounded by the callers, each of whom waits for its own.
+    jobs: VecDeque<Job>,
+    /// Number of jobs that have left the queue.
+    taken: usize,
+    workers: usize,
+    idle: usize,
+    is_recovering: bool,
+    fault: Option<Pkcs11Error>,
+    is_closed: bool,
+}
+
+struct Job {
+    index: usize,
+    input: Vec<u8>,
+    answer: mpsc::Sender<(usize, Result<Vec<u8>, Pkcs11Error>)>,
+}
+
+impl SessionPool {
+    /// Fails unless the token signs with the right key.
+    pub(super) fn start(token: Token, on_signature: Observer) -> Result<Self, Pkcs11Error> {
+        let pool = Self(Arc::new(Shared {
+            token,
+            on_signature,
+            state: Mutex::default(),
+            is_failing: AtomicBool::new(false),
+            work: Condvar::new(),
+            changed: Condvar::new(),
+        }));
+        blocking(|| pool.0.sign(&[PROBE]))?;
+        Ok(pool)
+    }
+}
+
+impl ExternalKey for SessionPool {
+    fn sign_all(&self, messages: &[&[u8]]) -> Result<Vec<Vec<u8>>, SignError> {
+        if let Some(fault) = self.fault() {
+            return Err(fault);
+        }
+        let signed = blocking(|| self.0.sign(messages));
+        Ok(signed.inspect_err(|error| self.0.fail(error))?)
+    }
+
+    fn fault(&self) -> Option<SignError> {
+        if !self.0.is_failing.load(Ordering::Relaxed) {
+            return None;
+        }
+        self.0.state.lock().fault.clone().map(SignError::from)
+    }
+
+    fn wait_until_available(&self) {
+        blocking(|| {
+            let mut state = self.0.state.lock();
+            self.0
+                .changed
+                .wait_while(&mut state, |state| state.fault.is_some());
+        });
+    }
+}
+
+impl Drop for SessionPool {
+    fn drop(&mut self) {
+        let mut state = self.0.state.lock();
+        state.is_closed = true;
+        self.0.work.notify_all();
+        self.0.changed.notify_all();
+        let has_threads = |state: &mut State| state.workers > 0 || state.is_recovering;
+        self.0
+            .changed
+            .wait_while_for(&mut state, has_threads, CLOSE_TIME_MAX);
+    }
+}
+
+impl fmt::Debug for SessionPool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "SessionPool(token {:?})", self.0.token.label())
+    }
+}
+
+impl Shared {
+    fn sign(self: &Arc<Self>, messages: &[&[u8]]) -> Result<Vec<Vec<u8>>, Pkcs11Error> {
+        let (answer, answers) = mpsc::channel();
+        let jobs = messages.iter().enumerate().map(|(index, message)| Job {
+            index,
+            input: self.token.input(message),
+            answer: answer.clone(),
+        });
+        let (mut taken, all_taken) = self.enqueue(jobs.collect())?;
+        let mut signatures = vec![Vec::new(); messages.len()];
+        let mut missing = messages.len();
+        while missing > 0 {
+            if let Ok((index, signed)) = answers.recv_timeout(ANSWER_TIME_MAX) {
+                signatures[index] = self.token.verified(messages[index], signed?)?;
+                missing -= 1;
+                continue;
+            }
+            // Time in a queue that moves is no fault of the token.
+            let before = std::mem::replace(&mut taken, self.state.lock().taken);
+            if before == taken || before >= all_taken {
+                return Err(Pkcs11Error::Timeout {
+                    label: self.token.label().to_owned(),
+                    time: ANSWER_TIME_MAX,
+                });
+            }
+        }
+        Ok(signatures)
+    }
+
+    /// Returns how many jobs have left the queue, and how many will have with the last of these.
+    fn enqueue(self: &Arc<Self>, jobs: Vec<Job>) -> Result<(usize, usize), Pkcs11Error> {
+        let mut state = self.state.lock();
+        let lacking = (state.jobs.len() + jobs.len()).saturating_sub(state.idle);
+        for _ in 0..lacking.min(self.token.sessions_max() - state.workers) {
+            match self.spawn("pkcs11-sign", |shared| shared.serve()) {
+                Ok(()) => state.workers += 1,
+                Err(error) if state.workers == 0 => return Err(error),
+                Err(_) => break,
+            }
+        }
+        for job in jobs {
+            state.jobs.push_back(job);
+            self.work.notify_one();
+        }
+        Ok((state.taken, state.taken + state.jobs.len()))
+    }
+
+    fn spawn(self: &Arc<Self>, name: &str, run: fn(&Arc<Self>)) -> Result<(), Pkcs11Error> {
+        let shared = Arc::clone(self);
+        let builder = thread::Builder::new().name(name.to_owned());
+        let spawned = builder.spawn(move || run(&shared));
+        spawned.map(drop).map_err(|error| Pkcs11Error::Failed {
+            label: self.token.label().to_owned(),
+            reason: format!("cannot start a thread: {error}"),
+        })
+    }
+
+    fn serve(&self) {
+        let mut session = None;
+        while let Some(job) = self.next_job() {
+            let began = Instant::now();
+            let signed = self.token.sign(&mut session, &job.input);
+            if signed.is_ok() {
+                (self.on_signature)(began.elapsed());
+            }
+            // Fails if the caller has given up.
+            let _ = job.answer.send((job.index, signed));
+        }
+        if let Some(session) = session {
+            self.token.close(session);
+        }
+        self.state.lock().workers -= 1;
+        self.changed.notify_all();
+    }
+
+    fn next_job(&self) -> Option<Job> {
+        let mut state = self.state.lock();
+        state.idle += 1;
+        self.work
+            .wait_while(&mut state, |state| state.jobs.is_empty() && !state.is_closed);
+        state.idle -= 1;
+        let job = state.jobs.pop_front()?;
+        state.taken += 1;
+        Some(job)
+    }
+
+    /// Refuses all jobs that wait, and those to come.
+    fn fail(self: &Arc<Self>, error: &Pkcs11Error) {
+        let mut state = self.state.lock();
+        state.taken += state.jobs.len();
+        for job in state.jobs.drain(..) {
+            let _ = job.answer.send((job.index, Err(error.clone())));
+        }
+        // Nothing would end the fault without that thread. Then each caller tries the token itself.
+        state.is_recovering = state.is_recovering || self.spawn("pkcs11-recover", Self::recover).is_ok();
+        if state.is_recovering && state.fault.as_ref() != Some(error) {
+            tracing::error!("nothing is signed until the HSM is back: {error}");
+            state.fault = Some(error.clone());
+            self.is_failing.store(true, Ordering::Relaxed);
+        }
+    }
+
+    fn recover(self: &Arc<Self>) {
+        while self.pause() {
+            self.token.restart_library();
+            let Err(error) = self.sign(&[PROBE]) else {
+                tracing::info!("the HSM is back: token {:?} signs again", self.token.label());
+                break;
+            };
+            self.fail(&error);
+        }
+        let mut state = self.state.lock();
+        state.fault = None;
+        state.is_recovering = false;
+        self.is_failing.store(false, Ordering::Relaxed);
+        self.changed.notify_all();
+    }
+
+    /// False once the pool is closed.
+    fn pause(&self) -> bool {
+        let mut state = self.state.lock();
+        self.changed
+            .wait_while_for(&mut state, |state| !state.is_closed, RETRY_PAUSE);
+        !state.is_closed
+    }
+}
+
+/// Lets the other tasks of this thread go on elsewhere meanwhile, where the runtime can do that.
+fn blocking<T>(wait: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(wait),
+        _ => wait(),
+    }
+}
