@@ -73,7 +73,7 @@ async fn leader_loses_its_token(spec: ClusterSpec) -> Cluster {
     tokens[leader].unplug();
     until_logged(&cluster, leader, FAILS).await;
 
-    let (status, body) = get(&cluster, leader, "/readyz").await;
+    let (status, body) = get(&cluster, leader, "/readyz?verbose").await;
     assert_eq!(status, 503, "{body}");
     assert_contains(&body, "hsm_failing");
     assert_contains(&body, "ForOrdain");
@@ -184,7 +184,7 @@ async fn a_token_that_hangs_fails_until_it_answers_again() {
     fs::write(tokens[0].path("hang"), "").unwrap();
     until_logged(&cluster, 0, FAILS).await;
     assert_contains(
-        &get(&cluster, 0, "/readyz").await.1,
+        &get(&cluster, 0, "/readyz?verbose").await.1,
         "has not answered within 10s",
     );
     fs::remove_file(tokens[0].path("hang")).unwrap();
