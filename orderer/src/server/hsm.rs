@@ -13,7 +13,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const STEP_ASIDE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Watches the HSM, if there is one, until the channels are dropped.
-pub fn start(manager: &Arc<Manager>) {
+pub(super) fn start(manager: &Arc<Manager>) {
     if !manager.node().identity.has_external_key() {
         return;
     }
