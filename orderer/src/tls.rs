@@ -1,7 +1,7 @@
 //! The TLS certificates of this node. TLS itself is in the crate `http-server`.
 //!
-//! Other orderers identify a node by the public key in the channels' configs, so its certificates keep their key while
-//! the process runs.
+//! Other orderers identify a node by the public key in the channels' configs, so its certificates keep their key until
+//! the process ends or an administrator has it switch.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ pub(crate) use testca as testing;
 
 /// What holds while a certificate with another key waits for the next start.
 const KNOWN_BY_KEY: &str = "until then other orderers are shown the old one, since the channels' configs know this node \
-                            by its key";
+                            by its key; next: ordain config rotate tells them, and switches to it without a restart";
 
 /// The certificates of the gRPC listeners, and of calls to other orderers.
 #[derive(Clone, Debug, Default)]

@@ -106,15 +106,15 @@ pub const NEXT: &str = "; next: ";
 
 /// What to do if a config with `members` members has another key for this node, at `address`.
 pub fn key_mismatch_advice(address: &str, members: usize) -> String {
-    let rotate = format!("ordain config rotate-consenter-cert {address} --tls-cert FILE");
     if members == 1 {
-        return format!(
+        return String::from(
             "give the node its old certificate and key back and restart it, since no other node can order a config update. \
-             Then tell the channel of the new certificate ({rotate}) before you put the new files in place"
+             Then put the new files in place while it runs, and run ordain config rotate",
         );
     }
     format!(
-        "give the node its old certificate and key back, or, if the channel has a leader, tell it: {rotate}"
+        "give the node its old certificate and key back, or, if the channel has a leader, tell it: ordain config rotate, or for \
+         this channel alone ordain config rotate-consenter-cert {address} --tls-cert FILE"
     )
 }
 
@@ -127,7 +127,7 @@ pub struct Cluster {
     /// The certificate that others see when they call this node, and the port; none without TLS.
     served: Option<(Arc<OwnPair>, u16)>,
     /// The public key of `served`.
-    own_key: Option<TlsKey>,
+    own_key: Mutex<Option<TlsKey>>,
     root_cas: Vec<PathBuf>,
     time_shift: Duration,
     /// The authorities that peers are verified against. Locked while `tls` changes.
@@ -169,7 +169,7 @@ impl Cluster {
             lack: general.lack_for_cluster(),
             shown: own.client.clone(),
             served: own.for_orderers().cloned().zip(Some(port)),
-            own_key,
+            own_key: Mutex::new(own_key),
             root_cas: settings.root_cas.clone(),
             time_shift: settings.handshake_time_shift,
             roots: Mutex::new(roots),
@@ -190,7 +190,8 @@ impl Cluster {
     /// Whether a member with this server certificate (PEM) is this node: its public key is the same
     /// (`docs/spec/rules.md` §12).
     pub fn is_self(&self, server_tls_cert: &[u8]) -> bool {
-        self.own_key.is_some() && TlsKey::of_pem(server_tls_cert).ok() == self.own_key
+        let key = TlsKey::of_pem(server_tls_cert).ok();
+        key.is_some() && key == *self.own_key.lock()
     }
 
     /// The index of this node in `members`. If there is none because of [another key](Self::key_mismatch_hint), logs a
@@ -220,10 +221,8 @@ impl Cluster {
         if self.place(members).is_some() {
             return None;
         }
-        let (pair, port) = self.served.as_ref()?;
-        let certificate = pair.certificate();
-        let is_alike = |member: &&Member| member.port == *port && holds_for(&certificate, &member.host);
-        let member = members.iter().find(is_alike)?;
+        let member = self.at_own_address(members)?;
+        let certificate = self.served.as_ref()?.0.certificate();
         let address = member.address();
         Some(format!(
             "the channel's config has another TLS certificate for {address}, which looks like this node, so it only \
@@ -232,6 +231,14 @@ impl Cluster {
             describe(&certificate),
             key_mismatch_advice(&address, members.len())
         ))
+    }
+
+    /// The first member with this node's port, and a host that its certificate is valid for.
+    pub fn at_own_address<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
+        let (pair, port) = self.served.as_ref()?;
+        let certificate = pair.certificate();
+        let is_alike = |member: &&Member| member.port == *port && holds_for(&certificate, &member.host);
+        members.iter().find(is_alike)
     }
 
     /// Connects a channel to its peers. Once it is dropped, its streams end and calls for the channel are refused.
@@ -282,11 +289,21 @@ impl Cluster {
             pair.renew()?;
         }
         held.of_files = of_files;
+        self.use_own_certificate(&held);
+        Ok(())
+    }
+
+    /// Called once the node's pairs have other keys: it is recognised by those, and connections are replaced.
+    pub fn use_new_keys(&self) {
+        *self.own_key.lock() = self.served.as_ref().and_then(|(pair, _)| key_of(pair).ok());
+        self.use_own_certificate(&self.roots.lock());
+    }
+
+    fn use_own_certificate(&self, roots: &Roots) {
         let has_begun = self.tls.borrow().is_some();
         if has_begun {
-            self.use_roots(&held);
+            self.use_roots(roots);
         }
-        Ok(())
     }
 
     fn use_roots(&self, roots: &Roots) {

@@ -32,6 +32,8 @@ pub struct NodeContext {
     pub reports: Reports,
     /// Counts the configs that came into force, on any channel.
     pub configs: watch::Sender<u64>,
+    /// Tells that other orderers see this node under new TLS keys.
+    pub tls_key_changes: watch::Sender<()>,
     pub pool: WriterPool,
     /// The consensus types of this build.
     pub consenters: Arc<ConsenterTable>,
@@ -58,6 +60,7 @@ impl NodeContext {
             space: DiskSpace::default(),
             reports,
             configs: watch::Sender::new(0),
+            tls_key_changes: watch::Sender::new(()),
             pool: WriterPool::default(),
             consenters: consenters.into(),
             cluster: Arc::new(Standalone::default()),

@@ -13,6 +13,7 @@ use tokio_util::task::TaskTracker;
 use tonic_health::server::HealthReporter;
 
 use super::RunError;
+use super::key_rotation::KeyRotation;
 use super::routes::{ClusterRoutes, Routes};
 use crate::api::admin::{self, Participation};
 use crate::api::broadcast::Broadcast;
@@ -206,6 +207,7 @@ async fn start_http2(
 pub(super) async fn start_admin(
     config: &Config,
     manager: &Arc<Manager>,
+    keys: Arc<KeyRotation>,
     stop: CancellationToken,
 ) -> Result<RunningListener, RunError> {
     let listener = "admin";
@@ -216,6 +218,7 @@ pub(super) async fn start_admin(
     let incoming = listen(listener, &config.admin.listen, acceptor.clone(), bounds).await?;
     let registrar = Arc::new(Participation(Arc::clone(manager)));
     let router = admin::router(registrar, config.participation.request_body_bytes_max);
+    let router = router.merge(admin::keys::router(keys));
     let address = incoming.local_addr();
     let serving = tokio::spawn(http1::serve(incoming, router, stop));
     Ok(RunningListener {

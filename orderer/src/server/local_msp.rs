@@ -65,7 +65,7 @@ pub fn load(general: &General) -> Result<SigningIdentity, LocalMspError> {
 }
 
 /// The first certificate of a folder, with its file.
-fn certificate(folder: &Path) -> Result<(PathBuf, String), LocalMspError> {
+pub(super) fn certificate(folder: &Path) -> Result<(PathBuf, String), LocalMspError> {
     for file in files(folder)? {
         if let Some(text) = Certificate::text_of(&read(&file)?) {
             return Ok((file, text));

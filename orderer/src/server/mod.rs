@@ -20,6 +20,7 @@
 //! | [`shutdown`] | the order of stopping |
 //! | [`operations`] | health, readiness, logging spec, metrics and version over HTTP |
 //! | `reload`, [`tls_files`] | TLS files: reloading, and warnings |
+//! | `key_rotation` | new keys in the files, and the switch to them |
 //! | [`disk_guard`] | stops intake before a disk is full |
 //! | [`expiry`] | warns of certificates that expire |
 //! | [`local_msp`], [`foreign`] | this node's identity; refuses folders of a reference orderer |
@@ -33,6 +34,7 @@ pub mod expiry;
 pub mod file_modes;
 pub mod foreign;
 mod gauges;
+mod key_rotation;
 mod listeners;
 pub mod local_msp;
 mod node;

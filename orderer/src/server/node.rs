@@ -13,6 +13,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use super::gauges::{self, CertificateEnd, GaugeSources};
+use super::key_rotation::KeyRotation;
 use super::listeners::{
     ListenerContext, RunningListener, own_pairs, start_admin, start_cluster, start_grpc, trace,
 };
@@ -46,6 +47,7 @@ pub struct Node {
     cluster: Arc<Cluster>,
     puller: Arc<Puller>,
     own: OwnPairs,
+    keys: Arc<KeyRotation>,
     metrics: Arc<Metrics>,
     /// Sends metrics to a statsd server, if that is enabled.
     statsd: Option<JoinHandle<()>>,
@@ -135,7 +137,14 @@ impl Node {
         let acceptors = [Some(&grpc), orderers.as_ref()].into_iter().flatten();
         let acceptors = acceptors.map(|listening| listening.acceptor.clone()).collect();
         authorities::start(&manager, &cluster, acceptors);
-        let admin = start_admin(config, &manager, stop.clone()).await?;
+        let keys = Arc::new(KeyRotation {
+            general: config.general.clone(),
+            own: own.clone(),
+            cluster: Arc::clone(&cluster),
+            puller: Arc::clone(&puller),
+            manager: Arc::downgrade(&manager),
+        });
+        let admin = start_admin(config, &manager, Arc::clone(&keys), stop.clone()).await?;
         let listeners = [Some(&grpc), orderers.as_ref(), Some(&admin)];
         let sources = GaugeSources {
             manager: Arc::downgrade(&manager),
@@ -156,6 +165,7 @@ impl Node {
             cluster,
             puller,
             own,
+            keys,
             metrics,
             statsd,
             tasks,
@@ -227,6 +237,7 @@ impl Node {
             manager: Arc::downgrade(&self.manager),
             cluster: Arc::clone(&self.cluster),
             puller: Arc::clone(&self.puller),
+            keys: Arc::clone(&self.keys),
             listeners: listeners.chain([operations]).collect(),
             tasks: self.tasks.clone(),
         }

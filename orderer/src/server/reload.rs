@@ -13,6 +13,7 @@ use http_server::reload::watch;
 
 use crate::config::Config;
 use crate::server::expiry::files::listeners;
+use crate::server::local_msp;
 use crate::server::running_node::RunningNode;
 
 /// Watches the TLS files in `config`, if that is enabled. Must be called within a `tokio` runtime; ends with it.
@@ -22,9 +23,11 @@ pub(super) fn start(config: &Config, node: Arc<RunningNode>) {
     }
 }
 
-/// All TLS files in the settings.
+/// All TLS files in the settings, and the enrolment certificate, of whose new key the log warns.
 fn files(config: &Config) -> Vec<PathBuf> {
-    let mut files = Vec::new();
+    let signcerts = config.general.local_msp_dir.join("signcerts");
+    let mut files = Vec::from_iter(local_msp::certificate(&signcerts).map(|(file, _)| file));
+    files.push(signcerts);
     for (_, tls) in listeners(config) {
         files.extend([tls.certificate.clone(), tls.private_key.clone()]);
         files.extend(tls.client_root_cas.iter().cloned());

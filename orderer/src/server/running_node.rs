@@ -8,6 +8,7 @@ use consensus::ClusterStatus;
 use tokio_util::task::TaskTracker;
 
 use super::LOGGER;
+use super::key_rotation::KeyRotation;
 use crate::cluster::Cluster;
 use crate::cluster::catchup::Puller;
 use crate::multichannel::{ChainSupport, ChannelRole, Manager};
@@ -19,6 +20,7 @@ pub(super) struct RunningNode {
     pub(super) manager: Weak<Manager>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) puller: Arc<Puller>,
+    pub(super) keys: Arc<KeyRotation>,
     pub(super) listeners: Vec<Listener>,
     pub(super) tasks: Tasks,
 }
@@ -45,6 +47,7 @@ impl RunningNode {
         }
         tell_reloaded("calls to other orderers", self.cluster.reload());
         tell_reloaded("block requests to other orderers", self.puller.reload());
+        self.keys.warn_of_new_enrolment_key();
     }
 
     /// Describes its listeners, channels and tasks, in lines.

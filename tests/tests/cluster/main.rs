@@ -28,6 +28,7 @@
 //! | `told` | the log texts of `docs/spec/dropin.md` §2 |
 //! | `restarts` | three nodes stopped at once and started at once, twenty times, under load |
 //! | `renewal` | certificates of all nodes renewed with new keys |
+//! | `rotation` | the same with `ordain config rotate` |
 //! | `failover` | `ordain` with a connection file whose first node is down, or dies |
 //! | `sdk` | an application written with the crate `sdk`, on nodes that are killed |
 //!
@@ -54,6 +55,7 @@ mod refused;
 mod relied_on;
 mod renewal;
 mod restarts;
+mod rotation;
 mod sdk;
 mod told;
 mod wiped;
@@ -183,6 +185,9 @@ fn main() -> ExitCode {
         renewal::new_files_on_all_nodes_stop_nothing_and_are_exchanged_in_the_config_one_by_one,
         renewal::new_certificates_are_added_as_further_members_and_the_old_ones_removed,
         renewal::a_majority_started_with_new_files_too_early_is_told_to_take_the_old_ones_back,
+        rotation::one_command_puts_new_keys_of_all_nodes_into_all_channels_under_load,
+        rotation::a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped,
+        rotation::bft_members_switch_tls_keys_while_they_run_and_are_restarted_for_enrolment_keys,
         failover::every_command_goes_on_at_the_next_node_and_says_so,
         failover::a_submission_to_a_node_that_does_not_answer_ends_when_it_should,
         sdk::each_submission_is_in_one_block_and_followed_once_while_nodes_are_killed,

@@ -111,7 +111,7 @@ fn completions_know_every_command() {
 const BLOCK: [u8; 4] = [0x0a, 0, 0x12, 0];
 
 /// Commands that speak to a node, with all that they need but the connection.
-const REMOTE: [&str; 17] = [
+const REMOTE: [&str; 18] = [
     "deliver",
     "deliver --from 3 --to 4 --json",
     "broadcast there",
@@ -128,6 +128,7 @@ const REMOTE: [&str; 17] = [
     "config set-batch --max-messages 5 --yes",
     "config set-options election_tick=12 --yes",
     "config maintenance on --dry-run",
+    "config rotate --dry-run",
     "find 0000000000000000000000000000000000000000000000000000000000000000",
 ];
 

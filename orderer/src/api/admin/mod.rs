@@ -11,6 +11,7 @@
 //! | [`registrar`] | the seam to the channels |
 //! | [`participation`] | [`Participation`]: the Manager behind that seam |
 //! | [`routes`] | paths, methods, the order of checks |
+//! | [`keys`] | the node's new keys, and the switch to them |
 //! | [`form`] | the multipart body of a join or an update |
 //! | [`reply`] | statuses, headers and JSON texts |
 //!
@@ -19,6 +20,7 @@
 //! Callers are authorised by the listener's TLS.
 
 pub mod form;
+pub mod keys;
 pub mod participation;
 pub mod registrar;
 pub mod reply;

@@ -7,6 +7,7 @@ use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, LOCATION};
 use axum::http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use bytes::Bytes;
 use protos::{ChannelId, ConsenterId, SealedBlock};
+use sdk::participation::keys::KeyStatus;
 use serde::Serialize;
 
 use super::registrar::{ChannelInfo, ConsensusInfo, FetchError, Relation, Status};
@@ -128,7 +129,11 @@ pub(super) fn update_error(error: &UpdateError) -> Response<Body> {
     self::error(status, &error.to_string())
 }
 
-pub(super) fn removed() -> Response<Body> {
+pub(super) fn keys(status: &KeyStatus) -> Response<Body> {
+    uncached(json(StatusCode::OK, status))
+}
+
+pub(super) fn no_content() -> Response<Body> {
     let mut reply = Response::new(Body::empty());
     *reply.status_mut() = StatusCode::NO_CONTENT;
     reply

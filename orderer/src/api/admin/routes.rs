@@ -197,7 +197,7 @@ async fn remove<R: Registrar>(api: &Api<R>, channel: &ChannelId) -> Response<Bod
     match api.registrar.remove(channel).await {
         Ok(()) => {
             tracing::info!(target: LOGGER, "Successfully removed channel: {channel}");
-            reply::removed()
+            reply::no_content()
         }
         Err(error) => {
             report_remove(channel, &error);

@@ -73,9 +73,14 @@ impl Puller {
     pub fn reload(&self) -> Result<(), TlsError> {
         if let Some(tls) = &self.tls {
             tls.reload()?;
-            self.shared.lock().clear();
+            self.reconnect();
         }
         Ok(())
+    }
+
+    /// Replaces all shared connections with their next use.
+    pub fn reconnect(&self) {
+        self.shared.lock().clear();
     }
 
     pub(crate) fn plain(identity: Arc<SigningIdentity>, limits: Limits) -> Self {

@@ -8,6 +8,7 @@ use configtx::block_verify::accepts_signer;
 use consensus::{Chain, Consenter, ConsenterSupport as _, Ended, HandleChainError};
 use parking_lot::Mutex;
 use protos::ConsenterId;
+use tokio::sync::watch;
 
 use super::ChainSupport;
 use crate::cluster::onboarding::FollowerEnd;
@@ -86,10 +87,11 @@ pub(super) fn start(support: &Arc<ChainSupport>, ledger: Arc<ChannelLedger>) {
         started: Instant::now(),
         short_roles: 0,
     };
+    let key_changes = support.node.tls_key_changes.subscribe();
     match supervisor.prepare(NextRole::FromConfig) {
         Ok(role) => {
             supervisor.begin(role);
-            tokio::spawn(supervisor.run());
+            tokio::spawn(supervisor.run(key_changes));
         }
         Err(reason) => supervisor.quarantine(reason),
     }
@@ -106,8 +108,8 @@ struct RoleSupervisor {
 }
 
 impl RoleSupervisor {
-    async fn run(mut self) {
-        while let Some(next) = self.ended().await {
+    async fn run(mut self, mut key_changes: watch::Receiver<()>) {
+        while let Some(next) = self.next_role(&mut key_changes).await {
             self.pause_after_short_roles().await;
             self.settle().await;
             let supervisor = Self {
@@ -123,6 +125,38 @@ impl RoleSupervisor {
             }
             self.started = Instant::now();
         }
+    }
+
+    /// Waits for the end of the present role, or ends it when this node has new TLS keys and its place depends on them.
+    async fn next_role(&self, key_changes: &mut watch::Receiver<()>) -> Option<NextRole> {
+        loop {
+            tokio::select! {
+                biased;
+                Ok(()) = key_changes.changed() => {}
+                next = self.ended() => return next,
+            }
+            let members = self.support.members().unwrap_or_default();
+            if members.iter().any(|member| member.identity.is_none()) {
+                return self.restart().await;
+            }
+        }
+    }
+
+    async fn restart(&self) -> Option<NextRole> {
+        match &*self.support.role() {
+            ChannelRole::None => return None,
+            ChannelRole::Chain { chain, .. } => {
+                chain.halt().await;
+                if let Err(failure) = chain.ended().await {
+                    return self.failed(failure.to_string());
+                }
+            }
+            ChannelRole::Follower { follower, .. } => follower.halt().await,
+        }
+        if *self.support.is_closed.lock() {
+            return self.stopped();
+        }
+        Some(NextRole::FromConfig)
     }
 
     /// Waits for the end of the present role; none if nothing follows it.

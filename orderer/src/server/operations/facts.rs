@@ -17,8 +17,9 @@ use super::lags::Lags;
 use super::readiness::{Certificate, ChannelFacts, Disk, Facts, Stage};
 use crate::api::admin::Participation;
 use crate::api::admin::Registrar as _;
-use crate::config::{Config, DiskGuard, ServerTls};
+use crate::config::{Config, DiskGuard, General, ServerTls};
 use crate::multichannel::{ChannelRole, Manager};
+use crate::server::key_rotation::new_enrolment_key;
 use crate::tls::{OwnPair, OwnPairs, files};
 
 const DAY_SECONDS: i64 = 24 * 3600;
@@ -52,7 +53,7 @@ pub(super) struct FactsSource {
     certificates: Vec<NamedCertificate>,
     /// Certificates in use. Unset until the node serves.
     shown: OnceLock<OwnPairs>,
-    signing_certificates: PathBuf,
+    general: General,
     free_bytes_min: u64,
     certificate_warning_time: Duration,
     lags: Lags,
@@ -92,7 +93,7 @@ impl FactsSource {
             ],
             certificates: certificates.into_iter().flatten().collect(),
             shown: OnceLock::new(),
-            signing_certificates: general.local_msp_dir.join("signcerts"),
+            general: general.clone(),
             free_bytes_min: free_bytes_min(general.disk_guard.as_ref()),
             certificate_warning_time: cluster.certificate_warning_time,
             lags: Lags::default(),
@@ -128,6 +129,9 @@ impl FactsSource {
             free_bytes_min: self.free_bytes_min,
             certificates: self.certificates(&mut unreadable),
             certificate_warning_time: self.certificate_warning_time,
+            new_keys: manager
+                .as_ref()
+                .map_or_else(Vec::new, |manager| self.new_keys(manager)),
             unreadable,
             channels: manager.map_or_else(Vec::new, |manager| self.channels(&manager)),
         }
@@ -146,6 +150,17 @@ impl FactsSource {
         let mut channels = channels(manager);
         self.lags.update(&mut channels, Instant::now());
         channels
+    }
+
+    /// Files that do not fit together are named by the log when they are read again.
+    fn new_keys(&self, manager: &Manager) -> Vec<PathBuf> {
+        let pairs = self.shown.get().into_iter();
+        let pairs = pairs.flat_map(|own| own.for_orderers().into_iter().chain(&own.client));
+        let pending = pairs.filter(|pair| pair.pending().is_ok_and(|pending| pending.is_some()));
+        let mut files: Vec<_> = pending.map(|pair| pair.files().certificate.clone()).collect();
+        files.dedup();
+        files.extend(new_enrolment_key(&self.general, manager));
+        files
     }
 
     /// Each file system once, for its first folder.
@@ -168,10 +183,11 @@ impl FactsSource {
     }
 
     fn certificates(&self, unreadable: &mut Vec<String>) -> Vec<Certificate> {
-        let signing = match first_file(&self.signing_certificates) {
+        let folder = self.general.local_msp_dir.join("signcerts");
+        let signing = match first_file(&folder) {
             Ok(file) => Some(("General.LocalMSPDir", file)),
             Err(error) => {
-                let folder = self.signing_certificates.display();
+                let folder = folder.display();
                 unreadable.push(format!("General.LocalMSPDir: {folder}: {error}"));
                 None
             }

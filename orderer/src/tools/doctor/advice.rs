@@ -23,8 +23,7 @@ const ADVICE: &[(&str, &str)] = &[
     (
         "expire",
         "ordain crypto renew FILE makes a newer one for the SAME key, where the key of its authority is; a running node reads it \
-         by itself. One with another key is used from the next start on: tell the channels just before it (ordain config \
-         rotate-consenter-cert), one node after the other",
+         by itself. One with another key must be put into the channels before the node restarts: ordain config rotate",
     ),
     (
         "valid until",

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use client::config_change::certificate;
 use client::doctor::{Finding, channel, nodes};
+use client::status::NodeStatus;
 use configtx::Bundle;
 use configtx::block_verify::accepts_signer;
 use configtx::identity::Certificate;
@@ -30,13 +31,17 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Checks the channels of `blocks`, or else of the running node.
 pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding> {
-    let (configs, mut findings) = if blocks.is_empty() {
-        of_running(config).await
+    let ((configs, mut findings), new_keys) = if blocks.is_empty() {
+        let status = running::status(config).await.unwrap_or_default();
+        (of_running(config, &status).await, new_keys(&status))
     } else {
-        of_files(blocks)
+        (of_files(blocks), Vec::new())
     };
     for bundle in &configs {
-        findings.extend(own_standing(config, bundle));
+        // With a new key the files are not what the node uses, and the warning has the next step.
+        if new_keys.is_empty() {
+            findings.extend(own_standing(config, bundle));
+        }
         let tls = match own_tls(config, &channel::authorities(bundle)) {
             Ok(tls) => tls,
             Err(reason) => {
@@ -50,7 +55,17 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
         };
         findings.extend(channel::findings(bundle, &tls, SystemTime::now()).await);
     }
+    findings.extend(new_keys);
     findings
+}
+
+/// What the running node says of keys in its files that it does not use yet.
+fn new_keys(status: &NodeStatus) -> Vec<Finding> {
+    let reasons = status.reasons.iter().filter(|reason| reason.code == "new_key");
+    let explained = reasons.map(nodes::explain);
+    explained
+        .map(|(what, next)| Finding::warning("this node", what, next))
+        .collect()
 }
 
 fn of_files(blocks: &[PathBuf]) -> (Vec<Bundle>, Vec<Finding>) {
@@ -75,7 +90,7 @@ fn read_config(file: &Path) -> Result<Bundle, String> {
 }
 
 /// The configs of the running node's channels, from its admin listener.
-async fn of_running(config: &Config) -> (Vec<Bundle>, Vec<Finding>) {
+async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<Finding>) {
     let place = format!("admin listener {}", config.admin.listen);
     let unseen = |reason: String| {
         let what = format!("the channels of this node were not looked at: {reason}");
@@ -96,7 +111,6 @@ async fn of_running(config: &Config) -> (Vec<Bundle>, Vec<Finding>) {
             );
         }
     };
-    let status = running::status(config).await.unwrap_or_default();
     let (mut configs, mut findings) = (Vec::new(), Vec::new());
     for entry in list.channels {
         let place = format!("channel {}", entry.name);

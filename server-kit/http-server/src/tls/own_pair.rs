@@ -1,7 +1,7 @@
 //! The certificates of this program with their keys, in memory.
 //!
-//! Other nodes may know the program by its public key. Then a new key in the files needs a restart, so that there is time to
-//! announce it first.
+//! Other nodes may know the program by its public key. Then a new key in the files waits for a restart or for
+//! [`OwnPair::switch_to`], so that there is time to announce it first.
 
 use std::sync::Arc;
 
@@ -74,14 +74,33 @@ impl OwnPair {
         self.waiting.lock().is_some()
     }
 
+    /// The pair in the files, if it has a new key that [`renew`](Self::renew) would not use.
+    pub fn pending(&self) -> Result<Option<Arc<CertifiedKey>>, TlsError> {
+        if self.known_by_key.is_none() {
+            return Ok(None);
+        }
+        let found = certified(&self.files)?;
+        Ok((!self.has_key_of(&found)).then(|| Arc::new(found)))
+    }
+
+    /// Uses a [pending](Self::pending) pair for new connections.
+    pub fn switch_to(&self, pending: Arc<CertifiedKey>) {
+        let mut waiting = self.waiting.lock();
+        self.shown.store(pending);
+        *waiting = None;
+    }
+
+    fn has_key_of(&self, other: &CertifiedKey) -> bool {
+        other.key.public_key() == self.shown.load().key.public_key()
+    }
+
     /// Reads the files again. If a new key needs a restart, keeps the old one and logs a warning once.
     ///
     /// On an error nothing changes.
     pub fn renew(&self) -> Result<(), TlsError> {
         let found = certified(&self.files)?;
         let mut waiting = self.waiting.lock();
-        let is_same = found.key.public_key() == self.shown.load().key.public_key();
-        let Some(reason) = self.known_by_key.filter(|_| !is_same) else {
+        let Some(reason) = self.known_by_key.filter(|_| !self.has_key_of(&found)) else {
             *waiting = None;
             self.shown.store(Arc::new(found));
             return Ok(());

@@ -127,16 +127,15 @@ impl Looked {
 }
 
 fn mend_key(address: &str, can_order: bool) -> String {
-    let rotate = format!("ordain config rotate-consenter-cert {address} --tls-cert SHOWN.crt");
     if can_order {
         return format!(
-            "restore the node's old certificate and key and restart it, or put the new certificate into the config: \
-             {rotate}"
+            "restore the node's old certificate and key and restart it, or put the new certificate into the configs: \
+             ordain config rotate, or for this channel alone ordain config rotate-consenter-cert {address} --tls-cert SHOWN.crt"
         );
     }
-    format!(
+    String::from(
         "first restore the old certificates and keys of a majority of the nodes and restart them: until then no config \
-         update can be ordered. After that, for one node at a time: {rotate}, and restart it with the new files"
+         update can be ordered. After that, put the new files in place while they run, and run ordain config rotate",
     )
 }
 

@@ -122,8 +122,7 @@ fn next_step(code: &str) -> &'static str {
         "disk_hangs" => "check the disk (dmesg, iostat): a restart of the node does not help",
         "certificate_expired" | "certificate_expires" => {
             "ordain crypto renew FILE makes a new one for the SAME key, where the key of its authority is; the node reads it by \
-             itself. One with another key is used from the next start on: tell the channels just before it (ordain config \
-             rotate-consenter-cert), one node after the other"
+             itself. One with another key must be put into the channels before the node restarts: ordain config rotate"
         }
         "unreadable" => "restore the file or its mode before the next start",
         "quarantined" => {

@@ -12,6 +12,7 @@
 //! | `task` | the steps that all tasks share |
 //! | `migrate` | several updates in a row, to another consensus type |
 //! | `new_node` | a new node that becomes a consenter |
+//! | `rotate` | new keys of nodes, into all their channels |
 //! | `session` | a connection to a node, with the channel's config and an identity |
 //! | `signers` | `--sign-as` |
 //! | `file` | configs and updates in files |
@@ -28,6 +29,7 @@ mod migrate;
 mod needs;
 mod new_node;
 mod report;
+mod rotate;
 mod send;
 mod session;
 mod show;
@@ -139,9 +141,11 @@ enum Action {
   ordain config replace-consenter orderer3.example.com:7050 orderer4.example.com:7050 --tls-cert orderer4/tls/server.crt \\
       -c connection.json --sign-as admin/msp")]
     ReplaceConsenter(Task<edits::ReplaceConsenter>),
-    /// Replace the TLS certificates of a consenter.
+    Rotate(rotate::Args),
+    /// Replace the TLS certificates of a consenter in one channel.
     ///
-    /// Submit the update first, and restart the node with the new certificate when it is ordered.
+    /// Submit the update first, and restart the node with the new certificate when it is ordered. ordain config rotate does it for
+    /// all channels of a node, without a restart.
     #[command(after_long_help = "Example:
   ordain config rotate-consenter-cert orderer0.example.com:7050 --tls-cert new/server.crt \\
       -c connection.json --sign-as admin/msp")]
@@ -193,6 +197,7 @@ impl Args {
             Action::AddConsenter(task) => task.run().await,
             Action::RemoveConsenter(task) => task.run().await,
             Action::ReplaceConsenter(task) => task.run().await,
+            Action::Rotate(args) => args.run().await,
             Action::RotateConsenterCert(task) => task.run().await,
             Action::SetPolicy(task) => task.run().await,
             Action::SetCapability(task) => task.run().await,

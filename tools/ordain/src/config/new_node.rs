@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::file;
 use super::send::SendArgs;
-use super::session::Session;
+use super::session::{Progress, Session};
 use super::show::ShowArgs;
 use super::signers::SignAs;
 use super::task::ChangeArgs;
@@ -83,7 +83,7 @@ impl NewNode {
     /// Ends when the node has the channel's blocks. Says what keeps it from them.
     async fn follow(&self, session: &Session) -> Result<(), Failure> {
         let (began, mut told) = (Instant::now(), None);
-        while session.lag_reason(&self.address).await.is_some() {
+        while let Progress::Behind(_) = session.progress(&self.address, None).await {
             let reason = self.admin.info(session.signer.channel()).await?.reason;
             if began.elapsed() > NOTICE_DELAY && reason != told {
                 if let Some(reason) = &reason {

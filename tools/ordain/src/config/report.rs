@@ -40,6 +40,12 @@ impl Report {
         })
     }
 
+    /// Whose signatures could complete the update; none if it has enough.
+    pub(super) fn missing_signers(&self) -> Option<String> {
+        let is_allowed = self.update.explanation.is_allowed();
+        (!is_allowed).then(|| self.update.missing().join(", "))
+    }
+
     /// Fails if signatures are missing. The node would refuse the update too, with a less helpful message.
     pub(super) fn refuse_incomplete(&self) -> Result<(), Failure> {
         if self.update.explanation.is_allowed() {

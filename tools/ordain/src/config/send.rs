@@ -55,6 +55,14 @@ impl SendArgs {
         }
     }
 
+    /// Submits through Broadcast, with retries for up to `wait_max`.
+    pub(super) fn without_waiting(wait_max: Duration) -> Self {
+        Self {
+            no_wait: true,
+            ..Self::waiting(wait_max)
+        }
+    }
+
     /// Submits `update`, which is for config `sequence`, and waits for its block unless `--no-wait` is given.
     pub(super) async fn send(
         self,

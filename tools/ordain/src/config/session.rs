@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use client::config_update::{FetchedConfig, newest_config};
 use client::connection::{Address, Connection, Target};
-use client::connection_file::ConnectionFile;
+use client::connection_file::{ConnectionFile, OrdererAddresses};
 use client::envelope::EnvelopeSigner;
-use client::participation::AdminClient;
+use client::participation::{AdminClient, AdminError, ChannelInfo};
 use configtx::identity::SigningIdentity;
 use tokio::time::timeout;
 
@@ -18,6 +18,30 @@ use super::super::{Failure, admin_tls};
 const NEW_NODE_TIME_MAX: Duration = Duration::from_secs(5);
 /// A node that lacks no more blocks follows the channel.
 const BLOCKS_ON_THEIR_WAY: u64 = 10;
+
+/// How far a node is with a channel's blocks.
+pub(super) enum Progress {
+    Follows,
+    /// What it lacks, or why it cannot be asked.
+    Behind(String),
+    /// It runs, but its admin listener is not known.
+    Unknown,
+}
+
+impl Progress {
+    fn of(info: &ChannelInfo, newest: u64) -> Self {
+        let is_near = info.height.saturating_add(BLOCKS_ON_THEIR_WAY) > newest;
+        if is_near && info.status == "active" {
+            return Self::Follows;
+        }
+        let reason = info.reason.as_ref().map(|reason| format!(" ({reason})"));
+        let (height, all) = (info.height, newest.saturating_add(1));
+        Self::Behind(format!(
+            "it has {height} blocks of {all}{}",
+            reason.unwrap_or_default()
+        ))
+    }
+}
 
 pub(super) struct Session {
     /// With the connected node first.
@@ -30,7 +54,10 @@ pub(super) struct Session {
 impl Session {
     /// Connects to the first node of the connection file that orders the channel, or else to the one with the most blocks.
     pub(super) async fn open(arguments: ConnectionArgs) -> Result<Self, Failure> {
-        let mut file = arguments.resolve()?;
+        Self::of_file(arguments.resolve()?).await
+    }
+
+    pub(super) async fn of_file(mut file: ConnectionFile) -> Result<Self, Failure> {
         let identity = Arc::new(file.signing_identity()?);
         let signer = EnvelopeSigner::new(identity.clone(), file.channel_id()?);
         let reached = connect_to_read(&file.targets()?, &signer).await?;
@@ -59,37 +86,50 @@ impl Session {
         })
     }
 
-    /// Why the node at `address`, which is to be a consenter, does not count yet. None if it has the channel's blocks, or if that cannot
-    /// be seen: a node that only follows serves no blocks, so its admin listener must be in the connection file.
-    pub(super) async fn lag_reason(&self, address: &Address) -> Option<String> {
+    /// How far the node at `address`, which is to be a consenter, is with the channel's blocks. A node that only follows serves no
+    /// blocks, so this takes its admin listener: `admin`, or else the one in the connection file.
+    pub(super) async fn progress(&self, address: &Address, admin: Option<&Address>) -> Progress {
         let asked = async {
             let newest = self.config().await?.newest.0;
-            let Some(admin) = self.admin(address).await? else {
+            let Some(admin) = self.admin(address, admin).await? else {
                 self.target(address)?.connect().await?;
-                return Ok(None);
+                return Ok(Progress::Unknown);
             };
-            let height = admin.info(self.signer.channel()).await?.height;
-            let is_behind = height.saturating_add(BLOCKS_ON_THEIR_WAY) <= newest;
-            Ok::<_, Failure>(
-                is_behind.then(|| format!("it has {height} blocks of {}", newest.saturating_add(1))),
-            )
+            Ok::<_, Failure>(match admin.info(self.signer.channel()).await {
+                Err(AdminError::Refused { status: 404, .. }) => Progress::Behind(format!(
+                    "it has not joined, and has 0 blocks of {}",
+                    newest.saturating_add(1)
+                )),
+                info => Progress::of(&info?, newest),
+            })
         };
         match timeout(NEW_NODE_TIME_MAX, asked).await {
-            Ok(Ok(behind)) => behind,
-            Ok(Err(failure)) => Some(failure.to_string()),
-            Err(_) => Some(format!("no answer within {NEW_NODE_TIME_MAX:?}")),
+            Ok(Ok(progress)) => progress,
+            Ok(Err(failure)) => Progress::Behind(failure.to_string()),
+            Err(_) => Progress::Behind(format!("no answer within {NEW_NODE_TIME_MAX:?}")),
         }
     }
 
-    /// The admin listener of a node, if the connection file names it.
-    async fn admin(&self, address: &Address) -> Result<Option<AdminClient>, Failure> {
+    /// The admin listener of a node, if it is `given` or the connection file names it.
+    async fn admin(
+        &self,
+        address: &Address,
+        given: Option<&Address>,
+    ) -> Result<Option<AdminClient>, Failure> {
         let address = address.to_string();
-        let mut nodes = self.file.orderers.iter();
-        let Some(node) = nodes.find(|node| node.address == address && node.admin.is_some()) else {
+        let nodes = self.file.orderers.iter();
+        let listed = nodes
+            .filter(|node| node.address == address)
+            .find_map(|node| node.admin.clone());
+        let Some(admin) = given.map(Address::to_string).or(listed) else {
             return Ok(None);
         };
         let mut file = ConnectionFile {
-            orderers: vec![node.clone()],
+            orderers: vec![OrdererAddresses {
+                address,
+                admin: Some(admin),
+                operations: None,
+            }],
             ..self.file.clone()
         };
         file.admin_tls = admin_tls::of(&file, None).await?;

@@ -155,7 +155,7 @@ pub(super) fn identities(
         .collect()
 }
 
-fn write(path: &Path, update: &UpdateEnvelope, session: &Session) -> Result<(), Failure> {
+pub(super) fn write(path: &Path, update: &UpdateEnvelope, session: &Session) -> Result<(), Failure> {
     let sealed = update.seal(&session.identity, rand::random(), SystemTime::now());
     file::write(path, &sealed)
 }

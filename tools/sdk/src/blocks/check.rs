@@ -16,6 +16,7 @@ use protos::{BlockNumber, SealedBlock, block};
 use crate::channel::{Channel, NodeError};
 use crate::connection::Connection;
 use crate::deliver::{Position, Seek};
+use crate::verify::check_after_gap;
 
 /// Checks the blocks of a chain whose first block is known.
 #[derive(Debug)]
@@ -49,7 +50,8 @@ impl BlockVerifier {
                     best_effort: true,
                     ..Seek::one(Position::Number(number))
                 };
-                check.pass(&channel.block(connection, seek).await?)?;
+                let block = channel.block(connection, seek).await?;
+                check_after_gap(&mut check.chain, &block).map_err(NodeError::Untrusted)?;
             }
         }
         Ok(check)
@@ -62,25 +64,6 @@ impl BlockVerifier {
             return Err(NodeError::Untrusted(reason.to_owned()));
         }
         self.chain.check(block)?;
-        Ok(())
-    }
-
-    /// Checks a block that need not be the next one, by its signatures under the config in force.
-    fn pass(&mut self, block: &SealedBlock) -> Result<(), NodeError> {
-        if self.chain.next() != block.number() {
-            self.chain.skip();
-        }
-        let mut taken = self.chain.take(block);
-        let has_signers = taken.has_signers();
-        taken.finish();
-        if let Some(fault) = taken.faults.into_iter().next() {
-            return Err(fault.into());
-        }
-        if !has_signers {
-            let number = block.number();
-            let reason = format!("block {number} does not name the config that it was made under");
-            return Err(NodeError::Untrusted(reason));
-        }
         Ok(())
     }
 }

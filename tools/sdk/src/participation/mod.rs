@@ -1,6 +1,8 @@
 //! The channel participation API of an orderer's admin listener (`docs/spec/behaviour.md` §8).
 
+pub mod keys;
 mod lag;
+pub mod recent;
 
 use std::collections::BTreeMap;
 use std::fmt;

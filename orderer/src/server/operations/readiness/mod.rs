@@ -3,7 +3,7 @@
 //! A pure function of [`Facts`]. A *blocking* reason makes the node, or the channel, not ready; the others are warnings
 //! to act on before they block.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use configtx::consensus_metadata::BFT;
@@ -33,6 +33,8 @@ pub struct Facts {
     pub certificates: Vec<Certificate>,
     /// Remaining validity at which a certificate causes a warning.
     pub certificate_warning_time: Duration,
+    /// Certificate files with a key that is not in use yet.
+    pub new_keys: Vec<PathBuf>,
     /// Files and folders that cannot be read, with the reason.
     pub unreadable: Vec<String>,
     pub channels: Vec<ChannelFacts>,
@@ -140,6 +142,8 @@ pub enum Code {
     DiskLow,
     CertificateExpired,
     CertificateExpires,
+    /// A certificate was renewed with a new key, which is not in use yet.
+    NewKey,
     /// A file or folder that the next start needs cannot be read.
     Unreadable,
     /// The disk does not answer.
@@ -222,6 +226,7 @@ pub fn judge(facts: Facts) -> Report {
                 .filter_map(|disk| low(disk, facts.free_bytes_min)),
         )
         .chain(certificates)
+        .chain(facts.new_keys.iter().map(PathBuf::as_path).map(new_key))
         .chain(unreadable)
         .collect();
     Report {
@@ -250,6 +255,15 @@ fn low(disk: &Disk, free_bytes_min: u64) -> Option<Reason> {
         );
         Reason::warning(Code::DiskLow, text)
     })
+}
+
+fn new_key(file: &Path) -> Reason {
+    let text = format!(
+        "{} has a new key. The node uses the old one until it is restarted; it then only follows the channels whose configs lack \
+         the new one; next: ordain config rotate",
+        file.display()
+    );
+    Reason::warning(Code::NewKey, text)
 }
 
 /// One reason for each certificate that has expired or will soon: listeners often share theirs.

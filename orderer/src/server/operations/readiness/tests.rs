@@ -239,6 +239,7 @@ fn node(stage: Stage) -> Facts {
         free_bytes_min: GIB,
         certificates: vec![certificate(100 * DAY_SECONDS)],
         certificate_warning_time: Duration::from_hours(7 * 24),
+        new_keys: Vec::new(),
         unreadable: Vec::new(),
         channels: Vec::new(),
     }

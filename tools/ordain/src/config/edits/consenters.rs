@@ -12,7 +12,7 @@ use protos::wire::common::Config;
 
 use super::super::super::Failure;
 use super::super::file;
-use super::super::session::Session;
+use super::super::session::{Progress, Session};
 use super::Edit;
 use crate::enrolment::Enrolment;
 
@@ -73,7 +73,7 @@ impl CertificateArgs {
 
 /// Refuses a server certificate that the other consenters would not take for the node at `address`. One that does not read is named
 /// later.
-fn check_names(certificate: &[u8], address: &Address) -> Result<(), Failure> {
+pub(in crate::config) fn check_names(certificate: &[u8], address: &Address) -> Result<(), Failure> {
     let Ok(certificate) = Certificate::from_pem(certificate) else {
         return Ok(());
     };
@@ -108,6 +108,31 @@ impl IdentityArgs {
     }
 }
 
+/// Where to ask whether a new consenter follows the channel.
+#[derive(Debug, Args)]
+struct ProgressArgs {
+    /// Admin listener of the new node, to see whether it has the channel's blocks [default: the one in the connection file].
+    #[arg(long, value_name = "HOST:PORT")]
+    node_admin: Option<Address>,
+}
+
+impl ProgressArgs {
+    async fn warnings(&self, session: &Session, address: &Address) -> Vec<String> {
+        let channel = session.signer.channel();
+        match session.progress(address, self.node_admin.as_ref()).await {
+            Progress::Follows => Vec::new(),
+            Progress::Behind(why) => vec![format!(
+                "{address} does not follow {channel} yet: {why}. Until it does, one more failure can stop the channel: let it join \
+                 first (ordain channel join)"
+            )],
+            Progress::Unknown => vec![format!(
+                "cannot see whether {address} follows {channel}; until it does, it counts as one that has failed. Name its admin \
+                 listener with --node-admin"
+            )],
+        }
+    }
+}
+
 #[derive(Debug, Args)]
 pub(in crate::config) struct AddConsenter {
     /// Its address for the other consenters.
@@ -117,6 +142,8 @@ pub(in crate::config) struct AddConsenter {
     certificates: CertificateArgs,
     #[command(flatten)]
     identity: IdentityArgs,
+    #[command(flatten)]
+    progress: ProgressArgs,
 }
 
 impl Edit for AddConsenter {
@@ -134,15 +161,7 @@ impl Edit for AddConsenter {
     }
 
     async fn warnings(&self, session: &Session) -> Vec<String> {
-        let (address, channel) = (&self.address, session.signer.channel());
-        let behind = session.lag_reason(address).await;
-        let warning = behind.map(|why| {
-            format!(
-                "{address} does not follow {channel} yet: {why}. Until it does, one more failure can stop the channel: let it join \
-                 first (ordain channel join)"
-            )
-        });
-        warning.into_iter().collect()
+        self.progress.warnings(session, &self.address).await
     }
 }
 
@@ -171,6 +190,8 @@ pub(in crate::config) struct ReplaceConsenter {
     certificates: CertificateArgs,
     #[command(flatten)]
     identity: IdentityArgs,
+    #[command(flatten)]
+    progress: ProgressArgs,
 }
 
 impl Edit for ReplaceConsenter {
@@ -183,6 +204,13 @@ impl Edit for ReplaceConsenter {
             Some(enrolment) => bft_consenter::replace(config, old, new, &certificates, Some(&enrolment))?,
             None => consenter::replace_consenter(config, old, new, &certificates)?,
         })
+    }
+
+    async fn warnings(&self, session: &Session) -> Vec<String> {
+        if self.new == self.old {
+            return Vec::new();
+        }
+        self.progress.warnings(session, &self.new).await
     }
 }
 

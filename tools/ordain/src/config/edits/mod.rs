@@ -19,7 +19,7 @@ use super::super::genesis::duration;
 use super::session::Session;
 
 pub(super) use consenters::{
-    AddConsenter, CertificateArgs, RemoveConsenter, ReplaceConsenter, RotateConsenterCert,
+    AddConsenter, CertificateArgs, RemoveConsenter, ReplaceConsenter, RotateConsenterCert, check_names,
 };
 pub(super) use organisations::{AddOrg, RemoveOrg, Revoke, SetAnchorPeers, SetEndpoints, SetOrgMsp};
 

@@ -1,0 +1,70 @@
+//! The route by which `ordain config rotate` learns of a node's new keys, and has it use them.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::{Method, Response, StatusCode};
+use axum::middleware;
+use axum::routing::any;
+use http_server::http1::with_request_id;
+use sdk::participation::keys::{KEYS_PATH, KeyStatus, TlsCertificates};
+
+use super::reply;
+
+/// Far more than two certificates need.
+const BODY_BYTES_MAX: usize = 64 * 1024;
+
+/// The keys of this node. Both calls read files.
+pub trait NodeKeys: Send + Sync + 'static {
+    fn status(&self) -> Result<KeyStatus, KeyError>;
+
+    /// Uses the TLS keys in the files from now on, if they are those of `expected`. On an error the old ones stay in use.
+    fn switch_tls(&self, expected: &TlsCertificates) -> Result<(), KeyError>;
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum KeyError {
+    /// A file cannot be read, or a certificate and its key do not belong together.
+    #[error("the node cannot use its files: {0}")]
+    Files(String),
+    #[error("the node's files have other TLS keys than those in the request")]
+    OtherKeys,
+    #[error("the node is stopping")]
+    Stopping,
+}
+
+pub fn router(keys: Arc<dyn NodeKeys>) -> Router {
+    Router::new()
+        .route(KEYS_PATH, any(serve))
+        .layer(middleware::from_fn(with_request_id))
+        .with_state(keys)
+}
+
+async fn serve(State(keys): State<Arc<dyn NodeKeys>>, request: Request) -> Response<Body> {
+    match request.method().clone() {
+        Method::GET => answer(move || keys.status().map(|status| reply::keys(&status))).await,
+        Method::PUT => match certificates(request).await {
+            Ok(expected) => answer(move || keys.switch_tls(&expected).map(|()| reply::no_content())).await,
+            Err(reason) => reply::error(StatusCode::BAD_REQUEST, &format!("invalid body: {reason}")),
+        },
+        other => reply::wrong_method(&other, "GET, PUT"),
+    }
+}
+
+async fn certificates(request: Request) -> Result<TlsCertificates, String> {
+    let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
+    serde_json::from_slice(&body.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+}
+
+async fn answer(work: impl FnOnce() -> Result<Response<Body>, KeyError> + Send + 'static) -> Response<Body> {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(Ok(response)) => response,
+        Ok(Err(error @ KeyError::Stopping)) => {
+            reply::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())
+        }
+        Ok(Err(error)) => reply::error(StatusCode::CONFLICT, &error.to_string()),
+        Err(error) => reply::error(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
+    }
+}

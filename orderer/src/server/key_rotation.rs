@@ -1,0 +1,205 @@
+//! New keys in this node's files: which channels' configs lack them, and the switch to new TLS keys without a restart.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+
+use configtx::identity::Certificate;
+use consensus::Member;
+use rustls::pki_types::CertificateDer;
+use rustls::sign::CertifiedKey;
+use sdk::participation::keys::{CertificateKind, ChannelKeys, KeyStatus, TlsCertificates};
+
+use super::{LOGGER, local_msp};
+use crate::api::admin::keys::{KeyError, NodeKeys};
+use crate::cluster::catchup::Puller;
+use crate::cluster::{Cluster, TlsKey};
+use crate::config::General;
+use crate::multichannel::{ChainSupport, Manager};
+use crate::tls::{OwnPair, OwnPairs};
+
+pub(super) struct KeyRotation {
+    pub(super) general: General,
+    pub(super) own: OwnPairs,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) puller: Arc<Puller>,
+    pub(super) manager: Weak<Manager>,
+}
+
+/// A pair in use, and the one with a new key in its files.
+struct PairOnDisk<'a> {
+    in_use: &'a OwnPair,
+    pending: Option<Arc<CertifiedKey>>,
+    /// PEM of the pending certificate, or else of the one in use.
+    newest: String,
+}
+
+impl<'a> PairOnDisk<'a> {
+    fn read(in_use: &'a OwnPair) -> Result<Self, KeyError> {
+        let pending = in_use.pending().map_err(unusable)?;
+        let newest = pending.as_ref().and_then(|pair| pair.cert.first().cloned());
+        Ok(Self {
+            newest: pem(&newest.unwrap_or_else(|| in_use.certificate()))?,
+            in_use,
+            pending,
+        })
+    }
+}
+
+impl KeyRotation {
+    /// Server and client pair; none if this node cannot talk to other orderers.
+    fn pairs(&self) -> Result<Option<[PairOnDisk<'_>; 2]>, KeyError> {
+        let Some((server, client)) = self.own.for_orderers().zip(self.own.client.as_ref()) else {
+            return Ok(None);
+        };
+        Ok(Some([PairOnDisk::read(server)?, PairOnDisk::read(client)?]))
+    }
+
+    /// None if the channel does not list this node.
+    fn of_channel(
+        &self,
+        channel: &ChainSupport,
+        status: &KeyStatus,
+        enrolled: &Certificate,
+    ) -> Option<ChannelKeys> {
+        let (members, tls) = (channel.members()?, status.tls.as_ref()?);
+        let enrolment = Certificate::from_pem(status.enrolment.as_bytes()).ok()?;
+        let with_keys = |server: &str, enrolment: &Certificate| {
+            members.iter().find(|member| match &member.identity {
+                Some(identity) => identity.has_key(enrolment.public_key()),
+                None => has_same_key(&member.server_tls_cert, server),
+            })
+        };
+        let by_key =
+            with_keys(&tls.server, &enrolment).or(with_keys(status.server_in_use.as_ref()?, enrolled));
+        let member = by_key.or_else(|| self.cluster.at_own_address(&members))?;
+        Some(ChannelKeys {
+            name: channel.id().to_string(),
+            address: member.address(),
+            is_matched_by_address: by_key.is_none(),
+            outdated: outdated(member, tls, &enrolment),
+        })
+    }
+
+    /// Logs a new enrolment key, which no reload puts to use.
+    pub(super) fn warn_of_new_enrolment_key(&self) {
+        let manager = self.manager.upgrade();
+        if let Some(file) = manager.and_then(|manager| new_enrolment_key(&self.general, &manager)) {
+            tracing::warn!(
+                target: LOGGER,
+                "{} has a certificate with another key, which is used from the next start on: BFT channels know this node by \
+                 the old one; next: ordain config rotate",
+                file.display()
+            );
+        }
+    }
+}
+
+impl NodeKeys for KeyRotation {
+    fn status(&self) -> Result<KeyStatus, KeyError> {
+        let manager = self.manager.upgrade().ok_or(KeyError::Stopping)?;
+        let enrolled = manager.node().identity.certificate();
+        let has_new_enrolment_key = new_enrolment_key(&self.general, &manager).is_some();
+        let mut status = KeyStatus {
+            msp_id: self.general.local_msp_id.clone(),
+            enrolment: if has_new_enrolment_key {
+                // With its key: a config must not get a certificate that the node could not start with.
+                local_msp::load(&self.general)
+                    .map_err(unusable)?
+                    .certificate()
+                    .to_pem()
+            } else {
+                enrolled.to_pem()
+            },
+            has_new_enrolment_key,
+            ..KeyStatus::default()
+        };
+        if let Some([server, client]) = self.pairs()? {
+            status.has_new_tls_key = server.pending.is_some() || client.pending.is_some();
+            status.server_in_use = Some(pem(&server.in_use.certificate())?);
+            status.tls = Some(TlsCertificates {
+                server: server.newest,
+                client: client.newest,
+            });
+        }
+        let channels = manager.channels();
+        let listing = channels
+            .values()
+            .filter_map(|channel| self.of_channel(channel, &status, enrolled));
+        let mut channels: Vec<_> = listing.collect();
+        channels.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(KeyStatus { channels, ..status })
+    }
+
+    fn switch_tls(&self, expected: &TlsCertificates) -> Result<(), KeyError> {
+        let manager = self.manager.upgrade().ok_or(KeyError::Stopping)?;
+        let [server, client] = self.pairs()?.ok_or(KeyError::OtherKeys)?;
+        let is_expected = |pair: &PairOnDisk<'_>, expected| has_same_key(pair.newest.as_bytes(), expected);
+        if !is_expected(&server, &expected.server) || !is_expected(&client, &expected.client) {
+            return Err(KeyError::OtherKeys);
+        }
+        if server.pending.is_none() && client.pending.is_none() {
+            return Ok(());
+        }
+        for pair in [server, client] {
+            if let Some(pending) = pair.pending {
+                pair.in_use.switch_to(pending);
+            }
+        }
+        self.cluster.use_new_keys();
+        self.puller.reconnect();
+        manager.node().tls_key_changes.send_replace(());
+        tracing::info!(target: LOGGER, "The new TLS keys are in use towards other orderers");
+        Ok(())
+    }
+}
+
+/// The file of the enrolment certificate, if it has a new key and a channel knows this node by the one in use.
+pub(super) fn new_enrolment_key(general: &General, manager: &Manager) -> Option<PathBuf> {
+    let in_use = manager.node().identity.certificate().public_key();
+    let (file, text) = local_msp::certificate(&general.local_msp_dir.join("signcerts")).ok()?;
+    let found = Certificate::from_pem(text.as_bytes()).ok()?;
+    if found.public_key() == in_use {
+        return None;
+    }
+    let channels = manager.channels();
+    let members = channels
+        .values()
+        .filter_map(|channel| channel.members())
+        .flatten();
+    let mut identities = members.filter_map(|member| member.identity);
+    let is_listed = identities.any(|one| one.has_key(in_use) || one.has_key(found.public_key()));
+    is_listed.then_some(file)
+}
+
+fn outdated(member: &Member, tls: &TlsCertificates, enrolment: &Certificate) -> Vec<CertificateKind> {
+    let identity = member.identity.as_ref();
+    let is_current = [
+        (
+            CertificateKind::Server,
+            has_same_key(&member.server_tls_cert, &tls.server),
+        ),
+        (
+            CertificateKind::Client,
+            has_same_key(&member.client_tls_cert, &tls.client),
+        ),
+        (
+            CertificateKind::Enrolment,
+            identity.is_none_or(|one| one.has_key(enrolment.public_key())),
+        ),
+    ];
+    let outdated = is_current.into_iter().filter(|(_, is_current)| !is_current);
+    outdated.map(|(kind, _)| kind).collect()
+}
+
+/// Of two certificates in PEM.
+fn has_same_key(one: &[u8], other: &str) -> bool {
+    TlsKey::of_pem(one).is_ok_and(|key| TlsKey::of_pem(other.as_bytes()) == Ok(key))
+}
+
+fn pem(certificate: &CertificateDer<'_>) -> Result<String, KeyError> {
+    Ok(Certificate::from_der(certificate).map_err(unusable)?.to_pem())
+}
+
+fn unusable(error: impl std::error::Error) -> KeyError {
+    KeyError::Files(error.to_string())
+}

@@ -1,0 +1,252 @@
+//! Certificates that were renewed with new keys are put into the channels by `ordain config rotate`.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use client::participation::AdminError;
+use protos::ChannelId;
+use tests::fixture::binaries;
+use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::load::{Load, LoadSpec};
+use tests::fixture::cluster::{Cluster, ClusterSpec};
+
+/// Acknowledgements that show that ordering goes on.
+const GOES_ON: usize = 20;
+
+fn reloading(spec: ClusterSpec) -> ClusterSpec {
+    let interval = ["ORDERER_GENERAL_CERTRELOADINTERVAL", "200ms"].map(str::to_owned);
+    ClusterSpec {
+        variables: vec![interval.into()],
+        ..spec
+    }
+}
+
+/// `ordain` with a connection file of all nodes.
+fn ordain(cluster: &Cluster, arguments: &[&str]) -> Command {
+    let mut command = Command::new(binaries::ordain());
+    let connection = cluster.connection_file_of("all", &cluster.all());
+    command.args(arguments).arg("-c").arg(connection);
+    command.current_dir(cluster.folder());
+    command
+}
+
+/// The same, signed by the nodes' administrator.
+fn signed(cluster: &Cluster, arguments: &[&str]) -> Command {
+    let mut command = ordain(cluster, arguments);
+    command.arg("--sign-as").arg(cluster.admin_msp());
+    command
+}
+
+/// Runs a command, which must end with `status` and print all `parts`.
+fn assert_says(mut command: Command, status: i32, parts: &[&str]) -> String {
+    let output = command.output().expect("it runs");
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(status), "{command:?}: {said}");
+    for part in parts {
+        assert!(said.contains(part), "no {part:?} in:\n{said}");
+    }
+    said
+}
+
+fn address(cluster: &Cluster, node: usize) -> String {
+    cluster.members[node].addresses().client.to_string()
+}
+
+/// Each node uses the keys in its files, and all its channels have them.
+async fn assert_rotated(cluster: &Cluster) {
+    for node in cluster.all() {
+        let keys = cluster.admin(node).keys().await.expect("an answer");
+        let file = fs::read_to_string(cluster.members[node].tls_files().certificate);
+        assert_eq!(keys.server_in_use, file.ok(), "node {node}");
+        assert!(!keys.channels.is_empty(), "{keys:?}");
+        assert!(
+            keys.channels.iter().all(|channel| channel.outdated.is_empty()),
+            "{keys:?}"
+        );
+    }
+    assert_says(
+        signed(cluster, &["config", "rotate", "--yes"]),
+        0,
+        &["nothing to rotate"],
+    );
+}
+
+pub(crate) async fn one_command_puts_new_keys_of_all_nodes_into_all_channels_under_load() {
+    let mut cluster = Cluster::start(&reloading(ClusterSpec::of(3))).await;
+    let (all, oracle) = (cluster.all(), oracle());
+    let small = [("pair", &[0, 1][..]), ("alone", &[2])];
+    for (name, members) in small {
+        let genesis = cluster.first_block_of(name, members);
+        for node in members {
+            cluster.join_with(*node, &genesis).await;
+        }
+    }
+    let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
+    for node in &all {
+        cluster.members[*node].install(&cluster.second_tls_files(*node));
+    }
+    for member in &cluster.members {
+        member.node.wait_for("next: ordain config rotate", PATIENCE);
+    }
+    load.goes_on(GOES_ON).await;
+    let noticed = ["server.crt has a new key", "next: ordain config rotate"];
+    assert_says(ordain(&cluster, &["doctor"]), 3, &noticed);
+    let mut doctor = Command::new(binaries::orderer());
+    doctor
+        .arg("doctor")
+        .env("FABRIC_CFG_PATH", cluster.members[0].folder());
+    let said = assert_says(doctor, 2, &noticed);
+    assert!(!said.contains("old certificate"), "{said}");
+
+    let steps = [
+        "channel fixture: new keys of",
+        "channel alone",
+        "orders nothing until",
+    ];
+    assert_says(signed(&cluster, &["config", "rotate", "--dry-run"]), 0, &steps);
+    let unsigned = [
+        "lacks signatures of OrdererMSP",
+        "nothing was submitted",
+        "--output",
+    ];
+    assert_says(ordain(&cluster, &["config", "rotate", "--yes"]), 1, &unsigned);
+    let config = cluster.config_block(0).await;
+    assert_eq!(
+        config.header,
+        cluster.genesis().header,
+        "nothing is changed so far"
+    );
+
+    assert_says(signed(&cluster, &["config", "rotate", "--yes"]), 0, &[]);
+    assert_rotated(&cluster).await;
+    load.goes_on(GOES_ON).await;
+    load.stop().await;
+    cluster.stop(&[2]);
+    cluster.members[2].node.start();
+    for (name, members) in small {
+        let signer = cluster.signer_of(&ChannelId::parse(name).expect("a name"));
+        for node in members {
+            cluster
+                .orders_through(*node, &signer, &tests::oracle::Oracle::default())
+                .await;
+        }
+    }
+    cluster.assert_converged(&all, &oracle).await;
+}
+
+pub(crate) async fn a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped() {
+    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let (all, oracle) = (cluster.all(), oracle());
+    let [first, second] = [0, 1].map(|node| address(&cluster, node));
+    let old = cluster.admin(0).keys().await.expect("an answer").tls;
+    cluster.members[0].install(&cluster.second_tls_files(0));
+    let refused = cluster.admin(0).switch_tls_keys(&old.expect("TLS")).await;
+    assert!(
+        matches!(refused, Err(AdminError::Refused { status: 409, .. })),
+        "{refused:?}"
+    );
+
+    // With one node down, no other can be spared.
+    cluster.stop(&[2]);
+    let is_missed = |info: &client::participation::ChannelInfo| {
+        info.consensus.as_ref().is_some_and(|told| told.missing() == [3])
+    };
+    cluster.until_info(0, "node 2 is missed", is_missed).await;
+    let hasty = ["config", "rotate", &first, "--yes", "--timeout", "2s"];
+    assert_says(
+        signed(&cluster, &hasty),
+        1,
+        &["would lose its quorum", "run this command again"],
+    );
+    cluster.orders(&[0, 1], &oracle).await;
+    cluster.members[2].node.start();
+
+    // Where others must sign, the update goes round as a file. The node is then out until the command runs again.
+    let written = ["updates/fixture.pb", "ordain config sign"];
+    assert_says(
+        ordain(&cluster, &["config", "rotate", "--output", "updates"]),
+        0,
+        &written,
+    );
+    assert_says(
+        signed(&cluster, &["config", "sign", "updates/fixture.pb"]),
+        0,
+        &[],
+    );
+    let is_complete = |info: &client::participation::ChannelInfo| {
+        info.consensus.as_ref().is_some_and(|told| told.active.len() == 3)
+    };
+    cluster.until_info(1, "all are active", is_complete).await;
+    let submit = [
+        "config",
+        "submit",
+        "updates/fixture.pb",
+        "--yes",
+        "--orderer",
+        &second,
+    ];
+    assert_says(ordain(&cluster, &submit), 0, &[]);
+    cluster.until_follower(0).await;
+    cluster.members[1].install(&cluster.second_tls_files(1));
+    let said = assert_says(signed(&cluster, &["config", "rotate", "--yes"]), 0, &[&second]);
+    assert!(
+        said.starts_with(&first),
+        "the one that is out comes first:\n{said}"
+    );
+
+    // A node that was restarted with its new files too early.
+    cluster.stop(&[2]);
+    cluster.members[2].install(&cluster.second_tls_files(2));
+    cluster.members[2].node.start();
+    cluster.until_follower(2).await;
+    assert_says(
+        signed(&cluster, &["config", "rotate", "--yes"]),
+        0,
+        &["uses these keys already"],
+    );
+    assert_rotated(&cluster).await;
+    cluster.assert_converged(&all, &oracle).await;
+}
+
+pub(crate) async fn bft_members_switch_tls_keys_while_they_run_and_are_restarted_for_enrolment_keys() {
+    let mut cluster = Cluster::start(&reloading(ClusterSpec::bft(4))).await;
+    let (all, oracle) = (cluster.all(), oracle());
+    cluster.orders(&all, &oracle).await;
+
+    cluster.members[0].install(&cluster.second_tls_files(0));
+    cluster.members[1].install(&cluster.second_tls_files(1));
+
+    let (own, new) = (cluster.node_msp(3), cluster.second_node_msp(3));
+    for folder in ["keystore", "signcerts"] {
+        replace_folder(&own.join(folder), &new.join(folder));
+    }
+    cluster.members[3]
+        .node
+        .wait_for("BFT channels know this node by the old one", PATIENCE);
+    let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
+    let mut rotate = signed(&cluster, &["config", "rotate", "--yes"]);
+    let mut rotate = rotate.stdout(Stdio::piped()).spawn().expect("it runs");
+    let mut restarts = 0;
+    for line in BufReader::new(rotate.stdout.take().expect("a pipe")).lines() {
+        if line.expect("a line") == format!("{}: restart it now", address(&cluster, 3)) {
+            cluster.stop(&[3]);
+            cluster.members[3].node.start();
+            restarts += 1;
+        }
+    }
+    assert!(rotate.wait().expect("it ends").success());
+    assert_eq!(restarts, 1);
+    assert_rotated(&cluster).await;
+    load.goes_on(GOES_ON).await;
+    load.stop().await;
+    // All that have new keys are needed for the quorum.
+    cluster.stop(&[2]);
+    cluster.assert_converged(&[0, 1, 3], &oracle).await;
+}
+
+fn replace_folder(old: &Path, new: &Path) {
+    fs::remove_dir_all(old).expect("a folder");
+    fs::rename(new, old).expect("a folder");
+}

@@ -1,0 +1,215 @@
+//! `ordain config rotate`
+//!
+//! ```text
+//! ask all nodes ─▶ check all updates ─▶ confirm ─▶ for each node:
+//!                                        its channels can spare it ─▶ update each ─▶ it switches keys ─▶ it orders again
+//! ```
+//!
+//! Each step follows from what the nodes say at that moment, so the command keeps no state and can be repeated.
+
+mod node;
+mod update;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use client::connection_file::ConnectionFile;
+
+use super::signers::SignAs;
+use super::task;
+use crate::connect::NodeArgs;
+use crate::{Failure, admin_tls, output, prompt};
+use node::Node;
+use update::Update;
+
+/// Put the new keys of nodes into all their channels, one node after the other.
+///
+/// First put the renewed certificates and keys in place of the old ones, while the nodes run: they go on with the old keys. For each
+/// node the command waits until its channels can do without it, updates their configs, has it switch to the new TLS keys, and waits
+/// until it orders again. No restart is needed, except for a new enrolment key on a BFT channel: the command then asks for one.
+///
+/// If it is broken off, run it again. The connection file must name the nodes' admin listeners, and its identity must be allowed to
+/// read and write all their channels, as one of an orderer organisation is (--msp, --msp-id).
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Examples:
+  ordain config rotate -c connection.json --sign-as admin/msp --dry-run
+  ordain config rotate -c connection.json --sign-as admin/msp
+
+  One node, where other organisations must sign too:
+    ordain config rotate orderer0.example.com:7050 -c connection.json --sign-as admin/msp --output updates")]
+pub(super) struct Args {
+    /// Nodes, by their addresses in the connection file [default: all with an admin listener].
+    #[arg(value_name = "HOST:PORT")]
+    nodes: Vec<String>,
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the
+    /// identity of the connection file].
+    #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
+    sign_as: Vec<SignAs>,
+    /// Write the updates for the next node into this folder for others to sign, and submit nothing.
+    #[arg(long, value_name = "DIR", help_heading = "Signing")]
+    output: Option<PathBuf>,
+    /// Show the steps and exit.
+    #[arg(long, conflicts_with_all = ["output", "yes"])]
+    dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(short, long)]
+    yes: bool,
+    /// How long to wait for each step.
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = crate::genesis::duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    connection: NodeArgs,
+}
+
+/// What all steps work with.
+struct Rotation {
+    file: ConnectionFile,
+    sign_as: Vec<SignAs>,
+    timeout: Duration,
+}
+
+impl Args {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let submits = !self.dry_run && self.output.is_none();
+        if submits {
+            let instead = "give --yes to rotate without confirmation, or --dry-run to see the steps";
+            prompt::require_terminal(self.yes, "rotate", instead)?;
+        }
+        let mut file = self.connection.resolve(None)?;
+        file.admin_tls = admin_tls::of(&file, None).await?;
+        let rotation = Rotation {
+            file,
+            sign_as: self.sign_as,
+            timeout: self.timeout,
+        };
+        let (nodes, unasked) = rotation.survey(&self.nodes).await?;
+        match (nodes.first(), &self.output) {
+            (None, _) if unasked.is_empty() => {
+                eprintln!("nothing to rotate: the configs have the nodes' keys")
+            }
+            (None, _) => {}
+            (Some(first), Some(folder)) => rotation.write_updates(first, folder).await?,
+            (Some(_), None) => {
+                let is_signed = rotation.show_steps(&nodes).await?;
+                if submits {
+                    require_signatures(is_signed)?;
+                    if !self.yes {
+                        prompt::confirm("rotate these keys", "nothing was changed")?;
+                    }
+                    rotation.rotate_all(&nodes).await?;
+                }
+            }
+        }
+        if unasked.is_empty() {
+            return Ok(());
+        }
+        let text = format!("the keys of {} were not looked at", unasked.join(", "));
+        Err(Failure::new(text).hint("see the warnings above, and run this command again"))
+    }
+}
+
+fn require_signatures(is_signed: bool) -> Result<(), Failure> {
+    if is_signed {
+        return Ok(());
+    }
+    Err(Failure::new("signatures are missing, so nothing was submitted")
+        .hint("add them with --sign-as, or write the updates to a folder with --output DIR and let others sign them"))
+}
+
+impl Rotation {
+    /// The nodes with something to do, in the order for it; and those that did not say.
+    async fn survey(&self, named: &[String]) -> Result<(Vec<Node>, Vec<String>), Failure> {
+        let (mut nodes, mut unasked) = (Vec::new(), Vec::new());
+        for (address, admin) in node::admins(&self.file, named)? {
+            match Node::ask(address.clone(), admin, &self.file).await {
+                Ok(node) => nodes.extend(node.has_work().then_some(node)),
+                Err(failure) => {
+                    let next = failure.next().map(|next| format!("; {next}"));
+                    output::warn(&[format!("{address}: {failure}{}", next.unwrap_or_default())]);
+                    unasked.push(address);
+                }
+            }
+        }
+        nodes.sort_by_key(Node::turn);
+        Ok((nodes, unasked))
+    }
+
+    /// Makes and checks every update, so that none is submitted if a later one would be refused. Returns whether all have the
+    /// signatures that they need.
+    async fn show_steps(&self, nodes: &[Node]) -> Result<bool, Failure> {
+        let mut is_signed = true;
+        for node in nodes {
+            output::line(&node.address)?;
+            for channel in node.outdated() {
+                let Some(update) = Update::prepare(self, node, channel).await? else {
+                    continue;
+                };
+                is_signed &= update.missing_signers.is_none();
+                output::line(format!("  {}", update.describe(channel)))?;
+            }
+            output::line(format!("  {}", node.last_step()))?;
+        }
+        Ok(is_signed)
+    }
+
+    async fn rotate_all(&self, nodes: &[Node]) -> Result<(), Failure> {
+        for node in nodes {
+            self.rotate(node).await.map_err(|failure| {
+                let again = "run this command again: it goes on where it stopped";
+                let next = failure
+                    .next()
+                    .map_or(again.to_owned(), |next| format!("{next}. Then {again}"));
+                failure.hint(next)
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn rotate(&self, node: &Node) -> Result<(), Failure> {
+        let address = &node.address;
+        let mut outdated = Vec::new();
+        for channel in node.outdated() {
+            outdated.extend(Update::prepare(self, node, channel).await?.map(|_| channel));
+        }
+        node.wait_until_spared(&outdated, self.timeout).await?;
+        for channel in outdated {
+            // Made anew, since the config may have changed during the wait.
+            if let Some(update) = Update::prepare(self, node, channel).await? {
+                update.submit(node, channel, self.timeout).await?;
+                output::line(format!(
+                    "{address}: the config of {} has its new keys",
+                    channel.keys.name
+                ))?;
+            }
+        }
+        node.switch_keys().await?;
+        node.wait_until_back(self.timeout).await?;
+        output::line(format!("{address}: takes part in its channels with the new keys"))
+    }
+
+    /// Only one node's: each update is for one version of a config.
+    async fn write_updates(&self, node: &Node, folder: &Path) -> Result<(), Failure> {
+        let mut is_written = false;
+        for channel in node.outdated() {
+            let Some(update) = Update::prepare(self, node, channel).await? else {
+                continue;
+            };
+            std::fs::create_dir_all(folder).map_err(|error| Failure::file(folder, &error))?;
+            let path = folder.join(format!("{}.pb", update.envelope.channel()));
+            task::write(&path, &update.envelope, &update.session)?;
+            output::line(format!("{}: {}", path.display(), update.describe(channel)))?;
+            is_written = true;
+        }
+        let (address, folder) = (&node.address, folder.display());
+        if is_written {
+            eprintln!(
+                "next, for each file in {folder}: ordain config sign FILE --channel NAME, by the others. When all are signed, \
+                 and ordain status shows all nodes ready: ordain config submit FILE --channel NAME.\n\
+                 Then at once: ordain config rotate {address}. Until then that node may only follow these channels."
+            );
+        } else {
+            eprintln!("the configs have the new keys of {address}; next: ordain config rotate {address}");
+        }
+        Ok(())
+    }
+}

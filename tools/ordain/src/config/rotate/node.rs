@@ -1,0 +1,333 @@
+//! A node whose keys are rotated, as its admin listener shows it.
+
+use std::time::Duration;
+
+use client::connection::Target;
+use client::connection_file::{ConnectionFile, OrdererAddresses};
+use client::participation::keys::{ChannelKeys, KeyStatus};
+use client::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
+use configtx::identity::Certificate;
+use protos::ChannelId;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::connect::{NOTICE_DELAY, Wait};
+use crate::{Failure, output};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a node may take to say which keys it has.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
+
+pub(super) struct Node {
+    /// Its address in the connection file.
+    pub(super) address: String,
+    admin: AdminClient,
+    pub(super) keys: KeyStatus,
+    /// Those of which it is a consenter; last those that cannot order without it.
+    channels: Vec<Channel>,
+}
+
+pub(super) struct Channel {
+    pub(super) id: ChannelId,
+    pub(super) keys: ChannelKeys,
+    /// None if the node did not take part when it was first asked.
+    consensus: Option<Consensus>,
+}
+
+impl Channel {
+    /// Whether it orders nothing while the node is out.
+    pub(super) fn needs_node(&self) -> bool {
+        let consensus = self.consensus.as_ref();
+        consensus.is_some_and(|consensus| consensus.members.len() <= consensus.quorum())
+    }
+}
+
+/// Address and admin listener of the `named` nodes, or of all that have one.
+pub(super) fn admins(file: &ConnectionFile, named: &[String]) -> Result<Vec<(String, AdminClient)>, Failure> {
+    let is =
+        |node: &OrdererAddresses, name: &String| node.address == *name || node.admin.as_ref() == Some(name);
+    let mut file = file.clone();
+    file.orderers.retain(|node| node.admin.is_some());
+    let hint = "give a connection file with -c that has address and admin for each node";
+    let is_unknown = |name: &&String| !file.orderers.iter().any(|node| is(node, name));
+    if let Some(name) = named.iter().find(is_unknown) {
+        return Err(Failure::usage(format!("the admin listener of {name} is not known")).hint(hint));
+    }
+    if file.orderers.is_empty() {
+        return Err(Failure::usage("no node with an admin listener is given").hint(hint));
+    }
+    file.orderers
+        .retain(|node| named.is_empty() || named.iter().any(|name| is(node, name)));
+    let admins = file.admins()?;
+    Ok(file
+        .orderers
+        .into_iter()
+        .map(|node| node.address)
+        .zip(admins)
+        .collect())
+}
+
+impl Node {
+    pub(super) async fn ask(
+        address: String,
+        admin: AdminClient,
+        file: &ConnectionFile,
+    ) -> Result<Self, Failure> {
+        let mut wait = Wait::at_most(Some(ANSWER_TIME_MAX));
+        let keys = match wait
+            .until(format!("an answer from {}", admin.url()), admin.keys())
+            .await?
+        {
+            Err(AdminError::Refused { status: 404, .. }) => {
+                let hint =
+                    "upgrade it, or use ordain config rotate-consenter-cert for each channel and restart it";
+                return Err(Failure::new("it is Fabric's orderer or an older Ordain").hint(hint));
+            }
+            answer => answer?,
+        };
+        let mut channels = Vec::new();
+        for channel in &keys.channels {
+            if channel.is_matched_by_address && !is_shown_at(&channel.address, &keys, file).await? {
+                continue;
+            }
+            let id = ChannelId::parse(&channel.name).map_err(Failure::new)?;
+            channels.push(Channel {
+                consensus: admin.info(&id).await?.consensus,
+                keys: channel.clone(),
+                id,
+            });
+        }
+        channels.sort_by_key(Channel::needs_node);
+        Ok(Self {
+            address,
+            admin,
+            keys,
+            channels,
+        })
+    }
+
+    /// The channels whose configs lack one of its keys.
+    pub(super) fn outdated(&self) -> impl Iterator<Item = &Channel> {
+        self.channels
+            .iter()
+            .filter(|channel| !channel.keys.outdated.is_empty())
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        self.keys.has_new_tls_key || self.keys.has_new_enrolment_key || self.outdated().next().is_some()
+    }
+
+    /// Sorts nodes. One that is out already comes first, since no other can be spared before it is back; leaders come last, so
+    /// that there are few elections.
+    pub(super) fn turn(&self) -> (bool, usize) {
+        let taking_part = || {
+            self.channels
+                .iter()
+                .filter_map(|channel| channel.consensus.as_ref())
+        };
+        let led = taking_part().filter(|consensus| consensus.leader == consensus.id);
+        (taking_part().count() == self.channels.len(), led.count())
+    }
+
+    /// What happens once the configs are updated.
+    pub(super) fn last_step(&self) -> &'static str {
+        if self.keys.has_new_enrolment_key {
+            "you restart it, for its new enrolment key"
+        } else if self.keys.has_new_tls_key {
+            "it switches to its new TLS keys while it runs"
+        } else {
+            "it uses these keys already"
+        }
+    }
+
+    /// Waits until a quorum of the others is up, or all of them where that is fewer: in the channels to be updated, and before a
+    /// restart in all.
+    pub(super) async fn wait_until_spared(
+        &self,
+        to_update: &[&Channel],
+        time_max: Duration,
+    ) -> Result<(), Failure> {
+        let all: Vec<_> = self.channels.iter().collect();
+        let channels = if self.keys.has_new_enrolment_key {
+            &all
+        } else {
+            to_update
+        };
+        let what = format!("the channels of {} to do without it", self.address);
+        wait_for(&what, time_max, async || self.check(channels, is_spared).await).await
+    }
+
+    /// A restart takes up new TLS keys as well.
+    pub(super) async fn switch_keys(&self) -> Result<(), Failure> {
+        if self.keys.has_new_enrolment_key {
+            return output::line(format!("{}: restart it now", self.address));
+        }
+        match self.keys.tls.as_ref().filter(|_| self.keys.has_new_tls_key) {
+            Some(tls) => Ok(self.admin.switch_tls_keys(tls).await?),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) async fn wait_until_back(&self, time_max: Duration) -> Result<(), Failure> {
+        let all: Vec<_> = self.channels.iter().collect();
+        let is_back = async || {
+            let keys = self.admin.keys().await.map_err(|error| error.to_string())?;
+            if keys.has_new_enrolment_key {
+                return Err("it was not restarted".to_owned());
+            }
+            if let Some(channel) = self.outdated().find(|channel| !is_up_to_date(&keys, channel)) {
+                return Err(format!("{}: it lacks the block with the new config", channel.id));
+            }
+            self.check(&all, takes_part).await
+        };
+        wait_for(&format!("{} to take part again", self.address), time_max, is_back).await
+    }
+
+    /// Whether the node has a config of `channel` with all its keys.
+    pub(super) async fn has_update(&self, channel: &Channel) -> bool {
+        self.admin
+            .keys()
+            .await
+            .is_ok_and(|keys| is_up_to_date(&keys, channel))
+    }
+
+    async fn check(
+        &self,
+        channels: &[&Channel],
+        check: fn(&ChannelInfo) -> Result<(), String>,
+    ) -> Result<(), String> {
+        for channel in channels {
+            let info = self
+                .admin
+                .info(&channel.id)
+                .await
+                .map_err(|error| error.to_string());
+            let checked = info.and_then(|info| check(&info));
+            checked.map_err(|reason| format!("{}: {reason}", channel.id))?;
+        }
+        Ok(())
+    }
+}
+
+fn is_up_to_date(keys: &KeyStatus, channel: &Channel) -> bool {
+    let mut channels = keys.channels.iter();
+    channels.any(|one| one.name == channel.keys.name && one.outdated.is_empty())
+}
+
+/// Whether it is this node that listens at a consenter's address. With wildcard certificates, host and port fit other nodes too.
+async fn is_shown_at(address: &str, keys: &KeyStatus, file: &ConnectionFile) -> Result<bool, Failure> {
+    let target = Target {
+        address: address.parse().map_err(Failure::new)?,
+        tls: file.targets()?.remove(0).tls,
+    };
+    let connection = target.connect().await.map_err(|error| {
+        Failure::new(format!(
+            "cannot tell whether it is the consenter {address}: {error}"
+        ))
+        .hint("if it is, use ordain config rotate-consenter-cert for each of its channels")
+    })?;
+    let own = keys.server_in_use.as_ref();
+    let own = own.and_then(|pem| Certificate::from_pem(pem.as_bytes()).ok());
+    Ok(own.is_some_and(|own| connection.server_certificate() == Some(own.der())))
+}
+
+/// A channel in which the node takes no part loses nothing.
+fn is_spared(info: &ChannelInfo) -> Result<(), String> {
+    let Some(consensus) = &info.consensus else {
+        return Ok(());
+    };
+    if consensus.leader == 0 {
+        return Err("it has no leader".to_owned());
+    }
+    let others = consensus.members.iter().filter(|id| **id != consensus.id);
+    let (up, down): (Vec<u64>, Vec<u64>) = others.partition(|id| consensus.active.contains(id));
+    if up.len() >= consensus.quorum() || down.is_empty() {
+        return Ok(());
+    }
+    let down: Vec<_> = down.into_iter().map(|id| consensus.name(id)).collect();
+    Err(format!(
+        "it would lose its quorum while {} is not active",
+        down.join(", ")
+    ))
+}
+
+fn takes_part(info: &ChannelInfo) -> Result<(), String> {
+    let Some(consensus) = &info.consensus else {
+        let state = format!("it is {} and {}", info.consensus_relation, info.status);
+        return Err(info.reason.clone().unwrap_or(state));
+    };
+    let is_heard = consensus.leader == consensus.id || consensus.active.contains(&consensus.id);
+    if info.is_ordering() && consensus.leader != 0 && is_heard {
+        return Ok(());
+    }
+    let trouble = consensus.trouble.as_ref().or(info.reason.as_ref());
+    Err(trouble.map_or_else(|| "no leader has heard from it yet".to_owned(), Clone::clone))
+}
+
+/// Repeats `check` until it succeeds. If that takes long, prints why it does not.
+pub(super) async fn wait_for(
+    what: &str,
+    time_max: Duration,
+    check: impl AsyncFn() -> Result<(), String>,
+) -> Result<(), Failure> {
+    let began = Instant::now();
+    let mut reason = "no answer".to_owned();
+    let polling = async {
+        let mut is_reported = false;
+        while let Err(found) = check().await {
+            if began.elapsed() > NOTICE_DELAY && (!is_reported || found != reason) {
+                eprintln!("waiting for {what}: {found}");
+                is_reported = true;
+            }
+            reason = found;
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let ended = timeout(time_max, polling).await;
+    ended.map_err(|_| {
+        Failure::new(format!("waited {time_max:?} for {what}: {reason}"))
+            .hint("ordain doctor says what is wrong with the nodes")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn info(kind: &str, members: u64, leader: u64, active: &[u64]) -> ChannelInfo {
+        let members: Vec<_> = (1..=members).collect();
+        let consensus =
+            json!({"type": kind, "id": 1, "leader": leader, "term": 1, "members": members, "active": active});
+        let info = json!({
+            "name": "ch", "url": "", "consensusRelation": "consenter", "status": "active", "height": 1, "consensus": consensus,
+        });
+        serde_json::from_value(info).unwrap()
+    }
+
+    #[test]
+    fn a_node_is_spared_if_a_quorum_of_the_others_is_up_or_all_of_them() {
+        for (kind, members, leader, active, expected) in [
+            ("etcdraft", 1, 1, &[][..], true),
+            ("etcdraft", 2, 1, &[1, 2], true),
+            ("etcdraft", 3, 2, &[1, 2, 3], true),
+            ("etcdraft", 3, 2, &[1, 2], false),
+            ("etcdraft", 3, 0, &[1, 2, 3], false),
+            ("etcdraft", 5, 2, &[1, 2, 3, 4], true),
+            ("etcdraft", 5, 2, &[1, 2, 3], false),
+            ("BFT", 4, 2, &[1, 2, 3, 4], true),
+            ("BFT", 4, 2, &[1, 2, 3], false),
+            ("BFT", 7, 2, &[1, 2, 3, 4, 5], false),
+        ] {
+            let found = is_spared(&info(kind, members, leader, active));
+            assert_eq!(found.is_ok(), expected, "{kind} {members} {active:?}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn a_node_is_back_once_a_leader_has_heard_from_it() {
+        assert!(takes_part(&info("etcdraft", 3, 0, &[])).is_err());
+        assert!(takes_part(&info("etcdraft", 3, 2, &[2, 3])).is_err());
+        assert_eq!(takes_part(&info("etcdraft", 3, 2, &[1, 2, 3])), Ok(()));
+    }
+}

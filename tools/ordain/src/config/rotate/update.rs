@@ -1,0 +1,214 @@
+//! The config update that gives one channel the new keys of one node.
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use client::config_edit::bft_consenter::{self, Enrolment};
+use client::config_edit::consenter::{TlsChange, rotate_certificates};
+use client::config_update::UpdateEnvelope;
+use client::connection::Address;
+use client::participation::keys::{CertificateKind, ChannelKeys, KeyStatus};
+use configtx::Bundle;
+use configtx::identity::TlsAuthorities;
+use prost::Message as _;
+use protos::ConfigSeq;
+use protos::wire::common::Config;
+use protos::wire::msp::SerializedIdentity;
+
+use super::super::edits::check_names;
+use super::super::report::Report;
+use super::super::send::SendArgs;
+use super::super::session::Session;
+use super::super::{signers, task};
+use super::Rotation;
+use super::node::{Channel, Node, wait_for};
+use crate::Failure;
+
+pub(super) struct Update {
+    pub(super) session: Session,
+    pub(super) envelope: UpdateEnvelope,
+    /// Whose signatures could complete it; none if it has enough.
+    pub(super) missing_signers: Option<String>,
+    /// Of the config that it changes.
+    sequence: ConfigSeq,
+}
+
+impl Update {
+    /// Computes and signs it; none if the channel has the keys already, and the node has not seen that yet.
+    pub(super) async fn prepare(
+        rotation: &Rotation,
+        node: &Node,
+        channel: &Channel,
+    ) -> Result<Option<Self>, Failure> {
+        let prepared = Self::compute(rotation, node, channel).await;
+        prepared.map_err(|failure| {
+            let message = format!("{}, channel {}: {failure}", node.address, channel.id);
+            failure.with_message(message)
+        })
+    }
+
+    async fn compute(rotation: &Rotation, node: &Node, channel: &Channel) -> Result<Option<Self>, Failure> {
+        let mut file = rotation.file.clone();
+        file.channel = channel.id.to_string();
+        // The node itself stops serving the channel with this update.
+        file.orderers.sort_by_key(|one| one.address == node.address);
+        let session = Session::of_file(file).await?;
+        let current = session.config().await?.bundle;
+        let edited = edit(&current, &node.keys, &channel.keys)?;
+        let Some(mut envelope) = task::compute(&current, &edited)? else {
+            return Ok(None);
+        };
+        signers::sign(
+            &mut envelope,
+            &task::identities(&rotation.sign_as, &session, &current)?,
+        );
+        Ok(Some(Self {
+            missing_signers: Report::new(&current, &envelope)?.missing_signers(),
+            sequence: current.sequence(),
+            session,
+            envelope,
+        }))
+    }
+
+    pub(super) fn describe(&self, channel: &Channel) -> String {
+        let name = |kind: &CertificateKind| match kind {
+            CertificateKind::Server => "TLS server",
+            CertificateKind::Client => "TLS client",
+            _ => "enrolment",
+        };
+        let kinds: Vec<_> = channel.keys.outdated.iter().map(name).collect();
+        let (id, address) = (&channel.id, &channel.keys.address);
+        let mut parts = vec![format!(
+            "channel {id}: new keys of {address} ({})",
+            kinds.join(", ")
+        )];
+        if channel.needs_node() {
+            parts.push("with so few consenters it orders nothing until the node is back".to_owned());
+        }
+        let missing = self.missing_signers.as_ref();
+        parts.extend(missing.map(|signers| format!("lacks signatures of {signers}")));
+        parts.join("; ")
+    }
+
+    /// Submits it, and waits until it is in force.
+    pub(super) async fn submit(
+        &self,
+        node: &Node,
+        channel: &Channel,
+        time_max: Duration,
+    ) -> Result<(), Failure> {
+        let send = SendArgs::without_waiting(time_max);
+        send.send(&self.session, self.sequence, &self.envelope).await?;
+        // The node may miss the block, since the others refuse it from then on; or it is the only one that can be asked.
+        let is_in_force = async || {
+            let is_changed = |config: &Bundle| {
+                let edited = edit(config, &node.keys, &channel.keys);
+                edited.is_ok_and(|edited| edited == *config.config())
+            };
+            let is_in_force = node.has_update(channel).await
+                || self
+                    .session
+                    .config()
+                    .await
+                    .is_ok_and(|config| is_changed(&config.bundle));
+            is_in_force
+                .then_some(())
+                .ok_or_else(|| "it is in no block yet".to_owned())
+        };
+        wait_for(&format!("the update of {}", channel.id), time_max, is_in_force).await
+    }
+}
+
+fn edit(current: &Bundle, keys: &KeyStatus, channel: &ChannelKeys) -> Result<Config, Failure> {
+    let address: Address = channel.address.parse().map_err(Failure::new)?;
+    let if_outdated = |kind, pem: &str| {
+        let is_outdated = channel.outdated.contains(&kind);
+        is_outdated.then(|| Bytes::copy_from_slice(pem.as_bytes()))
+    };
+    let tls = keys.tls.as_ref();
+    let tls = TlsChange {
+        client: tls.and_then(|tls| if_outdated(CertificateKind::Client, &tls.client)),
+        server: tls.and_then(|tls| if_outdated(CertificateKind::Server, &tls.server)),
+    };
+    check_tls(current, &tls, &address)?;
+    let config = current.config().clone();
+    let Some(certificate) = if_outdated(CertificateKind::Enrolment, &keys.enrolment) else {
+        return Ok(rotate_certificates(config, &address, &tls)?);
+    };
+    let enrolment = Enrolment {
+        msp_id: keys.msp_id.clone(),
+        certificate,
+    };
+    check_enrolment(current, &enrolment)?;
+    Ok(bft_consenter::replace(
+        config,
+        &address,
+        &address,
+        &tls,
+        Some(&enrolment),
+    )?)
+}
+
+/// The nodes of a BFT channel would take any certificate into the config, and then refuse the node that shows it.
+fn check_tls(current: &Bundle, tls: &TlsChange, address: &Address) -> Result<(), Failure> {
+    let organisations = current.orderer().organizations.values();
+    let authorities = TlsAuthorities::new(organisations.filter_map(|org| current.msps().msp(&org.msp_id)));
+    for pem in tls.server.iter().chain(&tls.client) {
+        authorities.check(pem, SystemTime::now()).map_err(not_accepted)?;
+    }
+    tls.server
+        .as_ref()
+        .map_or(Ok(()), |server| check_names(server, address))
+}
+
+fn check_enrolment(current: &Bundle, enrolment: &Enrolment) -> Result<(), Failure> {
+    let identity = SerializedIdentity {
+        mspid: enrolment.msp_id.clone(),
+        id_bytes: enrolment.certificate.clone(),
+    };
+    let identity = current
+        .identify(&identity.encode_to_vec())
+        .map_err(not_accepted)?;
+    identity.validate().map_err(not_accepted)
+}
+
+fn not_accepted(error: impl std::fmt::Display) -> Failure {
+    Failure::new(format!("the other consenters would refuse the new certificate: {error}")).hint(
+        "it must be valid, and from an authority in the MSP of an orderer organisation: ordain config set-org-msp adds one",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use protos::wire::common::Block;
+
+    use super::*;
+
+    #[test]
+    fn certificates_of_an_authority_that_the_channel_lacks_are_refused() {
+        let read = |path: String| {
+            let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors");
+            Bytes::from(std::fs::read(vectors.join(path)).unwrap())
+        };
+        let block = Block::decode(read("ecdsa/blocks/raft-three.block".to_owned())).unwrap();
+        let current = Bundle::from_block(&block).unwrap();
+        let msp_id = &current.orderer().organizations.values().next().unwrap().msp_id;
+        for (vectors, is_accepted) in [("ecdsa", true), ("ed25519", false)] {
+            let node = format!("{vectors}/crypto/ordererOrganizations/ord.vec.test/orderers/o1.ord.vec.test");
+            let tls = TlsChange {
+                client: None,
+                server: Some(read(format!("{node}/tls/server.crt"))),
+            };
+            let checked = check_tls(&current, &tls, &"o1.ord.vec.test:7050".parse().unwrap());
+            assert_eq!(checked.is_ok(), is_accepted, "{checked:?}");
+            let enrolment = Enrolment {
+                msp_id: msp_id.clone(),
+                certificate: read(format!("{node}/msp/signcerts/o1.ord.vec.test-cert.pem")),
+            };
+            let checked = check_enrolment(&current, &enrolment);
+            assert_eq!(checked.is_ok(), is_accepted, "{checked:?}");
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Joining a channel at a recent block. Only Ordain's nodes have this route.
+
+use std::fmt;
+use std::str::FromStr;
+
+use bytes::Bytes;
+use protos::BlockNumber;
+use protos::block::Hash;
+use reqwest::Method;
+
+use super::{AdminClient, AdminError, ChannelInfo, form};
+
+/// Takes the form of a join, and optionally the query `at=NUMBER@HASH`. It is a path of its own, since other nodes would ignore a
+/// parameter of the usual one and fetch all blocks.
+pub const JOIN_RECENT_PATH: &str = "/participation/v1/join-recent";
+
+/// A block that an operator vouches for: `NUMBER@HASH`, with the hash of its header in hex.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TrustedBlock {
+    /// Number of the block.
+    pub number: BlockNumber,
+    /// Hash of its header.
+    pub hash: Hash,
+}
+
+/// The text names no block with its hash.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected NUMBER@HASH, with the hash of the block's header in 64 hexadecimal digits")]
+#[non_exhaustive]
+pub struct InvalidTrustedBlock;
+
+impl FromStr for TrustedBlock {
+    type Err = InvalidTrustedBlock;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (number, digits) = text.split_once('@').ok_or(InvalidTrustedBlock)?;
+        let number = BlockNumber(number.parse().map_err(|_| InvalidTrustedBlock)?);
+        let mut hash = Hash::default();
+        if digits.len() != 2 * hash.len() || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+            return Err(InvalidTrustedBlock);
+        }
+        for (at, byte) in hash.iter_mut().enumerate() {
+            *byte = u8::from_str_radix(&digits[2 * at..][..2], 16).map_err(|_| InvalidTrustedBlock)?;
+        }
+        Ok(Self { number, hash })
+    }
+}
+
+impl fmt::Display for TrustedBlock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@", self.number.0)?;
+        self.hash.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl AdminClient {
+    /// Like [`join`](Self::join), but the node's ledger begins at the channel's newest block, or at `at`. Returns when the node
+    /// has verified that block and stored it.
+    pub async fn join_recent(
+        &self,
+        config_block: Bytes,
+        at: Option<TrustedBlock>,
+    ) -> Result<ChannelInfo, AdminError> {
+        let query = at.map(|at| format!("?at={at}")).unwrap_or_default();
+        let request = self.request(Method::POST, &format!("{JOIN_RECENT_PATH}{query}"));
+        self.json(request.multipart(form("config-block", "config.block", config_block)))
+            .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trusted_block_is_a_number_and_a_whole_hash() {
+        let text = format!("7@{}", "0a".repeat(32));
+        let block: TrustedBlock = text.parse().unwrap();
+        assert_eq!((block.number, block.hash), (BlockNumber(7), [10; 32]));
+        assert_eq!(block.to_string(), text);
+        let with_hash = |digits: &str| format!("7@{}", digits.repeat(32));
+        for wrong in ["7", "7@0a", &text[1..], &with_hash("+a"), &with_hash("ä")] {
+            assert_eq!(wrong.parse::<TrustedBlock>(), Err(InvalidTrustedBlock), "{wrong}");
+        }
+    }
+}
