@@ -123,6 +123,7 @@ const REMOTE: [&str; 18] = [
     "channel join --block there --timeout 1s",
     "channel remove mych --yes",
     "channel fetch mych newest",
+    "channel prune mych --older-than 30d",
     "config fetch",
     "config fetch --block --format protobuf",
     "config set-batch --max-messages 5 --yes",

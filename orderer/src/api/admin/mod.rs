@@ -13,6 +13,7 @@
 //! | [`routes`] | paths, methods, the order of checks |
 //! | [`keys`] | the node's new keys, and the switch to them |
 //! | [`form`] | the multipart body of a join or an update |
+//! | `prune` | request and answer of a pruning |
 //! | [`reply`] | statuses, headers and JSON texts |
 //!
 //! Unlike the reference, a bad block id is answered once, and block id `-1` is refused.
@@ -22,6 +23,7 @@
 pub mod form;
 pub mod keys;
 pub mod participation;
+mod prune;
 pub mod registrar;
 pub mod reply;
 pub mod routes;
