@@ -21,6 +21,7 @@
 //! | [`shutdown`] | the order of stopping |
 //! | [`operations`] | health, readiness, logging spec, metrics and version over HTTP |
 //! | `reload`, [`tls_files`] | TLS files: reloading, and warnings |
+//! | `key_rotation` | new keys in the files, and the switch to them |
 //! | [`disk_guard`] | stops intake before a disk is full |
 //! | `hsm` | hands leadership over while the HSM fails |
 //! | [`expiry`] | warns of certificates that expire |
@@ -37,6 +38,7 @@ pub mod file_modes;
 pub mod foreign;
 mod gauges;
 mod hsm;
+mod key_rotation;
 mod listeners;
 pub mod local_msp;
 mod node;

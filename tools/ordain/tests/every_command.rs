@@ -129,6 +129,7 @@ const REMOTE: [&str; 18] = [
     "config set-batch --max-messages 5 --yes",
     "config set-options election_tick=12 --yes",
     "config maintenance on --dry-run",
+    "config rotate --dry-run",
     "find 0000000000000000000000000000000000000000000000000000000000000000",
 ];
 
