@@ -25,6 +25,16 @@ use state::wire::settlement::{LedgerState, Params, ShownSub, Signed, Sub};
 const PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// Stands for the organisation in the watcher's records of applications. No MSP id is empty.
+const APPLICATIONS: &str = "";
+
+impl crate::Payments {
+    /// The watcher of this agent, for payment channels of other protocols. Its clients cannot see or stop those of the member.
+    pub fn watcher_for_applications(&self) -> local::Watcher {
+        self.0.guards.own.of(APPLICATIONS)
+    }
+}
+
 /// What payments do while no remote guard answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WithoutGuard {

@@ -101,6 +101,7 @@ pub use restored::mark_restored;
 use routes::Current;
 use routes::registry::Locks;
 pub use routes::{Invoice, InvoiceError};
+pub use start::UnknownChannels;
 use state::account::{Account, AccountKey};
 use state::life::TaskGroup;
 use state::modules::settlement::states::Id;
@@ -177,6 +178,7 @@ struct Shared {
     links: Links,
     guards: Guards,
     terms: Terms,
+    unknown_channels: UnknownChannels,
     /// Accounts by the names in the settings, known after the first connection.
     partners: BTreeMap<String, tokio::sync::watch::Receiver<Option<Account>>>,
     handles: Mutex<BTreeMap<Id, Arc<ChannelHandle>>>,
@@ -233,6 +235,11 @@ pub struct Parts {
 impl Payments {
     /// Resumes all stored payment channels. To be called on a runtime.
     pub fn start(parts: Parts) -> Result<Self, StoreError> {
+        Self::start_with(parts, UnknownChannels::default())
+    }
+
+    /// The same with a choice of what becomes of payment channels without a record.
+    pub fn start_with(parts: Parts, unknown_channels: UnknownChannels) -> Result<Self, StoreError> {
         let received_log = ReceivedLog::open(parts.store.clone())?;
         let payments = Self(Arc::new(Shared {
             preimages: Preimages::open(parts.store.clone())?,
@@ -245,6 +252,7 @@ impl Payments {
             links: parts.links,
             guards: parts.guards,
             terms: parts.terms,
+            unknown_channels,
             partners: parts.partners,
             handles: Mutex::default(),
             accepting: Mutex::default(),

@@ -14,6 +14,17 @@ use state::modules::settlement::states::{channel_id, other};
 use state::store::StoreError;
 use state::wire::settlement::Params;
 
+/// What a member does with open payment channels of its account that it has no record of.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UnknownChannels {
+    /// It closes them: their records may be lost, as after a restore.
+    #[default]
+    Close,
+    /// They are another program's, which signs with the same key. The member neither closes nor guards them.
+    Leave,
+}
+
 impl Payments {
     /// Catches up with the ordering channel, then starts everything that depends on it.
     pub(super) async fn begin(self, heard: mpsc::Receiver<PeerEvent>) {
@@ -66,6 +77,11 @@ impl Payments {
         };
         let id = channel_id(&params);
         if self.handle(&id).is_ok() {
+            return Ok(());
+        }
+        if self.0.unknown_channels == UnknownChannels::Leave {
+            let id = hex::encode(&id);
+            tracing::info!("payment channel {id}: the agent has no record of it, and leaves it alone");
             return Ok(());
         }
         tracing::warn!(

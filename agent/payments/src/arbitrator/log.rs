@@ -6,7 +6,7 @@
 //! | `arb/{payment channel}locks` | [`CommitSet`]: the hash locks of the state that stands in the dispute |
 //! | `arb/{payment channel}open/{resolver}` | a contract that has not ended |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use prost::Message as _;
@@ -14,7 +14,6 @@ use prost::Message as _;
 use super::ArbitratorState;
 use super::resolver::ContractResolver;
 pub use crate::wire::arbitrator::CommitSet;
-use crate::wire::arbitrator::Contract;
 use state::fold::state::{Record, after_prefix};
 use state::fold::{Source as _, Writes};
 use state::modules::settlement::states::Id;
@@ -174,21 +173,6 @@ fn number(state: ArbitratorState) -> u8 {
 pub(super) fn on_record(store: &Store) -> Result<BTreeSet<Id>, LogError> {
     let records = scan(store, RECORDS)?;
     Ok(records.iter().filter_map(|(key, _)| id(key)).collect())
-}
-
-/// The open contracts of each payment channel that has a log.
-pub(super) fn all_contracts(store: &Store) -> Result<BTreeMap<Id, Vec<Contract>>, LogError> {
-    let mut logs = BTreeMap::<Id, Vec<_>>::new();
-    for (key, value) in scan(store, RECORDS)? {
-        let Some(id) = id(&key) else {
-            continue;
-        };
-        let contracts = logs.entry(id).or_default();
-        if key[RECORDS.len() + ID_BYTES..].starts_with(OPEN) {
-            contracts.push(Contract::decode(&value[..]).map_err(|_| LogError::Unreadable)?);
-        }
-    }
-    Ok(logs)
 }
 
 fn id(key: &[u8]) -> Option<Id> {

@@ -17,6 +17,8 @@
 //! | `resolver`, `submissions` | what is done about contracts, and sent |
 //! | `clock`, `times` | who is woken when |
 //! | `overview` | what is open, for people |
+//! | `history` | how payment channels have ended |
+//! | `extensions` | resolvers and logs of other programs |
 //!
 //! It does not talk to partners: preimages come from [`Preimages`], and [`Payments`] settles and cancels locks. Source:
 //! `docs/spec/services.md` §6.
@@ -25,6 +27,8 @@ mod channel;
 mod clock;
 mod contract;
 mod decisions;
+mod extensions;
+mod history;
 mod log;
 mod machine;
 mod overview;
@@ -38,7 +42,6 @@ mod watcher;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use parking_lot::Mutex;
@@ -55,9 +58,14 @@ use state::replica::Replica;
 use state::store::{Store, StoreError};
 use state::submit::Submitter;
 
+pub use crate::wire::arbitrator::{CloseKind, CloseTotals, ClosedChannel, ContractOutcome, ContractResult};
+/// For implementations of [`ContractResolver`] and [`ArbitratorLog`].
+pub use async_trait::async_trait;
 pub use clock::{Alarm, BeatStream};
 #[allow(deprecated, reason = "earlier names stay")]
 pub use contract::{ChannelStatus, Standing};
+pub use extensions::{DisputedChannel, Extensions, LogStorage, ResolverFactory};
+pub use history::{CLOSED_KEPT, CloseHistory};
 pub use log::{ArbitratorLog, CommitSet, LogError, StoreLog};
 pub use machine::ArbitratorState;
 pub use overview::OpenContract;
@@ -100,6 +108,10 @@ pub trait PaymentChannels: Send + Sync {
     async fn stop_signing(&self, id: &Id) -> Result<Arc<Family>, PaymentError>;
     /// Whether an incoming lock with this hash is in a state that may be enforced.
     fn has_incoming(&self, hash: &Hash) -> bool;
+    /// What people call the partner, for the history.
+    fn partner_name(&self, _id: &Id) -> Option<String> {
+        None
+    }
 }
 
 #[async_trait]
@@ -123,6 +135,10 @@ impl PaymentChannels for Payments {
     fn has_incoming(&self, hash: &Hash) -> bool {
         Self::has_incoming(self, hash)
     }
+
+    fn partner_name(&self, id: &Id) -> Option<String> {
+        Some(self.handle(id).ok()?.partner_name.clone())
+    }
 }
 
 #[derive(Clone)]
@@ -145,6 +161,8 @@ pub struct ChainArbitrator(Arc<Shared>);
 
 struct Shared {
     parts: Parts,
+    extensions: Extensions,
+    history: CloseHistory,
     clock: BeatStream,
     /// None if it is resolved but still listed by the member.
     channels: Mutex<BTreeMap<Id, Option<Handle>>>,
@@ -159,9 +177,16 @@ struct Handle {
 impl ChainArbitrator {
     /// Idle until [`start`](Self::start) is called.
     pub fn new(parts: Parts) -> Self {
+        Self::with_extensions(parts, Extensions::default())
+    }
+
+    /// The same with resolvers or logs of the program's own.
+    pub fn with_extensions(parts: Parts, extensions: Extensions) -> Self {
         let clock = BeatStream::new(parts.preimages.clone());
         Self(Arc::new(Shared {
+            history: CloseHistory::new(parts.store.clone(), CLOSED_KEPT),
             parts,
+            extensions,
             clock,
             channels: Mutex::default(),
         }))
@@ -181,7 +206,7 @@ impl ChainArbitrator {
         let telling = self.0.clock.clone().follow(parts.replica.clone(), position, next);
         parts.life.spawn(telling);
         let opened = parts.payments.opened();
-        for id in log::on_record(&parts.store)? {
+        for id in self.0.extensions.on_record(parts)? {
             self.oversee(id);
         }
         self.oversee_all();
@@ -268,7 +293,12 @@ impl ChainArbitrator {
             let resolved = channels.iter().filter(|(_, handle)| handle.is_none());
             resolved.map(|(id, _)| id.clone()).collect()
         };
-        overview::contracts(&self.0.parts, &resolved)
+        overview::contracts(&self.0.parts, &self.0.extensions, &resolved)
+    }
+
+    /// How payment channels have ended. A payment channel is there as resolved before [`CloseEvent::Resolved`] is told.
+    pub fn history(&self) -> &CloseHistory {
+        &self.0.history
     }
 
     /// Returns when the command and its direct effects are durable.

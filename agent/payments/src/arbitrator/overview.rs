@@ -1,13 +1,15 @@
 //! Open contracts of a member for display, with the remaining time and the next step.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use prost::Message as _;
+
 use super::contract::{Action, ChannelStatus, HashFacts, View};
 use super::decisions::{Decisions, newest};
-use super::log::all_contracts;
-use super::{ArbError, Parts};
+use super::extensions::{Extensions, custom_contract};
+use super::{ArbError, LogError, Parts};
 use crate::Family;
 use crate::preimages::Hash;
 use crate::wire::arbitrator::{Contract, ContractKind};
@@ -20,7 +22,8 @@ use state::wire::settlement::{Dispute, Lock, Part};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenContract {
     pub id: Id,
-    /// `balance`, `incoming` or `outgoing`; the last two are pending payments.
+    /// `balance`, `incoming` or `outgoing`; the last two are pending payments. `custom`, without asset and amount: a resolver
+    /// that the program has brought along.
     pub what: &'static str,
     pub asset: String,
     /// This member's balance, or the amount of a payment.
@@ -45,16 +48,42 @@ struct ChannelInput<'a> {
 }
 
 /// All contracts of a member, except for those of the `resolved` payment channels.
-pub(super) fn contracts(parts: &Parts, resolved: &BTreeSet<Id>) -> Result<Vec<OpenContract>, ArbError> {
-    let logs = all_contracts(&parts.store)?;
+pub(super) fn contracts(
+    parts: &Parts,
+    extensions: &Extensions,
+    resolved: &BTreeSet<Id>,
+) -> Result<Vec<OpenContract>, ArbError> {
+    let (mut logs, mut custom) = (BTreeMap::<Id, Vec<Contract>>::new(), Vec::new());
+    for id in extensions.on_record(parts)?.difference(resolved) {
+        let built_in = logs.entry(id.clone()).or_default();
+        for bytes in extensions.log(parts, id).fetch_unresolved_contracts()? {
+            match custom_contract(&bytes)? {
+                Some(_) => custom.push(custom_row(id)),
+                None => built_in.push(Contract::decode(&bytes[..]).map_err(|_| LogError::Unreadable)?),
+            }
+        }
+    }
     let mut ids: BTreeSet<_> = parts.payments.ids().into_iter().collect();
     ids.extend(logs.keys().cloned());
     ids.retain(|id| !resolved.contains(id));
     let found = parts.replica.read(|state| {
         let of = |id| ChannelInput::new(parts, state, id).contracts(logs.get(id));
-        ids.iter().flat_map(of).collect::<Vec<_>>()
+        ids.iter().flat_map(of).chain(custom).collect::<Vec<_>>()
     });
     Ok(found?)
+}
+
+fn custom_row(id: &Id) -> OpenContract {
+    OpenContract {
+        id: id.clone(),
+        what: "custom",
+        asset: String::new(),
+        amount: 0,
+        left: None,
+        next: "a resolver that the program has brought along ends it",
+        is_due: false,
+        is_urgent: false,
+    }
 }
 
 impl<'a> ChannelInput<'a> {
@@ -227,7 +256,7 @@ impl<'a> ChannelInput<'a> {
 }
 
 /// A member's share of each asset, including sub-channels. None if it was paid out.
-fn shares(dispute: &Dispute, part: Part) -> Option<Vec<u64>> {
+pub(super) fn shares(dispute: &Dispute, part: Part) -> Option<Vec<u64>> {
     let ledger = dispute.ledger.as_ref().filter(|_| !dispute.paid)?;
     let mut shares = ledger.balances.as_ref()?.of(part).clone();
     for sub in &ledger.subs {

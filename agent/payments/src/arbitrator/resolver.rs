@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use super::clock::BeatStream;
 use super::contract::{Action, HashFacts};
+use super::extensions::{Extensions, Origin};
 use super::log::{ArbitratorLog, LogError};
 use super::times::BACKOFF;
 use super::{PaymentChannels, StateReader};
@@ -38,7 +39,7 @@ pub trait ContractResolver: Send + Sync {
     fn resolver_key(&self) -> Vec<u8>;
     /// Whether the contract is resolved.
     fn is_resolved(&self) -> bool;
-    /// Encodes the resolver for [`decode_resolver`].
+    /// Encodes the resolver for [`decode_resolver`], or for the [`ResolverFactory`](super::ResolverFactory) that has made it.
     fn encode(&self) -> Vec<u8>;
     /// Runs until the contract is resolved. `Some`: the resolver that takes over.
     async fn resolve(&mut self, ct: Ct) -> Result<Option<Box<dyn ContractResolver>>, ResolverError>;
@@ -62,7 +63,11 @@ pub struct ResolverKit {
 
 /// Stores the progress of a resolver. Cheap to clone.
 #[derive(Clone)]
-pub struct Checkpoint(Arc<dyn ArbitratorLog>);
+pub struct Checkpoint {
+    log: Arc<dyn ArbitratorLog>,
+    /// None for the built-in resolvers.
+    origin: Option<Arc<Origin>>,
+}
 
 /// Why a contract is not resolved yet. The resolver is tried again.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -82,16 +87,29 @@ pub enum ResolverError {
 
 impl Checkpoint {
     pub fn new(log: Arc<dyn ArbitratorLog>) -> Self {
-        Self(log)
+        Self { log, origin: None }
+    }
+
+    /// The same for the resolvers of a factory.
+    pub(super) fn of(&self, origin: Origin) -> Self {
+        Self {
+            log: Arc::clone(&self.log),
+            origin: Some(Arc::new(origin)),
+        }
     }
 
     /// Stores the current encoding of a resolver.
     pub async fn write(&self, resolver: &dyn ContractResolver) -> Result<(), LogError> {
-        self.0.swap_contract(&resolver.resolver_key(), resolver).await
+        let wrapped = self.origin.as_ref().map(|origin| origin.wrap(resolver));
+        let resolver = match &wrapped {
+            Some(wrapped) => &**wrapped,
+            None => resolver,
+        };
+        self.log.swap_contract(&resolver.resolver_key(), resolver).await
     }
 }
 
-/// The resolver of a contract that is in a log.
+/// The built-in resolver of a contract that is in a log.
 pub fn decode_resolver(bytes: &[u8], kit: ResolverKit) -> Result<Box<dyn ContractResolver>, LogError> {
     let contract = Contract::decode(bytes).map_err(|_| LogError::Unreadable)?;
     Ok(Box::new(Resolver::new(contract, kit)))
@@ -217,11 +235,11 @@ impl ContractResolver for Resolver {
 
 /// Resolves a contract of the payment channel `id` and removes it from the log. Returns earlier only if `ct` is
 /// cancelled.
-pub(super) async fn drive(id: Id, mut contract: Vec<u8>, kit: ResolverKit, ct: Ct) {
+pub(super) async fn drive(id: Id, mut contract: Vec<u8>, kit: ResolverKit, extensions: Extensions, ct: Ct) {
     let mut backoff = BACKOFF;
     let id = hex::encode(id);
     loop {
-        let resolving = AssertUnwindSafe(resolve(&contract, &kit, &ct)).catch_unwind();
+        let resolving = AssertUnwindSafe(resolve(&contract, &kit, &extensions, &ct)).catch_unwind();
         match resolving.await {
             Ok(Ok((key, next))) => {
                 // Retried until stored, so the old resolver never runs again.
@@ -253,8 +271,13 @@ pub(super) async fn drive(id: Id, mut contract: Vec<u8>, kit: ResolverKit, ct: C
 type Resolved = (Vec<u8>, Option<Box<dyn ContractResolver>>);
 
 /// Returns the key of the contract, and the resolver that takes over.
-async fn resolve(contract: &[u8], kit: &ResolverKit, ct: &Ct) -> Result<Resolved, ResolverError> {
-    let mut resolver = decode_resolver(contract, kit.clone())?;
+async fn resolve(
+    contract: &[u8],
+    kit: &ResolverKit,
+    extensions: &Extensions,
+    ct: &Ct,
+) -> Result<Resolved, ResolverError> {
+    let mut resolver = extensions.decode(contract, kit)?;
     let next = resolver.resolve(ct.clone()).await?;
     Ok((resolver.resolver_key(), next))
 }

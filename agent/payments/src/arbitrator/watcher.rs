@@ -77,7 +77,8 @@ pub(super) struct Findings {
     pub(super) dispute: Option<Dispute>,
     /// Version of the first registered state.
     pub(super) first_shown: Option<u64>,
-    paid: Balances,
+    /// Empty until the balances are paid out.
+    pub(super) paid: Balances,
 }
 
 /// Watches one payment channel until it is paid out.

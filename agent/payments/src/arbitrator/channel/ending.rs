@@ -12,7 +12,7 @@ use crate::arbitrator::log::CommitSet;
 use crate::arbitrator::machine::Stage;
 use crate::arbitrator::resolver::{Checkpoint, ContractResolver, Resolver, ResolverKit, drive};
 use crate::arbitrator::watcher::{CloseEvent, Findings};
-use crate::arbitrator::{ArbError, ArbitratorState, StateReader};
+use crate::arbitrator::{ArbError, ArbitratorState, DisputedChannel, StateReader};
 use crate::watch::duties::is_older;
 use state::modules::settlement::states::CLOSE;
 use state::wire::settlement::settlement_message::Kind;
@@ -45,9 +45,8 @@ impl ChannelArbitrator {
 
     /// Logs the contracts of the registered state.
     pub(super) async fn log_close(&mut self, seen: &Findings) -> Result<(), ArbError> {
-        let params = seen.params.as_ref();
-        let part = params.and_then(|params| self.watcher.part(params));
-        let part = part.ok_or(ArbError::Unknown)?;
+        let params = seen.params.as_ref().ok_or(ArbError::Unknown)?;
+        let part = self.watcher.part(params).ok_or(ArbError::Unknown)?;
         let mut others = self.log.fetch_commit_set()?.unwrap_or_default().locks;
         let mut breach = None;
         if let Some(family) = self.family() {
@@ -65,7 +64,14 @@ impl ChannelArbitrator {
             let resolver = Resolver::new(contract, kit.clone());
             Box::new(resolver) as Box<dyn ContractResolver>
         });
-        let resolvers: Vec<_> = resolvers.collect();
+        let mut resolvers: Vec<_> = resolvers.collect();
+        let dispute = DisputedChannel {
+            id: &self.id,
+            params,
+            part,
+            state: &seen.ledger,
+        };
+        resolvers.extend(self.shared.extensions.resolvers(&dispute, &kit));
         let locks = CommitSet {
             version: seen.ledger.version,
             locks: seen.ledger.locks.clone(),
@@ -81,7 +87,14 @@ impl ChannelArbitrator {
     pub(super) async fn drive_contracts(&mut self) -> Result<(), ArbError> {
         self.resolvers.shutdown().await;
         for contract in self.log.fetch_unresolved_contracts()? {
-            let driving = drive(self.id.clone(), contract, self.kit(), self.over.clone());
+            let extensions = self.shared.extensions.clone();
+            let driving = drive(
+                self.id.clone(),
+                contract,
+                self.kit(),
+                extensions,
+                self.over.clone(),
+            );
             self.resolvers.spawn(driving);
         }
         Ok(())

@@ -6,6 +6,7 @@
 //! ```
 
 mod ending;
+mod recording;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 use super::clock::Alarm;
 use super::contract::HashFacts;
 use super::decisions::{Deadlines, Decisions, newest, register};
-use super::log::{ArbitratorLog, StoreLog};
+use super::log::ArbitratorLog;
 use super::machine::{Facts, Stage, Step, step};
 use super::submissions::Submissions;
 use super::times::{BACKOFF, Times};
@@ -48,6 +49,8 @@ pub(super) type Ordered = Box<(Command, Answer)>;
 
 pub(super) struct ChannelArbitrator {
     id: Id,
+    /// Read at the begin, since the member forgets it with the payout.
+    partner_name: String,
     shared: Arc<Shared>,
     watcher: ChainWatcher,
     log: Arc<dyn ArbitratorLog>,
@@ -112,7 +115,8 @@ impl ChannelArbitrator {
         let state = StateReader::new(parts.replica.clone());
         Self {
             watcher: ChainWatcher::new(id.clone(), state, parts.key.account()),
-            log: Arc::new(StoreLog::new(parts.store.clone(), id.clone())),
+            log: shared.extensions.log(parts, &id),
+            partner_name: parts.payments.partner_name(&id).unwrap_or_default(),
             submissions: Submissions::new(parts.submitter.clone()),
             id,
             shared,
@@ -211,6 +215,10 @@ impl ChannelArbitrator {
                 Some(Step::Close) => self.close().await?,
                 Some(Step::LogClose) => self.log_close(&seen).await?,
                 Some(Step::Finish) => {
+                    let beat = self.shared.parts.replica.position().borrow().beat;
+                    if !self.record_end(&seen).await? {
+                        return Ok(Some(self.wait_for_beat(beat + 1)));
+                    }
                     self.finish().await?;
                     return Ok(None);
                 }
@@ -218,6 +226,8 @@ impl ChannelArbitrator {
                     if facts.contracts > self.resolvers.len() {
                         self.drive_contracts().await?;
                     }
+                    // After the resolvers have started: they go on while the disk is full.
+                    self.record(&seen).await?;
                     let rest = self.decide(&seen)?;
                     // The newest states may have arrived since the facts were read.
                     let is_settled = facts.is_unchecked == rest.stakes.is_unchecked;
@@ -226,6 +236,17 @@ impl ChannelArbitrator {
                     }
                 }
             }
+        }
+    }
+
+    fn wait_for_beat(&self, beat: u64) -> WaitFor {
+        WaitFor {
+            beat: Some(beat),
+            stakes: self
+                .family()
+                .map(|family| Stakes::of(&family))
+                .unwrap_or_default(),
+            ..WaitFor::default()
         }
     }
 

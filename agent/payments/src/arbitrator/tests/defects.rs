@@ -143,7 +143,13 @@ async fn after_a_swap_that_fails_for_a_while_the_new_resolver_runs_and_not_the_o
         ..Contract::default()
     };
     let encoded = Resolver::new(contract, kit.clone()).encode();
-    let driving = tokio::spawn(drive(world.pair.id(), encoded, kit, Ct::new()));
+    let driving = tokio::spawn(drive(
+        world.pair.id(),
+        encoded,
+        kit,
+        Extensions::default(),
+        Ct::new(),
+    ));
     until(|| clock.waiting().0 == 1 && *log.failures.lock() == 0).await;
     assert_eq!(
         clock.waiting().1,

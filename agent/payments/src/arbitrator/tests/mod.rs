@@ -5,6 +5,8 @@
 //! | `contracts` | each contract in each situation: pure |
 //! | `closes` | each way to the end of a payment channel |
 //! | `restarts` | restarts in each state, and power cuts at every write |
+//! | `history` | what is kept of each end |
+//! | `extensions` | resolvers and logs of other programs |
 //! | `defects` | what others got wrong |
 //! | `scale` | ten thousand contracts |
 //!
@@ -13,6 +15,8 @@
 mod closes;
 mod contracts;
 mod defects;
+mod extensions;
+mod history;
 mod restarts;
 mod scale;
 
@@ -205,6 +209,7 @@ struct Agent {
     disk: Disk,
     books: Books,
     parts: Parts,
+    extensions: Extensions,
     arbitrator: ChainArbitrator,
 }
 
@@ -215,6 +220,10 @@ impl Agent {
 
     /// With its own records. The copy of the channel's state is made again at each start.
     async fn start_on(address: SocketAddr, disk: Disk, books: &Books) -> Self {
+        Self::start_with(address, disk, books, Extensions::default()).await
+    }
+
+    async fn start_with(address: SocketAddr, disk: Disk, books: &Books, extensions: Extensions) -> Self {
         let (life, client, store) = (TaskGroup::default(), client(&[address]), crash::open(&disk));
         let (state, rules) = (crash::open(&Disk::default()), Rules::default());
         let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &life).unwrap();
@@ -228,13 +237,14 @@ impl Agent {
             store,
             payments: Arc::new(books.clone()),
         };
-        let arbitrator = ChainArbitrator::new(parts.clone());
+        let arbitrator = ChainArbitrator::with_extensions(parts.clone(), extensions.clone());
         arbitrator.start(Ct::new()).await.unwrap();
         Self {
             address,
             disk,
             books: books.clone(),
             parts,
+            extensions,
             arbitrator,
         }
     }
@@ -249,7 +259,7 @@ impl Agent {
     async fn restart(&mut self) {
         self.parts.life.end().await;
         let disk = self.disk.survivor(self.disk.steps());
-        *self = Self::start_on(self.address, disk, &self.books.clone()).await;
+        *self = Self::start_with(self.address, disk, &self.books.clone(), self.extensions.clone()).await;
     }
 
     fn beat(&self) -> u64 {
@@ -279,7 +289,8 @@ impl Agent {
         match state.standing(&pair.id()) {
             Ok(ChannelStatus::Disputed(dispute)) if !self.is_resolved(pair) => {
                 let version = dispute.ledger.map_or(0, |ledger| ledger.version);
-                let locks = self.log(pair).fetch_commit_set().ok().flatten();
+                let log = self.extensions.log(&self.parts, &pair.id());
+                let locks = log.fetch_commit_set().ok().flatten();
                 locks.is_some_and(|locks| locks.version == version)
             }
             standing => standing.is_ok(),

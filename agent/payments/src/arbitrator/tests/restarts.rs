@@ -37,6 +37,18 @@ async fn play(cut: Option<u64>) -> u64 {
     let steps = agent.disk.steps().saturating_sub(before);
     until(|| agent.is_resolved(&world.pair)).await;
     assert_eq!(agent.balances(), BALANCES);
+    let closed = history::record(&agent, &world, |closed| closed.is_resolved).await;
+    let outcomes = [
+        (10, ContractOutcome::PaidOut),
+        (4, ContractOutcome::Claimed),
+        (3, ContractOutcome::Refunded),
+    ];
+    assert_eq!(
+        (closed.kind(), history::outcomes(&closed)),
+        (CloseKind::OldState, outcomes.into())
+    );
+    let totals = agent.arbitrator.history().totals().unwrap();
+    assert_eq!(totals.contracts.values().sum::<u64>(), 3, "each is counted once");
     agent.parts.life.end().await;
     steps
 }

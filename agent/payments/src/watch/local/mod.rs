@@ -110,7 +110,7 @@ impl Watcher {
     }
 
     /// Stores a complete state of `id`.
-    pub(crate) async fn publish(
+    pub async fn publish(
         &self,
         ct: Ct,
         id: PaymentChannelId,
@@ -140,7 +140,7 @@ impl Watcher {
     }
 
     /// How many payment channels are watched for this organisation.
-    pub(super) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.shared.slots.count(&self.owner)
     }
 

@@ -1,0 +1,130 @@
+//! What the history is told of a closed payment channel.
+
+use std::iter::zip;
+
+use super::ChannelArbitrator;
+use crate::arbitrator::contract::is_in_time;
+use crate::arbitrator::decisions::newest;
+use crate::arbitrator::history::progress;
+use crate::arbitrator::machine::Stage;
+use crate::arbitrator::overview::shares;
+use crate::arbitrator::watcher::{CloseEvent, Findings};
+use crate::arbitrator::{ArbError, ArbitratorState};
+use crate::wire::arbitrator::{CloseKind, ClosedChannel, ContractOutcome, ContractResult};
+use state::fold::StateTx;
+use state::modules::settlement::states::other;
+use state::modules::{clock, settlement};
+use state::wire::settlement::{Lock, Params, Part};
+
+impl ChannelArbitrator {
+    /// Brings the history up to date. A payment channel that was never open leaves no trace there.
+    pub(super) async fn record(&self, seen: &Findings) -> Result<(), ArbError> {
+        if let Some(summary) = self.summary(seen)? {
+            self.shared.history.record(summary).await?;
+        }
+        Ok(())
+    }
+
+    /// Completes its record. False: the copy of the ordering channel is being made anew, and does not show the end yet.
+    pub(super) async fn record_end(&self, seen: &Findings) -> Result<bool, ArbError> {
+        let history = &self.shared.history;
+        let known = [history.get(&self.id)?, self.summary(seen)?]
+            .into_iter()
+            .flatten();
+        let Some(mut known) = known.max_by_key(progress) else {
+            return Ok(true);
+        };
+        let is_pending = |result: &ContractResult| result.outcome() == ContractOutcome::Pending;
+        let is_resolved = self.is_resolved || !known.contracts.iter().any(is_pending);
+        known.is_resolved = is_resolved;
+        history.record(known).await?;
+        Ok(is_resolved)
+    }
+
+    /// None unless the ordering channel has it as closed.
+    fn summary(&self, seen: &Findings) -> Result<Option<ClosedChannel>, ArbError> {
+        let params = seen.params.as_ref();
+        let params = params.filter(|_| matches!(seen.stage, Stage::Disputed | Stage::Agreed));
+        let Some((params, part)) = params.and_then(|params| Some((params, self.watcher.part(params)?)))
+        else {
+            return Ok(None);
+        };
+        let own_version = self.family().map_or(0, |family| newest(&family).version);
+        let is_requested = self.log.has_entered(ArbitratorState::BroadcastCommit)?;
+        let kind = match self.watcher.classify(seen, own_version, is_requested) {
+            CloseEvent::Cooperative { .. } | CloseEvent::Resolved => CloseKind::Cooperative,
+            CloseEvent::Local { .. } => CloseKind::Local,
+            CloseEvent::Remote { .. } => CloseKind::Remote,
+            CloseEvent::Breach { .. } => CloseKind::OldState,
+        };
+        let replica = &self.shared.parts.replica;
+        // The first event is that it was opened.
+        let closing = replica.events_about(&self.id, 0, 2)?.pop();
+        let (_, closing) = closing.unwrap_or_default();
+        let partner = params.account(other(part));
+        Ok(Some(ClosedChannel {
+            number: 0,
+            id: self.id.clone(),
+            partner: partner.map(state::Account::to_bytes).unwrap_or_default(),
+            partner_name: self.partner_name.clone(),
+            kind: kind.into(),
+            is_requested,
+            version: seen.ledger.version,
+            first_version: seen.first_shown.unwrap_or(seen.ledger.version),
+            own_version,
+            block: closing.block,
+            sent_at: closing.sent_at,
+            is_resolved: false,
+            contracts: replica.read(|state| results(state, seen, params, part))?,
+        }))
+    }
+}
+
+fn is_paid(seen: &Findings) -> bool {
+    !seen.paid.leader.is_empty()
+}
+
+/// The member's balances, then the locks of the state that stands.
+fn results(state: &StateTx<'_>, seen: &Findings, params: &Params, part: Part) -> Vec<ContractResult> {
+    let (amounts, outcome) = if is_paid(seen) {
+        (seen.paid.of(part).clone(), ContractOutcome::PaidOut)
+    } else {
+        let standing = seen.dispute.as_ref().and_then(|dispute| shares(dispute, part));
+        (standing.unwrap_or_default(), ContractOutcome::Pending)
+    };
+    let balances = zip(&params.assets, amounts).map(|(asset, amount)| ContractResult {
+        asset: asset.clone(),
+        amount,
+        outcome: outcome.into(),
+        ..ContractResult::default()
+    });
+    let locks = seen.ledger.locks.iter().map(|lock| {
+        let is_incoming = lock.from() != part;
+        // Until the payout a newer state can take the lock away.
+        let outcome = is_paid(seen).then(|| decide(state, lock, is_incoming));
+        ContractResult {
+            asset: params
+                .assets
+                .get(lock.asset as usize)
+                .cloned()
+                .unwrap_or_default(),
+            amount: lock.amount,
+            hash: lock.hash.clone(),
+            is_incoming,
+            outcome: outcome.unwrap_or(ContractOutcome::Pending).into(),
+        }
+    });
+    balances.chain(locks).collect()
+}
+
+/// By the rule of the ordering channel, and not by its event: a resolver has ended before the partner collects what is the partner's.
+fn decide(state: &StateTx<'_>, lock: &Lock, is_incoming: bool) -> ContractOutcome {
+    let is_revealed = is_in_time(lock, settlement::revealed_at(state, &lock.hash));
+    match (is_revealed, is_incoming) {
+        (true, true) => ContractOutcome::Claimed,
+        (true, false) => ContractOutcome::Delivered,
+        _ if clock::beat(state) < lock.expiry => ContractOutcome::Pending,
+        (false, true) => ContractOutcome::Expired,
+        (false, false) => ContractOutcome::Refunded,
+    }
+}

@@ -1,0 +1,232 @@
+//! Resolvers and logs that a program brings along.
+
+use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use prost::Message as _;
+
+use super::log::{self, ArbitratorLog, LogError, StoreLog};
+use super::resolver::{ContractResolver, ResolverError, ResolverKit, decode_resolver};
+use super::{ArbitratorState, Parts};
+use crate::watch::Ct;
+use crate::wire::arbitrator::CustomContract;
+use state::account::ChannelTag;
+use state::modules::settlement::states::Id;
+use state::wire::settlement::{LedgerState, Params, Part};
+
+/// Stands before a [`CustomContract`]: no protobuf message begins with it.
+const CUSTOM: u8 = 0;
+
+/// Makes resolvers of one kind. They run beside those for balances and locks, and the payment channel is resolved when all have ended.
+pub trait ResolverFactory: Send + Sync {
+    /// Stands in the log with each of its contracts, so it must not change.
+    fn name(&self) -> &'static str;
+
+    /// The resolvers for a payment channel in a dispute; a cooperative close has none. Called again for each newer state that is
+    /// registered, and the new resolvers replace the old ones. They are encoded at once, and run as [`decode`](Self::decode) makes them.
+    fn resolvers(&self, dispute: &DisputedChannel<'_>, kit: &ResolverKit) -> Vec<Box<dyn ContractResolver>>;
+
+    /// Reads what [`ContractResolver::encode`] of one of these resolvers, or of a successor, has written. Progress is stored with
+    /// `kit.checkpoint`.
+    fn decode(&self, bytes: &[u8], kit: ResolverKit) -> Result<Box<dyn ContractResolver>, LogError>;
+}
+
+/// A payment channel that one of its members has closed alone.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct DisputedChannel<'a> {
+    pub id: &'a Id,
+    pub params: &'a Params,
+    /// The role of this member.
+    pub part: Part,
+    /// The state that stands on the ordering channel.
+    pub state: &'a LedgerState,
+}
+
+/// Keeps the logs of payment channels elsewhere than in the member's own records. One agent can follow several ordering channels.
+pub trait LogStorage: Send + Sync {
+    /// The log of a payment channel, which is empty until it is written. Called for open ones too, and more than once.
+    fn open(&self, channel: &ChannelTag, id: &Id) -> Arc<dyn ArbitratorLog>;
+
+    /// The payment channels of this ordering channel whose logs were written and not wiped.
+    fn ids(&self, channel: &ChannelTag) -> Result<BTreeSet<Id>, LogError>;
+}
+
+/// What a program adds to an arbitrator. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Extensions {
+    factories: Vec<Arc<dyn ResolverFactory>>,
+    logs: Option<Arc<dyn LogStorage>>,
+}
+
+impl Extensions {
+    /// It takes the place of one with the same name. Its contracts stay open while a program runs without it.
+    #[must_use]
+    pub fn with_resolvers(mut self, factory: impl ResolverFactory + 'static) -> Self {
+        self.factories.retain(|other| other.name() != factory.name());
+        self.factories.push(Arc::new(factory));
+        self
+    }
+
+    /// A log that was begun in the member's own records stays there until its payment channel is resolved.
+    #[must_use]
+    pub fn with_logs(mut self, logs: impl LogStorage + 'static) -> Self {
+        self.logs = Some(Arc::new(logs));
+        self
+    }
+
+    pub(super) fn log(&self, parts: &Parts, id: &Id) -> Arc<dyn ArbitratorLog> {
+        let built_in = StoreLog::new(parts.store.clone(), id.clone());
+        match &self.logs {
+            Some(logs) if matches!(built_in.current_state(), Ok(ArbitratorState::Default)) => {
+                logs.open(parts.replica.channel(), id)
+            }
+            _ => Arc::new(built_in),
+        }
+    }
+
+    /// The payment channels that have a log.
+    pub(super) fn on_record(&self, parts: &Parts) -> Result<BTreeSet<Id>, LogError> {
+        let mut ids = log::on_record(&parts.store)?;
+        if let Some(logs) = &self.logs {
+            ids.extend(logs.ids(parts.replica.channel())?);
+        }
+        Ok(ids)
+    }
+
+    /// A factory that panics must not keep the member from its money.
+    pub(super) fn resolvers(
+        &self,
+        dispute: &DisputedChannel<'_>,
+        kit: &ResolverKit,
+    ) -> Vec<Box<dyn ContractResolver>> {
+        let of = |factory: &Arc<dyn ResolverFactory>| {
+            let origin = Origin::new(factory, kit);
+            let made = catch_unwind(AssertUnwindSafe(|| {
+                let resolvers = factory.resolvers(dispute, &origin.kit());
+                resolvers
+                    .iter()
+                    .map(|made| origin.wrap(&**made))
+                    .collect::<Vec<_>>()
+            }));
+            made.unwrap_or_else(|_| {
+                let (id, name) = (hex::encode(dispute.id), factory.name());
+                tracing::error!(
+                    "payment channel {id}: the factory `{name}` has panicked, and has no resolvers there"
+                );
+                Vec::new()
+            })
+        };
+        self.factories.iter().flat_map(of).collect()
+    }
+
+    /// The resolver of any contract in a log.
+    pub(super) fn decode(
+        &self,
+        bytes: &[u8],
+        kit: &ResolverKit,
+    ) -> Result<Box<dyn ContractResolver>, LogError> {
+        let Some(contract) = custom_contract(bytes)? else {
+            return decode_resolver(bytes, kit.clone());
+        };
+        let mut factories = self.factories.iter();
+        let factory = factories.find(|factory| factory.name() == contract.factory);
+        let origin = Origin::new(factory.ok_or(LogError::Unreadable)?, kit);
+        Ok(origin.resolver(contract))
+    }
+}
+
+/// None if it is a contract of the built-in resolvers.
+pub(super) fn custom_contract(bytes: &[u8]) -> Result<Option<CustomContract>, LogError> {
+    let contract = bytes.strip_prefix(&[CUSTOM]).map(CustomContract::decode);
+    contract.transpose().map_err(|_| LogError::Unreadable)
+}
+
+/// The factory of a resolver, with the kit of its payment channel.
+#[derive(Clone)]
+pub(super) struct Origin {
+    factory: Arc<dyn ResolverFactory>,
+    kit: ResolverKit,
+}
+
+impl Origin {
+    fn new(factory: &Arc<dyn ResolverFactory>, kit: &ResolverKit) -> Self {
+        Self {
+            factory: Arc::clone(factory),
+            kit: kit.clone(),
+        }
+    }
+
+    /// What the factory and its resolvers are given.
+    fn kit(&self) -> ResolverKit {
+        ResolverKit {
+            checkpoint: self.kit.checkpoint.of(self.clone()),
+            ..self.kit.clone()
+        }
+    }
+
+    /// The form in which a log takes a resolver of this factory.
+    pub(super) fn wrap(&self, resolver: &dyn ContractResolver) -> Box<dyn ContractResolver> {
+        self.resolver(CustomContract {
+            factory: self.factory.name().to_owned(),
+            key: resolver.resolver_key().into(),
+            data: resolver.encode().into(),
+        })
+    }
+
+    fn resolver(&self, contract: CustomContract) -> Box<dyn ContractResolver> {
+        Box::new(CustomResolver {
+            origin: self.clone(),
+            contract,
+            is_resolved: false,
+        })
+    }
+}
+
+/// Puts the name of the factory into the key and the encoding of its resolver.
+struct CustomResolver {
+    origin: Origin,
+    contract: CustomContract,
+    is_resolved: bool,
+}
+
+impl CustomResolver {
+    /// An attempt that has failed may have left a checkpoint.
+    fn reload(&mut self) -> Result<(), LogError> {
+        for bytes in self.origin.kit.log.fetch_unresolved_contracts()? {
+            if let Some(stored) = custom_contract(&bytes)?
+                && (&stored.factory, &stored.key) == (&self.contract.factory, &self.contract.key)
+            {
+                self.contract = stored;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl ContractResolver for CustomResolver {
+    fn resolver_key(&self) -> Vec<u8> {
+        let CustomContract { factory, key, .. } = &self.contract;
+        [b"custom/", factory.as_bytes(), &[0], &key[..]].concat()
+    }
+
+    fn is_resolved(&self) -> bool {
+        self.is_resolved
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        [vec![CUSTOM], self.contract.encode_to_vec()].concat()
+    }
+
+    async fn resolve(&mut self, ct: Ct) -> Result<Option<Box<dyn ContractResolver>>, ResolverError> {
+        self.reload()?;
+        let origin = &self.origin;
+        let mut resolver = origin.factory.decode(&self.contract.data, origin.kit())?;
+        let next = resolver.resolve(ct).await?;
+        self.is_resolved = next.is_none();
+        Ok(next.map(|next| origin.wrap(&*next)))
+    }
+}

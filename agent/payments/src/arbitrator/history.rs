@@ -1,0 +1,263 @@
+//! How the payment channels of a member have ended: one record for each, from its close on.
+//!
+//! | key | record |
+//! |---|---|
+//! | `history/totals` | [`CloseTotals`] |
+//! | `history/at/{number}` | [`ClosedChannel`] |
+//! | `history/id/{payment channel}` | its number |
+//!
+//! A record that changes moves to the next number. So a list has each payment channel once, and a reader that goes on behind its last number
+//! gets all changes.
+
+use std::sync::Arc;
+
+use futures::stream::{self, BoxStream, StreamExt as _};
+use prost::Message;
+use tokio::sync::{Mutex, watch};
+
+use crate::wire::arbitrator::{CloseKind, CloseTotals, ClosedChannel, ContractOutcome};
+use state::fold::state::after_prefix;
+use state::fold::{Source as _, Writes, key};
+use state::store::{Store, StoreError, View};
+
+/// Most payment channels in the history: some megabytes, and 150 if each had all the locks that it can have.
+pub const CLOSED_KEPT: u64 = 10_000;
+
+const TOTALS: &[u8] = b"history/totals";
+const RECORDS: &[u8] = b"history/at/";
+const NUMBERS: &[u8] = b"history/id/";
+
+/// The closed payment channels of a member, the last [`CLOSED_KEPT`] of them. Cheap to clone.
+#[derive(Clone)]
+pub struct CloseHistory(Arc<Shared>);
+
+struct Shared {
+    store: Store,
+    kept_max: u64,
+    /// Held until a record is on disk, so that readers see no gap that is filled later.
+    writing: Mutex<()>,
+    changed: watch::Sender<()>,
+}
+
+impl CloseHistory {
+    pub(super) fn new(store: Store, kept_max: u64) -> Self {
+        Self(Arc::new(Shared {
+            store,
+            kept_max,
+            writing: Mutex::default(),
+            changed: watch::Sender::new(()),
+        }))
+    }
+
+    /// The records from number `first` on, at most `max`.
+    pub fn list(&self, first: u64, max: usize) -> Result<Vec<ClosedChannel>, StoreError> {
+        let store = &self.0.store;
+        let records = store
+            .view()?
+            .scan(&record_key(first), &after_prefix(RECORDS), max);
+        let records = records.map_err(|error| store.error(error.to_string()))?;
+        let decode = |(key, value): &(Vec<u8>, Vec<u8>)| store.decode(key, value);
+        records.iter().map(decode).collect()
+    }
+
+    /// The records from number `first` on, and then each one that is new or has changed. Ends only after an error.
+    pub fn follow(&self, first: u64) -> BoxStream<'static, Result<ClosedChannel, StoreError>> {
+        let begin = (self.clone(), self.0.changed.subscribe(), first);
+        let records = stream::try_unfold(begin, |(history, mut changed, next)| async move {
+            loop {
+                changed.mark_unchanged();
+                if let Some(record) = history.list(next, 1)?.pop() {
+                    let next = record.number + 1;
+                    return Ok(Some((record, (history, changed, next))));
+                }
+                let _ = changed.changed().await; // `history` has the other end
+            }
+        });
+        records.boxed()
+    }
+
+    /// None while the payment channel is open, and once it has left the history.
+    pub fn get(&self, id: &[u8]) -> Result<Option<ClosedChannel>, StoreError> {
+        // From one view, since the record may move.
+        let view = self.0.store.view()?;
+        match self.read::<u64>(&view, &number_key(id))? {
+            Some(number) => self.read(&view, &record_key(number)),
+            None => Ok(None),
+        }
+    }
+
+    /// Also counts the payment channels that have left the history.
+    pub fn totals(&self) -> Result<CloseTotals, StoreError> {
+        Ok(self.read(&self.0.store.view()?, TOTALS)?.unwrap_or_default())
+    }
+
+    fn read<M: Message + Default>(&self, view: &View, key: &[u8]) -> Result<Option<M>, StoreError> {
+        let store = &self.0.store;
+        let value = view.get(key).map_err(|error| store.error(error.to_string()))?;
+        value.map(|value| store.decode(key, &value)).transpose()
+    }
+
+    /// Writes down what is known of a payment channel now, if that is news. Durable when this returns.
+    pub(super) async fn record(&self, seen: ClosedChannel) -> Result<(), StoreError> {
+        // Without the lock first: while the disk is full, only those wait who have news.
+        if merge(self.get(&seen.id)?.as_ref(), seen.clone()).is_none() {
+            return Ok(());
+        }
+        let _writing = self.0.writing.lock().await;
+        let stored = self.get(&seen.id)?;
+        let Some(mut record) = merge(stored.as_ref(), seen) else {
+            return Ok(());
+        };
+        let mut totals = self.totals()?;
+        let mut writes = Writes::new();
+        match &stored {
+            Some(stored) => drop(writes.insert(record_key(stored.number), None)),
+            None if totals.kept < self.0.kept_max => totals.kept += 1,
+            None => {
+                for oldest in self.list(0, 1)? {
+                    writes.extend([(record_key(oldest.number), None), (number_key(&oldest.id), None)]);
+                }
+            }
+        }
+        record.number = totals.next;
+        count(&mut totals, stored.as_ref(), &record);
+        writes.extend([
+            (record_key(record.number), Some(record.encode_to_vec())),
+            (number_key(&record.id), Some(record.number.encode_to_vec())),
+            (TOTALS.to_vec(), Some(totals.encode_to_vec())),
+        ]);
+        self.0.store.write(writes).await?;
+        self.0.changed.send_replace(());
+        Ok(())
+    }
+}
+
+fn record_key(number: u64) -> Vec<u8> {
+    key(&[RECORDS, &number.to_be_bytes()])
+}
+
+fn number_key(id: &[u8]) -> Vec<u8> {
+    key(&[NUMBERS, id])
+}
+
+/// The record that replaces `stored`; None if nothing changes. After a restart less may be known than before: the member forgets its
+/// states with the payout, and the copy of the ordering channel may be made anew.
+fn merge(stored: Option<&ClosedChannel>, mut seen: ClosedChannel) -> Option<ClosedChannel> {
+    let Some(stored) = stored else {
+        return Some(seen);
+    };
+    if stored.is_resolved {
+        return None;
+    }
+    if progress(&seen) < progress(stored) {
+        seen = ClosedChannel {
+            is_resolved: seen.is_resolved,
+            ..stored.clone()
+        };
+    }
+    if stored.kind() == CloseKind::OldState {
+        seen.kind = stored.kind;
+    }
+    seen.number = stored.number;
+    seen.own_version = seen.own_version.max(stored.own_version);
+    seen.partner_name.clone_from(&stored.partner_name);
+    (seen != *stored).then_some(seen)
+}
+
+/// Grows as the ordering channel goes on.
+pub(super) fn progress(record: &ClosedChannel) -> (u64, usize) {
+    let contracts = record.contracts.iter();
+    let ended = contracts.filter(|result| result.outcome() != ContractOutcome::Pending);
+    (record.version, ended.count())
+}
+
+fn count(totals: &mut CloseTotals, stored: Option<&ClosedChannel>, record: &ClosedChannel) {
+    totals.next += 1;
+    if let Some(before) = stored.and_then(|stored| totals.channels.get_mut(&stored.kind)) {
+        *before = before.saturating_sub(1);
+    }
+    *totals.channels.entry(record.kind).or_default() += 1;
+    for contract in record.contracts.iter().filter(|_| record.is_resolved) {
+        *totals.contracts.entry(contract.outcome).or_default() += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use futures::FutureExt as _;
+
+    use super::*;
+    use state::crash::{self, disk::Disk};
+
+    fn closed(id: u8, kind: CloseKind, version: u64) -> ClosedChannel {
+        ClosedChannel {
+            id: vec![id; 32].into(),
+            kind: kind.into(),
+            version,
+            ..ClosedChannel::default()
+        }
+    }
+
+    fn listed(history: &CloseHistory) -> Vec<(u64, u8)> {
+        let records = history.list(0, 9).unwrap().into_iter();
+        records.map(|record| (record.number, record.id[0])).collect()
+    }
+
+    #[tokio::test]
+    async fn a_change_moves_a_record_to_the_end_where_a_follower_finds_it() {
+        let history = CloseHistory::new(crash::open(&Disk::default()), 9);
+        let mut follower = history.follow(0);
+        for id in [1, 2, 1] {
+            history.record(closed(id, CloseKind::Remote, 3)).await.unwrap();
+        }
+        assert_eq!(listed(&history), [(0, 1), (1, 2)], "the same is no change");
+        for number in [0, 1] {
+            assert_eq!(follower.next().await.unwrap().unwrap().number, number);
+        }
+        assert!(follower.next().now_or_never().is_none());
+        history.record(closed(1, CloseKind::OldState, 4)).await.unwrap();
+        assert_eq!(listed(&history), [(1, 2), (2, 1)]);
+        assert_eq!(follower.next().await.unwrap().unwrap().version, 4);
+        let each_once = [CloseKind::Remote, CloseKind::OldState].map(|kind| (kind.into(), 1));
+        assert_eq!(history.totals().unwrap().channels, BTreeMap::from(each_once));
+    }
+
+    #[tokio::test]
+    async fn the_oldest_record_makes_room_and_stays_counted() {
+        let history = CloseHistory::new(crash::open(&Disk::default()), 2);
+        for id in 1..=4 {
+            history.record(closed(id, CloseKind::Local, 1)).await.unwrap();
+        }
+        assert_eq!(listed(&history), [(2, 3), (3, 4)]);
+        assert_eq!(history.get(&[2; 32]).unwrap(), None);
+        let records = history.0.store.view().unwrap().scan(b"history/", b"i", 99);
+        assert_eq!(records.unwrap().len(), 1 + 2 * 2, "nothing is left of the others");
+        let totals = history.totals().unwrap();
+        assert_eq!(totals.channels[&i32::from(CloseKind::Local)], 4);
+    }
+
+    #[test]
+    fn what_was_known_before_a_restart_is_not_forgotten() {
+        let stored = ClosedChannel {
+            own_version: 3,
+            partner_name: "alice".to_owned(),
+            ..closed(1, CloseKind::OldState, 3)
+        };
+        for version in [1, 3] {
+            assert_eq!(merge(Some(&stored), closed(1, CloseKind::Remote, version)), None);
+        }
+        let ended = ClosedChannel {
+            is_resolved: true,
+            ..closed(1, CloseKind::Remote, 3)
+        };
+        let resolved = merge(Some(&stored), ended).unwrap();
+        let expected = ClosedChannel {
+            is_resolved: true,
+            ..stored
+        };
+        assert_eq!(resolved, expected);
+        assert_eq!(merge(Some(&resolved), closed(1, CloseKind::Local, 9)), None);
+    }
+}
