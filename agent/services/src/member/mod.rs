@@ -7,11 +7,14 @@
 //!    ^────────────── Submitter <───────────┴──> guard
 //! ```
 
+mod messages;
 mod money;
+mod options;
 mod orders;
 mod statement;
 #[cfg(test)]
 mod tests;
+mod watching;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -45,10 +48,12 @@ use votes::Listeners;
 
 #[allow(deprecated, reason = "earlier names stay")]
 pub use crate::payments::Received;
+pub use messages::{MESSAGE_BYTES_MAX, MessageError, ModuleRecords};
+pub use options::MemberOptions;
 pub use orders::OpenOrder;
 pub use payments::{
     AssetBalance, Invoice, Opening, PaymentChannelInfo, PaymentError, Payments, ReceivedPayment, SubInfo,
-    Terms, WithoutGuard, mark_restored,
+    Terms, UnknownChannels, WithoutGuard, mark_restored,
 };
 pub use statement::Booking;
 
@@ -136,8 +141,11 @@ struct Shared {
     channel: ChannelId,
     organisation: String,
     key: AccountKey,
+    rules: Rules,
     fold: Fold,
     replica: Replica,
+    /// The file of the replica, which is only read here.
+    state: Store,
     submitter: Submitter,
     store: Store,
     payments: Payments,
@@ -152,8 +160,17 @@ struct Shared {
 impl Member {
     /// Opens what lies in the folder, and goes on with it. To be called on a runtime.
     pub async fn start(settings: MemberSettings, rules: Rules) -> Result<Self, MemberError> {
+        Self::start_with(settings, rules, MemberOptions::default()).await
+    }
+
+    /// The same with what the program brings along.
+    pub async fn start_with(
+        settings: MemberSettings,
+        rules: Rules,
+        options: MemberOptions,
+    ) -> Result<Self, MemberError> {
         let life = TaskGroup::default();
-        let started = Self::start_within(&life, settings, rules).await;
+        let started = Self::start_within(&life, settings, rules, options).await;
         if started.is_err() {
             life.end().await;
         }
@@ -164,6 +181,7 @@ impl Member {
         life: &TaskGroup,
         settings: MemberSettings,
         rules: Rules,
+        options: MemberOptions,
     ) -> Result<Self, MemberError> {
         let file = ConnectionFile::read(&settings.connection)?;
         let genesis = genesis(&file, &settings.connection)?;
@@ -174,23 +192,25 @@ impl Member {
         let state = open(&folder.join(STATE)).await?;
         let types = rules.types().clone();
         let fold = Fold::new(ChannelTag(*genesis.hash()), rules.clone());
-        let replica = Replica::start(client.clone(), &genesis, rules, state.clone(), life)?;
+        let replica = Replica::start(client.clone(), &genesis, rules.clone(), state.clone(), life)?;
         let store = open(&folder.join(OWN)).await?;
         let submitter = Submitter::start(client.clone(), replica.clone(), store.clone(), life.clone())?;
         let organisation = file.identity.msp_id.clone();
         let parts = (&replica, &submitter, store.clone());
-        let (payments, arbitrator) = start_payments(life, &settings, &organisation, parts).await?;
+        let (payments, arbitrator) = start_payments(life, &settings, &organisation, parts, options).await?;
         let parts = (&replica, &submitter, store.clone());
         let listeners = Listeners::start(life, &organisation, client.clone(), parts, types)?;
-        life.spawn(raise_formats(replica.clone(), [state, store.clone()]));
+        life.spawn(raise_formats(replica.clone(), [state.clone(), store.clone()]));
         let ticks = (replica.clone(), organisation.clone());
         life.spawn(async move { ticker::run(client, ticks.0, &ticks.1).await });
         Ok(Self(Arc::new(Shared {
             channel: file.channel_id()?,
             organisation,
             key: settings.key,
+            rules,
             fold,
             replica,
+            state,
             submitter,
             store,
             payments,
@@ -298,6 +318,7 @@ async fn start_payments(
     settings: &MemberSettings,
     organisation: &str,
     (replica, submitter, store): (&Replica, &Submitter, Store),
+    options: MemberOptions,
 ) -> Result<(Payments, ChainArbitrator), MemberError> {
     let (config, in_force) = watch::channel(Arc::clone(&replica.position().borrow().config));
     life.spawn(follow_config(replica.clone(), config));
@@ -356,8 +377,8 @@ async fn start_payments(
         heard,
         terms: settings.terms.clone(),
     };
-    let payments = Payments::start(parts)?;
-    let arbitrator = ChainArbitrator::new(arbitrator::Parts {
+    let payments = Payments::start_with(parts, options.unknown_channels)?;
+    let parts = arbitrator::Parts {
         life: life.clone(),
         key: settings.key.clone(),
         replica: replica.clone(),
@@ -365,7 +386,8 @@ async fn start_payments(
         store,
         preimages: payments.preimages().clone(),
         payments: Arc::new(payments.clone()),
-    });
+    };
+    let arbitrator = ChainArbitrator::with_extensions(parts, options.arbitrator);
     arbitrator.start(Ct::new()).await?;
     life.spawn(payments.clone().serve_closes(arbitrator.clone()));
     Ok((payments, arbitrator))

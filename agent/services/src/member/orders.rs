@@ -16,7 +16,7 @@ use state::wire::asset::asset_message::Kind;
 use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 
 /// How long a caller waits for the block: longer than orderers usually need to elect a leader or to start again.
-const ANSWER_TIME_MAX: Duration = Duration::from_mins(3);
+pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_mins(3);
 /// Beginnings of the keys of orders and issues.
 pub(super) const ORDER: &str = "order/";
 pub(super) const ISSUE: &str = "issue/";

@@ -45,7 +45,14 @@ impl Agent {
         let (state, rules) = (crash::open(&Disk::default()), Rules::default());
         let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &life).unwrap();
         let submitter = Submitter::start(client, replica.clone(), own.clone(), life.clone()).unwrap();
-        let started = start_payments(&life, &settings, "bank", (&replica, &submitter, own)).await;
+        let started = start_payments(
+            &life,
+            &settings,
+            "bank",
+            (&replica, &submitter, own),
+            MemberOptions::default(),
+        )
+        .await;
         Self {
             payments: started.unwrap().0,
             settings,

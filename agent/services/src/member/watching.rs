@@ -1,0 +1,68 @@
+//! Payment channels of a program's own protocol, which this member watches.
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::{Member, MessageError};
+use payments::watch::local::Watcher;
+use payments::watch::{PaymentChannelId, duties};
+use payments::wire::guard::Watched;
+use state::fold::Code;
+use state::modules::settlement;
+use state::modules::settlement::states::channel_id;
+use state::wire::settlement::settlement_message::Kind;
+use state::wire::settlement::{Closer, Open, Register, SettlementMessage, Signed};
+
+impl Member {
+    /// Answers old states of the payment channels that it is given, and has them paid out, also after a restart. It keeps them apart from
+    /// the member's own ones and from those of guarded members, and hands them to no guard elsewhere.
+    pub fn watcher(&self) -> Watcher {
+        self.0.payments.watcher_for_applications()
+    }
+
+    /// Opens a payment channel that [the watcher](Self::watcher) has, with both signatures over its params. The member's account signs
+    /// nothing.
+    pub async fn open_watched(
+        &self,
+        id: &PaymentChannelId,
+        leader: Bytes,
+        follower: Bytes,
+    ) -> Result<Code, MessageError> {
+        let body = self.watched(id).await?.params.unwrap_or_default();
+        let params = Some(Signed {
+            body: body.encode_to_vec().into(),
+            leader,
+            follower,
+        });
+        self.submit_settlement(Kind::Open(Open { params })).await
+    }
+
+    /// Closes such a payment channel with the newest states that the watcher has. A final state needs no `closer`.
+    pub async fn close_watched(
+        &self,
+        id: &PaymentChannelId,
+        closer: Option<Closer>,
+    ) -> Result<Code, MessageError> {
+        let register = Register {
+            closer,
+            ..duties::register(&self.watched(id).await?, id.clone())
+        };
+        self.submit_settlement(Kind::Register(register)).await
+    }
+
+    async fn watched(&self, id: &PaymentChannelId) -> Result<Watched, MessageError> {
+        let kept = self.watcher().kept(id).await;
+        // For a sub-channel it is the record of its parent.
+        let is_it = |kept: &Watched| {
+            kept.params
+                .as_ref()
+                .is_some_and(|params| channel_id(params) == *id)
+        };
+        kept.filter(is_it).ok_or(MessageError::NotWatched)
+    }
+
+    async fn submit_settlement(&self, kind: Kind) -> Result<Code, MessageError> {
+        let message = SettlementMessage { kind: Some(kind) }.encode_to_vec();
+        self.submit_bounded(settlement::NAME, &message).await
+    }
+}
