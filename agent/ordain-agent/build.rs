@@ -8,7 +8,14 @@ use protox::Compiler;
 /// Modules whose messages the API hands on. The crate `state` has generated them already.
 const MODULES: [&str; 6] = ["asset", "clock", "relay", "resolution", "settlement", "setup"];
 /// The API. A folder keeps its names apart from those of the modules.
-const API: [&str; 3] = ["agent.proto", "agent/relay.proto", "agent/votes.proto"];
+const API: [&str; 6] = [
+    "agent.proto",
+    "agent/arbitrator.proto",
+    "agent/modules.proto",
+    "agent/relay.proto",
+    "agent/votes.proto",
+    "agent/watcher.proto",
+];
 const STATE: &str = "../state/proto";
 
 fn main() -> Result<(), Box<dyn Error>> {

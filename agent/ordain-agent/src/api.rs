@@ -15,5 +15,8 @@ pub mod v1 {
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
 pub use v1::agent_client::AgentClient;
+pub use v1::arbitrator_client::ArbitratorClient;
+pub use v1::modules_client::ModulesClient;
 pub use v1::relay_client::RelayClient;
 pub use v1::votes_client::VotesClient;
+pub use v1::watcher_client::WatcherClient;

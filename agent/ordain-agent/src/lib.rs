@@ -46,10 +46,12 @@ use ::settings::environment;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use cli::{Failure, output};
 use logging::LoggerNames;
+use services::arbitrator::Extensions;
 use services::modules::Rules;
 
 use commands::AgentArgs;
 use config::Config;
+use server::channels::Program;
 
 /// The prefix of error messages.
 const PREFIX: &str = "error";
@@ -114,6 +116,7 @@ enum Command {
     Resolutions(commands::resolutions::Args),
     Listeners(commands::listeners::Args),
     Escrow(commands::escrow::Args),
+    Module(commands::module::Args),
     State(commands::state::Args),
     Events(commands::events::Args),
     Backup(commands::backup::Args),
@@ -144,13 +147,18 @@ enum Command {
 /// Runs the program with the modules `rules`. Registers the listeners of the crate `listeners`; a program with others
 /// registers them before.
 pub fn run(rules: &Rules) -> ExitCode {
+    run_with(rules, &Extensions::default())
+}
+
+/// The same with resolvers or logs of the program's own, for the arbitrator of each ordering channel.
+pub fn run_with(rules: &Rules, arbitrator: &Extensions) -> ExitCode {
     cli::failure::explain_with(failure::explain);
     let Cli { agent, command } = Cli::parse();
     if let Err(error) = listeners::register() {
         return Failure::new(error).report(PREFIX);
     }
     let done = match command {
-        None => serve(&agent, rules),
+        None => serve(&agent, Program { rules, arbitrator }),
         Some(command) => execute(command, &agent),
     };
     match done {
@@ -160,12 +168,12 @@ pub fn run(rules: &Rules) -> ExitCode {
 }
 
 /// Logging starts first, so that it has everything.
-fn serve(agent: &AgentArgs, rules: &Rules) -> Result<(), Failure> {
+fn serve(agent: &AgentArgs, program: Program<'_>) -> Result<(), Failure> {
     let environment = environment();
     let logging = logging::init(&environment, LOGGERS).map_err(Failure::new)?;
     let config = agent.config(&environment)?;
     announce(&config);
-    server::run(&config, rules, logging)
+    server::run(&config, program, logging)
 }
 
 fn announce(config: &Config) {
@@ -206,6 +214,7 @@ fn execute(command: Command, agent: &AgentArgs) -> Result<(), Failure> {
         Command::Resolutions(args) => runtime.block_on(args.run(agent)),
         Command::Listeners(args) => runtime.block_on(args.run(agent)),
         Command::Escrow(args) => runtime.block_on(args.run(agent)),
+        Command::Module(args) => runtime.block_on(args.run(agent)),
         Command::State(args) => runtime.block_on(args.run(agent)),
         Command::Events(args) => runtime.block_on(args.run(agent)),
         Command::Backup(args) => runtime.block_on(args.run(agent)),

@@ -5,11 +5,13 @@ mod arguments;
 pub(crate) mod asset;
 pub(crate) mod backup;
 pub(crate) mod balance;
+mod closed;
 pub(crate) mod contracts;
 pub(crate) mod doctor;
 pub(crate) mod escrow;
 pub(crate) mod events;
 pub(crate) mod listeners;
+pub(crate) mod module;
 mod orders;
 pub(crate) mod payment;
 mod received;
@@ -103,6 +105,11 @@ impl AgentArgs {
 
     pub(crate) async fn connect_to_votes(&self) -> Result<Votes, Failure> {
         Ok(VotesClient::new(self.open(START_TIME_MAX).await?))
+    }
+
+    /// For the client of any service.
+    async fn transport(&self) -> Result<Channel, Failure> {
+        self.open(START_TIME_MAX).await
     }
 
     async fn open(&self, timeout: Duration) -> Result<Channel, Failure> {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use services::Account;
 
 use super::waiting::{Limit, Subject, Waiting};
-use super::{Agent, AgentArgs, arguments, contracts, orders, received, send, sub};
+use super::{Agent, AgentArgs, arguments, closed, contracts, orders, received, send, sub};
 use crate::api::v1::{
     ChannelRequest, OpenPaymentChannelRequest, PaymentChannel, PaymentChannelBalance, PaymentChannelRequest,
     RequestPaymentRequest,
@@ -102,6 +102,7 @@ enum Action {
     Watch,
     Received(received::Args),
     Contracts(contracts::Args),
+    Closed(closed::Args),
 }
 
 pub(super) fn window(text: &str) -> Result<Duration, String> {
@@ -205,6 +206,7 @@ impl Args {
             Action::Watch => watch(&mut api, channel).await,
             Action::Received(args) => args.run(&mut api, channel).await,
             Action::Contracts(args) => args.run(&mut api, &channel).await,
+            Action::Closed(args) => args.run(agent).await,
         }
     }
 }

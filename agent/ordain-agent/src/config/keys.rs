@@ -8,7 +8,7 @@ const FILE: Kind = Kind::Path(Base::ConfigFile);
 const FILES: Kind = Kind::Paths(Base::ConfigFile);
 
 /// Number of keys in the sections `Channel` and `Relay`, which come first: each channel has its own.
-const OF_CHANNEL: usize = 41;
+const OF_CHANNEL: usize = 42;
 
 const KEYS: &[Key] = &[
     key("Channel.Connection", FILE, "connection.json"),
@@ -27,6 +27,11 @@ const KEYS: &[Key] = &[
     key("Channel.Guards", Kind::Texts, ""),
     key("Channel.GuardFor", Kind::Texts, ""),
     key("Channel.WithoutGuard", Kind::Choice(&["wait", "go on"]), "wait"),
+    key(
+        "Channel.UnknownPaymentChannels",
+        Kind::Choice(&["close", "leave"]),
+        "close",
+    ),
     key("Channel.Listeners", Kind::Map, ""),
     key("Relay.Services", Kind::Texts, ""),
     key("Relay.LowestPrices", Kind::Texts, ""),

@@ -18,6 +18,7 @@ use std::time::Duration;
 use ::settings::{Assembly, Effective, Environment, Listen, ServerTls, SettingsError};
 use client::connection_file::{ConnectionFile, ConnectionFileError};
 use services::listeners::Settings;
+use services::member::UnknownChannels;
 
 pub(crate) use relay::{GatewayConfig, RelayConfig, is_url};
 
@@ -84,6 +85,8 @@ pub(crate) struct ChannelConfig {
     pub(crate) guard_for: Vec<String>,
     /// Whether payments go on if no guard answers.
     pub(crate) goes_on_without_guard: bool,
+    /// What becomes of payment channels of the account that the agent has no record of.
+    pub(crate) unknown_channels: UnknownChannels,
     pub(crate) relay: RelayConfig,
     /// Settings of the listeners, by name.
     pub(crate) listeners: BTreeMap<String, Settings>,
@@ -202,6 +205,10 @@ fn channel(assembly: &mut Assembly<'_>) -> ChannelConfig {
         guards,
         guard_for: assembly.values.list("Channel.GuardFor").to_vec(),
         goes_on_without_guard: assembly.values.text("Channel.WithoutGuard") == "go on",
+        unknown_channels: match assembly.values.text("Channel.UnknownPaymentChannels") {
+            "leave" => UnknownChannels::Leave,
+            _ => UnknownChannels::Close,
+        },
         relay: relay::relay(assembly),
         listeners: listeners::listeners(assembly),
     }

@@ -11,7 +11,10 @@ use futures::future::{join_all, select_all};
 use metrics::Counter;
 use parking_lot::Mutex;
 use services::AccountKey;
-use services::member::{Member, MemberSettings, MemberTls, ReceivedPayment, Terms, WithoutGuard};
+use services::arbitrator::Extensions;
+use services::member::{
+    Member, MemberOptions, MemberSettings, MemberTls, ReceivedPayment, Terms, WithoutGuard,
+};
 use services::modules::Rules;
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::time::{sleep, timeout};
@@ -29,6 +32,13 @@ use crate::{key_file, orderers, refusal};
 const POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a channel may take to stop. All its commitments are on disk anyway.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// What the program has, whatever its settings say.
+#[derive(Clone, Copy)]
+pub(crate) struct Program<'a> {
+    pub(crate) rules: &'a Rules,
+    pub(crate) arbitrator: &'a Extensions,
+}
 
 #[derive(Default)]
 pub(crate) struct Channels {
@@ -62,7 +72,7 @@ impl Channels {
     pub(super) async fn start(
         config: &Config,
         key: &AccountKey,
-        rules: &Rules,
+        program: Program<'_>,
         metrics: &Metrics,
     ) -> Result<Self, Failure> {
         let mut channels = Self::default();
@@ -76,7 +86,7 @@ impl Channels {
                 );
             }
             let folder = config.folder.join(&name);
-            match Channel::start(settings, file, &folder, key, rules, &name, metrics).await {
+            match Channel::start(settings, file, &folder, key, program, &name, metrics).await {
                 Ok(channel) => {
                     tracing::info!("channel {name} is followed as {}", channel.member.organisation());
                     channels.running.insert(name, channel);
@@ -155,15 +165,18 @@ impl Channel {
         file: ConnectionFile,
         folder: &Path,
         key: &AccountKey,
-        rules: &Rules,
+        program: Program<'_>,
         name: &str,
         metrics: &Metrics,
     ) -> Result<Self, String> {
         key_file::create_folder(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         let relay = &settings.relay;
         let listeners = &settings.listeners;
+        let options = MemberOptions::default()
+            .with_unknown_channels(settings.unknown_channels)
+            .with_arbitrator(program.arbitrator.clone());
         let settings = member_settings(settings, folder, key);
-        let member = Member::start(settings, rules.clone()).await;
+        let member = Member::start_with(settings, program.rules.clone(), options).await;
         let member = member.map_err(|error| error.to_string())?;
         voting::listen(&member, listeners);
         let owed = Arc::<BeatDelay>::default();

@@ -27,11 +27,14 @@ use tower::ServiceExt as _;
 use super::metrics::Metrics;
 use super::relay;
 use super::service::Service;
-use super::votes;
+use super::{closed, modules, votes, watcher};
 use crate::api::DESCRIPTORS;
 use crate::api::v1::agent_server::AgentServer;
+use crate::api::v1::arbitrator_server::ArbitratorServer;
+use crate::api::v1::modules_server::ModulesServer;
 use crate::api::v1::relay_server::RelayServer;
 use crate::api::v1::votes_server::VotesServer;
+use crate::api::v1::watcher_server::WatcherServer;
 use crate::config::Listener;
 
 /// For the TLS handshake, and for the first bytes of a connection.
@@ -138,10 +141,21 @@ fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
     let votes = votes::Service {
         channels: Arc::clone(&service.channels),
     };
+    let closed = closed::Service {
+        channels: Arc::clone(&service.channels),
+        stop: service.stop.clone(),
+    };
+    let modules = modules::Service {
+        channels: Arc::clone(&service.channels),
+    };
+    let watcher = watcher::Service::new(Arc::clone(&service.channels), service.stop.clone());
     let describe = || Builder::configure().register_encoded_file_descriptor_set(DESCRIPTORS);
     Ok(Routes::new(AgentServer::new(service))
         .add_service(RelayServer::new(relay))
         .add_service(VotesServer::new(votes))
+        .add_service(ArbitratorServer::new(closed))
+        .add_service(ModulesServer::new(modules))
+        .add_service(WatcherServer::new(watcher))
         .add_service(HealthServer::new(HealthService::from_health_reporter(health)))
         .add_service(describe().build_v1().map_err(failed)?)
         .add_service(describe().build_v1alpha().map_err(failed)?))

@@ -8,6 +8,7 @@ use metrics::{Counter, Gauge, grpc, text};
 use services::modules::setup;
 
 use super::channels::{Channel, Channels};
+use super::closed;
 use super::findings::Snapshot;
 use super::relay;
 use super::voting::Gauges;
@@ -35,6 +36,7 @@ pub(crate) struct Metrics {
     pub(super) relay: relay::Families,
     /// Votes and listeners.
     voting: Gauges,
+    closed: closed::Gauges,
 }
 
 fn gauges(registry: &mut Registry, path: &'static str, help: &'static str) -> Family<Gauge> {
@@ -103,6 +105,7 @@ impl Metrics {
             ),
             relay: relay::Families::new(registry),
             voting: Gauges::new(registry),
+            closed: closed::Gauges::new(registry),
             registry: std::mem::take(registry),
         }
     }
@@ -123,6 +126,7 @@ impl Metrics {
     fn sample(&self, name: &str, channel: &Channel) {
         self.relay.sample(name, &channel.relay);
         let member = &channel.member;
+        self.closed.sample(name, member);
         let position = member.replica().position().borrow().clone();
         self.height.with(&[name]).set_count(position.height);
         self.beat.with(&[name]).set_count(position.beat);

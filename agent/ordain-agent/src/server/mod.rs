@@ -13,6 +13,7 @@
 //! | [`findings`] | their state, judged |
 //! | `checks` | what is refused before the channel sees it |
 //! | `service`, `status`, `streams`, `orders`, `pay`, `payments`, `contracts`, `votes` | the calls of the API |
+//! | `closed`, `modules`, `watcher` | closed payment channels; modules and payment channels of applications |
 //! | `partners` | what is wrong between the agent, its partners and guards |
 //! | [`relay`] | metered services, with their calls |
 //! | `voting` | listeners and votes |
@@ -25,10 +26,12 @@
 pub(crate) mod channels;
 mod checks;
 mod clock;
+mod closed;
 mod contracts;
 pub(crate) mod findings;
 mod listener;
 mod metrics;
+mod modules;
 mod operations;
 mod orders;
 mod partners;
@@ -42,6 +45,7 @@ mod streams;
 mod sums;
 mod votes;
 mod voting;
+mod watcher;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -51,7 +55,6 @@ use cli::Failure;
 use http_server::operations::{ListenerOptions, Operations, StartError};
 use http_server::tls::Acceptor;
 use logging::Logging;
-use services::modules::Rules;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic_health::ServingStatus;
@@ -60,7 +63,7 @@ use tonic_health::server::HealthReporter;
 use self::metrics::Metrics;
 use crate::config::{Config, Listener};
 use crate::key_file;
-use channels::Channels;
+use channels::{Channels, Program};
 use listener::{HANDSHAKE_TIME_MAX, LIMITS};
 use operations::AgentProbe;
 use service::Service;
@@ -73,31 +76,34 @@ const CALLS_TIME_MAX: Duration = Duration::from_secs(3);
 /// How often TLS files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// Names in the health service: the program, and each service of the API.
-const HEALTH_NAMES: [&str; 4] = [
+const HEALTH_NAMES: [&str; 7] = [
     "",
     "ordain.agent.v1.Agent",
+    "ordain.agent.v1.Arbitrator",
+    "ordain.agent.v1.Modules",
     "ordain.agent.v1.Relay",
     "ordain.agent.v1.Votes",
+    "ordain.agent.v1.Watcher",
 ];
 
 /// Runs the agent until a signal or a fatal error.
-pub(crate) fn run(config: &Config, rules: &Rules, logging: Logging) -> Result<(), Failure> {
+pub(crate) fn run(config: &Config, program: Program<'_>, logging: Logging) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::new(format!("cannot start: {error}")))?;
-    let served = runtime.block_on(serve(config, rules, Arc::new(logging)));
+    let served = runtime.block_on(serve(config, program, Arc::new(logging)));
     runtime.shutdown_timeout(RUNTIME_STOP_TIME_MAX);
     // Stopped last, so that probes get an answer.
     served.map(Operations::stop)
 }
 
-async fn serve(config: &Config, rules: &Rules, logging: Arc<Logging>) -> Result<Operations, Failure> {
+async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> Result<Operations, Failure> {
     let watched = Arc::<AgentProbe>::default();
     let operations = start_operations(&config.operations, &watched, logging).await?;
     let key = key_file::read(&config.account_key)?;
     let metrics = Arc::new(Metrics::new());
-    let channels = Arc::new(Channels::start(config, &key, rules, &metrics).await?);
+    let channels = Arc::new(Channels::start(config, &key, program, &metrics).await?);
     watched.serving(Arc::clone(&channels));
     expose(&operations, &metrics, &channels);
     let (health, stop) = (HealthReporter::new(), CancellationToken::new());

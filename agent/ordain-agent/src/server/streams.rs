@@ -9,6 +9,7 @@ use services::replica::{Position, Replica};
 use services::store::View;
 use tokio::sync::broadcast::{self, error::RecvError, error::TryRecvError};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::api::v1;
@@ -24,6 +25,16 @@ const RECORD_BYTES: usize = 1 << 20;
 const RECORDS_END: &[u8] = &[0xff];
 
 type Stream<T> = BoxStream<'static, Result<T, Status>>;
+
+/// Ends with an error when the agent stops, so that nobody takes a part for the whole.
+pub(super) fn until_stopped<T: Send + 'static>(items: Stream<T>, stop: &CancellationToken) -> Stream<T> {
+    let next = |(mut items, stop): (Stream<T>, CancellationToken)| async move {
+        let next = stop.run_until_cancelled(items.next()).await;
+        let next = next.ok_or_else(|| Status::unavailable("the agent is stopping"))?;
+        Ok(next.transpose()?.map(|item| (item, (items, stop))))
+    };
+    stream::try_unfold((items, stop.clone()), next).boxed()
+}
 
 /// Omits bookings dated `until` or later.
 pub(super) fn statement(bookings: Vec<Booking>, until: i64) -> Stream<v1::ReadStatementResponse> {
