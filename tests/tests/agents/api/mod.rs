@@ -9,14 +9,18 @@
 //! | `waiting` | the partner is off, or hangs |
 //! | `stored` | nothing: node and agents go on with what those of the first release have stored |
 //! | `setup` | a new setup would put some of it out of reach |
+//! | `watcher` | a partner of another protocol cheats; payment channels are closed |
+//! | `modules` | applications send messages of their own |
 
 mod backup;
 mod copies;
 mod killed;
+mod modules;
 mod orderers;
 mod setup;
 mod stored;
 mod waiting;
+mod watcher;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -99,12 +103,16 @@ impl Books {
 }
 
 async fn connect(address: &str) -> Option<Api> {
+    transport(address).await.map(AgentClient::new)
+}
+
+async fn transport(address: &str) -> Option<Channel> {
     let target = Target {
         address: address.parse().expect("an address"),
         tls: None,
     };
     let connection = target.connect().await.ok()?;
-    Some(AgentClient::new(connection.channel()))
+    Some(connection.channel())
 }
 
 /// For an agent that runs.

@@ -1,0 +1,298 @@
+//! An application has payment channels of its own protocol watched, and asks how those of its agent have ended.
+
+use bytes::Bytes;
+use ordain_agent::api::v1::{
+    CloseWatchedRequest, OpenWatchedRequest, PublishStateRequest, ReadClosedChannelsRequest,
+    ReadWatchedEventsRequest, StartWatchingRequest, WatchedRequest,
+};
+use ordain_agent::api::{ArbitratorClient, WatcherClient};
+use services::account::{AccountKey, ChannelTag, Purpose};
+use services::modules::settlement::states::{CLOSE, LEDGER_STATE, OPEN, channel_id};
+use services::wire::settlement::adjudicator_event::Kind;
+use services::wire::settlement::{Balances, Close, Closer, LedgerState, Params, Part, Signed};
+use tokio::runtime::Runtime;
+use tonic::{Code, Streaming};
+
+use super::*;
+
+/// North's account leads with 100, and south's follows. No agent knows their protocol.
+struct Pair {
+    tag: ChannelTag,
+    keys: [AccountKey; 2],
+    params: Params,
+}
+
+fn shares(paid: u64) -> Balances {
+    Balances {
+        leader: vec![100 - paid],
+        follower: vec![paid],
+    }
+}
+
+impl Pair {
+    fn new(members: &Members) -> Self {
+        let (tag, keys) = (
+            members.tag(),
+            ["north", "south"].map(|name| members.settings(name).key),
+        );
+        let params = Params {
+            channel: Bytes::copy_from_slice(&tag.0),
+            leader: keys[0].account().to_bytes(),
+            follower: keys[1].account().to_bytes(),
+            assets: vec![EURO.to_owned()],
+            first: Some(shares(0)),
+            window: 30,
+            open_until: 10_000,
+            ..Params::default()
+        };
+        Self { tag, keys, params }
+    }
+
+    fn id(&self) -> String {
+        hex::encode(channel_id(&self.params))
+    }
+
+    fn sign(&self, purpose: Purpose, body: &impl prost::Message) -> Signed {
+        let body = Bytes::from(body.encode_to_vec());
+        let [leader, follower] = self
+            .keys
+            .each_ref()
+            .map(|key| key.sign(purpose, &self.tag, &body));
+        Signed {
+            body,
+            leader,
+            follower,
+        }
+    }
+
+    fn state(&self, version: u64, paid: u64) -> Signed {
+        let state = LedgerState {
+            version,
+            balances: Some(shares(paid)),
+            ..self.params.first_state()
+        };
+        self.sign(LEDGER_STATE, &state)
+    }
+
+    async fn start(&self, agent: &Agent) -> Result<String, Code> {
+        let request = StartWatchingRequest {
+            params: Some(self.params.clone()),
+            state: Some(self.state(1, 1)),
+            ..StartWatchingRequest::default()
+        };
+        let started = watcher(agent).await.start_watching(request).await;
+        started
+            .map(|answer| answer.into_inner().id)
+            .map_err(|status| status.code())
+    }
+
+    async fn publish(&self, agent: &Agent, state: Signed) -> Result<(), Code> {
+        let request = PublishStateRequest {
+            id: self.id(),
+            state: Some(state),
+            ..PublishStateRequest::default()
+        };
+        code(watcher(agent).await.publish_state(request).await)
+    }
+
+    async fn open(&self, agent: &Agent) -> Result<(), Code> {
+        let Signed { leader, follower, .. } = self.sign(OPEN, &self.params);
+        let request = OpenWatchedRequest {
+            channel: String::new(),
+            id: self.id(),
+            leader,
+            follower,
+        };
+        code(watcher(agent).await.open_watched(request).await)
+    }
+
+    async fn close(&self, agent: &Agent) -> Result<(), Code> {
+        let close = Close {
+            id: channel_id(&self.params),
+        };
+        let closer = Closer {
+            part: Part::Leader.into(),
+            signature: self.sign(CLOSE, &close).leader,
+        };
+        let request = CloseWatchedRequest {
+            channel: String::new(),
+            id: self.id(),
+            closer: Some(closer),
+        };
+        code(watcher(agent).await.close_watched(request).await)
+    }
+}
+
+fn code<T>(answer: Result<T, Status>) -> Result<(), Code> {
+    answer.map(drop).map_err(|status| status.code())
+}
+
+async fn watcher(agent: &Agent) -> WatcherClient<Channel> {
+    WatcherClient::new(transport(agent.api()).await.expect("it serves"))
+}
+
+async fn stop(agent: &Agent, id: String) -> Result<(), Code> {
+    let channel = String::new();
+    code(
+        watcher(agent)
+            .await
+            .stop_watching(WatchedRequest { channel, id })
+            .await,
+    )
+}
+
+async fn next<T>(stream: &mut Streaming<T>) -> Option<T> {
+    timeout(PATIENCE, stream.message())
+        .await
+        .expect("it comes")
+        .unwrap()
+}
+
+/// The bank's agent, and that of another member with this line among the settings of its channel.
+fn start(runtime: &Runtime, name: &str, setting: &str) -> (Members, [Agent; 2]) {
+    let mut members = Members::new();
+    runtime.block_on(members.start());
+    let mut agents = ["bank", name].map(|name| members.agent(name));
+    agents[1].tell(&format!("  {setting}\n"));
+    agents.iter_mut().for_each(Agent::launch);
+    agents.iter().for_each(Agent::wait_until_ready);
+    let begun = runtime.block_on(begin(&members, &agents[0]));
+    begun.expect("a setup and money");
+    (members, agents)
+}
+
+/// North cheats through the bank's agent, to which it has published state 1 only.
+#[test]
+fn a_published_state_answers_an_old_one_after_a_kill_and_the_agent_closes_nothing_itself() {
+    let runtime = Runtime::new().expect("a runtime");
+    let (members, [bank, mut south]) = start(&runtime, "south", "UnknownPaymentChannels: leave");
+    let pair = Pair::new(&members);
+    runtime.block_on(async {
+        assert_eq!(pair.open(&south).await, Err(Code::NotFound));
+        assert_eq!(pair.publish(&south, pair.state(2, 40)).await, Err(Code::NotFound));
+        assert_eq!(pair.start(&south).await, Ok(pair.id()));
+        assert_eq!(pair.start(&south).await, Err(Code::AlreadyExists));
+        assert_eq!(pair.open(&south).await, Ok(()));
+        let unsigned = Signed {
+            leader: Bytes::new(),
+            ..pair.state(3, 90)
+        };
+        for (state, expected) in [
+            (pair.state(2, 40), Ok(())),
+            (pair.state(2, 40), Ok(())),
+            (pair.state(2, 41), Err(Code::Aborted)),
+            (pair.state(1, 1), Err(Code::OutOfRange)),
+            (unsigned, Err(Code::InvalidArgument)),
+        ] {
+            assert_eq!(pair.publish(&south, state).await, expected);
+        }
+    });
+    south.kill();
+    let before = south.log().matches("leaves it alone").count();
+    south.launch();
+    runtime.block_on(async {
+        let is_seen = async || south.log().matches("leaves it alone").count() > before;
+        until("it has seen the payment channel", is_seen).await;
+        until("it serves", async || transport(south.api()).await.is_some()).await;
+        assert!(has_none(&south).await);
+        let mut client = watcher(&south).await;
+        let mut listed = client
+            .list_watched(ChannelRequest::default())
+            .await
+            .unwrap()
+            .into_inner();
+        assert_eq!(next(&mut listed).await.unwrap().state, Some(pair.state(2, 40)));
+        assert_eq!(next(&mut listed).await, None);
+
+        let request = ReadWatchedEventsRequest {
+            id: pair.id(),
+            follow: true,
+            ..ReadWatchedEventsRequest::default()
+        };
+        let mut events = client.read_watched_events(request).await.unwrap().into_inner();
+        pair.start(&bank).await.unwrap();
+        assert_eq!(pair.close(&bank).await, Ok(()));
+        for expected in [
+            ("opened", 0),
+            ("registered", 1),
+            ("registered", 2),
+            ("concluded", 2),
+        ] {
+            let event = next(&mut events).await.and_then(|told| told.event).unwrap();
+            let kind = match event.kind {
+                Some(Kind::Opened(_)) => "opened",
+                Some(Kind::Registered(_)) => "registered",
+                Some(Kind::Concluded(_)) => "concluded",
+                other => panic!("{other:?}"),
+            };
+            assert_eq!((kind, event.version), expected);
+        }
+        let balances = balances(&members, &mut api(&south).await).await.unwrap();
+        assert_eq!(balances, [0, MONEY - 40, 40]);
+        assert_eq!(stop(&south, pair.id()).await, Ok(()));
+        assert_eq!(next(&mut events).await, None);
+    });
+}
+
+#[test]
+fn closes_are_streamed_listed_and_counted_also_after_a_kill() {
+    let runtime = Runtime::new().expect("a runtime");
+    let (members, [bank, mut north]) = start(&runtime, "north", "");
+    let mut closes = runtime.block_on(async {
+        issue(&mut api(&bank).await, account(&members, "bank"), 100)
+            .await
+            .unwrap();
+        let mut client = ArbitratorClient::new(transport(bank.api()).await.expect("it serves"));
+        let request = ReadClosedChannelsRequest {
+            follow: true,
+            ..ReadClosedChannelsRequest::default()
+        };
+        client.read_closed_channels(request).await.unwrap().into_inner()
+    });
+    for (end, kind) in [("finish", "cooperative"), ("close", "local")] {
+        let id = runtime.block_on(open(&bank, "north", [30, 0]));
+        let stopped = runtime.block_on(stop(&bank, id.clone()));
+        assert_eq!(
+            stopped,
+            Err(Code::NotFound),
+            "it is the agent's, and no application's"
+        );
+        bank.succeed(&["payment", "send", &id, "7"]);
+        bank.succeed(&["payment", end, &id]);
+        let closed = loop {
+            let closed = runtime.block_on(next(&mut closes)).unwrap();
+            assert_eq!((&closed.id, &closed.kind[..]), (&id, kind));
+            if closed.is_resolved {
+                break closed;
+            }
+        };
+        let balance = &closed.contracts[0];
+        assert_eq!((balance.amount, &balance.outcome[..]), (23, "paid_out"));
+        assert_eq!(closed.partner_name, "north");
+    }
+
+    let paid_out = r#"ordain_agent_resolved_contracts{channel="members",outcome="paid_out"}"#;
+    let scraper = north.scraper();
+    runtime.block_on(until("north has both", async || {
+        scraper.scrape().get(paid_out) == Some(2.0)
+    }));
+    north.kill();
+    north.launch();
+    runtime.block_on(until("it serves", async || {
+        transport(north.api()).await.is_some()
+    }));
+    let table = String::from_utf8(north.run(&["payment", "closed"]).stdout).unwrap();
+    println!("{table}");
+    let rows: Vec<_> = table.lines().skip(1).collect();
+    assert_eq!(rows.len(), 2, "{table}");
+    let scrape = scraper.scrape();
+    for (row, kind) in std::iter::zip(rows, ["cooperative", "remote"]) {
+        let cells: Vec<_> = row.split_whitespace().collect();
+        assert_eq!(
+            (cells[3], &cells[5..]),
+            (kind, &["balance", EURO, "7", "paid", "out"][..])
+        );
+        let series = format!(r#"ordain_agent_closed_payment_channels{{channel="members",kind="{kind}"}}"#);
+        assert_eq!(scrape.get(&series), Some(1.0));
+    }
+}
