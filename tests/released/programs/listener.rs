@@ -1,11 +1,12 @@
 //! The program `ordain-agent` with a listener of one's own, which tells the channel of parcels that have arrived, and with a module that
-//! keeps them.
+//! keeps them until a member collects them.
 
 use std::error::Error;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use services::fold::key;
 use services::listeners::{EventStore, ListenError, ListenFunc, register_listener};
 use services::modules::Rules;
 use services::modules::resolution::ResolutionConfig;
@@ -20,9 +21,21 @@ impl Module for Parcels {
         "parcels"
     }
 
-    /// Only votes change it.
-    fn apply(&self, _: &mut StateTx<'_>, _: &Message, _: &BlockCtx<'_>) -> Code {
-        Code::Denied
+    /// A message is the name of a parcel that has arrived, which its sender collects.
+    fn apply(&self, state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) -> Code {
+        if state.read::<u64>(&key(&[b"arrived/", &message.data])).is_none() {
+            return Code::Unknown;
+        }
+        let Some(sender) = message.organisation(block.config) else {
+            return Code::BadSignature;
+        };
+        let collected = key(&[b"collected/", &message.data]);
+        match state.read::<String>(&collected) {
+            Some(first) if first == sender => return Code::Same,
+            Some(_) => return Code::Late,
+            None => state.write(&collected, &sender.to_owned()),
+        }
+        Code::Ok
     }
 }
 
@@ -41,7 +54,7 @@ pub fn rules() -> Result<Rules, Box<dyn Error>> {
     let arrival = ResolutionConfig::new(
         |body| (1..=64).contains(&body.len()),
         |state, resolution, block| {
-            state.write(&resolution.body, &block.number);
+            state.write(&key(&[b"arrived/", &resolution.body]), &block.number);
             Ok(())
         },
     );

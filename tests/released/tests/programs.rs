@@ -7,8 +7,12 @@ mod arbitrator;
 #[path = "../programs/listener.rs"]
 #[allow(dead_code, reason = "it runs as a program; the members here have its rules")]
 mod listener;
+#[path = "../programs/log.rs"]
+mod log;
 #[path = "../programs/relays.rs"]
 mod relays;
+#[path = "../programs/resolver.rs"]
+mod resolver;
 #[path = "../programs/watcher.rs"]
 mod watcher;
 
@@ -29,7 +33,7 @@ use relayer::channel::{Channel as _, MemberChannel};
 use relayer::relay::{PayloadHash, RelayRequest};
 use relayer::{RelayMiner, StartStop as _};
 use services::account::Purpose;
-use services::arbitrator::CloseEvent;
+use services::arbitrator::{CloseEvent, CloseKind};
 use services::fold::beats;
 use services::member::{Member, MemberSettings, MemberTls, Opening, Terms, WithoutGuard};
 use services::modules::settlement::states::{CLOSE, LEDGER_STATE, OPEN, channel_id};
@@ -185,7 +189,8 @@ fn setup_of(member: &Member, files: &[MemberFiles]) -> SignedSetup {
     }
 }
 
-/// Starts the agent of the dock, which hears of a parcel, and waits until the others know of it.
+/// Starts the agent of the dock, which hears of a parcel, and waits until the others know of it. Then it collects the parcel
+/// through its API.
 async fn hear_of_a_parcel(dock: &MemberFiles, other: &Member) {
     let text = format!(
         "\
@@ -211,14 +216,30 @@ Channel: {{Connection: {}, Listeners: {{parcels: {{}}}}}}
         assert_eq!(agent.ended().unwrap(), None, "{}", agent.log().text());
         let arrived = other
             .replica()
-            .read(|state| state.read_of::<u64>("parcels", b"parcel 17"));
+            .read(|state| state.read_of::<u64>("parcels", b"arrived/parcel 17"));
         arrived.unwrap().is_some()
     })
     .await;
+    let module = |arguments: &[&str]| {
+        let output = command().arg("module").args(arguments).output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    let message = dock.folder.join("message");
+    for (parcel, code) in [
+        ("parcel 17", "OK"),
+        ("parcel 17", "SAME"),
+        ("parcel 18", "UNKNOWN"),
+    ] {
+        fs::write(&message, parcel).unwrap();
+        let told = module(&["send", "parcels", message.to_str().unwrap()]);
+        assert!(told.contains(code), "{told}");
+    }
+    let collected = module(&["get", "parcels", "collected/parcel 17"]);
+    assert_eq!(String::decode(collected.as_bytes()).unwrap(), "dock");
 }
 
-/// Closes a payment channel between the two members.
-async fn close_alone(bank: &Member) {
+/// Closes a payment channel between the two members. The bank's resolver and logs have their files in `folder`.
+async fn close_alone(bank: &Member, folder: &Path) {
     until("the agents meet", async || {
         bank.payments().account_of("shop").is_some()
     })
@@ -236,6 +257,14 @@ async fn close_alone(bank: &Member) {
         matches!(events[..], [CloseEvent::Local { .. }, .., CloseEvent::Resolved]),
         "{events:?}"
     );
+    let closed = bank.arbitrator().history().list(0, 1).unwrap().remove(0);
+    assert_eq!(
+        (closed.kind(), closed.contracts[0].amount),
+        (CloseKind::Local, 100)
+    );
+    for end in ["receipt", "closed"] {
+        assert!(folder.join(format!("{:x}.{end}", closed.id)).exists(), "{end}");
+    }
 }
 
 async fn stake(member: &Member) {
@@ -387,7 +416,7 @@ async fn submit(member: &Member, kind: Kind) -> Code {
 }
 
 /// The leader closes with state 1, in which it has more, although there is state 40.
-async fn answer_an_old_state(bank: &Member, shop: &Member, folder: &Path) {
+async fn answer_an_old_state(bank: &Member, shop: &Member) {
     let pair = Pair::open(bank).await;
     let id = channel_id(&pair.params);
     let close = Close { id: id.clone() }.encode_to_vec();
@@ -405,11 +434,7 @@ async fn answer_an_old_state(bank: &Member, shop: &Member, folder: &Path) {
         sub: None,
         state: Some(pair.state(bank, 1)),
     };
-    let records = folder.join("watcher.redb");
-    let watching = timeout(
-        TIME_MAX,
-        watcher::run(bank, &records, first, pair.state(bank, 40)),
-    );
+    let watching = timeout(TIME_MAX, watcher::run(bank, first, pair.state(bank, 40)));
     let (seen, cheated) = tokio::join!(watching, submit(shop, register));
     assert_eq!(cheated, Code::Ok);
     let seen = seen.unwrap().unwrap();
@@ -432,14 +457,14 @@ async fn each_program_of_the_page_does_what_it_says() {
 
     let rules = || listener::rules().unwrap();
     let shop = Member::start(settings(&files[1], &[]), rules()).await.unwrap();
-    let bank = Member::start(settings(&files[0], &files[1..2]), rules())
+    let bank = arbitrator::start(settings(&files[0], &files[1..2]), rules(), folder.path())
         .await
         .unwrap();
     assert_eq!(bank.setup(setup_of(&bank, &files)).await.unwrap(), Code::Ok);
     assert_eq!(bank.issue(EUR, bank.account(), 1000).await.unwrap(), Code::Ok);
     let (session, miner) = sell(&bank, &shop, folder.path()).await;
-    close_alone(&bank).await;
-    answer_an_old_state(&bank, &shop, folder.path()).await;
+    close_alone(&bank, folder.path()).await;
+    answer_an_old_state(&bank, &shop).await;
     hear_of_a_parcel(&files[2], &bank).await;
 
     let channel = MemberChannel::new(&bank);
