@@ -63,7 +63,7 @@ impl Arbitrator for Service {
 }
 
 fn name<T: PartialEq>(names: &[(T, &str)], value: &T) -> String {
-    let found = names.iter().find(|(named, _)| named == value);
+    let found = names.iter().find(|(known, _)| known == value);
     found.map(|(_, name)| (*name).to_owned()).unwrap_or_default()
 }
 

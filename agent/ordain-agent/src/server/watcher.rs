@@ -113,7 +113,7 @@ impl Watcher for Service {
 
     async fn list_watched(&self, request: Request<ChannelRequest>) -> Answer<Self::ListWatchedStream> {
         let watcher = self.member(&request.get_ref().channel)?.watcher();
-        let watched = stream::unfold((watcher, Bytes::new()), |(watcher, last)| async move {
+        let channels = stream::unfold((watcher, Bytes::new()), |(watcher, last)| async move {
             let kept = watcher.kept_after(&last).await?;
             let id = channel_id(kept.params.as_ref()?);
             let channel = WatchedChannel {
@@ -124,7 +124,7 @@ impl Watcher for Service {
             };
             Some((Ok(channel), (watcher, id)))
         });
-        Ok(Response::new(until_stopped(watched.boxed(), &self.stop)))
+        Ok(Response::new(until_stopped(channels.boxed(), &self.stop)))
     }
 
     async fn read_watched_events(

@@ -238,7 +238,7 @@ fn a_published_state_answers_an_old_one_after_a_kill_and_the_agent_closes_nothin
 fn closes_are_streamed_listed_and_counted_also_after_a_kill() {
     let runtime = Runtime::new().expect("a runtime");
     let (members, [bank, mut north]) = start(&runtime, "north", "");
-    let mut closes = runtime.block_on(async {
+    let mut history = runtime.block_on(async {
         issue(&mut api(&bank).await, account(&members, "bank"), 100)
             .await
             .unwrap();
@@ -260,7 +260,7 @@ fn closes_are_streamed_listed_and_counted_also_after_a_kill() {
         bank.succeed(&["payment", "send", &id, "7"]);
         bank.succeed(&["payment", end, &id]);
         let closed = loop {
-            let closed = runtime.block_on(next(&mut closes)).unwrap();
+            let closed = runtime.block_on(next(&mut history)).unwrap();
             assert_eq!((&closed.id, &closed.kind[..]), (&id, kind));
             if closed.is_resolved {
                 break closed;
