@@ -190,6 +190,7 @@ impl Payments {
     fn shortest_window(&self) -> u64 {
         let handles = self.0.handles.lock();
         let windows = handles.values().map(|handle| handle.window);
+        let windows = windows.chain(self.0.swaps.shortest_window());
         windows.min().unwrap_or(u64::MAX)
     }
 

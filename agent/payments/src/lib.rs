@@ -21,6 +21,7 @@
 //! | `guards` | guards: agents that also have the newest states |
 //! | `routes` | payments over several members |
 //! | `subs` | sub-channels |
+//! | [`swaps`] | payment channels that hold money of two ordering channels |
 //! | [`Family`] | the contract of a payment channel for the arbitrator |
 //! | `limits` | what others can have without asking |
 //! | `opening`, `closing` | opening and closing on the ordering channel |
@@ -58,6 +59,7 @@ mod restored;
 pub mod routes;
 mod start;
 mod subs;
+pub mod swaps;
 mod task;
 mod terms;
 #[cfg(test)]
@@ -192,6 +194,7 @@ struct Shared {
     locks: Locks,
     current: Current,
     freshness: Freshness,
+    swaps: swaps::Hook,
 }
 
 /// Handle of a payment channel's task.
@@ -256,6 +259,7 @@ impl Payments {
             locks: Locks::default(),
             current: Current::default(),
             freshness: Freshness::default(),
+            swaps: swaps::Hook::default(),
         }));
         // All hash locks have to be known before the first task signs anything.
         let tasks: Vec<_> = payments

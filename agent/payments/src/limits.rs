@@ -45,7 +45,7 @@ impl Taken {
 
 impl Terms {
     /// Most that this member puts into the payment channels of one organisation, and into those of all.
-    fn deposits_max(&self, asset: &str) -> [u64; 2] {
+    pub(super) fn deposits_max(&self, asset: &str) -> [u64; 2] {
         let in_one = self.accept.get(asset).copied().unwrap_or(0);
         let of_one = self.accept_from_one.get(asset).copied().unwrap_or(in_one);
         let usual = in_one.saturating_mul(DEPOSITS).max(of_one);

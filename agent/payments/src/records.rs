@@ -124,6 +124,7 @@ impl Payments {
     }
 
     fn take(&self, from: Account, message: PairMessage) {
+        self.0.swaps.take(self.0.replica.channel(), from, &message);
         let PairMessage {
             id,
             sub,

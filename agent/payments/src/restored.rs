@@ -57,7 +57,8 @@ pub async fn mark_restored(store: &Store) -> Result<(), StoreError> {
             writes.insert(key, Some(restored.encode_to_vec()));
         }
     }
-    store.write(writes).await
+    store.write(writes).await?;
+    crate::swaps::mark_restored(store).await
 }
 
 impl Payments {

@@ -48,7 +48,7 @@ impl Payments {
         }
     }
 
-    fn compare_deposits(&self, params: &Params) -> Result<(), PaymentError> {
+    pub(super) fn compare_deposits(&self, params: &Params) -> Result<(), PaymentError> {
         let first = params.first.clone().unwrap_or_default();
         if first.sums().is_none_or(|sums| sums.iter().all(|sum| *sum == 0)) {
             return Err(PaymentError::NoDeposit);

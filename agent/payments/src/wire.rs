@@ -15,6 +15,10 @@ package!(
     payments
 );
 package!(
+    /// What members and guards say and keep about swap channels.
+    swaps
+);
+package!(
     /// What a guard keeps.
     guard
 );

@@ -8,6 +8,7 @@
 //! | [`member`] | everything that an agent does on a channel, behind one handle |
 //! | [`state`] | from blocks to state, by the rules of modules |
 //! | [`payments`] | payment channels, their guards and how they end |
+//! | [`swaps`] | payment channels over two ordering channels |
 //! | [`listeners`] | what happens elsewhere, voted into the channel |
 
 // A module with parts is NAME/mod.rs.
@@ -19,12 +20,12 @@ pub mod member;
 #[cfg(test)]
 mod stored;
 
-pub use payments::{self, arbitrator, preimages, watch};
+pub use payments::{self, arbitrator, preimages, swaps, watch};
 pub use state::{self, account, fold, life, modules, replica, store, submit, ticker};
 pub use state::{Account, AccountKey, BlockCtx, ChannelTag, Code, Message, Module, StateTx};
 pub use votes as listeners;
 
 pub mod wire {
     pub use ::payments::wire::{arbitrator, guard, payments};
-    pub use state::wire::{asset, clock, relay, replica, resolution, settlement, setup};
+    pub use state::wire::{asset, clock, relay, replica, resolution, settlement, setup, swap_channel};
 }

@@ -27,6 +27,10 @@ package!(
     settlement
 );
 package!(
+    /// Payment channels over two ordering channels.
+    swap_channel
+);
+package!(
     /// What an agent keeps of a channel beside its state.
     replica
 );

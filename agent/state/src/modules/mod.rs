@@ -6,6 +6,7 @@
 //! | [`clock`] | beats, the unit of every window |
 //! | [`asset`] | money of accounts |
 //! | [`settlement`] | payment channels, and what is left of them in a dispute |
+//! | [`swap_channel`] | payment channels that hold money of two ordering channels |
 //! | [`resolution`] | what organisations vote on |
 //! | [`relay`] | metered service between members |
 //! | [`custody`] | no setup leaves money behind: no module, but a rule for all |
@@ -24,6 +25,7 @@ pub mod settlement;
 pub mod setup;
 pub mod speaker;
 pub mod sums;
+pub mod swap_channel;
 pub mod version;
 
 use std::sync::Arc;
@@ -39,6 +41,7 @@ pub use resolution::Resolutions;
 pub use settlement::Settlement;
 pub use setup::Setups;
 pub use speaker::Speaker;
+pub use swap_channel::SwapChannels;
 pub use version::RulesVersion;
 
 /// Size of the largest envelopes that members send: votes, and proofs of metered services, with a certificate. A channel has to take
@@ -59,6 +62,7 @@ impl Default for Rules {
             Arc::new(Settlement::default()),
             Arc::new(Relays),
             Arc::new(Resolutions),
+            Arc::new(SwapChannels),
         ])
     }
 }

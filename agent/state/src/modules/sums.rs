@@ -4,6 +4,7 @@
 //! |---|---|
 //! | accounts, and what modules hold | what is in circulation |
 //! | what is left in payment channels | what `settlement` holds |
+//! | what is in swap channels | what `swap_channel` holds |
 //! | stakes | what `relay` holds |
 //! | what is reserved of a stake | no more than the stake |
 //!
@@ -13,11 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message as _;
 
-use super::{asset, relay, settlement};
+use super::{asset, relay, settlement, swap_channel};
 use crate::fold::state::after_prefix;
 use crate::fold::{Source, SourceError, record_key};
 use crate::wire::relay::Staked;
 use crate::wire::settlement::PaymentChannel;
+use crate::wire::swap_channel::SwapChannel;
 
 /// Records that are read at a time.
 const PAGE: usize = 1000;
@@ -55,6 +57,15 @@ pub fn check(source: &dyn Source) -> Result<Vec<WrongSum>, SourceError> {
     })?;
     let held = held_by(source, settlement::NAME)?;
     wrong.extend(compare("payment channels", &held, &left));
+
+    let mut swapped = Amounts::new();
+    each_record(source, swap_channel::NAME, b"chan/", |_, value| {
+        if let Some((asset, amount)) = SwapChannel::decode(value).unwrap_or_default().held() {
+            add(&mut swapped, &asset, amount);
+        }
+    })?;
+    let held = held_by(source, swap_channel::NAME)?;
+    wrong.extend(compare("swap channels", &held, &swapped));
 
     let (mut staked, mut covered, mut reserved) = (Amounts::new(), Amounts::new(), Amounts::new());
     each_record(source, relay::NAME, b"stake/", |key, value| {

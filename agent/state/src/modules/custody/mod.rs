@@ -12,7 +12,7 @@ mod tests;
 
 use std::fmt;
 
-use super::{RulesVersion, asset, relay, resolution, settlement, setup};
+use super::{RulesVersion, asset, relay, resolution, settlement, setup, swap_channel};
 use crate::fold::{Code, StateTx};
 use crate::wire::setup::asset::Source;
 use crate::wire::setup::{Asset, Setup};
@@ -41,6 +41,9 @@ impl fmt::Display for LeftBehind {
             }
             settlement::NAME => {
                 "have the members finish their payment channels, or close them (ordain-agent payment finish, payment close)"
+            }
+            swap_channel::NAME => {
+                "have the members finish their swap channels, or close them (ordain-agent swap finish, swap close)"
             }
             resolution::NAME => {
                 "have the members redeem it (ordain-agent asset redeem), and wait until the outside contract has paid"

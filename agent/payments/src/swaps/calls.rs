@@ -1,0 +1,165 @@
+//! What a user does in a swap channel. Each call makes its wish durable, and goes on without a caller that stops waiting.
+
+use std::time::{Duration, SystemTime};
+
+use tokio::sync::{oneshot, watch};
+
+use super::{Entry, Exchange, Stage, SwapError, Swaps};
+use crate::PaymentError;
+use crate::wire::swaps::Offer;
+use state::modules::settlement::states::Id;
+use state::wire::settlement::Part;
+
+/// How long an acceptance holds. The partner's agent answers by itself, so more would only leave it the choice for longer.
+const ACCEPT_TIME: Duration = Duration::from_secs(15);
+
+pub(super) fn now_ms() -> u64 {
+    millis(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Waits until an entry, or the last one of a swap channel that is gone, is as wanted.
+pub(super) async fn until(
+    mut entry: watch::Receiver<Entry>,
+    is_reached: impl Fn(&Entry) -> bool,
+) -> Result<Entry, SwapError> {
+    let reached = entry.wait_for(is_reached).await;
+    reached
+        .map(|entry| entry.clone())
+        .map_err(|_| SwapError::Stopping)
+}
+
+impl Swaps {
+    /// Offers an exchange for the time `valid_for`, in place of an earlier offer. It happens when the partner accepts it.
+    pub async fn offer(&self, id: &Id, exchange: &Exchange, valid_for: Duration) -> Result<(), SwapError> {
+        let (swaps, exchange) = (self.clone(), exchange.clone());
+        self.request(id, move |entry| {
+            let offer = swaps.to_offer(entry, &exchange)?;
+            entry.set_offer(offer, valid_for);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Accepts the partner's offer if it is this exchange. Returns the new version when both have signed it and a guard has it.
+    pub async fn accept(&self, id: &Id, exchange: &Exchange) -> Result<u64, SwapError> {
+        let (swaps, exchange, entry) = (self.clone(), exchange.clone(), self.follow(id)?);
+        let wanted = self.request(id, move |entry| {
+            let offer = swaps.to_offer(entry, &exchange)?;
+            if entry.partners_offer() != Some(offer) {
+                return Err(SwapError::NotOffered);
+            }
+            let partner = entry.channel.partner();
+            if swaps.link_to(&entry.channel.agreement, partner).is_none() {
+                let name = swaps.partner_name(&entry.channel);
+                return Err(PaymentError::NoPartner { name }.into());
+            }
+            entry.set_offer(offer, ACCEPT_TIME);
+            entry.channel.after(&offer).ok_or(SwapError::Impossible)
+        });
+        let wanted = wanted.await?;
+        let is_decided = |entry: &Entry| {
+            let record = &entry.channel.record;
+            record.is_closing || (record.offer.is_none() && self.is_guarded(entry))
+        };
+        let channel = until(entry, is_decided).await?.channel;
+        if channel.state().balances == wanted.balances {
+            Ok(wanted.version)
+        } else if channel.record.pending.is_some() && channel.part == Part::Leader {
+            Err(SwapError::Undecided)
+        } else {
+            Err(SwapError::Withdrawn)
+        }
+    }
+
+    /// Takes back this member's offer. False: there was none, or it has become an exchange already.
+    pub async fn withdraw(&self, id: &Id) -> Result<bool, SwapError> {
+        self.request(id, |entry| {
+            let record = &mut entry.channel.record;
+            if record.offer.is_some() && record.pending.is_some() {
+                return Err(SwapError::Unanswered);
+            }
+            Ok(record.offer.take().is_some())
+        })
+        .await
+    }
+
+    /// Ends a swap channel together with the partner. Returns when both ordering channels have paid out.
+    pub async fn finish(&self, id: &Id) -> Result<(), SwapError> {
+        let entry = self.follow(id)?;
+        let finishing = self.request(id, |entry| {
+            let record = &mut entry.channel.record;
+            record.is_finishing = true;
+            record.offer = record.offer.filter(|_| record.pending.is_some());
+            Ok(())
+        });
+        finishing.await?;
+        until(entry, |entry| entry.is_closed).await.map(drop)
+    }
+
+    /// Ends a swap channel alone. Returns when that is durable; the agent tells both ordering channels, and the money comes after the
+    /// dispute.
+    pub async fn close(&self, id: &Id) -> Result<(), SwapError> {
+        self.request(id, |entry| {
+            entry.channel.record.is_closing = true;
+            Ok(())
+        })
+        .await
+    }
+
+    fn to_offer(&self, entry: &Entry, exchange: &Exchange) -> Result<Offer, SwapError> {
+        let channel = &entry.channel;
+        match entry.stage() {
+            Stage::Open if channel.record.pending.is_some() => return Err(SwapError::Unanswered),
+            Stage::Open => {}
+            stage => return Err(SwapError::NotOpen(stage)),
+        }
+        let assets = self.assets(channel);
+        let give = (exchange.give.place_among(&assets)?, exchange.give.amount);
+        let get = (exchange.get.place_among(&assets)?, exchange.get.amount);
+        let (leader, follower) = match channel.part {
+            Part::Leader => (give, get),
+            Part::Follower => (get, give),
+        };
+        let offer = Offer {
+            version: channel.state().version,
+            leader_pays_on: u32::from(leader.0 == 1),
+            leader_pays: leader.1,
+            follower_pays: follower.1,
+        };
+        let is_possible = give.0 != get.0 && channel.after(&offer).is_some();
+        is_possible.then_some(offer).ok_or(SwapError::Impossible)
+    }
+
+    async fn request<T: Send + 'static>(
+        &self,
+        id: &Id,
+        change: impl FnOnce(&mut Entry) -> Result<T, SwapError> + Send + 'static,
+    ) -> Result<T, SwapError> {
+        let (swaps, id) = (self.clone(), id.clone());
+        self.detached(async move { swaps.change(&id, change).await })
+            .await
+    }
+
+    /// A write that its caller gives up halfway would be on disk and not in memory.
+    pub(super) async fn detached<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, SwapError>> + Send + 'static,
+    ) -> Result<T, SwapError> {
+        let (answer, answered) = oneshot::channel();
+        self.0.life.spawn(async move {
+            let _ = answer.send(work.await);
+        });
+        answered.await.map_err(|_| SwapError::Stopping)?
+    }
+}
+
+impl Entry {
+    fn set_offer(&mut self, offer: Offer, valid_for: Duration) {
+        self.channel.record.offer = Some(offer);
+        self.channel.record.offer_until_ms = now_ms().saturating_add(millis(valid_for));
+    }
+}

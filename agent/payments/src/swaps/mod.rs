@@ -1,0 +1,235 @@
+//! Swap channels: payment channels that hold money of two ordering channels, the *ledgers*, so that one state exchanges one asset for
+//! the other.
+//!
+//! ```text
+//! offer, accept ──> channel: the next state ──> on disk ──> a guard ──> the partner
+//! blocks of both ledgers ──> duties: what one ledger lacks ──> its submitter
+//! ```
+//!
+//! | module | holds |
+//! |---|---|
+//! | `channel` | what a member signs; no I/O |
+//! | `duties` | what members and guards send to the ledgers; no I/O |
+//! | `calls`, `opening`, `info`, `error` | what users ask for, and are told |
+//! | `peers` | messages to and from partners and guards |
+//! | `watcher` | the loop that does the duties |
+//! | `guard` | swap channels that are kept for others |
+//! | `records` | what is on disk |
+//!
+//! Source: `docs/spec/services.md` §2.9.
+
+mod calls;
+mod channel;
+mod duties;
+mod error;
+mod guard;
+mod info;
+mod opening;
+mod peers;
+mod records;
+#[cfg(test)]
+mod tests;
+mod watcher;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::select_all;
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::Payments;
+use crate::wire::swaps::{Guarded, Update};
+use channel::Channel;
+use duties::{View, Views};
+pub use error::SwapError;
+pub use info::{Amount, Exchange, Holding, Stage, SwapChannelInfo};
+pub use opening::SwapOpening;
+pub(crate) use peers::Hook;
+pub(crate) use records::mark_restored;
+use state::account::{Account, AccountKey, ChannelTag};
+use state::life::TaskGroup;
+use state::modules::clock;
+use state::modules::settlement::states::Id;
+use state::modules::swap_channel::{self, Agreement};
+use state::replica::Position;
+
+/// Longest time between two looks at all swap channels, and between two repetitions of a message.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Shortest time between two looks, so that many blocks cost few.
+const PAUSE: Duration = Duration::from_millis(10);
+/// Messages of partners and guards that wait. More are dropped: they are repeated.
+const INBOX_MAX: usize = 4096;
+
+/// An ordering channel on which this member can have swap channels, and guard them.
+pub struct SwapLedger {
+    name: String,
+    payments: Payments,
+    guard_for: Vec<String>,
+    /// Accounts of the member's guards. They are connected with the first swap channel.
+    guards: OnceLock<Vec<watch::Receiver<Option<Account>>>>,
+}
+
+impl SwapLedger {
+    /// `guard_for`: MSP ids of the organisations whose swap channels this member guards.
+    pub fn new(name: &str, payments: &Payments, guard_for: &[String]) -> Self {
+        Self {
+            name: name.to_owned(),
+            payments: payments.clone(),
+            guard_for: guard_for.to_vec(),
+            guards: OnceLock::new(),
+        }
+    }
+
+    fn tag(&self) -> &ChannelTag {
+        self.payments.0.replica.channel()
+    }
+
+    /// Whether its replica has caught up since the start.
+    fn is_ready(&self) -> bool {
+        *self.payments.0.is_ready.borrow()
+    }
+
+    fn view(&self, id: &Id) -> Option<View> {
+        let read = self.payments.0.replica.read(|state| View {
+            beat: clock::beat(state),
+            channel: swap_channel::find(state, id),
+        });
+        read.inspect_err(|error| tracing::warn!("{error}")).ok()
+    }
+}
+
+/// The swap channels of a member, on all its ordering channels. Cheap to clone.
+#[derive(Clone)]
+pub struct Swaps(Arc<Shared>);
+
+struct Shared {
+    life: TaskGroup,
+    key: AccountKey,
+    ledgers: Vec<SwapLedger>,
+    own: Mutex<BTreeMap<Id, watch::Sender<Entry>>>,
+    guarded: Mutex<BTreeMap<(Id, Account), (Agreement, Guarded)>>,
+    /// Held while a record is changed and written. The watcher never waits for it, so a full disk holds up no answer to an old state.
+    turn: tokio::sync::Mutex<()>,
+    revision: AtomicU64,
+    changed: watch::Sender<()>,
+}
+
+/// A swap channel of this member, with what is not kept on disk.
+#[derive(Clone, PartialEq)]
+struct Entry {
+    channel: Channel,
+    /// The partner's last message.
+    heard: Option<Update>,
+    /// The version that each guard has confirmed.
+    kept_by: BTreeMap<Account, u64>,
+    guard_refusal: Option<String>,
+    /// Both ledgers hold its money.
+    is_funded: bool,
+    /// Neither does any more.
+    is_closed: bool,
+    /// Why it could not be opened.
+    failure: Option<String>,
+}
+
+impl Swaps {
+    /// Goes on with the swap channels in the records of these members, which have one account. Its work ends with that of the first
+    /// one. To be called on a runtime, once for a member.
+    pub fn start(ledgers: Vec<SwapLedger>) -> Result<Self, SwapError> {
+        let first = &ledgers.first().ok_or(SwapError::Members)?.payments.0;
+        let (life, key) = (first.life.clone(), first.key.clone());
+        let (inbox, heard) = mpsc::channel(INBOX_MAX);
+        for ledger in &ledgers {
+            let member = &ledger.payments.0;
+            if member.key.account() != key.account() || !member.swaps.connect(inbox.clone()) {
+                return Err(SwapError::Members);
+            }
+        }
+        let swaps = Self(Arc::new(Shared {
+            life: life.clone(),
+            key,
+            ledgers,
+            own: Mutex::default(),
+            guarded: Mutex::default(),
+            turn: tokio::sync::Mutex::default(),
+            revision: AtomicU64::new(0),
+            changed: watch::Sender::new(()),
+        }));
+        swaps.load()?;
+        life.spawn(swaps.clone().watch());
+        life.spawn(swaps.clone().hear(heard));
+        life.spawn(swaps.clone().negotiate());
+        Ok(swaps)
+    }
+
+    fn ledger(&self, tag: &ChannelTag) -> Option<&SwapLedger> {
+        self.0.ledgers.iter().find(|ledger| ledger.tag() == tag)
+    }
+
+    /// None for one that this agent does not follow.
+    fn ledgers_of(&self, agreement: &Agreement) -> [Option<&SwapLedger>; 2] {
+        agreement.tags().each_ref().map(|tag| self.ledger(tag))
+    }
+
+    fn views(&self, agreement: &Agreement) -> Views {
+        let ledgers = self.ledgers_of(agreement);
+        ledgers.map(|ledger| ledger?.view(agreement.id()))
+    }
+
+    fn entries(&self) -> Vec<Entry> {
+        let own = self.0.own.lock();
+        own.values().map(|entry| entry.borrow().clone()).collect()
+    }
+
+    fn follow(&self, id: &Id) -> Result<watch::Receiver<Entry>, SwapError> {
+        let entry = self.0.own.lock().get(id).map(watch::Sender::subscribe);
+        entry.ok_or_else(|| SwapError::Unknown { id: hex::encode(id) })
+    }
+
+    fn news(&self) -> News {
+        let ledgers = self.0.ledgers.iter();
+        News {
+            positions: ledgers
+                .map(|ledger| ledger.payments.0.replica.position())
+                .collect(),
+            changed: self.0.changed.subscribe(),
+        }
+    }
+}
+
+impl Entry {
+    fn new(channel: Channel) -> Self {
+        Self {
+            channel,
+            heard: None,
+            kept_by: BTreeMap::new(),
+            guard_refusal: None,
+            is_funded: false,
+            is_closed: false,
+            failure: None,
+        }
+    }
+}
+
+/// What makes a loop look again.
+struct News {
+    positions: Vec<watch::Receiver<Position>>,
+    changed: watch::Receiver<()>,
+}
+
+impl News {
+    /// Returns after a block of any ledger, a change of any swap channel, or [`LOOK_INTERVAL`].
+    async fn next(&mut self) {
+        let blocks = self
+            .positions
+            .iter_mut()
+            .map(|position| position.changed().boxed());
+        let any = select_all(blocks.chain([self.changed.changed().boxed()]));
+        let _ = timeout(LOOK_INTERVAL, any).await; // each outcome is a reason to look
+        sleep(PAUSE).await;
+    }
+}

@@ -1,0 +1,295 @@
+//! How a member comes to have a swap channel: it opens one, another member does, or a ledger has one that the records lack.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::calls::until;
+use super::channel::Channel;
+use super::{Amount, Entry, SwapError, SwapLedger, Swaps};
+use crate::PaymentError;
+use crate::wire::swaps::Record;
+use state::account::Account;
+use state::fold::beats;
+use state::modules::settlement::states::Id;
+use state::modules::setup;
+use state::modules::swap_channel::{self, Agreement, OPEN};
+use state::wire::settlement::{self, Balances, Part, Signed};
+use state::wire::setup::Setup;
+use state::wire::swap_channel::{Ledger, Params};
+
+/// Most swap channels that one organisation has opened with this member, and most of all: each costs two reads at every block.
+const CHANNELS_MAX: [usize; 2] = [100, 500];
+/// Most swap channels of this account that are looked for on a ledger.
+const LISTED_MAX: usize = 10_000;
+
+/// Terms of a new swap channel. The deposits name two assets, one each of two ordering channels.
+#[derive(Clone, Debug)]
+pub struct SwapOpening {
+    /// The other member, by its name in the settings of either ordering channel, or its account.
+    pub partner: String,
+    /// Deposits of this member.
+    pub own: Vec<Amount>,
+    /// Deposits of the partner.
+    pub theirs: Vec<Amount>,
+    /// Dispute window.
+    pub window: Duration,
+}
+
+impl SwapLedger {
+    /// By which the next block goes.
+    fn setup(&self) -> Result<Setup, SwapError> {
+        let replica = &self.payments.0.replica;
+        let height = replica.position().borrow().height;
+        Ok(replica.read(|state| setup::for_block(state, height))?)
+    }
+
+    /// Checks its half of a swap channel as it would a payment channel: the window, and whether both have their deposits.
+    fn check(&self, agreement: &Agreement, place: usize) -> Result<(), SwapError> {
+        if !swap_channel::is_in_force(&self.setup()?) {
+            let channel = self.name.clone();
+            return Err(SwapError::NoModule { channel });
+        }
+        let terms = &agreement.ledgers()[place];
+        let half = settlement::Params {
+            leader: agreement.account(Part::Leader).to_bytes(),
+            follower: agreement.account(Part::Follower).to_bytes(),
+            assets: vec![terms.asset.clone()],
+            first: Some(Balances {
+                leader: vec![agreement.first().leader[place]],
+                follower: vec![agreement.first().follower[place]],
+            }),
+            window: terms.window,
+            ..settlement::Params::default()
+        };
+        self.payments.check_window(&half)?;
+        self.payments.judge_window(&half).map_err(PaymentError::Window)?;
+        Ok(self.payments.compare_deposits(&half)?)
+    }
+}
+
+impl Swaps {
+    /// Opens a swap channel. Returns its id when both ordering channels hold its money. Goes on without a caller that stops waiting.
+    pub async fn open(&self, opening: &SwapOpening) -> Result<Id, SwapError> {
+        let agreement = self.agreement(opening)?;
+        for (place, ledger) in self.ledgers_of(&agreement).into_iter().flatten().enumerate() {
+            ledger.check(&agreement, place)?;
+        }
+        let unsigned = Signed {
+            body: agreement.body().clone(),
+            ..Signed::default()
+        };
+        let record = Record {
+            params: Some(agreement.countersign(&self.0.key, OPEN, unsigned)),
+            partner: opening.partner.clone(),
+            ..Record::default()
+        };
+        let channel = Channel::new(&self.0.key, record).ok_or(SwapError::NotTwoLedgers)?;
+        let (swaps, id) = (self.clone(), agreement.id().clone());
+        let entry = self.detached(async move {
+            swaps.add(channel).await?;
+            swaps.follow(&id)
+        });
+        let is_decided = |entry: &Entry| entry.is_funded || entry.channel.has_stopped();
+        let entry = until(entry.await?, is_decided).await?;
+        if entry.channel.has_stopped() {
+            let reason = entry
+                .failure
+                .unwrap_or_else(|| "a member has closed it".to_owned());
+            return Err(SwapError::NotOpened(reason));
+        }
+        Ok(agreement.id().clone())
+    }
+
+    fn agreement(&self, opening: &SwapOpening) -> Result<Agreement, SwapError> {
+        let (mut assets, mut terms) = (Vec::new(), Vec::new());
+        for ledger in &self.0.ledgers {
+            let setup = ledger.setup()?;
+            for asset in &setup.assets {
+                assets.push((ledger.name.clone(), asset.name.clone()));
+                terms.push(Ledger {
+                    channel: Bytes::copy_from_slice(&ledger.tag().0),
+                    asset: asset.name.clone(),
+                    window: beats(&setup, opening.window),
+                });
+            }
+        }
+        let (mut ledgers, mut first) = (Vec::new(), Balances::default());
+        for (part, deposits) in [(Part::Leader, &opening.own), (Part::Follower, &opening.theirs)] {
+            for deposit in deposits {
+                let ledger = &terms[deposit.place_among(&assets)?];
+                let place = ledgers.iter().position(|known| known == ledger);
+                let place = place.unwrap_or_else(|| {
+                    ledgers.push(ledger.clone());
+                    first.leader.push(0);
+                    first.follower.push(0);
+                    ledgers.len() - 1
+                });
+                let sum = &mut first.of_mut(part)[place];
+                *sum = sum.saturating_add(deposit.amount);
+            }
+        }
+        let params = Params {
+            leader: self.0.key.account().to_bytes(),
+            follower: self.connected(&opening.partner, &ledgers)?.to_bytes(),
+            ledgers,
+            first: Some(first),
+            nonce: Bytes::copy_from_slice(&rand::random::<[u8; 16]>()),
+        };
+        Agreement::read(&params.encode_to_vec().into()).ok_or(SwapError::NotTwoLedgers)
+    }
+
+    fn connected(&self, partner: &str, terms: &[Ledger]) -> Result<Account, SwapError> {
+        if terms.len() != 2 {
+            return Err(SwapError::NotTwoLedgers);
+        }
+        let is_named = |ledger: &&SwapLedger| terms.iter().any(|terms| terms.channel == ledger.tag().0[..]);
+        let mut ledgers = self.0.ledgers.iter().filter(is_named);
+        let account = ledgers.find_map(|ledger| ledger.payments.partner(partner).ok());
+        let name = partner.to_owned();
+        Ok(account.ok_or(PaymentError::NoPartner { name })?)
+    }
+
+    /// Signs the params of another member. The error is the reason to decline.
+    pub(super) async fn offered(
+        &self,
+        link: &SwapLedger,
+        from: Account,
+        params: Signed,
+    ) -> Result<(), String> {
+        let is_between_us = |agreement: &Agreement| {
+            agreement.account(Part::Leader) == from
+                && agreement.account(Part::Follower) == self.0.key.account()
+                && agreement.is_signed_by(Part::Leader, OPEN, &params.body, &params.leader)
+        };
+        let Some(agreement) = Agreement::read(&params.body).filter(is_between_us) else {
+            return Ok(());
+        };
+        let [Some(first), Some(second)] = self.ledgers_of(&agreement) else {
+            return Err("its agent does not follow both ordering channels".to_owned());
+        };
+        // One that a ledger has is not new, and this member may have signed states of it.
+        let is_new = |ledger: &&SwapLedger| {
+            ledger.is_ready()
+                && ledger
+                    .view(agreement.id())
+                    .is_some_and(|view| view.channel.is_none())
+        };
+        if ![first, second].iter().all(is_new) {
+            return Ok(());
+        }
+        let organisation = link.payments.0.links.organisation(from);
+        for (place, ledger) in [first, second].into_iter().enumerate() {
+            self.judge_limits(ledger, &agreement, place, &organisation)?;
+            ledger
+                .check(&agreement, place)
+                .map_err(|error| error.to_string())?;
+        }
+        let record = Record {
+            params: Some(agreement.countersign(&self.0.key, OPEN, params)),
+            partner: link.payments.name_of(from),
+            organisation,
+            ..Record::default()
+        };
+        let channel = Channel::new(&self.0.key, record).ok_or("these are no terms for a swap channel")?;
+        self.add(channel).await.map_err(|error| error.to_string())
+    }
+
+    /// What others can have of one ledger's money without asking, as for payment channels.
+    fn judge_limits(
+        &self,
+        ledger: &SwapLedger,
+        agreement: &Agreement,
+        place: usize,
+        organisation: &str,
+    ) -> Result<(), String> {
+        let terms = &ledger.payments.0.terms;
+        let (asset, amount) = (
+            &agreement.ledgers()[place].asset,
+            agreement.first().follower[place],
+        );
+        let allowed = terms.accept.get(asset).copied().unwrap_or(0);
+        if amount > allowed {
+            return Err(format!(
+                "it puts in {allowed} {asset} at most by itself, not {amount} (Channel.Accept)"
+            ));
+        }
+        let deposit = |channel: &Channel| {
+            let mut ledgers = channel.agreement.ledgers().iter();
+            let place =
+                ledgers.position(|other| other.channel == ledger.tag().0[..] && other.asset == *asset);
+            place.map_or(0, |place| channel.agreement.first().follower[place])
+        };
+        let mut all: Vec<_> = self.entries().into_iter().map(|entry| entry.channel).collect();
+        all.retain(|channel| channel.part == Part::Follower);
+        let mut of_one = all.clone();
+        of_one.retain(|channel| {
+            channel.record.organisation == organisation
+                || channel.partner() == agreement.account(Part::Leader)
+        });
+        for (at, (who, channels)) in [("this organisation has", of_one), ("others have", all)]
+            .into_iter()
+            .enumerate()
+        {
+            let (count_max, limit) = (CHANNELS_MAX[at], terms.deposits_max(asset)[at]);
+            if channels.len() >= count_max {
+                return Err(format!(
+                    "it has {count_max} swap channels that {who} opened, and takes no more; finish some"
+                ));
+            }
+            let has = channels.iter().map(deposit).fold(0, u64::saturating_add);
+            if amount > 0 && has.saturating_add(amount) > limit {
+                return Err(format!(
+                    "it has put {has} {asset} into swap channels that {who} opened, and puts in {limit} at most; finish one of those, \
+                     or ask for less"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds swap channels that hold money of this account and are not in the records, as those that are newer than a backup.
+    pub(super) async fn take_up_unknown(&self) {
+        for params in self
+            .0
+            .ledgers
+            .iter()
+            .flat_map(|ledger| self.unknown_on(ledger))
+            .collect::<Vec<_>>()
+        {
+            let record = Record {
+                params: Some(Signed {
+                    body: params,
+                    ..Signed::default()
+                }),
+                is_restored: true,
+                ..Record::default()
+            };
+            let Some(channel) = Channel::new(&self.0.key, record) else {
+                continue;
+            };
+            let id = hex::encode(channel.agreement.id());
+            match self.add(channel).await {
+                Ok(()) => {
+                    tracing::warn!("swap channel {id}: the agent has no record of it, and will close it")
+                }
+                Err(error) => tracing::error!("{error}"),
+            }
+        }
+    }
+
+    fn unknown_on(&self, ledger: &SwapLedger) -> Vec<Bytes> {
+        if !ledger.is_ready() {
+            return Vec::new();
+        }
+        let read = ledger.payments.0.replica.read(|state| {
+            let ids = swap_channel::ids_of(state, self.0.key.account(), LISTED_MAX);
+            let unknown = ids.iter().filter(|id| self.follow(id).is_err());
+            let found = unknown.filter_map(|id| swap_channel::find(state, id));
+            found.map(|channel| channel.params).collect()
+        });
+        read.inspect_err(|error| tracing::warn!("{error}"))
+            .unwrap_or_default()
+    }
+}

@@ -1,0 +1,292 @@
+//! Messages to and from partners and guards, over the connections of either ordering channel.
+//!
+//! Each says all that holds at the moment, and is sent when that changes and once a second. So nothing is acknowledged, and a lost
+//! message, a new connection and a restart are all the same.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use prost::Message as _;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::calls::now_ms;
+use super::duties::View;
+use super::{Entry, LOOK_INTERVAL, SwapLedger, Swaps};
+use crate::WithoutGuard;
+use crate::wire::payments::PairMessage;
+use crate::wire::swaps::swap_message::Kind;
+use crate::wire::swaps::{SwapMessage, Watched};
+use state::account::{Account, ChannelTag};
+use state::modules::settlement::states::Id;
+use state::modules::swap_channel::Agreement;
+
+/// The id of a [`PairMessage`] that carries a [`SwapMessage`].
+const CARRIER: &[u8] = b"swap";
+/// The largest one has params and two states.
+const MESSAGE_BYTES_MAX: usize = 2048;
+
+/// An encoded [`SwapMessage`], with the ordering channel and the account of its connection.
+type Addressed = (ChannelTag, Account, Bytes);
+
+/// What the payments of one ordering channel know of swap channels.
+#[derive(Default)]
+pub(crate) struct Hook {
+    inbox: OnceLock<mpsc::Sender<Addressed>>,
+    /// In beats; 0 without swap channels.
+    shortest_window: AtomicU64,
+}
+
+impl Hook {
+    /// False if it is connected already.
+    pub(super) fn connect(&self, inbox: mpsc::Sender<Addressed>) -> bool {
+        self.inbox.set(inbox).is_ok()
+    }
+
+    /// Passes on a message that is about swap channels.
+    pub(crate) fn take(&self, ledger: &ChannelTag, from: Account, message: &PairMessage) {
+        if let Some(inbox) = self.inbox.get()
+            && message.id == CARRIER
+            && message.sub.len() <= MESSAGE_BYTES_MAX
+        {
+            // A copy, so that the frame around it is not kept. Without room it is taken when it is repeated.
+            let _ = inbox.try_send((*ledger, from, Bytes::copy_from_slice(&message.sub)));
+        }
+    }
+
+    /// The replica has to be kept fresh for it.
+    pub(crate) fn shortest_window(&self) -> Option<u64> {
+        Some(self.shortest_window.load(Ordering::Relaxed)).filter(|window| *window > 0)
+    }
+}
+
+fn encode(id: &Id, kind: Kind) -> Bytes {
+    let message = SwapMessage {
+        id: id.clone(),
+        kind: Some(kind),
+    };
+    message.encode_to_vec().into()
+}
+
+impl SwapLedger {
+    fn say(&self, to: Account, messages: Vec<Bytes>) {
+        let carry = |sub| PairMessage {
+            id: Bytes::from_static(CARRIER),
+            sub,
+            kind: None,
+        };
+        self.payments
+            .0
+            .links
+            .say(to, messages.into_iter().map(carry).collect());
+    }
+
+    /// The guards that have been reached. A partner that is one too must get neither the permit nor a state before the others.
+    fn guards_against(&self, partner: Account) -> Vec<Account> {
+        let member = &self.payments.0;
+        let guards = self.guards.get_or_init(|| {
+            let guards = member.guards.elsewhere.iter();
+            guards
+                .filter_map(|guard| member.links.keep(guard.name()).ok())
+                .collect()
+        });
+        let reached = guards.iter().filter_map(|account| *account.borrow());
+        reached.filter(|guard| *guard != partner).collect()
+    }
+
+    fn needs_guard(&self) -> bool {
+        let guards = &self.payments.0.guards;
+        !guards.elsewhere.is_empty() && guards.without == WithoutGuard::Wait
+    }
+}
+
+impl Swaps {
+    pub(super) async fn hear(self, mut inbox: mpsc::Receiver<Addressed>) {
+        while let Some((tag, from, bytes)) = inbox.recv().await {
+            let SwapMessage { id, kind } = SwapMessage::decode(bytes).unwrap_or_default();
+            if let (Some(ledger), Some(kind)) = (self.ledger(&tag), kind)
+                && let Some(answer) = self.take(ledger, from, &id, kind).await
+            {
+                ledger.say(from, vec![encode(&id, answer)]);
+            }
+        }
+    }
+
+    /// Returns the answer, if there is one.
+    async fn take(&self, ledger: &SwapLedger, from: Account, id: &Id, kind: Kind) -> Option<Kind> {
+        match kind {
+            Kind::Watch(watched) => Some(match self.guard(ledger, from, watched).await {
+                Ok(kept) => Kind::Watching(Watched {
+                    permit: Bytes::new(),
+                    ..kept
+                }),
+                Err(reason) => Kind::Refusal(reason),
+            }),
+            Kind::Update(update) if self.follow(id).is_err() => {
+                let declined = self.offered(ledger, from, update.params?).await.err();
+                declined.map(Kind::Decline)
+            }
+            kind => {
+                self.change_or_log(id, |entry| entry.take(ledger, from, kind))
+                    .await;
+                None
+            }
+        }
+    }
+
+    /// Signs what is due in this member's swap channels, and tells partners and guards.
+    pub(super) async fn negotiate(self) {
+        let mut news = self.news();
+        let mut sent = BTreeSet::new();
+        let mut repeat_at = Instant::now();
+        loop {
+            if Instant::now() >= repeat_at {
+                repeat_at = Instant::now() + LOOK_INTERVAL;
+                sent.clear();
+                self.take_up_unknown().await;
+                self.forget_closed().await;
+                self.note_windows();
+            }
+            for entry in self.entries() {
+                let id = entry.channel.agreement.id();
+                self.change_or_log(id, |entry| self.advance(entry)).await;
+            }
+            sent = self.send_all(&sent);
+            news.next().await;
+        }
+    }
+
+    fn advance(&self, entry: &mut Entry) {
+        // What is signed while no guard can get it would be known to this agent alone for long.
+        let can_sign = self.doubt(&entry.channel.agreement).is_none() && self.is_guarded(entry);
+        let channel = &mut entry.channel;
+        let views = self.views(&channel.agreement);
+        if channel.record.pending.is_none() && now_ms() > channel.record.offer_until_ms {
+            channel.record.offer = None;
+        }
+        let was_closing = channel.record.is_closing;
+        channel.advance(&self.0.key, entry.heard.as_ref(), &views, can_sign);
+        entry.is_funded = View::are_funded(&views);
+        entry.is_closed = View::are_closed(&views);
+        let id = || hex::encode(channel.agreement.id());
+        if entry.is_closed {
+            let views = views.iter().flatten();
+            let versions: Vec<_> = views
+                .map(|view| channel.agreement.state_or_first(view.registered()).version)
+                .collect();
+            tracing::info!("swap channel {} is paid out, by the states {versions:?}", id());
+        } else if channel.record.is_closing && !was_closing {
+            tracing::info!("swap channel {} is being closed", id());
+        }
+    }
+
+    /// Why this agent cannot be sure that neither ledger has a dispute, if that is so.
+    pub(super) fn doubt(&self, agreement: &Agreement) -> Option<String> {
+        let mut ledgers = self.ledgers_of(agreement).into_iter().zip(agreement.ledgers());
+        ledgers.find_map(|(ledger, terms)| {
+            let Some(ledger) = ledger else {
+                return Some("this agent does not follow one of its ordering channels".to_owned());
+            };
+            let name = &ledger.name;
+            if !ledger.is_ready() || ledger.payments.0.replica.position().borrow().is_behind {
+                return Some(format!("this agent has not read all blocks of channel {name}"));
+            }
+            let why = ledger.payments.distrust_for(terms.window)?;
+            Some(format!("this agent cannot rely on channel {name}: {why}"))
+        })
+    }
+
+    fn note_windows(&self) {
+        let entries = self.entries();
+        for ledger in &self.0.ledgers {
+            let agreements = entries.iter().map(|entry| &entry.channel.agreement);
+            let all = agreements.flat_map(|agreement| agreement.ledgers());
+            let here = all.filter(|terms| terms.channel == ledger.tag().0[..]);
+            let shortest = here.map(|terms| terms.window).min().unwrap_or(0);
+            ledger
+                .payments
+                .0
+                .swaps
+                .shortest_window
+                .store(shortest, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether a guard is connected that has the newest state, where the settings ask for one.
+    pub(super) fn is_guarded(&self, entry: &Entry) -> bool {
+        let (agreement, version) = (&entry.channel.agreement, entry.channel.state().version);
+        let has_it =
+            |(guard, kept): (&Account, &u64)| *kept == version && self.link_to(agreement, *guard).is_some();
+        let mut ledgers = self.ledgers_of(agreement).into_iter().flatten();
+        !ledgers.any(SwapLedger::needs_guard) || entry.kept_by.iter().any(has_it)
+    }
+
+    /// One over which an account is connected.
+    pub(super) fn link_to(&self, agreement: &Agreement, account: Account) -> Option<&SwapLedger> {
+        let mut ledgers = self.ledgers_of(agreement).into_iter().flatten();
+        ledgers.find(|ledger| ledger.payments.0.links.is_connected(account))
+    }
+
+    /// Sends what is not among `sent`, and returns all that there is to say.
+    fn send_all(&self, sent: &BTreeSet<Addressed>) -> BTreeSet<Addressed> {
+        let entries = self.entries();
+        let all: BTreeSet<_> = entries.iter().flat_map(|entry| self.messages(entry)).collect();
+        let mut batches: BTreeMap<_, Vec<Bytes>> = BTreeMap::new();
+        for (tag, to, message) in all.difference(sent) {
+            batches.entry((tag, *to)).or_default().push(message.clone());
+        }
+        for ((tag, to), messages) in batches {
+            if let Some(ledger) = self.ledger(tag) {
+                ledger.say(to, messages);
+            }
+        }
+        all
+    }
+
+    fn messages(&self, entry: &Entry) -> Vec<Addressed> {
+        let channel = &entry.channel;
+        let (id, version) = (channel.agreement.id(), channel.state().version);
+        let mut messages = Vec::new();
+        for ledger in self.ledgers_of(&channel.agreement).into_iter().flatten() {
+            for guard in ledger.guards_against(channel.partner()) {
+                if entry.kept_by.get(&guard) != Some(&version) {
+                    messages.push((*ledger.tag(), guard, encode(id, Kind::Watch(channel.watched()))));
+                }
+            }
+        }
+        // A signature that the partner gets before a guard has the state could be shown on one ledger alone.
+        if let Some(ledger) = self.link_to(&channel.agreement, channel.partner())
+            && self.is_guarded(entry)
+        {
+            let update = encode(id, Kind::Update(channel.update()));
+            messages.push((*ledger.tag(), channel.partner(), update));
+        }
+        messages
+    }
+}
+
+impl Entry {
+    /// Notes a message if it comes from whom it may.
+    fn take(&mut self, ledger: &SwapLedger, from: Account, kind: Kind) {
+        let is_partner = from == self.channel.partner();
+        let is_guard = ledger.guards_against(self.channel.partner()).contains(&from);
+        match kind {
+            Kind::Update(update) if is_partner => self.heard = Some(update),
+            Kind::Decline(reason) if is_partner && self.channel.signed_params().is_none() => {
+                self.channel.record.is_closing = true;
+                self.failure = Some(format!("the partner has declined: {reason}"));
+            }
+            Kind::Watching(kept) if is_guard => {
+                self.channel.take_newest(kept.newest.as_ref(), false);
+                if kept.newest == self.channel.record.newest {
+                    self.kept_by.insert(from, self.channel.state().version);
+                    self.guard_refusal = None;
+                }
+            }
+            Kind::Refusal(reason) if is_guard => self.guard_refusal = Some(reason),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Swap channels on disk. Each lies in the records of both its ordering channels, so an agent that follows only one of them for a
+//! while still defends that one.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use futures::future::try_join_all;
+use prost::Message as _;
+use tokio::sync::watch;
+
+use super::channel::Channel;
+use super::{Entry, SwapError, Swaps};
+use crate::wire::swaps::{Record, Stored};
+use state::account::Account;
+use state::fold::state::after_prefix;
+use state::fold::{Source as _, Writes};
+use state::modules::settlement::states::Id;
+use state::modules::swap_channel::Agreement;
+use state::store::{Store, StoreError};
+
+/// Before the id, and the account for which it is kept.
+const PREFIX: &[u8] = b"swap/";
+
+/// Where a swap channel is kept for one of its parts.
+fn key(id: &Id, account: Account) -> Vec<u8> {
+    [PREFIX, id, &account.0].concat()
+}
+
+fn read_all(store: &Store) -> Result<Vec<(Vec<u8>, Stored)>, StoreError> {
+    let records = store.view()?.scan(PREFIX, &after_prefix(PREFIX), usize::MAX);
+    let records = records.map_err(|error| store.error(error.to_string()))?;
+    let decode = |(key, value): (Vec<u8>, Vec<u8>)| store.decode(&key, &value).map(|stored| (key, stored));
+    records.into_iter().map(decode).collect()
+}
+
+/// Marks the member's own swap channels as coming from a backup.
+pub(crate) async fn mark_restored(store: &Store) -> Result<(), StoreError> {
+    let mut writes = Writes::new();
+    for (key, mut stored) in read_all(store)? {
+        if let Some(record) = &mut stored.own {
+            record.is_restored = true;
+            writes.insert(key, Some(stored.encode_to_vec()));
+        }
+    }
+    store.write(writes).await
+}
+
+impl Swaps {
+    pub(super) fn load(&self) -> Result<(), StoreError> {
+        let mut newest: BTreeMap<Vec<u8>, (&Store, Stored)> = BTreeMap::new();
+        for store in self.0.ledgers.iter().map(|ledger| &ledger.payments.0.store) {
+            for (key, stored) in read_all(store)? {
+                self.0.revision.fetch_max(stored.revision, Ordering::Relaxed);
+                if newest
+                    .get(&key)
+                    .is_none_or(|(_, other)| other.revision < stored.revision)
+                {
+                    newest.insert(key, (store, stored));
+                }
+            }
+        }
+        for (key, (store, stored)) in newest {
+            let unreadable = || store.unreadable(&key, &"it is no swap channel of this account");
+            self.resume(stored).ok_or_else(unreadable)?;
+        }
+        Ok(())
+    }
+
+    fn resume(&self, stored: Stored) -> Option<()> {
+        if let Some(record) = stored.own {
+            self.remember(Channel::new(&self.0.key, record)?);
+            return Some(());
+        }
+        let guarded = stored.guarded?;
+        let agreement = Agreement::read(&guarded.watched.as_ref()?.params)?;
+        let place = (
+            agreement.id().clone(),
+            Account::from_bytes(&guarded.account).ok()?,
+        );
+        self.0.guarded.lock().insert(place, (agreement, guarded));
+        Some(())
+    }
+
+    fn remember(&self, channel: Channel) {
+        let id = channel.agreement.id().clone();
+        self.0
+            .own
+            .lock()
+            .insert(id, watch::Sender::new(Entry::new(channel)));
+        self.0.changed.send_replace(());
+    }
+
+    /// Writes or deletes what is kept for a part. The caller has the turn.
+    pub(super) async fn write(
+        &self,
+        agreement: &Agreement,
+        account: Account,
+        stored: Option<Stored>,
+    ) -> Result<(), StoreError> {
+        let revision = self.0.revision.fetch_add(1, Ordering::Relaxed) + 1;
+        let value = stored.map(|stored| Stored { revision, ..stored }.encode_to_vec());
+        let writes = Writes::from([(key(agreement.id(), account), value)]);
+        let mut writing = Vec::new();
+        for ledger in self.ledgers_of(agreement).into_iter().flatten() {
+            writing.push(ledger.payments.0.store.write(writes.clone()));
+        }
+        try_join_all(writing).await.map(drop)
+    }
+
+    async fn write_own(&self, agreement: &Agreement, record: Option<Record>) -> Result<(), StoreError> {
+        let stored = record.map(|record| Stored {
+            own: Some(record),
+            ..Stored::default()
+        });
+        self.write(agreement, self.0.key.account(), stored).await
+    }
+
+    /// Adds a swap channel of this member, unless it is there.
+    pub(super) async fn add(&self, channel: Channel) -> Result<(), StoreError> {
+        let _turn = self.0.turn.lock().await;
+        if self.follow(channel.agreement.id()).is_err() {
+            self.write_own(&channel.agreement, Some(channel.record.clone()))
+                .await?;
+            self.remember(channel);
+        }
+        Ok(())
+    }
+
+    /// Changes a swap channel of this member. Nobody sees the change before it is durable. One that is closed is forgotten.
+    pub(super) async fn change<T>(
+        &self,
+        id: &Id,
+        change: impl FnOnce(&mut Entry) -> Result<T, SwapError>,
+    ) -> Result<T, SwapError> {
+        let _turn = self.0.turn.lock().await;
+        let before = self.follow(id)?.borrow().clone();
+        let mut entry = before.clone();
+        let result = change(&mut entry)?;
+        if entry == before {
+            return Ok(result);
+        }
+        let Channel {
+            agreement, record, ..
+        } = &entry.channel;
+        if entry.is_closed || *record != before.channel.record {
+            let record = (!entry.is_closed).then(|| record.clone());
+            self.write_own(agreement, record).await?;
+        }
+        let mut own = self.0.own.lock();
+        let is_closed = entry.is_closed;
+        if let Some(kept) = own.get(id) {
+            kept.send_replace(entry);
+        }
+        if is_closed {
+            own.remove(id);
+        }
+        self.0.changed.send_replace(());
+        Ok(result)
+    }
+
+    /// The same for a change that is made again if it fails.
+    pub(super) async fn change_or_log(&self, id: &Id, change: impl FnOnce(&mut Entry)) {
+        let changed = self.change(id, |entry| {
+            change(entry);
+            Ok(())
+        });
+        if let Err(SwapError::Store(error)) = changed.await {
+            tracing::error!("swap channel {}: {error}", hex::encode(id));
+        }
+    }
+}

@@ -1,0 +1,308 @@
+//! One life of a swap channel, and what the honest member is promised at its end.
+
+use bytes::Bytes;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+
+use super::adversary::Adversary;
+use crate::swaps::channel::Channel;
+use crate::swaps::duties::{self, Duties, View, Views};
+use crate::wire::swaps::{Offer, Record, Watched};
+use state::modules::settlement::states::other;
+use state::modules::swap_channel::testing::{agreement, key_of, say, signed_params, skip_to};
+use state::modules::swap_channel::{self, WAIVE};
+use state::testing::Chain;
+use state::wire::settlement::{Balances, Part};
+use state::wire::swap_channel::Waive;
+use state::wire::swap_channel::swap_channel_message::Kind;
+
+/// The member closes then, if nobody has.
+const CLOSES_AT: u64 = 40;
+const STEPS_MAX: u64 = 400;
+
+/// What goes wrong beside the partner, and what is promised then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum World {
+    /// One clock may have half the speed. Both ledgers end with the same balances.
+    Timely,
+    /// One clock has a fifth of the speed. The member has no less than one of its last states gives it on both.
+    Slow,
+    /// A dishonest guard has given the permit to the partner. The same.
+    LeakedPermit,
+    /// One ledger orders nothing for long. The same for a follower; a leader has the worse of its last states on each ledger.
+    Stalled,
+}
+
+/// What a member or its guard does wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    DisputeNotCopied,
+    StateNotCopied,
+    NoPermit,
+    GivesUpAfterFourWindows,
+    WaivesAtOnce,
+    SignsBeforeTheGuardHasIt,
+    SignsOnOneFundedLedger,
+    SignsInADispute,
+    ForgetsItsUnansweredState,
+}
+
+struct Ledger {
+    chain: Chain,
+    steps_per_beat: u64,
+    stalled: std::ops::Range<u64>,
+    /// The partner has no money there.
+    refuses_to_open: bool,
+    /// Of the member and its guard, with the step in which they are ordered.
+    under_way: Vec<(u64, Kind)>,
+}
+
+pub(super) struct Episode {
+    world: World,
+    fault: Option<Fault>,
+    random: StdRng,
+    ledgers: [Ledger; 2],
+    member: Channel,
+    /// From then until [`CLOSES_AT`], or for good once a dispute has begun.
+    off_at: u64,
+    guard: Watched,
+    adversary: Adversary,
+    /// The balances that the member's user has agreed to.
+    agreed: Vec<Option<Balances>>,
+}
+
+impl Episode {
+    pub(super) fn new(world: World, fault: Option<Fault>, seed: u64, chains: [Chain; 2]) -> Self {
+        let mut random = StdRng::seed_from_u64(seed);
+        let part = [Part::Leader, Part::Leader, Part::Follower][random.random_range(0..3)];
+        let record = Record {
+            params: Some(signed_params(&agreement())),
+            ..Record::default()
+        };
+        let member = Channel::new(&key_of(part), record).unwrap();
+        let mut ledgers = chains.map(|chain| Ledger {
+            chain,
+            steps_per_beat: 1,
+            stalled: 0..0,
+            refuses_to_open: random.random_bool(0.04),
+            under_way: Vec::new(),
+        });
+        let mut adversary = Adversary::new(other(part), &mut random);
+        let odd = &mut ledgers[random.random_range(0..2)];
+        match world {
+            World::Timely => odd.steps_per_beat = random.random_range(1..=2),
+            World::Slow => odd.steps_per_beat = 5,
+            World::LeakedPermit if part == Part::Leader => adversary.permit = member.watched().permit,
+            World::LeakedPermit => {}
+            World::Stalled => odd.stalled = random.random_range(0..20)..random.random_range(20..90),
+        }
+        Self {
+            off_at: [random.random_range(3..16), STEPS_MAX][random.random_range(0..2)],
+            guard: member.watched(),
+            agreed: vec![member.state().balances],
+            world,
+            fault,
+            random,
+            ledgers,
+            member,
+            adversary,
+        }
+    }
+
+    pub(super) fn play(mut self) -> Result<(), String> {
+        let guard_looks = self.random.random_range(0..2);
+        // The member signs by what it has seen a step ago.
+        let mut seen = self.views();
+        for step in 0..STEPS_MAX {
+            for ledger in &mut self.ledgers {
+                ledger.begin(step);
+            }
+            let views = self.views();
+            if View::are_closed(&views) {
+                return self.judge(&views);
+            }
+            let is_disputed = views.iter().flatten().any(|view| view.dispute().is_some());
+            if step < self.off_at || (step >= CLOSES_AT && !is_disputed) {
+                self.member_acts(step, &seen, &views);
+            }
+            if step % 2 == guard_looks {
+                let duties = duties::of_guard(&self.member.agreement, &self.guard, &self.blurred(&views));
+                self.send(step, duties);
+            }
+            self.adversary_acts(step);
+            seen = views;
+        }
+        Err("the money is never paid out".to_owned())
+    }
+
+    fn views(&self) -> Views {
+        self.ledgers.each_ref().map(|ledger| {
+            let id = self.member.agreement.id();
+            Some(View {
+                beat: ledger.chain.beat(),
+                channel: ledger.chain.read(|state| swap_channel::find(state, id)),
+            })
+        })
+    }
+
+    fn has(&self, fault: Fault) -> bool {
+        self.fault == Some(fault)
+    }
+
+    /// What a faulty watcher makes of the ledgers.
+    fn blurred(&self, views: &Views) -> Views {
+        let mut views = views.clone();
+        let channels = views.iter_mut().flatten().flat_map(|view| &mut view.channel);
+        for dispute in channels.flat_map(|channel| &mut channel.dispute) {
+            match self.fault {
+                Some(Fault::DisputeNotCopied) => dispute.closer = None,
+                Some(Fault::StateNotCopied) => dispute.state = None,
+                Some(Fault::GivesUpAfterFourWindows) => dispute.last = dispute.late_end,
+                _ => {}
+            }
+        }
+        views
+    }
+
+    fn member_acts(&mut self, step: u64, seen: &Views, views: &Views) {
+        let key = key_of(self.member.part);
+        self.user_acts(step);
+        let mut seen = seen.clone();
+        if self.has(Fault::SignsOnOneFundedLedger) {
+            seen[1] = seen[0].clone();
+        }
+        if self.has(Fault::SignsInADispute) {
+            let channels = seen.iter_mut().flatten().flat_map(|view| &mut view.channel);
+            channels.for_each(|channel| channel.dispute = None);
+        }
+        if self.has(Fault::SignsBeforeTheGuardHasIt) {
+            self.guard = self.member.watched();
+        }
+        let heard = self.adversary.say(&self.member, &mut self.random);
+        self.member.advance(&key, Some(&heard), &seen, true);
+        if !self.has(Fault::SignsBeforeTheGuardHasIt) {
+            self.guard = self.member.watched();
+        }
+        self.adversary.hear(&self.member.update());
+        let mut duties = duties::of_member(&self.member, &key, &self.blurred(views));
+        if self.has(Fault::WaivesAtOnce) && self.member.record.is_closing {
+            let id = self.member.agreement.id().clone();
+            let signature = self.member.agreement.sign(&key, WAIVE, &id);
+            let waive = Kind::Waive(Waive { id, signature });
+            duties.extend([(0, waive.clone()), (1, waive)]);
+        }
+        self.send(step, duties);
+    }
+
+    fn user_acts(&mut self, step: u64) {
+        if self.has(Fault::ForgetsItsUnansweredState) {
+            self.member.record.pending = None;
+        }
+        let offer = Offer {
+            version: self.member.state().version,
+            leader_pays_on: self.random.random_range(0..2),
+            leader_pays: self.random.random_range(1..30),
+            follower_pays: self.random.random_range(1..30),
+        };
+        let after = self.member.after(&offer);
+        let record = &mut self.member.record;
+        match self.random.random_range(0..100) {
+            _ if step >= CLOSES_AT => record.is_closing = true,
+            0 => record.is_closing = true,
+            1 => record.is_finishing = true,
+            _ if record.pending.is_some() => {}
+            2..10 => record.offer = None,
+            _ => {
+                record.offer = Some(offer);
+                self.agreed.extend(after.map(|after| after.balances));
+            }
+        }
+    }
+
+    fn send(&mut self, step: u64, duties: Duties) {
+        for (place, mut kind) in duties {
+            if let Kind::Register(register) = &mut kind {
+                if self.has(Fault::NoPermit) {
+                    register.permit = Bytes::new();
+                }
+                if !register.permit.is_empty() {
+                    self.adversary.permit = register.permit.clone();
+                }
+            }
+            let ledger = &mut self.ledgers[place];
+            let is_refused = ledger.refuses_to_open && matches!(kind, Kind::Open(_));
+            if !is_refused && ledger.under_way.iter().all(|(_, other)| *other != kind) {
+                ledger
+                    .under_way
+                    .push((step + self.random.random_range(0..=1), kind));
+            }
+        }
+    }
+
+    /// It comes last in a step, so that nobody sees it before the next one.
+    fn adversary_acts(&mut self, step: u64) {
+        for ledger in &mut self.ledgers {
+            ledger.order(step);
+        }
+        let views = self.views();
+        for (place, view) in views.iter().flatten().enumerate() {
+            let ledger = &mut self.ledgers[place];
+            if !ledger.stalled.contains(&step)
+                && let Some(kind) = self.adversary.act(step, place, view, &mut self.random)
+            {
+                say(&mut ledger.chain, kind);
+            }
+        }
+    }
+
+    fn judge(&self, views: &Views) -> Result<(), String> {
+        let (agreement, part) = (&self.member.agreement, self.member.part);
+        let has = self
+            .ledgers
+            .each_ref()
+            .map(|ledger| ledger.chain.balance(key_of(part).account()));
+        let newest = self.member.state();
+        let signed = self
+            .adversary
+            .states
+            .iter()
+            .map(|signed| agreement.state_or_first(Some(signed)));
+        let mut last: Vec<_> = signed.filter(|state| state.version > newest.version).collect();
+        last.push(newest);
+        if let Some(state) = last.iter().find(|state| !self.agreed.contains(&state.balances)) {
+            return Err(format!("nobody has agreed to {:?}", state.balances));
+        }
+        let own = last.iter().flat_map(|state| &state.balances);
+        let own: Vec<&Vec<u64>> = own.map(|balances| balances.of(part)).collect();
+        let ended = views.iter().flatten();
+        let ended: Vec<_> = ended
+            .map(|view| agreement.state_or_first(view.registered()).balances)
+            .collect();
+        let is_kept = match self.world {
+            World::Timely => ended[0] == ended[1] && own.iter().any(|own| own[..] == has),
+            World::Stalled if part == Part::Leader => {
+                (0..2).all(|place| own.iter().any(|own| own[place] <= has[place]))
+            }
+            _ => own.iter().any(|own| own[0] <= has[0] && own[1] <= has[1]),
+        };
+        let broken = || format!("the {part:?} has {has:?}, and its last states say {own:?}");
+        is_kept.then_some(()).ok_or_else(broken)
+    }
+}
+
+impl Ledger {
+    fn begin(&mut self, step: u64) {
+        if !self.stalled.contains(&step) && step.is_multiple_of(self.steps_per_beat) {
+            let beat = self.chain.beat() + 1;
+            skip_to(&mut self.chain, beat);
+        }
+    }
+
+    fn order(&mut self, step: u64) {
+        if !self.stalled.contains(&step) {
+            for (_, kind) in self.under_way.extract_if(.., |(at, _)| *at <= step) {
+                say(&mut self.chain, kind);
+            }
+        }
+    }
+}

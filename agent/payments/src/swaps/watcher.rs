@@ -1,0 +1,90 @@
+//! The loop that does the duties of all swap channels: this member's own, and those that it guards.
+//!
+//! It depends on the states of the ledgers and not on their events, so a restart needs nothing special. It waits for neither ledger:
+//! one that stalls holds up nothing on the other.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use prost::Message as _;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::Swaps;
+use super::duties::{self, Duties};
+use state::account::ChannelTag;
+use state::fold::Code;
+use state::modules::settlement::states::Id;
+use state::modules::swap_channel::{self, Agreement};
+use state::wire::swap_channel::SwapChannelMessage;
+use state::wire::swap_channel::swap_channel_message::Kind;
+
+/// Before a message that a ledger has refused is sent again. One with other content does not wait.
+const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(30);
+
+impl Swaps {
+    pub(super) async fn watch(self) {
+        let mut news = self.news();
+        let mut under_way = BTreeSet::new();
+        let mut submissions = JoinSet::new();
+        loop {
+            while let Some(done) = submissions.try_join_next() {
+                under_way.remove(&done.expect("a submission does not panic"));
+            }
+            for (agreement, duties) in self.duties() {
+                for (place, kind) in duties {
+                    let message = SwapChannelMessage { kind: Some(kind) };
+                    let key = (agreement.tags()[place], message.encode_to_vec());
+                    if under_way.insert(key.clone()) {
+                        let (swaps, id) = (self.clone(), agreement.id().clone());
+                        submissions.spawn(async move {
+                            swaps.submit(&key.0, &id, &message).await;
+                            key
+                        });
+                    }
+                }
+            }
+            news.next().await;
+        }
+    }
+
+    fn duties(&self) -> Vec<(Agreement, Duties)> {
+        let own = self.entries().into_iter().map(|entry| {
+            let views = self.views(&entry.channel.agreement);
+            let duties = duties::of_member(&entry.channel, &self.0.key, &views);
+            (entry.channel.agreement, duties)
+        });
+        let guarded: Vec<_> = self.0.guarded.lock().values().cloned().collect();
+        let guarded = guarded.into_iter().map(|(agreement, guarded)| {
+            let watched = guarded.watched.unwrap_or_default();
+            let duties = duties::of_guard(&agreement, &watched, &self.views(&agreement));
+            (agreement, duties)
+        });
+        own.chain(guarded).collect()
+    }
+
+    async fn submit(&self, tag: &ChannelTag, id: &Id, message: &SwapChannelMessage) {
+        let Some(ledger) = self.ledger(tag) else {
+            return;
+        };
+        let key = [b"swap/", &message.encode_to_vec()[..]].concat();
+        let submitter = &ledger.payments.0.submitter;
+        let reason = match submitter
+            .submit_unrecorded(&key, swap_channel::NAME, message)
+            .await
+        {
+            Ok(Code::Ok | Code::Same) => return,
+            Ok(code) => format!("channel {} has answered {code}", ledger.name),
+            Err(error) => error.to_string(),
+        };
+        tracing::warn!("swap channel {}: {reason}", hex::encode(id));
+        if matches!(message.kind, Some(Kind::Open(_))) {
+            self.change_or_log(id, |entry| {
+                entry.channel.record.is_closing = true;
+                entry.failure = Some(reason);
+            })
+            .await;
+        }
+        sleep(PAUSE_AFTER_REFUSAL).await;
+    }
+}

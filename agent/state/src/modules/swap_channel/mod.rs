@@ -1,0 +1,282 @@
+//! Module `swap_channel`: one ledger's half of a payment channel that holds money of two ordering channels.
+//!
+//! A ledger cannot see the other one, so watchers carry states between them. A state that comes in the last beat of one window needs
+//! time on the other ledger, and that time must be of no use to whoever has held the state back.
+//!
+//! ```text
+//! Register      W                      4 W                              8 W
+//!    ├─ anybody ─┼─ with the leader's ──┼─ with the permit, where the ───┼─> paid out
+//!                        permit                 leader gains here
+//! ```
+//!
+//! | key | record |
+//! |---|---|
+//! | `chan/{id}` | [`SwapChannel`], for ever: watchers read in it what the other ledger must have, and it cannot be opened again |
+//! | `of/{account}{id}` | nothing; while it holds money of that account |
+//!
+//! Source: `docs/spec/services.md` §2.9.
+
+mod agreement;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::settlement::states::Id;
+use super::{RulesVersion, asset, setup};
+use crate::account::Account;
+use crate::fold::{BlockCtx, Code, Message, Module, StateTx, key};
+use crate::wire::settlement::{Closer, Part, Signed};
+use crate::wire::setup::Setup;
+use crate::wire::swap_channel::swap_channel_message::Kind;
+use crate::wire::swap_channel::{Dispute, Register, State, SwapChannel, SwapChannelMessage, Waive};
+
+pub use agreement::{Agreement, CLOSE, OPEN, PERMIT, STATE, WAIVE};
+
+pub const NAME: &str = "swap_channel";
+/// Windows until a state cannot be copied any more: one for a watcher to start the dispute on the other ledger, two for the window
+/// there on a clock of half the speed, and one to bring the state back.
+const LATE_WINDOWS: u64 = 4;
+/// Windows until the money is paid out. The ledger on which the leader gains outlasts all that the other one accepts, so a permit in
+/// the wrong hands costs the leader nothing.
+const LAST_WINDOWS: u64 = 8;
+const PARTS: [Part; 2] = [Part::Leader, Part::Follower];
+
+#[derive(Clone, Copy, Debug)]
+pub struct SwapChannels;
+
+impl Module for SwapChannels {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn apply(&self, state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) -> Code {
+        if !is_in_force(block.setup) {
+            return Code::Unknown;
+        }
+        let read: Option<SwapChannelMessage> = block.rules.read(&message.data);
+        let judged = match read.and_then(|read| read.kind) {
+            Some(Kind::Open(params)) => open(state, &params, block),
+            Some(Kind::Register(shown)) => register(state, shown, block),
+            Some(Kind::Waive(said)) => waive(state, &said, block),
+            None => Err(Code::Bad),
+        };
+        judged.err().unwrap_or(Code::Ok)
+    }
+
+    fn due(&self, state: &mut StateTx<'_>, id: &[u8], _block: &BlockCtx<'_>) {
+        if let Some(channel) = find(state, id).filter(|channel| !channel.is_closed) {
+            let paid = pay(state, channel);
+            assert_eq!(paid, Ok(()), "a state shares out what the module holds");
+        }
+    }
+}
+
+/// Whether a channel with this setup has swap channels.
+pub fn is_in_force(setup: &Setup) -> bool {
+    setup::has_module(setup, NAME) && RulesVersion::of(setup) > RulesVersion::V1
+}
+
+/// What this ledger has of a swap channel.
+pub fn find(state: &StateTx<'_>, id: &[u8]) -> Option<SwapChannel> {
+    state.read_of(NAME, &key(&[b"chan/", id]))
+}
+
+/// The first `max` swap channels of an account that hold money here.
+pub fn ids_of(state: &StateTx<'_>, account: Account, max: usize) -> Vec<Id> {
+    let listed = state.list_of::<()>(NAME, &key(&[b"of/", &account.0]), max);
+    listed.into_iter().map(|(id, ())| id.into()).collect()
+}
+
+impl SwapChannel {
+    /// The asset and how much of it is held here.
+    pub(super) fn held(&self) -> Option<(String, u64)> {
+        let agreement = Agreement::read(&self.params).filter(|_| !self.is_closed)?;
+        let place = self.place as usize;
+        let amount = *agreement.first().sums()?.get(place)?;
+        Some((agreement.ledgers().get(place)?.asset.clone(), amount))
+    }
+
+    /// The newest state that was shown here.
+    pub fn registered(&self) -> Option<&Signed> {
+        self.dispute.as_ref()?.state.as_ref()
+    }
+}
+
+/// Reads params that name this ledger, and makes its first record of them.
+fn read(params: &Bytes, block: &BlockCtx<'_>) -> Result<(Agreement, SwapChannel), Code> {
+    let agreement = Agreement::read(params).ok_or(Code::Bad)?;
+    let mut places = (0..).zip(agreement.tags());
+    let (place, _) = places.find(|(_, tag)| **tag == block.channel).ok_or(Code::Bad)?;
+    let channel = SwapChannel {
+        id: agreement.id().clone(),
+        params: params.clone(),
+        place,
+        ..SwapChannel::default()
+    };
+    Ok((agreement, channel))
+}
+
+fn open(state: &mut StateTx<'_>, params: &Signed, block: &BlockCtx<'_>) -> Result<(), Code> {
+    let (agreement, channel) = read(&params.body, block)?;
+    let place = channel.place as usize;
+    let ledger = &agreement.ledgers()[place];
+    let windows = setup::windows(block.setup);
+    let [shortest, longest] = [windows.payment_min_ms, windows.payment_max_ms]
+        .map(|millis| block.beats(Duration::from_millis(millis)));
+    let is_known = block.setup.assets.iter().any(|asset| asset.name == ledger.asset);
+    if !is_known || !(shortest..=longest).contains(&ledger.window) {
+        return Err(Code::Bad);
+    }
+    if find(state, &channel.id).is_some() {
+        return Err(Code::Same);
+    }
+    for part in PARTS {
+        let account = agreement.account(part);
+        asset::take(state, account, &ledger.asset, agreement.first().of(part)[place])?;
+        state.write(&key(&[b"of/", &account.0, &channel.id]), &());
+    }
+    if !agreement.is_complete(OPEN, params) {
+        return Err(Code::BadSignature);
+    }
+    keep(state, &channel);
+    Ok(())
+}
+
+fn register(state: &mut StateTx<'_>, shown: Register, block: &BlockCtx<'_>) -> Result<(), Code> {
+    let (agreement, unopened) = read(&shown.params, block)?;
+    let read_state = |signed| agreement.read_state(signed).ok_or(Code::Bad);
+    let newer = shown.state.as_ref().map(read_state).transpose()?;
+    let Some(mut channel) = find(state, agreement.id()) else {
+        return cancel(state, &agreement, unopened, shown.closer);
+    };
+    if channel.is_closed {
+        return Err(Code::Late);
+    }
+    let is_final = newer.as_ref().is_some_and(|newer| newer.r#final);
+    let mut dispute = if let Some(dispute) = channel.dispute.take() {
+        let kept = agreement.state_or_first(dispute.state.as_ref()).version;
+        let newer = newer.filter(|newer| newer.version > kept).ok_or(Code::Same)?;
+        if block.beat > dispute.end {
+            let last = dispute.last_beat(&newer, channel.place);
+            if shown.permit.is_empty() || block.beat > last {
+                return Err(Code::Late);
+            }
+            check(agreement.is_signed_by(Part::Leader, PERMIT, &channel.id, &shown.permit))?;
+        }
+        dispute
+    } else {
+        let closer = (!is_final).then(|| check_closer(&agreement, shown.closer));
+        let window = agreement.ledgers()[channel.place as usize].window;
+        begin(block.beat, window, closer.transpose()?)
+    };
+    check(
+        shown
+            .state
+            .iter()
+            .all(|signed| agreement.is_complete(STATE, signed)),
+    )?;
+    dispute.state = shown.state;
+    state.set_due(dispute.last + 1, &channel.id);
+    channel.dispute = Some(dispute);
+    if is_final {
+        return pay(state, channel);
+    }
+    keep(state, &channel);
+    Ok(())
+}
+
+/// Closes a swap channel that was never opened here, so that the signatures for it are worth nothing.
+fn cancel(
+    state: &mut StateTx<'_>,
+    agreement: &Agreement,
+    mut channel: SwapChannel,
+    closer: Option<Closer>,
+) -> Result<(), Code> {
+    channel.dispute = Some(Dispute {
+        closer: Some(check_closer(agreement, closer)?),
+        ..Dispute::default()
+    });
+    channel.is_closed = true;
+    keep(state, &channel);
+    Ok(())
+}
+
+fn begin(beat: u64, window: u64, closer: Option<Closer>) -> Dispute {
+    Dispute {
+        end: beat + window,
+        late_end: beat + LATE_WINDOWS * window,
+        last: beat + LAST_WINDOWS * window,
+        closer,
+        state: None,
+    }
+}
+
+impl Dispute {
+    /// Until when a state can be shown with the permit, on the ledger at `place`.
+    pub fn last_beat(&self, state: &State, place: u32) -> u64 {
+        if state.leader_gains_on == place {
+            self.last
+        } else {
+            self.late_end
+        }
+    }
+}
+
+fn check_closer(agreement: &Agreement, closer: Option<Closer>) -> Result<Closer, Code> {
+    let closer = closer.ok_or(Code::NoRequest)?;
+    let part = Part::try_from(closer.part).map_err(|_| Code::Bad)?;
+    check(agreement.is_signed_by(part, CLOSE, agreement.id(), &closer.signature))?;
+    Ok(closer)
+}
+
+fn check(is_signed: bool) -> Result<(), Code> {
+    is_signed.then_some(()).ok_or(Code::BadSignature)
+}
+
+fn waive(state: &mut StateTx<'_>, waive: &Waive, block: &BlockCtx<'_>) -> Result<(), Code> {
+    let mut channel = find(state, &waive.id).ok_or(Code::Unknown)?;
+    let agreement = Agreement::read(&channel.params).ok_or(Code::Bad)?;
+    let dispute = channel.dispute.as_mut().ok_or(Code::Early)?;
+    if channel.is_closed || dispute.last == dispute.end {
+        return Err(Code::Same);
+    }
+    check(agreement.is_signed_by(Part::Leader, WAIVE, &waive.id, &waive.signature))?;
+    state.cancel_due(dispute.last + 1, &waive.id);
+    (dispute.late_end, dispute.last) = (dispute.end, dispute.end);
+    if block.beat > dispute.end {
+        return pay(state, channel);
+    }
+    state.set_due(dispute.last + 1, &waive.id);
+    keep(state, &channel);
+    Ok(())
+}
+
+/// Gives each part what the registered state says for this ledger.
+fn pay(state: &mut StateTx<'_>, mut channel: SwapChannel) -> Result<(), Code> {
+    let agreement = Agreement::read(&channel.params).ok_or(Code::Bad)?;
+    let place = channel.place as usize;
+    let balances = agreement.state_or_first(channel.registered()).balances;
+    let balances = balances.ok_or(Code::Bad)?;
+    for part in PARTS {
+        let account = agreement.account(part);
+        let amount = balances.of(part)[place];
+        asset::give(state, account, &agreement.ledgers()[place].asset, amount)?;
+        state.remove(&key(&[b"of/", &account.0, &channel.id]));
+    }
+    if let Some(dispute) = &channel.dispute {
+        state.cancel_due(dispute.last + 1, &channel.id);
+    }
+    channel.is_closed = true;
+    keep(state, &channel);
+    Ok(())
+}
+
+fn keep(state: &mut StateTx<'_>, channel: &SwapChannel) {
+    state.write(&key(&[b"chan/", &channel.id]), channel);
+    state.tell("SwapChannel", channel);
+}

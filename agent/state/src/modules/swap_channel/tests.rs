@@ -1,0 +1,218 @@
+//! The rules of one ledger. What both do together is played against an adversary in the crate `payments`.
+
+use prost::Message as _;
+
+use super::testing::{
+    DEPOSIT, W, agreement, closer, complete, key_of, ledger, params, say, signed_params, skip_to,
+};
+use super::*;
+use crate::modules::Rules;
+use crate::modules::version::ALL_MODULES;
+use crate::testing::{Chain, list};
+use crate::wire::settlement::Balances;
+use crate::wire::swap_channel::Params;
+
+fn opened(place: u8) -> Chain {
+    let mut chain = ledger(place);
+    assert_eq!(say(&mut chain, Kind::Open(signed_params(&agreement()))), Code::Ok);
+    chain
+}
+
+/// The leader has given 10 on ledger 0 for 20 on ledger 1.
+fn exchanged(version: u64) -> State {
+    State {
+        id: agreement().id().clone(),
+        version,
+        balances: Some(Balances {
+            leader: vec![90, 120],
+            follower: vec![110, 80],
+        }),
+        r#final: false,
+        leader_gains_on: 1,
+    }
+}
+
+fn showing(state: &State) -> Register {
+    Register {
+        params: agreement().body().clone(),
+        state: Some(complete(&agreement(), state)),
+        ..Register::default()
+    }
+}
+
+fn closing() -> Register {
+    Register {
+        params: agreement().body().clone(),
+        closer: Some(closer(&agreement(), Part::Follower)),
+        ..Register::default()
+    }
+}
+
+fn with_permit(of: Part, shown: Register) -> Register {
+    Register {
+        permit: agreement().sign(&key_of(of), PERMIT, agreement().id()),
+        ..shown
+    }
+}
+
+fn waiving(part: Part) -> Kind {
+    Kind::Waive(Waive {
+        id: agreement().id().clone(),
+        signature: agreement().sign(&key_of(part), WAIVE, agreement().id()),
+    })
+}
+
+fn show(chain: &mut Chain, shown: Register) -> Code {
+    say(chain, Kind::Register(shown))
+}
+
+fn balances(chain: &Chain) -> [u64; 2] {
+    PARTS.map(|part| chain.balance(key_of(part).account()))
+}
+
+#[test]
+fn each_ledger_pays_its_own_part_of_the_newest_state_after_eight_windows() {
+    for (place, paid) in [(0, [90, 110]), (1, [120, 80])] {
+        let mut chain = opened(place);
+        let leader = key_of(Part::Leader).account();
+        let listed = |chain: &Chain| chain.read(|state| ids_of(state, leader, 9));
+        assert_eq!(listed(&chain), [agreement().id().clone()]);
+        assert_eq!(show(&mut chain, showing(&exchanged(2))), Code::NoRequest);
+        assert_eq!(show(&mut chain, closing()), Code::Ok);
+        assert_eq!(show(&mut chain, showing(&exchanged(2))), Code::Ok);
+        assert_eq!(show(&mut chain, showing(&exchanged(1))), Code::Same);
+        assert_eq!(show(&mut chain, closing()), Code::Same);
+        chain.wait_until(8 * W);
+        assert_eq!(balances(&chain), [0, 0]);
+        chain.wait_until(8 * W + 1);
+        assert_eq!(balances(&chain), paid);
+        assert!(listed(&chain).is_empty());
+        assert!(!chain.read(|state| state.has_due()));
+        let again = Kind::Open(signed_params(&agreement()));
+        assert_eq!(say(&mut chain, again), Code::Same);
+    }
+}
+
+#[test]
+fn after_the_window_a_state_needs_the_permit_and_counts_longest_where_the_leader_gains() {
+    for (place, beat, permit, code) in [
+        (0, W, None, Code::Ok),
+        (0, W + 1, None, Code::Late),
+        (1, W + 1, None, Code::Late),
+        (0, W + 1, Some(Part::Follower), Code::BadSignature),
+        (0, 4 * W, Some(Part::Leader), Code::Ok),
+        (0, 4 * W + 1, Some(Part::Leader), Code::Late),
+        (1, 8 * W, Some(Part::Leader), Code::Ok),
+        (1, 8 * W + 1, Some(Part::Leader), Code::Late),
+    ] {
+        let mut chain = opened(place);
+        assert_eq!(show(&mut chain, closing()), Code::Ok);
+        skip_to(&mut chain, beat);
+        let shown = permit
+            .iter()
+            .fold(showing(&exchanged(1)), |shown, of| with_permit(*of, shown));
+        assert_eq!(show(&mut chain, shown), code, "{place} {beat} {permit:?}");
+    }
+}
+
+#[test]
+fn only_the_leader_waives_and_never_the_window_itself() {
+    let mut chain = opened(0);
+    assert_eq!(say(&mut chain, waiving(Part::Leader)), Code::Early);
+    assert_eq!(show(&mut chain, closing()), Code::Ok);
+    assert_eq!(say(&mut chain, waiving(Part::Follower)), Code::BadSignature);
+    let mut later = chain.clone();
+    skip_to(&mut chain, W);
+    assert_eq!(say(&mut chain, waiving(Part::Leader)), Code::Ok);
+    assert_eq!(say(&mut chain, waiving(Part::Leader)), Code::Same);
+    assert_eq!(show(&mut chain, showing(&exchanged(1))), Code::Ok);
+    skip_to(&mut chain, W + 1);
+    assert_eq!(balances(&chain), [90, 110]);
+    assert!(!chain.read(|state| state.has_due()));
+
+    skip_to(&mut later, W + 1);
+    assert_eq!(say(&mut later, waiving(Part::Leader)), Code::Ok);
+    assert_eq!(balances(&later), [DEPOSIT; 2]);
+}
+
+#[test]
+fn a_final_state_is_paid_at_once() {
+    let mut chain = opened(1);
+    let last = State {
+        r#final: true,
+        ..exchanged(2)
+    };
+    assert_eq!(show(&mut chain, showing(&last)), Code::Ok);
+    assert_eq!(balances(&chain), [120, 80]);
+    assert!(!chain.read(|state| state.has_due()));
+    assert_eq!(show(&mut chain, showing(&last)), Code::Late);
+}
+
+#[test]
+fn one_that_was_closed_before_it_was_opened_never_takes_money() {
+    let mut chain = ledger(0);
+    assert_eq!(show(&mut chain, showing(&exchanged(1))), Code::NoRequest);
+    assert_eq!(show(&mut chain, closing()), Code::Ok);
+    assert_eq!(
+        say(&mut chain, Kind::Open(signed_params(&agreement()))),
+        Code::Same
+    );
+    assert_eq!(balances(&chain), [DEPOSIT; 2]);
+}
+
+#[test]
+fn params_that_cannot_be_open_nothing() {
+    type Edit = fn(&mut Params);
+    let edits: [(Edit, Code); 7] = [
+        (|params| params.follower = params.leader.clone(), Code::Bad),
+        (|params| params.ledgers[1] = params.ledgers[0].clone(), Code::Bad),
+        (|params| params.ledgers[0].channel = vec![9; 32].into(), Code::Bad),
+        (|params| params.ledgers[0].window = u64::MAX, Code::Bad),
+        (|params| params.ledgers[0].asset = "gold".to_owned(), Code::Bad),
+        (
+            |params| params.first.as_mut().unwrap().follower[0] += 1,
+            Code::Poor,
+        ),
+        (|params| params.nonce = vec![1].into(), Code::BadSignature),
+    ];
+    let mut chain = ledger(0);
+    for (edit, code) in edits {
+        let mut params = params();
+        edit(&mut params);
+        let signed = Signed {
+            body: params.encode_to_vec().into(),
+            ..signed_params(&agreement())
+        };
+        assert_eq!(say(&mut chain, Kind::Open(signed)), code, "{params:?}");
+    }
+    assert_eq!(balances(&chain), [DEPOSIT; 2]);
+}
+
+#[test]
+fn states_and_requests_that_are_not_good_count_for_nothing() {
+    let mut chain = opened(0);
+    let mut forged = closing();
+    forged.closer.as_mut().unwrap().part = Part::Leader.into();
+    assert_eq!(show(&mut chain, forged), Code::BadSignature);
+    assert_eq!(show(&mut chain, closing()), Code::Ok);
+    let mut half = showing(&exchanged(1));
+    half.state.as_mut().unwrap().leader.clear();
+    assert_eq!(show(&mut chain, half), Code::BadSignature);
+    let mut more = exchanged(1);
+    more.balances.as_mut().unwrap().leader[1] += 1;
+    assert_eq!(show(&mut chain, showing(&more)), Code::Bad, "on the other ledger");
+    let foreign = State {
+        id: vec![0; 32].into(),
+        ..exchanged(1)
+    };
+    assert_eq!(show(&mut chain, showing(&foreign)), Code::Bad);
+}
+
+#[test]
+fn the_first_rules_have_no_swap_channels() {
+    let mut chain = Chain::with(Rules::default(), |setup| {
+        setup.modules.retain(|module| module.name != ALL_MODULES);
+        list(setup, NAME);
+    });
+    assert_eq!(show(&mut chain, closing()), Code::Unknown);
+}
