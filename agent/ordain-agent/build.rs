@@ -6,9 +6,22 @@ use std::path::PathBuf;
 use protox::Compiler;
 
 /// Modules whose messages the API hands on. The crate `state` has generated them already.
-const MODULES: [&str; 6] = ["asset", "clock", "relay", "resolution", "settlement", "setup"];
+const MODULES: [&str; 7] = [
+    "asset",
+    "clock",
+    "relay",
+    "resolution",
+    "settlement",
+    "setup",
+    "swap_channel",
+];
 /// The API. A folder keeps its names apart from those of the modules.
-const API: [&str; 3] = ["agent.proto", "agent/relay.proto", "agent/votes.proto"];
+const API: [&str; 4] = [
+    "agent.proto",
+    "agent/relay.proto",
+    "agent/swaps.proto",
+    "agent/votes.proto",
+];
 const STATE: &str = "../state/proto";
 
 fn main() -> Result<(), Box<dyn Error>> {

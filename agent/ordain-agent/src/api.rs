@@ -16,4 +16,5 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 
 pub use v1::agent_client::AgentClient;
 pub use v1::relay_client::RelayClient;
+pub use v1::swaps_client::SwapsClient;
 pub use v1::votes_client::VotesClient;

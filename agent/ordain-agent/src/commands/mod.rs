@@ -20,6 +20,7 @@ pub(crate) mod setup;
 pub(crate) mod state;
 pub(crate) mod statement;
 mod sub;
+pub(crate) mod swap;
 mod waiting;
 
 use std::io;

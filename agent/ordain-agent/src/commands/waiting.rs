@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct Limit {
     /// How long to wait for partners, guards and blocks. The command then says whether it will still happen.
     #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = payment::window)]
-    timeout: Duration,
+    pub(super) timeout: Duration,
 }
 
 /// What a command waits for.

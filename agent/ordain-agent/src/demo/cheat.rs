@@ -46,7 +46,12 @@ pub(super) async fn cheat(
     let message = SettlementMessage {
         kind: Some(settlement_message::Kind::Register(register)),
     };
-    send(&demo.network.files(MEMBERS[1]).connection, &message).await?;
+    send(
+        &demo.network.files(MEMBERS[1]).connection,
+        settlement::NAME,
+        &message,
+    )
+    .await?;
     demo.network
         .print("the customer cheats: a program of its own closes the payment channel with an old state");
     let versions = timeout(TIMEOUT, until_paid(bank, id, next_event)).await;
@@ -70,11 +75,13 @@ pub(super) async fn cheat(
 }
 
 /// Submits a message without an agent.
-async fn send(connection: &Path, message: &SettlementMessage) -> Result<(), Failure> {
+pub(super) async fn send(
+    connection: &Path,
+    module: &str,
+    message: &impl prost::Message,
+) -> Result<(), Failure> {
     let file = ConnectionFile::read(connection)?;
-    let envelope = file
-        .signer()?
-        .message(settlement::NAME, message.encode_to_vec().into());
+    let envelope = file.signer()?.message(module, message.encode_to_vec().into());
     let targets = file.targets()?;
     let (_, connection) = connect_first(&targets)
         .await

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! With `--relay` the shop sells a metered service instead: `relay`. With `--bridge` the members trade ether:
-//! [`bridge`].
+//! [`bridge`]. With `--swap` two of them exchange the money of two channels: `swap`.
 
 mod bridge;
 mod cheat;
@@ -17,6 +17,7 @@ mod payments;
 mod relay;
 mod report;
 mod route;
+mod swap;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -53,6 +54,7 @@ Examples:
   ordain-agent demo --payments 10000
   ordain-agent demo --relay
   ordain-agent demo --bridge
+  ordain-agent demo --swap
 
 Exit status: 0 if it ends as it should, with every balance right; 1 otherwise"
 )]
@@ -66,10 +68,16 @@ pub(crate) struct Args {
     /// Have ether come from Ethereum and leave again instead. Needs anvil, an Ethereum node for trying things out.
     #[arg(long, conflicts_with = "payments")]
     bridge: bool,
+    /// Exchange euros of one channel for dollars of another instead, while one partner cheats and the other is off.
+    #[arg(long, conflicts_with_all = ["payments", "bridge", "relay"])]
+    swap: bool,
 }
 
 impl Args {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        if self.swap {
+            return Box::pin(swap::run()).await;
+        }
         let folder = TempDir::with_prefix("ordain-demo-").map_err(Failure::new)?;
         let anvil = if self.bridge {
             Some(Anvil::start(folder.path()).await?)
@@ -162,14 +170,19 @@ impl DemoNetwork {
         AccountKey::from_seed(seed)
     }
 
-    /// Starts a member's agent. Its partners are the members after it.
     async fn start(&self, name: &str) -> Result<Member, Failure> {
+        let started = Member::start(self.settings(name), Rules::default()).await;
+        started.map_err(Failure::new)
+    }
+
+    /// Those of a member's agent. Its partners are the members after it.
+    fn settings(&self, name: &str) -> MemberSettings {
         let files = self.files(name);
         let [certificate, key] = files.tls.clone();
         let others = self.files.iter().skip_while(|other| other.name != name).skip(1);
         let bank = self.files(MEMBERS[0]);
         let is_shop = name == MEMBERS[2];
-        let settings = MemberSettings {
+        MemberSettings {
             connection: files.connection.clone(),
             folder: files.folder.clone(),
             key: Self::key(name),
@@ -190,10 +203,7 @@ impl DemoNetwork {
                 shortest_window: Duration::ZERO,
                 ..Terms::default()
             },
-        };
-        Member::start(settings, Rules::default())
-            .await
-            .map_err(Failure::new)
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use services::AccountKey;
 use services::member::{Member, MemberSettings, MemberTls, ReceivedPayment, Terms, WithoutGuard};
 use services::modules::Rules;
+use services::swaps::{SwapLedger, Swaps};
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -35,6 +36,8 @@ pub(crate) struct Channels {
     running: BTreeMap<String, Channel>,
     /// Channels that failed to start, with the reason.
     broken: BTreeMap<String, String>,
+    /// Payment channels over two of those that run.
+    pub(crate) swaps: Option<Swaps>,
 }
 
 pub(crate) struct Channel {
@@ -66,6 +69,7 @@ impl Channels {
         metrics: &Metrics,
     ) -> Result<Self, Failure> {
         let mut channels = Self::default();
+        let mut ledgers = Vec::new();
         for settings in &config.channels {
             let file = ConnectionFile::read(&settings.connection)?;
             let name = file.channel_id()?.as_str().to_owned();
@@ -79,6 +83,11 @@ impl Channels {
             match Channel::start(settings, file, &folder, key, rules, &name, metrics).await {
                 Ok(channel) => {
                     tracing::info!("channel {name} is followed as {}", channel.member.organisation());
+                    ledgers.push(SwapLedger::new(
+                        &name,
+                        channel.member.payments(),
+                        &settings.guard_for,
+                    ));
                     channels.running.insert(name, channel);
                 }
                 Err(reason) => {
@@ -92,6 +101,7 @@ impl Channels {
         {
             return Err(Failure::new(format!("channel {name}: {reason}")));
         }
+        channels.swaps = Some(Swaps::start(ledgers).map_err(Failure::new)?);
         Ok(channels)
     }
 

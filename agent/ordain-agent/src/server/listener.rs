@@ -27,10 +27,11 @@ use tower::ServiceExt as _;
 use super::metrics::Metrics;
 use super::relay;
 use super::service::Service;
-use super::votes;
+use super::{swaps, votes};
 use crate::api::DESCRIPTORS;
 use crate::api::v1::agent_server::AgentServer;
 use crate::api::v1::relay_server::RelayServer;
+use crate::api::v1::swaps_server::SwapsServer;
 use crate::api::v1::votes_server::VotesServer;
 use crate::config::Listener;
 
@@ -135,12 +136,16 @@ fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
         channels: Arc::clone(&service.channels),
         stop: service.stop.clone(),
     };
+    let swaps = swaps::Service {
+        channels: Arc::clone(&service.channels),
+    };
     let votes = votes::Service {
         channels: Arc::clone(&service.channels),
     };
     let describe = || Builder::configure().register_encoded_file_descriptor_set(DESCRIPTORS);
     Ok(Routes::new(AgentServer::new(service))
         .add_service(RelayServer::new(relay))
+        .add_service(SwapsServer::new(swaps))
         .add_service(VotesServer::new(votes))
         .add_service(HealthServer::new(HealthService::from_health_reporter(health)))
         .add_service(describe().build_v1().map_err(failed)?)

@@ -15,6 +15,7 @@
 //! | `service`, `status`, `streams`, `orders`, `pay`, `payments`, `contracts`, `votes` | the calls of the API |
 //! | `partners` | what is wrong between the agent, its partners and guards |
 //! | [`relay`] | metered services, with their calls |
+//! | `swaps` | the calls about payment channels over two ordering channels |
 //! | `voting` | listeners and votes |
 //! | `listener` | the API listener |
 //! | `operations`, `metrics` | probes and monitoring |
@@ -40,6 +41,7 @@ mod signals;
 mod status;
 mod streams;
 mod sums;
+mod swaps;
 mod votes;
 mod voting;
 
@@ -73,10 +75,11 @@ const CALLS_TIME_MAX: Duration = Duration::from_secs(3);
 /// How often TLS files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// Names in the health service: the program, and each service of the API.
-const HEALTH_NAMES: [&str; 4] = [
+const HEALTH_NAMES: [&str; 5] = [
     "",
     "ordain.agent.v1.Agent",
     "ordain.agent.v1.Relay",
+    "ordain.agent.v1.Swaps",
     "ordain.agent.v1.Votes",
 ];
 

@@ -5,12 +5,19 @@ use tonic::Status;
 
 use super::channels::{Channel, Channels};
 use super::findings::{Snapshot, did_not_start};
+use super::swaps;
 use crate::api::v1;
 use crate::refusal::failed;
 
 /// The status of all channels.
 pub(super) fn of(channels: &Channels) -> Result<v1::GetStatusResponse, Status> {
-    let running = channels.running().map(|(name, channel)| running(name, channel));
+    let running = channels.running().map(|(name, channel)| {
+        let mut status = running(name, channel)?;
+        status
+            .findings
+            .extend(swaps::warnings(channels, name).into_iter().map(finding));
+        Ok(status)
+    });
     let broken = channels.broken().map(|(name, reason)| {
         Ok(v1::ChannelStatus {
             channel: name.clone(),

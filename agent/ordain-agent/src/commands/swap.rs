@@ -1,0 +1,337 @@
+//! `ordain-agent swap`
+
+use std::time::Duration;
+
+use cli::{Failure, output};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Response, Status};
+
+use super::waiting::Limit;
+use super::{AgentArgs, START_TIME_MAX, arguments, payment};
+use crate::api::SwapsClient;
+use crate::api::v1::{
+    AcceptExchangeRequest, ListSwapChannelsRequest, OfferExchangeRequest, OpenSwapChannelRequest, SwapAmount,
+    SwapChannel, SwapChannelRequest, SwapExchange,
+};
+use crate::format;
+
+type Api = SwapsClient<Channel>;
+
+const LIST: &str = "ordain-agent swap list shows the swap channels";
+
+/// Exchange money of one ordering channel for money of another one, with a member of both.
+///
+/// Both put money into a swap channel, and then exchange it as often as they like, without a block. Money is written ASSET=AMOUNT, or
+/// CHANNEL/ASSET=AMOUNT where both channels have the asset. A swap channel is named by its partner, or by its id or the beginning of
+/// that.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Examples:
+  ordain-agent swap open south --own eur=10000 --theirs usd=12000
+  ordain-agent swap offer south --give eur=1000 --get usd=1100
+  ordain-agent swap accept north --give usd=1100 --get eur=1000      with the partner's agent
+  ordain-agent swap finish south")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Open a swap channel with another member, and print its id.
+    #[command(after_long_help = "Examples:
+  ordain-agent swap open south --own eur=10000 --theirs usd=12000
+  ordain-agent swap open south --own paris/eur=500 --own rome/eur=500 --window 1h")]
+    Open {
+        /// Name of the partner, as in the agent's settings of either channel.
+        partner: String,
+        /// What this agent puts in; once for each of the two assets.
+        #[arg(long, value_name = "ASSET=AMOUNT", value_parser = money)]
+        own: Vec<SwapAmount>,
+        /// What the partner puts in.
+        #[arg(long, value_name = "ASSET=AMOUNT", value_parser = money)]
+        theirs: Vec<SwapAmount>,
+        /// How long each side may answer an old state. Closing alone takes between one and eight times as long.
+        #[arg(long, value_name = "DURATION", default_value = "6h", value_parser = payment::window)]
+        window: Duration,
+        #[command(flatten)]
+        limit: Limit,
+    },
+    /// Offer an exchange to the partner, in place of an earlier offer.
+    #[command(after_long_help = "Example:
+  ordain-agent swap offer south --give eur=1000 --get usd=1100 --valid-for 1m")]
+    Offer {
+        #[command(flatten)]
+        terms: Terms,
+        /// How long the partner can accept it.
+        #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = payment::window)]
+        valid_for: Duration,
+    },
+    /// Accept the partner's offer, if it is for these amounts.
+    #[command(after_long_help = "Example:
+  ordain-agent swap accept north --give usd=1100 --get eur=1000")]
+    Accept {
+        #[command(flatten)]
+        terms: Terms,
+        #[command(flatten)]
+        limit: Limit,
+    },
+    /// Take back the own offer.
+    #[command(after_long_help = "Example:
+  ordain-agent swap withdraw south")]
+    Withdraw {
+        /// The swap channel: partner, id, or the beginning of the id.
+        with: String,
+    },
+    /// Show the swap channels, how their money is divided, and what is offered.
+    #[command(after_long_help = "Examples:
+  ordain-agent swap list
+  ordain-agent swap list --json | jq '.swap_channels[].partners_offer'")]
+    List {
+        /// Print a JSON object.
+        #[arg(long)]
+        json: bool,
+    },
+    /// End a swap channel together with the partner. Both have their money at once.
+    #[command(after_long_help = "Example:
+  ordain-agent swap finish south")]
+    Finish {
+        /// The swap channel: partner, id, or the beginning of the id.
+        with: String,
+        #[command(flatten)]
+        limit: Limit,
+    },
+    /// End a swap channel alone, for a partner that does not answer. The money comes after the dispute.
+    #[command(after_long_help = "Example:
+  ordain-agent swap close south")]
+    Close {
+        /// The swap channel: partner, id, or the beginning of the id.
+        with: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Terms {
+    /// The swap channel: partner, id, or the beginning of the id.
+    with: String,
+    /// What goes to the partner.
+    #[arg(long, value_name = "ASSET=AMOUNT", value_parser = money)]
+    give: SwapAmount,
+    /// What comes from the partner.
+    #[arg(long, value_name = "ASSET=AMOUNT", value_parser = money)]
+    get: SwapAmount,
+}
+
+impl Terms {
+    async fn resolve(self, api: &Api) -> Result<(String, Option<SwapExchange>), Failure> {
+        let (give, get) = (Some(self.give), Some(self.get));
+        Ok((find(api, &self.with).await?, Some(SwapExchange { give, get })))
+    }
+}
+
+fn money(text: &str) -> Result<SwapAmount, String> {
+    let wrong = "money is written ASSET=AMOUNT or CHANNEL/ASSET=AMOUNT, such as eur=250";
+    let (name, amount) = text.rsplit_once('=').ok_or(wrong)?;
+    let (channel, asset) = name.split_once('/').unwrap_or(("", name));
+    Ok(SwapAmount {
+        channel: channel.to_owned(),
+        asset: asset.to_owned(),
+        amount: arguments::amount(amount)?,
+    })
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+impl Args {
+    pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
+        let api = &SwapsClient::new(agent.open(START_TIME_MAX).await?);
+        let mut caller = api.clone();
+        match self.action {
+            Action::Open {
+                partner,
+                own,
+                theirs,
+                window,
+                limit,
+            } => {
+                let opening = caller.open_swap_channel(OpenSwapChannelRequest {
+                    partner: partner.clone(),
+                    own,
+                    theirs,
+                    window_ms: millis(window),
+                });
+                let next = "the agent goes on opening it; ordain-agent swap close takes it back";
+                output::line(wait(api, &partner, limit, opening, next).await?.id)
+            }
+            Action::Offer { terms, valid_for } => {
+                let (id, exchange) = terms.resolve(api).await?;
+                let valid_for_ms = millis(valid_for);
+                let request = OfferExchangeRequest {
+                    id,
+                    exchange,
+                    valid_for_ms,
+                };
+                caller.offer_exchange(request).await?;
+                output::line(format_args!("offered for {}", format::duration(valid_for_ms)))
+            }
+            Action::Accept { terms, limit } => {
+                let (id, exchange) = terms.resolve(api).await?;
+                let with = id.clone();
+                let accepting = caller.accept_exchange(AcceptExchangeRequest { id, exchange });
+                let next = "the exchange may still happen; ordain-agent swap list shows it, and swap close ends the waiting";
+                let version = wait(api, &with, limit, accepting, next).await?.version;
+                output::line(format_args!("exchanged; state {version}"))
+            }
+            Action::Withdraw { with } => {
+                let id = find(api, &with).await?;
+                caller.withdraw_offer(SwapChannelRequest { id }).await?;
+                output::line("withdrawn")
+            }
+            Action::List { json: false } => table(&list(api).await?),
+            Action::List { json: true } => {
+                let channels: Vec<_> = list(api).await?.iter().map(to_json).collect();
+                output::json(&json!({ "swap_channels": channels }))
+            }
+            Action::Finish { with, limit } => {
+                let id = find(api, &with).await?;
+                let finishing = caller.finish_swap_channel(SwapChannelRequest { id: id.clone() });
+                let next = "both are paid out as soon as the partner agrees; ordain-agent swap close ends it without the partner";
+                wait(api, &id, limit, finishing, next).await?;
+                output::line("finished; both channels have paid out")
+            }
+            Action::Close { with } => {
+                let id = find(api, &with).await?;
+                caller.close_swap_channel(SwapChannelRequest { id }).await?;
+                output::line(
+                    "closing; keep the agent running, and see with ordain-agent swap list when the money comes",
+                )
+            }
+        }
+    }
+}
+
+/// Waits for a call about the swap channels that `with` names. `next` says what becomes of one that takes too long.
+async fn wait<T>(
+    api: &Api,
+    with: &str,
+    limit: Limit,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+    next: &str,
+) -> Result<T, Failure> {
+    if let Ok(answer) = timeout(limit.timeout, call).await {
+        return Ok(answer?.into_inner());
+    }
+    let channels = timeout(START_TIME_MAX, list(api)).await.ok().and_then(Result::ok);
+    let mut channels = channels.into_iter().flatten();
+    let troubled = channels.find(|channel| is_named(channel, with) && !channel.trouble.is_empty());
+    let why = troubled.map_or_else(
+        || "the agent waits for the ordering channels".to_owned(),
+        |channel| channel.trouble,
+    );
+    let time = format::duration(millis(limit.timeout));
+    Err(Failure::new(format!("not done within {time}: {why}")).hint(next))
+}
+
+async fn list(api: &Api) -> Result<Vec<SwapChannel>, Failure> {
+    let answer = api.clone().list_swap_channels(ListSwapChannelsRequest {}).await?;
+    Ok(answer.into_inner().swap_channels)
+}
+
+fn is_named(channel: &SwapChannel, name: &str) -> bool {
+    channel.partner_name == name || channel.partner.eq_ignore_ascii_case(name) || channel.id.starts_with(name)
+}
+
+/// The id of the swap channel with this name. Of several, the only one that is not closing is meant.
+async fn find(api: &Api, name: &str) -> Result<String, Failure> {
+    let mut channels = list(api).await?;
+    channels.retain(|channel| !name.is_empty() && is_named(channel, name));
+    if channels.iter().any(|channel| channel.stage != "closing") {
+        channels.retain(|channel| channel.stage != "closing");
+    }
+    match &channels[..] {
+        [only] => Ok(only.id.clone()),
+        [] => Err(Failure::new(format!("there is no swap channel {name}")).hint(LIST)),
+        _ => Err(Failure::new(format!("{name} can be several swap channels; give the id")).hint(LIST)),
+    }
+}
+
+fn table(channels: &[SwapChannel]) -> Result<(), Failure> {
+    if channels.is_empty() {
+        return output::line("no swap channels");
+    }
+    let rows = channels.iter().flat_map(|channel| {
+        channel.balances.iter().map(move |balance| {
+            let stage = match balance.paid_in_ms {
+                None => channel.stage.clone(),
+                Some(0) => "paid out".to_owned(),
+                Some(millis) => format!("paid in {}", format::duration(millis)),
+            };
+            [
+                format::short(&channel.id).to_owned(),
+                channel.partner_name.clone(),
+                stage,
+                format!("{}/{}", balance.channel, balance.asset),
+                balance.own.to_string(),
+                balance.theirs.to_string(),
+            ]
+        })
+    });
+    let head = ["id", "partner", "stage", "asset", "own", "theirs"];
+    output::table(head, &rows.collect::<Vec<_>>())?;
+    for channel in channels {
+        let offered = |who: &str, offer: &SwapExchange| format!("{who}: {}", flags(offer));
+        let notes = [
+            channel
+                .own_offer
+                .as_ref()
+                .map(|offer| offered("this member offers", offer)),
+            channel
+                .partners_offer
+                .as_ref()
+                .map(|offer| offered("to accept the partner's offer", offer)),
+            Some(channel.trouble.clone()).filter(|trouble| !trouble.is_empty()),
+        ];
+        for note in notes.iter().flatten() {
+            output::line(format_args!("{}: {note}", format::short(&channel.id)))?;
+        }
+    }
+    Ok(())
+}
+
+/// As `swap offer` and `swap accept` take it.
+fn flags(exchange: &SwapExchange) -> String {
+    let [give, get] = [&exchange.give, &exchange.get].map(|money| {
+        let money = money.clone().unwrap_or_default();
+        format!("{}/{}={}", money.channel, money.asset, money.amount)
+    });
+    format!("--give {give} --get {get}")
+}
+
+fn to_json(channel: &SwapChannel) -> Value {
+    let money =
+        |money: &SwapAmount| json!({"channel": money.channel, "asset": money.asset, "amount": money.amount});
+    let offer = |offer: &SwapExchange| json!({"give": offer.give.as_ref().map(money), "get": offer.get.as_ref().map(money)});
+    let balances = channel.balances.iter().map(|balance| {
+        json!({
+            "channel": balance.channel,
+            "asset": balance.asset,
+            "own": balance.own,
+            "theirs": balance.theirs,
+            "paid_in_ms": balance.paid_in_ms,
+        })
+    });
+    json!({
+        "id": channel.id,
+        "partner": channel.partner,
+        "partner_name": channel.partner_name,
+        "stage": channel.stage,
+        "version": channel.version,
+        "balances": balances.collect::<Vec<_>>(),
+        "own_offer": channel.own_offer.as_ref().map(offer),
+        "partners_offer": channel.partners_offer.as_ref().map(offer),
+        "trouble": channel.trouble,
+    })
+}

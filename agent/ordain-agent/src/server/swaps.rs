@@ -1,0 +1,174 @@
+//! The service `ordain.agent.v1.Swaps`: payment channels over two ordering channels.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::doctor::Finding;
+use services::swaps::{Amount, Exchange, Holding, SwapChannelInfo, SwapError, SwapOpening, Swaps};
+use tonic::{Request, Response, Status};
+
+use super::channels::Channels;
+use super::contracts::millis;
+use super::service::id;
+use crate::api::v1::{self, Done, swaps_server};
+use crate::format::short;
+use crate::refusal::failed;
+
+type Answer<T> = Result<Response<T>, Status>;
+
+pub(super) struct Service {
+    pub(super) channels: Arc<Channels>,
+}
+
+impl Service {
+    fn swaps(&self) -> Result<&Swaps, Status> {
+        let swaps = self.channels.swaps.as_ref();
+        swaps.ok_or_else(|| failed("the agent follows no channel"))
+    }
+}
+
+#[tonic::async_trait]
+impl swaps_server::Swaps for Service {
+    async fn open_swap_channel(
+        &self,
+        request: Request<v1::OpenSwapChannelRequest>,
+    ) -> Answer<v1::OpenSwapChannelResponse> {
+        let request = request.into_inner();
+        let opening = SwapOpening {
+            partner: request.partner,
+            own: request.own.into_iter().map(read_amount).collect(),
+            theirs: request.theirs.into_iter().map(read_amount).collect(),
+            window: Duration::from_millis(request.window_ms),
+        };
+        let id = self.swaps()?.open(&opening).await.map_err(status)?;
+        Ok(Response::new(v1::OpenSwapChannelResponse { id: hex::encode(id) }))
+    }
+
+    async fn list_swap_channels(
+        &self,
+        _request: Request<v1::ListSwapChannelsRequest>,
+    ) -> Answer<v1::ListSwapChannelsResponse> {
+        let swap_channels = self.swaps()?.list().into_iter().map(to_api).collect();
+        Ok(Response::new(v1::ListSwapChannelsResponse { swap_channels }))
+    }
+
+    async fn offer_exchange(&self, request: Request<v1::OfferExchangeRequest>) -> Answer<Done> {
+        let request = request.into_inner();
+        if request.valid_for_ms == 0 {
+            return Err(Status::invalid_argument("valid_for_ms has to be above 0"));
+        }
+        let (id, exchange) = (id(&request.id)?, read_exchange(request.exchange)?);
+        let valid_for = Duration::from_millis(request.valid_for_ms);
+        done(self.swaps()?.offer(&id, &exchange, valid_for).await)
+    }
+
+    async fn accept_exchange(
+        &self,
+        request: Request<v1::AcceptExchangeRequest>,
+    ) -> Answer<v1::AcceptExchangeResponse> {
+        let request = request.into_inner();
+        let (id, exchange) = (id(&request.id)?, read_exchange(request.exchange)?);
+        let version = self.swaps()?.accept(&id, &exchange).await.map_err(status)?;
+        Ok(Response::new(v1::AcceptExchangeResponse { version }))
+    }
+
+    async fn withdraw_offer(&self, request: Request<v1::SwapChannelRequest>) -> Answer<Done> {
+        let withdrawn = self.swaps()?.withdraw(&id(&request.get_ref().id)?).await;
+        if matches!(withdrawn, Ok(false)) {
+            return Err(Status::not_found(
+                "this member has no offer there: it has ended, or the partner has accepted it",
+            ));
+        }
+        done(withdrawn.map(drop))
+    }
+
+    async fn finish_swap_channel(&self, request: Request<v1::SwapChannelRequest>) -> Answer<Done> {
+        done(self.swaps()?.finish(&id(&request.get_ref().id)?).await)
+    }
+
+    async fn close_swap_channel(&self, request: Request<v1::SwapChannelRequest>) -> Answer<Done> {
+        done(self.swaps()?.close(&id(&request.get_ref().id)?).await)
+    }
+}
+
+/// What keeps the swap channels from going on that have their first half on this ordering channel.
+pub(super) fn warnings(channels: &Channels, name: &str) -> Vec<Finding> {
+    let all = channels.swaps.iter().flat_map(Swaps::list);
+    let warnings = all.filter_map(|info| {
+        let mut followed = info
+            .holdings
+            .iter()
+            .filter(|holding| channels.get(&holding.channel).is_ok());
+        followed.next().filter(|holding| holding.channel == name)?;
+        let id = hex::encode(&info.id);
+        let what = format!(
+            "swap channel {} with {}: {}",
+            short(&id),
+            info.partner_name,
+            info.trouble?
+        );
+        let next =
+            "it goes on by itself when that is mended; ordain-agent swap close ends it without the partner";
+        Some(Finding::warning(format!("channel {name}"), what, next))
+    });
+    warnings.collect()
+}
+
+fn done(result: Result<(), SwapError>) -> Answer<Done> {
+    result.map(|()| Response::new(Done {})).map_err(status)
+}
+
+fn status(error: SwapError) -> Status {
+    match error {
+        SwapError::Unknown { .. } => Status::not_found(error.to_string()),
+        SwapError::NoAsset { .. } | SwapError::AmbiguousAsset { .. } | SwapError::NotTwoLedgers => {
+            Status::invalid_argument(error.to_string())
+        }
+        error => failed(error),
+    }
+}
+
+fn read_amount(amount: v1::SwapAmount) -> Amount {
+    Amount {
+        channel: amount.channel,
+        asset: amount.asset,
+        amount: amount.amount,
+    }
+}
+
+fn read_exchange(exchange: Option<v1::SwapExchange>) -> Result<Exchange, Status> {
+    let v1::SwapExchange { give, get } = exchange.unwrap_or_default();
+    let both = give.map(read_amount).zip(get.map(read_amount));
+    let (give, get) = both.ok_or_else(|| Status::invalid_argument("an exchange needs `give` and `get`"))?;
+    Ok(Exchange { give, get })
+}
+
+fn to_api(info: SwapChannelInfo) -> v1::SwapChannel {
+    let amount = |amount: Amount| v1::SwapAmount {
+        channel: amount.channel,
+        asset: amount.asset,
+        amount: amount.amount,
+    };
+    let exchange = |exchange: Exchange| v1::SwapExchange {
+        give: Some(amount(exchange.give)),
+        get: Some(amount(exchange.get)),
+    };
+    let balance = |holding: Holding| v1::SwapBalance {
+        channel: holding.channel,
+        asset: holding.asset,
+        own: holding.own,
+        theirs: holding.theirs,
+        paid_in_ms: holding.paid_in.map(millis),
+    };
+    v1::SwapChannel {
+        id: hex::encode(info.id),
+        partner: info.partner.to_string(),
+        partner_name: info.partner_name,
+        stage: info.stage.to_string(),
+        version: info.version,
+        balances: info.holdings.map(balance).into(),
+        own_offer: info.own_offer.map(exchange),
+        partners_offer: info.partners_offer.map(exchange),
+        trouble: info.trouble.unwrap_or_default(),
+    }
+}
