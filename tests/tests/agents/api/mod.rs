@@ -7,6 +7,7 @@
 //! | `backup` | a backup is taken, and later restored |
 //! | `copies` | an old copy of an agent's folder is put back, or runs beside the original |
 //! | `waiting` | the partner is off, or hangs |
+//! | `swaps` | it is exchanged between two channels, while a partner cheats, is killed or restored |
 //! | `stored` | nothing: node and agents go on with what those of the first release have stored |
 //! | `setup` | a new setup would put some of it out of reach |
 
@@ -16,6 +17,7 @@ mod killed;
 mod orderers;
 mod setup;
 mod stored;
+mod swaps;
 mod waiting;
 
 use std::sync::Arc;

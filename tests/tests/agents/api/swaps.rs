@@ -1,0 +1,204 @@
+//! Swap channels by the command line, with agents that follow two channels. Both have an asset `eur`.
+
+use std::process::Command;
+
+use serde_json::Value;
+use services::modules::swap_channel;
+use services::wire::setup::Module;
+use tests::fixture::binaries;
+use tokio::runtime::Runtime;
+
+use super::*;
+
+const CHANNELS: [&str; 2] = ["paris", "rome"];
+const OPEN: &str = "open south --own paris/eur=1000 --theirs rome/eur=2000 --window 3s --timeout 60s";
+const OFFER: &str = "offer south --give paris/eur=100 --get rome/eur=300";
+
+#[test]
+fn the_demo_exchanges_euros_for_dollars_while_one_partner_cheats_and_the_other_is_off() {
+    let output = Command::new(binaries::agent()).args(["demo", "--swap"]).output();
+    let output = output.expect("the program starts");
+    let told = String::from_utf8_lossy(&output.stdout);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{told}{error}");
+    let lines: Vec<Vec<_>> = told
+        .lines()
+        .map(|line| line.split_whitespace().collect())
+        .collect();
+    for line in [
+        ["customer", "EUR", "500.00", "USD", "650.00"],
+        ["shop", "EUR", "500.00", "USD", "550.00"],
+    ] {
+        assert!(lines.contains(&line.to_vec()), "{told}");
+    }
+}
+
+fn words(command: &str) -> Vec<&str> {
+    ["swap"].into_iter().chain(command.split(' ')).collect()
+}
+
+fn listed(agent: &Agent) -> Vec<Value> {
+    let list: Value = serde_json::from_slice(&agent.run(&words("list --json")).stdout).expect("JSON");
+    list["swap_channels"].as_array().expect("a list").clone()
+}
+
+fn restart(agent: &mut Agent) {
+    agent.kill();
+    agent.launch();
+    agent.wait_until_ready();
+}
+
+/// The bank ticks on both channels, and guards for both others.
+struct Market {
+    agents: [Agent; 3],
+    channels: [Members; 2],
+}
+
+impl Market {
+    async fn start() -> Self {
+        let mut channels = CHANNELS.map(|name| Members::of_channel(name, 1));
+        for members in &mut channels {
+            members.start().await;
+        }
+        let guard = channels[0].settings("bank").listen.expect("an address");
+        let mut agents = MEMBERS.map(|name| {
+            let agent = channels[0].agent(name);
+            agent.tell(&match name {
+                "bank" => "  GuardFor: [north, south]\n".to_owned(),
+                _ => format!("  Guards: ['{guard}']\n"),
+            });
+            agent.follow_too(&channels[1].settings(name));
+            agent
+        });
+        agents.iter_mut().for_each(Agent::launch);
+        agents.iter().for_each(Agent::wait_until_ready);
+        let mut bank = api(&agents[0]).await;
+        for ((members, channel), owner) in channels.iter().zip(CHANNELS).zip(["north", "south"]) {
+            let setup = members.edited_setup(&["bank"], |setup| {
+                let name = swap_channel::NAME.to_owned();
+                setup.modules.push(Module { name, version: 1 });
+            });
+            let request = SubmitSetupRequest {
+                channel: channel.to_owned(),
+                setup: Some(setup),
+            };
+            bank.submit_setup(request).await.expect("a setup");
+            let issue = IssueRequest {
+                channel: channel.to_owned(),
+                asset: EURO.to_owned(),
+                account: account(members, owner),
+                amount: MONEY,
+                ..IssueRequest::default()
+            };
+            bank.issue(issue).await.expect("money");
+        }
+        let market = Self { agents, channels };
+        market.comes_to([0, 0]).await;
+        market
+    }
+
+    /// Waits until both see on the accounts that north has paid so much in paris, and south in rome.
+    async fn comes_to(&self, [north, south]: [u64; 2]) {
+        let expected = [
+            ("north", [MONEY - north, south]),
+            ("south", [north, MONEY - south]),
+        ];
+        for agent in &self.agents[1..] {
+            for (name, amounts) in expected {
+                for (channel, amount) in CHANNELS.into_iter().zip(amounts) {
+                    let request = ListBalancesRequest {
+                        channel: channel.to_owned(),
+                        account: account(&self.channels[0], name),
+                    };
+                    let has_it = async || {
+                        let answer = api(agent).await.list_balances(request.clone()).await;
+                        let balances = answer.expect("balances").into_inner().balances;
+                        balances.first().map_or(0, |balance| balance.amount) == amount
+                    };
+                    until(&format!("{name} has {amount} in {channel}"), has_it).await;
+                }
+            }
+            until("no swap channel is left", async || listed(agent).is_empty()).await;
+        }
+    }
+
+    async fn open(&self) {
+        let [_, north, south] = &self.agents;
+        until("it opens", async || {
+            let output = north.run(&words(OPEN));
+            let error = String::from_utf8_lossy(&output.stderr);
+            assert!(
+                output.status.success() || error.contains("is connected"),
+                "{error}"
+            );
+            output.status.success()
+        })
+        .await;
+        until("south sees it", async || listed(south)[0]["stage"] == "open").await;
+    }
+
+    /// South has no name for north.
+    async fn accept(&self) {
+        let south = &self.agents[2];
+        until("the offer comes", async || {
+            !listed(south)[0]["partners_offer"].is_null()
+        })
+        .await;
+        let north = account(&self.channels[0], "north");
+        let other = format!("accept {north} --give rome/eur=299 --get paris/eur=100");
+        assert!(south.fail(&words(&other)).contains("does not offer that"));
+        south.succeed(&words(&other.replace("299", "300")));
+    }
+}
+
+#[test]
+fn exchanges_outlast_killed_agents_a_restored_backup_and_a_declined_opening() {
+    Runtime::new().expect("a runtime").block_on(async {
+        let mut market = Market::start().await;
+        market.open().await;
+        let north = &market.agents[1];
+        for (command, told) in [
+            (
+                "offer south --give eur=1 --get rome/eur=1",
+                "name the channel too",
+            ),
+            (
+                "offer south --give paris/eur=1001 --get rome/eur=1",
+                "not more than",
+            ),
+            (
+                "open south --own paris/eur=1 --theirs paris/eur=1",
+                "two ordering channels",
+            ),
+            ("withdraw south", "has no offer"),
+        ] {
+            let error = north.fail(&words(command));
+            assert!(error.contains(told), "{command}: {error}");
+        }
+        north.succeed(&words(OFFER));
+        market.agents[1..].iter_mut().for_each(restart);
+        market.accept().await;
+        restart(&mut market.agents[2]);
+        market.agents[1].succeed(&words("finish south --timeout 60s"));
+        market.comes_to([100, 300]).await;
+
+        let declined = market.agents[1].fail(&words(&OPEN.replace("2000", "1000001")));
+        assert!(declined.contains("Channel.Accept"), "{declined}");
+        market.comes_to([100, 300]).await;
+
+        market.open().await;
+        let folder = tempfile::tempdir().expect("a folder");
+        let backup = folder.path().join("backup");
+        let backup = backup.to_str().expect("text");
+        market.agents[2].succeed(&["backup", backup]);
+        market.agents[1].succeed(&words(OFFER));
+        market.accept().await;
+        let south = &mut market.agents[2];
+        south.kill();
+        south.wipe();
+        south.succeed(&["restore", backup]);
+        south.launch();
+        south.wait_until_ready();
+        market.comes_to([200, 600]).await;
+    });
+}
