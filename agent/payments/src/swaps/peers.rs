@@ -202,7 +202,7 @@ impl Swaps {
         let entries = self.entries();
         for ledger in &self.0.ledgers {
             let agreements = entries.iter().map(|entry| &entry.channel.agreement);
-            let all = agreements.flat_map(|agreement| agreement.ledgers());
+            let all = agreements.flat_map(Agreement::ledgers);
             let here = all.filter(|terms| terms.channel == ledger.tag().0[..]);
             let shortest = here.map(|terms| terms.window).min().unwrap_or(0);
             ledger

@@ -5,6 +5,7 @@
 
 mod adversary;
 mod episode;
+mod members;
 
 use std::ops::Range;
 

@@ -6,8 +6,8 @@ use super::testing::{
     DEPOSIT, W, agreement, closer, complete, key_of, ledger, params, say, signed_params, skip_to,
 };
 use super::*;
-use crate::modules::Rules;
 use crate::modules::version::ALL_MODULES;
+use crate::modules::{Rules, clock};
 use crate::testing::{Chain, list};
 use crate::wire::settlement::Balances;
 use crate::wire::swap_channel::Params;
@@ -87,7 +87,7 @@ fn each_ledger_pays_its_own_part_of_the_newest_state_after_eight_windows() {
         chain.wait_until(8 * W + 1);
         assert_eq!(balances(&chain), paid);
         assert!(listed(&chain).is_empty());
-        assert!(!chain.read(|state| state.has_due()));
+        assert!(!chain.read(clock::is_needed));
         let again = Kind::Open(signed_params(&agreement()));
         assert_eq!(say(&mut chain, again), Code::Same);
     }
@@ -128,7 +128,7 @@ fn only_the_leader_waives_and_never_the_window_itself() {
     assert_eq!(show(&mut chain, showing(&exchanged(1))), Code::Ok);
     skip_to(&mut chain, W + 1);
     assert_eq!(balances(&chain), [90, 110]);
-    assert!(!chain.read(|state| state.has_due()));
+    assert!(!chain.read(clock::is_needed));
 
     skip_to(&mut later, W + 1);
     assert_eq!(say(&mut later, waiving(Part::Leader)), Code::Ok);
@@ -144,7 +144,7 @@ fn a_final_state_is_paid_at_once() {
     };
     assert_eq!(show(&mut chain, showing(&last)), Code::Ok);
     assert_eq!(balances(&chain), [120, 80]);
-    assert!(!chain.read(|state| state.has_due()));
+    assert!(!chain.read(clock::is_needed));
     assert_eq!(show(&mut chain, showing(&last)), Code::Late);
 }
 

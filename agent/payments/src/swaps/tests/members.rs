@@ -1,0 +1,101 @@
+//! Two honest members: they always come to one state, and go on from it.
+
+use crate::swaps::channel::Channel;
+use crate::swaps::duties::{View, Views};
+use crate::wire::swaps::{Offer, Record};
+use state::modules::swap_channel::testing::{agreement, key_of, signed_params};
+use state::wire::settlement::Part;
+use state::wire::swap_channel::SwapChannel;
+
+fn members() -> [Channel; 2] {
+    let record = Record {
+        params: Some(signed_params(&agreement())),
+        ..Record::default()
+    };
+    [Part::Leader, Part::Follower].map(|part| Channel::new(&key_of(part), record.clone()).unwrap())
+}
+
+fn funded() -> Views {
+    let channel = Some(SwapChannel::default());
+    let view = Some(View { beat: 0, channel });
+    [view.clone(), view]
+}
+
+fn tell(from: &Channel, to: &mut Channel) {
+    to.advance(&key_of(to.part), Some(&from.update()), &funded(), true);
+}
+
+/// Returns the version on which they agree, and what the leader has by it.
+fn settle([leader, follower]: &mut [Channel; 2]) -> (u64, Vec<u64>) {
+    for _ in 0..3 {
+        tell(follower, leader);
+        tell(leader, follower);
+    }
+    assert_eq!(leader.record.newest, follower.record.newest);
+    for member in [&*leader, &*follower] {
+        assert!(member.record.pending.is_none() && !member.has_stopped());
+    }
+    let state = leader.state();
+    (state.version, state.balances.unwrap().leader)
+}
+
+fn offer(version: u64, follower_pays: u64) -> Offer {
+    Offer {
+        version,
+        leader_pays_on: 0,
+        leader_pays: 10,
+        follower_pays,
+    }
+}
+
+fn agree(members: &mut [Channel; 2], offer: Offer) {
+    for member in members {
+        member.record.offer = Some(offer);
+    }
+}
+
+#[test]
+fn only_the_same_offer_of_both_is_an_exchange_and_only_once() {
+    let mut members = members();
+    members[0].record.offer = Some(offer(0, 20));
+    members[1].record.offer = Some(offer(0, 19));
+    assert_eq!(settle(&mut members), (0, vec![100, 100]));
+    for _ in 0..2 {
+        agree(&mut members, offer(0, 20));
+        assert_eq!(settle(&mut members), (1, vec![90, 120]));
+    }
+    agree(&mut members, offer(1, 81));
+    assert_eq!(
+        settle(&mut members),
+        (1, vec![90, 120]),
+        "more than the follower has"
+    );
+}
+
+#[test]
+fn an_offer_that_is_withdrawn_after_the_leader_has_signed_is_voided_and_both_go_on() {
+    let mut members = members();
+    agree(&mut members, offer(0, 20));
+    let [leader, follower] = &mut members;
+    tell(follower, leader);
+    assert!(leader.record.pending.is_some());
+    follower.record.offer = None;
+    assert_eq!(settle(&mut members), (2, vec![100, 100]));
+    agree(&mut members, offer(2, 30));
+    assert_eq!(settle(&mut members), (3, vec![90, 130]));
+    members[1].record.is_finishing = true;
+    assert_eq!(settle(&mut members), (4, vec![90, 130]));
+    agree(&mut members, offer(4, 1));
+    assert_eq!(settle(&mut members), (4, vec![90, 130]), "it is final");
+}
+
+#[test]
+fn a_member_that_is_shown_a_state_that_it_has_forgotten_takes_it_and_closes() {
+    let mut members = members();
+    let mut copy = members[0].clone();
+    agree(&mut members, offer(0, 20));
+    settle(&mut members);
+    tell(&members[1], &mut copy);
+    assert_eq!(copy.state().version, 1);
+    assert!(copy.record.is_closing && copy.record.is_restored);
+}
