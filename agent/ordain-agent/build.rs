@@ -6,13 +6,22 @@ use std::path::PathBuf;
 use protox::Compiler;
 
 /// Modules whose messages the API hands on. The crate `state` has generated them already.
-const MODULES: [&str; 6] = ["asset", "clock", "relay", "resolution", "settlement", "setup"];
+const MODULES: [&str; 7] = [
+    "asset",
+    "clock",
+    "relay",
+    "resolution",
+    "settlement",
+    "setup",
+    "swap_channel",
+];
 /// The API. A folder keeps its names apart from those of the modules.
-const API: [&str; 6] = [
+const API: [&str; 7] = [
     "agent.proto",
     "agent/arbitrator.proto",
     "agent/modules.proto",
     "agent/relay.proto",
+    "agent/swaps.proto",
     "agent/votes.proto",
     "agent/watcher.proto",
 ];

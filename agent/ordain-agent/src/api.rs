@@ -18,5 +18,6 @@ pub use v1::agent_client::AgentClient;
 pub use v1::arbitrator_client::ArbitratorClient;
 pub use v1::modules_client::ModulesClient;
 pub use v1::relay_client::RelayClient;
+pub use v1::swaps_client::SwapsClient;
 pub use v1::votes_client::VotesClient;
 pub use v1::watcher_client::WatcherClient;

@@ -27,12 +27,13 @@ use tower::ServiceExt as _;
 use super::metrics::Metrics;
 use super::relay;
 use super::service::Service;
-use super::{closed, modules, votes, watcher};
+use super::{closed, modules, swaps, votes, watcher};
 use crate::api::DESCRIPTORS;
 use crate::api::v1::agent_server::AgentServer;
 use crate::api::v1::arbitrator_server::ArbitratorServer;
 use crate::api::v1::modules_server::ModulesServer;
 use crate::api::v1::relay_server::RelayServer;
+use crate::api::v1::swaps_server::SwapsServer;
 use crate::api::v1::votes_server::VotesServer;
 use crate::api::v1::watcher_server::WatcherServer;
 use crate::config::Listener;
@@ -138,6 +139,9 @@ fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
         channels: Arc::clone(&service.channels),
         stop: service.stop.clone(),
     };
+    let swaps = swaps::Service {
+        channels: Arc::clone(&service.channels),
+    };
     let votes = votes::Service {
         channels: Arc::clone(&service.channels),
     };
@@ -152,6 +156,7 @@ fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
     let describe = || Builder::configure().register_encoded_file_descriptor_set(DESCRIPTORS);
     Ok(Routes::new(AgentServer::new(service))
         .add_service(RelayServer::new(relay))
+        .add_service(SwapsServer::new(swaps))
         .add_service(VotesServer::new(votes))
         .add_service(ArbitratorServer::new(closed))
         .add_service(ModulesServer::new(modules))

@@ -16,6 +16,7 @@
 //! | `closed`, `modules`, `watcher` | closed payment channels; modules and payment channels of applications |
 //! | `partners` | what is wrong between the agent, its partners and guards |
 //! | [`relay`] | metered services, with their calls |
+//! | `swaps` | the calls about payment channels over two ordering channels |
 //! | `voting` | listeners and votes |
 //! | `listener` | the API listener |
 //! | `operations`, `metrics` | probes and monitoring |
@@ -43,6 +44,7 @@ mod signals;
 mod status;
 mod streams;
 mod sums;
+mod swaps;
 mod votes;
 mod voting;
 mod watcher;
@@ -76,12 +78,13 @@ const CALLS_TIME_MAX: Duration = Duration::from_secs(3);
 /// How often TLS files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// Names in the health service: the program, and each service of the API.
-const HEALTH_NAMES: [&str; 7] = [
+const HEALTH_NAMES: [&str; 8] = [
     "",
     "ordain.agent.v1.Agent",
     "ordain.agent.v1.Arbitrator",
     "ordain.agent.v1.Modules",
     "ordain.agent.v1.Relay",
+    "ordain.agent.v1.Swaps",
     "ordain.agent.v1.Votes",
     "ordain.agent.v1.Watcher",
 ];
