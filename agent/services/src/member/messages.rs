@@ -164,7 +164,7 @@ fn check_module(rules: &Rules, setup: &Setup, module: &str) -> Result<(), Messag
         let found = setup.modules.iter().find(|listed| listed.name == module);
         found.map(|listed| listed.version)
     };
-    if module == setup::NAME || named(&setup::defaults()).is_some() {
+    if Rules::default().find(module, 1).is_some() || named(&setup::defaults()).is_some() {
         return Err(MessageError::BuiltIn(module.to_owned()));
     }
     let version = named(setup).ok_or_else(|| MessageError::NotInSetup(module.to_owned()))?;
@@ -222,14 +222,27 @@ mod tests {
         let rules = ["notes", "unlisted", "old", "asset"].map(Named).into_iter();
         let rules = rules.fold(Rules::default(), Rules::with);
         let mut setup = setup::defaults();
-        let listed = [("notes", 1), ("old", 2), ("settlement/chess", 1)];
+        let listed = [
+            ("notes", 1),
+            ("old", 2),
+            ("settlement/chess", 1),
+            ("swap_channel", 1),
+        ];
         setup.modules.extend(listed.map(|(name, version)| Listed {
             name: name.to_owned(),
             version,
         }));
         let check = |module: &str| check_module(&rules, &setup, module);
         check("notes").unwrap();
-        for module in ["setup", "clock", "asset", "settlement", "resolution", "relay"] {
+        for module in [
+            "setup",
+            "clock",
+            "asset",
+            "settlement",
+            "resolution",
+            "relay",
+            "swap_channel",
+        ] {
             assert!(matches!(check(module), Err(MessageError::BuiltIn(_))), "{module}");
         }
         for module in ["", "unlisted", "Asset", &format!("asset {}", "00".repeat(32))] {
