@@ -1,10 +1,11 @@
-//! The commands of `docs/operating/backup.md`, `recover.md` and `retention.md`, run as they stand there, against networks of a quickstart.
+//! The commands of `docs/operating/backup.md`, `recover.md` and `retention.md`, run as they stand there.
 
 use tests::fixture::page::{self, Shell};
+use tests::fixture::ports;
 
-fn run(path: &str) {
+fn run(path: &str, variables: &[(&str, String)]) {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let mut shell = Shell::start(folder.path(), &[]);
+    let mut shell = Shell::start(folder.path(), variables);
     for step in page::read(path) {
         shell.step(&step);
     }
@@ -12,15 +13,16 @@ fn run(path: &str) {
 
 #[test]
 fn the_commands_of_the_page_about_backups_make_copies_that_are_good() {
-    run("operating/backup.md");
+    run("operating/backup.md", &[]);
 }
 
 #[test]
 fn the_commands_of_the_page_about_recovery_bring_back_what_was_lost() {
-    run("operating/recover.md");
+    run("operating/recover.md", &[]);
 }
 
 #[test]
 fn the_commands_of_the_page_about_retention_prune_and_copy_a_channel() {
-    run("operating/retention.md");
+    let node = format!("127.0.0.1:{}", ports::free());
+    run("operating/retention.md", &[("NODES", node)]);
 }
