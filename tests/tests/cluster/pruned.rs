@@ -325,7 +325,6 @@ pub(crate) async fn the_last_copy_goes_only_when_the_operator_says_so() {
     );
 
     cluster.members[0].node.kill();
-    cluster.members[0].wipe_log();
     cluster.launch(&[0]);
     cluster.grow(0, 1, &oracle).await;
     cluster.admin(0).remove(cluster.channel()).await.expect("removed");
