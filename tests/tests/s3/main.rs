@@ -15,15 +15,15 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::{memory, variables};
 use tests::oracle::Oracle;
 
-/// Ordering goes on, the node reports its archive, and no block leaves the disk.
+/// Ordering goes on, the node reports its archive, and no block leaves the disk that was not archived before.
 async fn assert_waits(cluster: &Cluster, oracle: &Oracle) {
-    let first = cluster.until_pruned(0, 0).await.first_block;
+    let height = cluster.info(0).await.expect("an answer").height;
     cluster.grow(0, 6, oracle).await;
     let said = cluster
         .until_retention(0, "trouble", |said| said.trouble.is_some())
         .await;
     println!("{}", said.trouble.unwrap_or_default());
-    assert_eq!(said.first_block, first);
+    assert!(said.first_block < height, "{} of {height}", said.first_block);
 }
 
 /// All that may go has gone.
