@@ -112,6 +112,7 @@ fn every_key_has_the_default_of_the_reference() {
 /// A value that is nobody's default, with how it is shown.
 fn sample(key: &Key) -> (String, String) {
     match key.kind {
+        Kind::Text if key.path.ends_with("Retain") => ("30d".into(), "\"30d\"".into()),
         Kind::Text if key.path == "General.BootstrapMethod" => ("none".into(), "\"none\"".into()),
         Kind::Text if key.path.ends_with("ListenAddress") && !key.path.starts_with("General") => {
             ("127.0.0.1:4321".into(), "\"127.0.0.1:4321\"".into())
@@ -132,6 +133,7 @@ fn sample(key: &Key) -> (String, String) {
         Kind::Count if key.path.ends_with("Security") => ("384".into(), "384".into()),
         Kind::Count => ("77".into(), "77".into()),
         Kind::Size => ("2 MB".into(), "2097152".into()),
+        Kind::DiskSize if key.path.ends_with("SegmentSize") => ("7 MB".into(), "7 MB".into()),
         Kind::DiskSize => ("7 GB".into(), "7 GB".into()),
         Kind::Decimal if key.path.ends_with("SampleRatio") => ("0.5".into(), "0.5".into()),
         Kind::Decimal => ("2.5".into(), "2.5".into()),
