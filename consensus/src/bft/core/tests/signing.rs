@@ -52,7 +52,7 @@ fn what_is_in_flight_is_finished_by_a_member_that_could_not_sign_when_the_new_vi
     world.ticks(SECOND);
     assert_eq!(world.node(3).height(), 1);
     world.node(3).can_sign = true;
-    world.ticks(2 * SECOND);
+    world.ticks(4 * SECOND); // its Commit follows after a pause
     for id in [2, 3, 4] {
         assert_eq!(world.node(id).height(), 2, "member {id}");
         assert_eq!(world.core(id).view().view, 1, "member {id}");
