@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use ordain_agent::api::v1::{
-    CloseWatchedRequest, OpenWatchedRequest, PublishStateRequest, ReadClosedChannelsRequest,
-    ReadWatchedEventsRequest, StartWatchingRequest, WatchedRequest,
+    CloseWatchedRequest, OpenWatchedRequest, PublishPreimageRequest, PublishStateRequest,
+    ReadClosedChannelsRequest, ReadWatchedEventsRequest, StartWatchingRequest, WatchedRequest,
 };
 use ordain_agent::api::{ArbitratorClient, WatcherClient};
 use services::account::{AccountKey, ChannelTag, Purpose};
 use services::modules::settlement::states::{CLOSE, LEDGER_STATE, OPEN, channel_id};
 use services::wire::settlement::adjudicator_event::Kind;
-use services::wire::settlement::{Balances, Close, Closer, LedgerState, Params, Part, Signed};
+use services::wire::settlement::{Balances, Close, Closer, LedgerState, Params, Part, Signed, Sub};
 use tokio::runtime::Runtime;
 use tonic::{Code, Streaming};
 
@@ -161,6 +161,30 @@ fn start(runtime: &Runtime, name: &str, setting: &str) -> (Members, [Agent; 2]) 
     (members, agents)
 }
 
+/// A sub-channel is watched and stopped before its parent, and a preimage has 32 bytes.
+async fn check_subs_and_preimages(pair: &Pair, agent: &Agent) {
+    let mut client = watcher(agent).await;
+    let request = StartWatchingRequest {
+        params: Some(pair.params.clone()),
+        sub: Some(Sub {
+            nonce: Bytes::new(),
+            first: Some(shares(0)),
+        }),
+        ..StartWatchingRequest::default()
+    };
+    let sub = client.start_watching(request).await.unwrap().into_inner().id;
+    assert_eq!(stop(agent, pair.id()).await, Err(Code::FailedPrecondition));
+    assert_eq!(stop(agent, sub).await, Ok(()));
+    for (length, expected) in [(32, Ok(())), (31, Err(Code::InvalidArgument))] {
+        let request = PublishPreimageRequest {
+            channel: String::new(),
+            id: pair.id(),
+            preimage: vec![7; length].into(),
+        };
+        assert_eq!(code(client.publish_preimage(request).await), expected);
+    }
+}
+
 /// North cheats through the bank's agent, to which it has published state 1 only.
 #[test]
 fn a_published_state_answers_an_old_one_after_a_kill_and_the_agent_closes_nothing_itself() {
@@ -173,6 +197,7 @@ fn a_published_state_answers_an_old_one_after_a_kill_and_the_agent_closes_nothin
         assert_eq!(pair.start(&south).await, Ok(pair.id()));
         assert_eq!(pair.start(&south).await, Err(Code::AlreadyExists));
         assert_eq!(pair.open(&south).await, Ok(()));
+        check_subs_and_preimages(&pair, &south).await;
         let unsigned = Signed {
             leader: Bytes::new(),
             ..pair.state(3, 90)
@@ -282,7 +307,10 @@ fn closes_are_streamed_listed_and_counted_also_after_a_kill() {
         transport(north.api()).await.is_some()
     }));
     let table = String::from_utf8(north.run(&["payment", "closed"]).stdout).unwrap();
-    println!("{table}");
+    let objects = north.run(&["payment", "closed", "--json"]).stdout;
+    let objects = serde_json::Deserializer::from_slice(&objects).into_iter::<serde_json::Value>();
+    let newest = objects.last().unwrap().unwrap();
+    assert_eq!(newest["kind"], "remote");
     let rows: Vec<_> = table.lines().skip(1).collect();
     assert_eq!(rows.len(), 2, "{table}");
     let scrape = scraper.scrape();
