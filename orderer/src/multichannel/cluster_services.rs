@@ -12,6 +12,8 @@ use protos::{ChannelId, ConsenterId};
 
 use crate::cluster::catchup::Appender;
 use crate::cluster::catchup::holder::Wanted;
+use crate::cluster::catchup::verifier::Anchor;
+use crate::cluster::onboarding::recent::RecentBlocks;
 use crate::cluster::onboarding::{FollowerEnd, FollowerState, FollowerStatus, Gap, Host, JoinBlock};
 
 /// Connects channels to the other orderers.
@@ -55,6 +57,15 @@ pub trait ClusterServices: Send + Sync {
     /// The address of another orderer that serves these blocks.
     fn find_holder(&self, _wanted: Wanted) -> BoxFuture<'static, Option<String>> {
         async { None }.boxed()
+    }
+
+    /// Fetches and proves what a ledger needs to begin at `at`, or else at the newest block. The error says why nothing is proven.
+    fn fetch_recent(
+        &self,
+        _join: JoinBlock,
+        _at: Option<Anchor>,
+    ) -> BoxFuture<'static, Result<RecentBlocks, String>> {
+        async { Err("there is no other orderer to ask".to_owned()) }.boxed()
     }
 
     /// Starts a follower. Must be called within a `tokio` runtime, which then runs it.

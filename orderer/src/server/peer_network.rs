@@ -10,8 +10,10 @@ use protos::{ChannelId, ConsenterId};
 
 use crate::cluster::Cluster;
 use crate::cluster::catchup::holder::{self, Wanted};
+use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::catchup::{Appender, ChannelSource, Puller};
-use crate::cluster::onboarding::{self, FollowerEnd, FollowerStatus, Gap, gap};
+use crate::cluster::onboarding::recent::{self, RecentBlocks};
+use crate::cluster::onboarding::{self, FollowerEnd, FollowerStatus, Gap, JoinBlock, gap};
 use crate::multichannel::cluster_services::{ClusterServices, Follower, FollowerSpec, NoClusterIdentity};
 
 /// The other orderers of a node.
@@ -60,6 +62,14 @@ impl ClusterServices for PeerNetwork {
 
     fn find_holder(&self, wanted: Wanted) -> BoxFuture<'static, Option<String>> {
         holder::find(Arc::clone(&self.puller), wanted).boxed()
+    }
+
+    fn fetch_recent(
+        &self,
+        join: JoinBlock,
+        at: Option<Anchor>,
+    ) -> BoxFuture<'static, Result<RecentBlocks, String>> {
+        recent::fetch(Arc::clone(&self.puller), join, at).boxed()
     }
 
     fn follow(&self, spec: FollowerSpec) -> Arc<dyn Follower> {

@@ -19,6 +19,7 @@
 //! | `bft_clients` | clients of a BFT channel, while one member is dead and another one late |
 //! | `bft_fabric` | BFT channels with nodes of Fabric's orderer, which `ORDAIN_OTHER` names |
 //! | `behind` | late joiners, followers, joins with a later block |
+//! | `recent` | joins at a recent block |
 //! | `channels` | channels removed and made again, crashes in the middle of joins and removals |
 //! | `many` | 500 channels |
 //! | `migration` | raft channels that become ones of BFT |
@@ -53,6 +54,7 @@ mod migration;
 mod pruned;
 mod quorum;
 mod random_damage;
+mod recent;
 mod refused;
 mod relied_on;
 mod renewal;
@@ -163,6 +165,10 @@ fn main() -> ExitCode {
         behind::a_member_of_three_that_comes_for_the_first_time_makes_up_for_one_that_is_gone,
         behind::a_member_of_four_that_comes_for_the_first_time_makes_up_for_one_that_is_gone,
         behind::a_node_that_is_no_member_follows_and_serves_nobody,
+        recent::a_node_that_joins_recent_follows_is_added_and_orders,
+        recent::without_a_majority_only_a_hash_of_the_operator_proves_a_block,
+        recent::on_a_bft_channel_the_block_of_one_member_is_proof_enough,
+        recent::a_crash_at_any_moment_leaves_a_channel_that_follows_or_none,
         channels::a_removed_channel_is_made_again_in_the_same_processes,
         channels::a_channel_removed_from_one_node_is_joined_again_there,
         channels::folders_deleted_by_hand_after_a_removal_are_made_again,

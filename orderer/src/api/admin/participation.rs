@@ -9,9 +9,11 @@ use futures::future::BoxFuture;
 use ledger::ReadError;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
+use sdk::participation::recent::TrustedBlock;
 
 use super::registrar::{BlockChoice, ChannelInfo, ConsensusInfo, FetchError, Registrar, Relation, Status};
 use crate::cluster::NEXT;
+use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::onboarding::FollowerState;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 use crate::multichannel::manager::Joined;
@@ -36,6 +38,15 @@ impl Registrar for Participation {
 
     fn join(&self, block: Block) -> BoxFuture<'_, Result<ChannelInfo, JoinError>> {
         async move { self.0.join(block).await.map(|done| joined(&done)) }.boxed()
+    }
+
+    fn join_recent(
+        &self,
+        block: Block,
+        at: Option<TrustedBlock>,
+    ) -> BoxFuture<'_, Result<ChannelInfo, JoinError>> {
+        let at = at.map(|TrustedBlock { number, hash }| Anchor { number, hash });
+        async move { self.0.join_recent(block, at).await.map(|done| joined(&done)) }.boxed()
     }
 
     fn update(&self, envelope: Bytes) -> BoxFuture<'_, Result<ChannelInfo, UpdateError>> {

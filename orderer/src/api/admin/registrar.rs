@@ -5,6 +5,7 @@ use consensus::ClusterStatus;
 use futures::future::BoxFuture;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, ConsenterId, Height, SealedBlock};
+use sdk::participation::recent::TrustedBlock;
 
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest, RetentionInfo};
@@ -19,6 +20,13 @@ pub trait Registrar: Send + Sync + 'static {
 
     /// Joins the channel of `block`. Ready once the join survives a crash.
     fn join(&self, block: Block) -> BoxFuture<'_, Result<ChannelInfo, JoinError>>;
+
+    /// The same with a ledger that begins at block `at`, or else at the channel's newest one.
+    fn join_recent(
+        &self,
+        block: Block,
+        at: Option<TrustedBlock>,
+    ) -> BoxFuture<'_, Result<ChannelInfo, JoinError>>;
 
     /// Checks the config update in `envelope`, a serialized `common.Envelope`. Ready once the channel's chain has
     /// accepted the new config, before it is in a block.

@@ -9,14 +9,16 @@ use axum::http::header::ACCEPT;
 use axum::http::{HeaderMap, Method, Response, StatusCode, Uri};
 use axum::middleware;
 use axum::routing::any;
+use futures::future::BoxFuture;
 use http_server::http1::{no_such_path, with_request_id};
 use prost::Message;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId};
+use sdk::participation::recent::{JOIN_RECENT_PATH, TrustedBlock};
 
 use super::form::{self, FormError};
 use super::prune;
-use super::registrar::{BlockChoice, Registrar};
+use super::registrar::{BlockChoice, ChannelInfo, Registrar};
 use super::reply::{self, CHANNELS_PATH};
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 
@@ -58,10 +60,12 @@ pub fn router<R: Registrar>(registrar: Arc<R>, body_bytes_max: usize) -> Router 
         let name: String = name;
         old_blocks::<R>(&api, &name, &method, &uri, &headers).await
     };
+    let recent = async |State(api), request| join_recent::<R>(api, request).await;
     Router::new()
         .route("/participation/v1", any(to_slash))
         .route("/participation/v1/", any(to_channels))
         .route(CHANNELS_PATH, any(channels))
+        .route(JOIN_RECENT_PATH, any(recent))
         .route("/participation/v1/channels/{channel}", any(channel))
         .route("/participation/v1/channels/{channel}/old-blocks", any(blocks))
         .route("/participation/v1/channels/{channel}/blocks/{block}", any(block))
@@ -92,13 +96,38 @@ async fn all_channels<R: Registrar>(api: Api<R>, request: Request) -> Response<B
         return not_acceptable();
     }
     match method {
-        Method::POST => join(&api, request).await,
+        Method::POST => join(&api, request, |block| api.registrar.join(block)).await,
         Method::PUT => update(&api, request).await,
         _ => reply::list(&api.registrar.channels()),
     }
 }
 
-async fn join<R: Registrar>(api: &Api<R>, request: Request) -> Response<Body> {
+async fn join_recent<R: Registrar>(api: Api<R>, request: Request) -> Response<Body> {
+    if request.method() != Method::POST {
+        return reply::wrong_method(request.method(), "POST");
+    }
+    if !accepts_json(request.headers()) {
+        return not_acceptable();
+    }
+    let at = request.uri().query().map(parse_at).transpose();
+    match at {
+        Ok(at) => join(&api, request, |block| api.registrar.join_recent(block, at)).await,
+        Err(reason) => bad_request(&format!("invalid query: {reason}")),
+    }
+}
+
+fn parse_at(query: &str) -> Result<TrustedBlock, String> {
+    let value = query.strip_prefix("at=").ok_or("the only parameter is at")?;
+    let parsed = value.replace("%40", "@").parse::<TrustedBlock>();
+    parsed.map_err(|error| error.to_string())
+}
+
+/// Reads the join block, and has `join_with` join its channel.
+async fn join<'a, R: Registrar>(
+    api: &'a Api<R>,
+    request: Request,
+    join_with: impl FnOnce(Block) -> BoxFuture<'a, Result<ChannelInfo, JoinError>>,
+) -> Response<Body> {
     let content = match form::file_part(request, JOIN_KEY, api.body_bytes_max).await {
         Ok(content) => content,
         Err(error) => return refuse_form(&error),
@@ -111,7 +140,7 @@ async fn join<R: Registrar>(api: &Api<R>, request: Request) -> Response<Body> {
             ));
         }
     };
-    match api.registrar.join(block).await {
+    match join_with(block).await {
         Ok(channel) => {
             tracing::info!(target: LOGGER, "Successfully joined channel: {}", channel.name);
             reply::created(&channel)

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use protos::wire::common::{Block, BlockData, BlockHeader};
 use protos::{BlockNumber, ChannelId, ConsenterId, Height, SealedBlock};
+use sdk::participation::recent::TrustedBlock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
@@ -90,6 +91,14 @@ impl Registrar for Fake {
         assert_eq!(received, block());
         let outcome = self.join_error.clone().map_or_else(|| Ok(channel("ch1")), Err);
         async move { outcome }.boxed()
+    }
+
+    fn join_recent(
+        &self,
+        received: Block,
+        _: Option<TrustedBlock>,
+    ) -> BoxFuture<'_, Result<ChannelInfo, JoinError>> {
+        self.join(received)
     }
 
     fn update(&self, envelope: Bytes) -> BoxFuture<'_, Result<ChannelInfo, UpdateError>> {

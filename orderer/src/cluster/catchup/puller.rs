@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
-use consensus::ConsenterTable;
+use consensus::{ConsenterMetadata, ConsenterTable, Member};
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use sdk::tls::{Authorities, ClientTls};
@@ -102,6 +102,12 @@ impl Puller {
     /// All sources of the channel's blocks, by `config`.
     pub fn sources(&self, config: &Bundle) -> Vec<Endpoint> {
         endpoints::sources(config, &self.consenters)
+    }
+
+    /// The consenters in `config`; empty if it has none that can be read.
+    pub fn members(&self, config: &Bundle) -> Vec<Member> {
+        let members = self.consenters.members(config, &ConsenterMetadata::default());
+        members.ok().flatten().unwrap_or_default()
     }
 
     pub fn limits(&self) -> Limits {

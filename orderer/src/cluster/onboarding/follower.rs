@@ -61,6 +61,10 @@ impl JoinBlock {
         self.block.number()
     }
 
+    pub fn block(&self) -> &SealedBlock {
+        &self.block
+    }
+
     pub fn config(&self) -> &Arc<Bundle> {
         &self.config
     }

@@ -11,6 +11,7 @@
 //! | [`follower`] | [`Follower`]: takes blocks until it is stopped |
 //! | [`host`] | the seam to the channel |
 //! | `genesis` | fetches block 0 |
+//! | [`recent`] | fetches and proves what a ledger needs to begin at a recent block |
 //! | [`gap`] | fetches blocks that were lost in the middle of a chain |
 //!
 //! New blocks come by a stream as soon as they are made; only the heights of other orderers are polled.
@@ -20,6 +21,7 @@ pub mod follower;
 pub mod gap;
 mod genesis;
 pub mod host;
+pub mod recent;
 #[cfg(test)]
 mod tests;
 

@@ -10,7 +10,9 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 
 use super::{Manager, catch_panic, log_recovery};
+use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::onboarding::JoinBlock;
+use crate::cluster::onboarding::recent::RecentBlocks;
 use crate::multichannel::LOGGER;
 use crate::multichannel::chain_support::{ChainSupport, PendingJoin};
 use crate::multichannel::error::JoinError;
@@ -24,7 +26,7 @@ pub struct Joined {
     pub channel: Arc<ChainSupport>,
     /// This node's role by the join block.
     pub role: ConfiguredRole,
-    /// It began as a follower, and may be something else by now.
+    /// It began by fetching the blocks up to the join block, and may be further by now.
     pub follows_first: bool,
 }
 
@@ -32,24 +34,54 @@ impl Manager {
     /// Joins the channel of `join`. Ready when that survives a crash and chain or follower has started.
     pub async fn join(self: &Arc<Self>, join: Block) -> Result<Joined, JoinError> {
         let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
-        let channel = join.channel.clone();
-        if self.removing.lock().contains(&channel) {
+        self.join_checked(join, None).await
+    }
+
+    /// The same with a ledger that begins at block `at`, or else at the newest one. Nothing is stored before that block is proven,
+    /// and then everything in one step: a crash leaves the whole join or nothing.
+    pub async fn join_recent(self: &Arc<Self>, join: Block, at: Option<Anchor>) -> Result<Joined, JoinError> {
+        let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
+        self.check_joinable(&join.channel)?;
+        let block =
+            JoinBlock::read(&join.block).map_err(|error| JoinError::InvalidBlock(error.to_string()))?;
+        let recent = self.node.cluster.fetch_recent(block, at).await;
+        let recent = recent.map_err(JoinError::Refused)?;
+        // A chain of which nothing would be left out stays one that older programs can open.
+        let has_gaps = std::iter::zip(0.., &recent.blocks).any(|(place, block)| block.number().0 != place);
+        self.join_checked(join, has_gaps.then_some(recent)).await
+    }
+
+    fn check_joinable(&self, channel: &ChannelId) -> Result<(), JoinError> {
+        if self.removing.lock().contains(channel) {
             return Err(JoinError::PendingRemoval);
         }
-        let _one_at_a_time = self.changing.lock().await;
         match self.get(channel.as_str()).map(|channel| channel.health()) {
-            None => {}
-            Some(Health::HalfRemoved(_)) => return Err(JoinError::RemovalFailed),
-            Some(Health::Removing) => return Err(JoinError::PendingRemoval),
-            Some(_) if self.lost.lock().contains(&channel) => {}
-            Some(_) => return Err(JoinError::AlreadyExists),
+            None => Ok(()),
+            Some(Health::HalfRemoved(_)) => Err(JoinError::RemovalFailed),
+            Some(Health::Removing) => Err(JoinError::PendingRemoval),
+            Some(_) if self.lost.lock().contains(channel) => Ok(()),
+            Some(_) => Err(JoinError::AlreadyExists),
         }
-        tracing::info!(target: LOGGER, "Joining channel {channel}");
+    }
+
+    async fn join_checked(
+        self: &Arc<Self>,
+        join: CheckedJoin,
+        recent: Option<RecentBlocks>,
+    ) -> Result<Joined, JoinError> {
+        // Before the lock as well, which a removal holds to its end.
+        self.check_joinable(&join.channel)?;
+        let _one_at_a_time = self.changing.lock().await;
+        self.check_joinable(&join.channel)?;
+        tracing::info!(target: LOGGER, "Joining channel {}", join.channel);
         let manager = Arc::clone(self);
         let runtime = tokio::runtime::Handle::current();
         let joined = tokio::task::spawn_blocking(move || {
             let _entered = runtime.enter();
-            manager.join_blocking(&join)
+            match recent {
+                Some(recent) => manager.join_at_tip(&join.channel, &recent),
+                None => manager.join_blocking(&join),
+            }
         });
         joined
             .await
@@ -57,29 +89,62 @@ impl Manager {
     }
 
     fn join_blocking(&self, join: &CheckedJoin) -> Result<Joined, JoinError> {
-        let (name, role) = (join.channel.clone(), join.role);
-        let follows_first = !join.orders_at_once();
+        let name = &join.channel;
         // A ledger that was copied there while the node runs must not be removed.
-        let existed = self.ledgers.channels().contains(&name);
+        let existed = self.ledgers.channels().contains(name);
         let bytes = Bytes::from(join.block.encode_to_vec());
         self.joins
-            .save(&name, &bytes)
+            .save(name, &bytes)
             .map_err(|error| JoinError::Internal(error.to_string()))?;
-        let opened = catch_panic(|| self.join_ledger(&name, join));
-        let opened = opened.map_err(JoinError::Internal).and_then(|opened| opened);
-        let channel = opened.inspect_err(|_| self.undo_join(&name, existed))?;
+        Ok(Joined {
+            channel: self.open_joined(name, existed, || self.join_ledger(name, join))?,
+            role: join.role,
+            follows_first: !join.orders_at_once(),
+        })
+    }
+
+    /// Needs no join file: the ledger has a config from its first moment.
+    fn join_at_tip(&self, name: &ChannelId, recent: &RecentBlocks) -> Result<Joined, JoinError> {
+        let internal = |error: &dyn std::fmt::Display| JoinError::Internal(error.to_string());
+        let role = self.node.role(&recent.config).map_err(JoinError::Refused)?;
+        if role == ConfiguredRole::Alone {
+            let reason =
+                "a solo channel cannot be joined at a recent block: two nodes would order it, each by itself";
+            return Err(JoinError::Refused(reason.to_owned()));
+        }
+        let created = self.ledgers.create_pruned(name, &recent.blocks);
+        created.map_err(|error| internal(&error))?;
+        let open = || {
+            let store = self
+                .ledgers
+                .open_channel(name)
+                .map_err(|error| internal(&error))?;
+            Ok(ChainSupport::open(name.clone(), store, None, &self.node))
+        };
+        Ok(Joined {
+            channel: self.open_joined(name, false, open)?,
+            role,
+            follows_first: false,
+        })
+    }
+
+    /// Keeps the channel that `open` returns, or undoes the join if it cannot run.
+    fn open_joined(
+        &self,
+        name: &ChannelId,
+        keeps_ledger: bool,
+        open: impl FnOnce() -> Result<Arc<ChainSupport>, JoinError>,
+    ) -> Result<Arc<ChainSupport>, JoinError> {
+        let opened = catch_panic(open).map_err(JoinError::Internal).flatten();
+        let channel = opened.inspect_err(|_| self.undo_join(name, keeps_ledger))?;
         if let Health::Quarantined(reason) = channel.health() {
             drop(channel);
-            self.undo_join(&name, existed);
+            self.undo_join(name, keeps_ledger);
             return Err(JoinError::Internal(reason));
         }
         self.keep(&channel);
-        self.lost.lock().remove(&name);
-        Ok(Joined {
-            channel,
-            role,
-            follows_first,
-        })
+        self.lost.lock().remove(name);
+        Ok(channel)
     }
 
     /// Opens the channel. A genesis block is in its ledger then, durable.

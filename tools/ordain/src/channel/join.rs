@@ -1,12 +1,14 @@
-//! Checks before a join: the node may still be starting, and for a wrong file it would only report that it does not
+//! `ordain channel join`, and the checks before it: the node may still be starting, and for a wrong file it would only report that it does not
 //! decode.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::connection::Address;
+use client::participation::recent::TrustedBlock;
+use client::participation::{AdminClient, AdminError, ChannelInfo};
 use configtx::config_block::ConfigBlock;
 use prost::Message as _;
 use protos::ChannelId;
@@ -15,7 +17,8 @@ use protos::wire::common::Block;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-use super::Failure;
+use super::arguments::AdminArgs;
+use super::{Failure, as_osnadmin, print_info, read};
 use crate::connect::Wait;
 
 const BLOCK_FILES: &str = "ordain genesis makes the first block of a new channel; ordain channel fetch CHANNEL config gets \
@@ -24,7 +27,94 @@ const BLOCK_FILES: &str = "ordain genesis makes the first block of a new channel
 /// Pause between two attempts to connect.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) fn no_block() -> Failure {
+/// Join a channel with its config block; with a connection file, on all its nodes that do not have it.
+///
+/// Waits for nodes that are just starting. The node then fetches all blocks of the channel, unless --recent or --at is given.
+#[derive(Debug, clap::Args)]
+#[command(
+    mut_arg("admin", as_osnadmin),
+    after_long_help = "Examples:
+  ordain channel join                  all nodes of ./connection.json, with the genesis block that it names
+  ordain channel join --block mychannel.block --admin localhost:7053
+  ordain channel join --recent --admin localhost:7053         without the old blocks"
+)]
+pub(super) struct Args {
+    /// Block file, such as ordain genesis makes [default: the genesis block of the connection file].
+    #[arg(short, long, value_name = "FILE", alias = "config-block")]
+    block: Option<PathBuf>,
+    /// Begin at the newest block. Of those before it the node gets only what it needs to verify the configs, and cannot serve the
+    /// rest. On a raft channel a majority of the consenters must confirm the block.
+    #[arg(long)]
+    recent: bool,
+    /// Like --recent, but begin at this block, for whose hash you vouch (ordain deliver --json shows hashes).
+    #[arg(long, value_name = "NUMBER@HASH")]
+    at: Option<TrustedBlock>,
+    /// How long to wait for nodes on whose admin address nobody listens yet.
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = crate::genesis::duration)]
+    timeout: Duration,
+    /// The channel that the block should be of.
+    #[arg(long = "channelID", value_name = "CHANNEL", hide = true)]
+    #[arg(value_parser = |text: &str| ChannelId::parse(text))]
+    channel: Option<ChannelId>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+impl Args {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let block = match self.block {
+            Some(block) => block,
+            None => self.admin.genesis()?.ok_or_else(no_block)?,
+        };
+        let content = check(read(&block)?, &block, self.channel.as_ref())?;
+        let json = self.admin.json;
+        wait_for_listeners(&self.admin.addresses()?, self.timeout).await;
+        let (mut joined, mut had) = (0, None);
+        for client in self.admin.clients().await? {
+            let answer = if self.recent || self.at.is_some() {
+                join_recent(&client, content.clone(), self.at).await?
+            } else {
+                client.join(content.clone()).await
+            };
+            match answer {
+                // Others may lack it: it was removed from them.
+                Err(error @ AdminError::Refused { status: 405, .. }) => had = Some(error),
+                answer => {
+                    print_info(&answer?, json)?;
+                    joined += 1;
+                }
+            }
+        }
+        had.filter(|_| joined == 0)
+            .map_or(Ok(()), |error| Err(error.into()))
+    }
+}
+
+/// The inner error is one that any join can have.
+async fn join_recent(
+    client: &AdminClient,
+    block: Bytes,
+    at: Option<TrustedBlock>,
+) -> Result<Result<ChannelInfo, AdminError>, Failure> {
+    let what = format!("{} to fetch and verify the config blocks", client.url());
+    let answer = Wait::default().until(what, client.join_recent(block, at)).await?;
+    let Err(AdminError::Refused { status, reason }) = &answer else {
+        return Ok(answer);
+    };
+    if *status == 404 {
+        let text = format!(
+            "{} cannot join at a recent block: it is Fabric's orderer or an older Ordain",
+            client.url()
+        );
+        return Err(Failure::new(text).hint("upgrade it, or join without --recent and --at"));
+    }
+    match reason.split_once("; next: ") {
+        Some((what, next)) => Err(Failure::new(what).hint(next)),
+        None => Ok(answer),
+    }
+}
+
+fn no_block() -> Failure {
     Failure::usage("no block to join with is given").hint(
         "name its file with --block, or a connection file with -c that has a genesis block (key genesis)",
     )
@@ -52,7 +142,7 @@ async fn is_refused(address: &Address) -> bool {
 }
 
 /// Checks that the file at `path` has a block, and of `channel` if that is given.
-pub(super) fn check(content: Bytes, path: &Path, channel: Option<&ChannelId>) -> Result<Bytes, Failure> {
+fn check(content: Bytes, path: &Path, channel: Option<&ChannelId>) -> Result<Bytes, Failure> {
     let refuse = |what: String| Err(Failure::new(format!("{} {what}", path.display())).hint(BLOCK_FILES));
     let block = match Block::decode(content.clone()) {
         Ok(block) if block.header.is_some() && block.data.is_some() => block,

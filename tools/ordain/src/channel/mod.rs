@@ -8,7 +8,6 @@ mod update;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Subcommand;
@@ -45,29 +44,7 @@ pub(super) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Join a channel with its config block; with a connection file, on all its nodes that do not have it.
-    ///
-    /// Waits for nodes that are just starting.
-    #[command(
-        mut_arg("admin", as_osnadmin),
-        after_long_help = "Examples:
-  ordain channel join                  all nodes of ./connection.json, with the genesis block that it names
-  ordain channel join --block mychannel.block --admin localhost:7053"
-    )]
-    Join {
-        /// Block file, such as ordain genesis makes [default: the genesis block of the connection file].
-        #[arg(short, long, value_name = "FILE", alias = "config-block")]
-        block: Option<PathBuf>,
-        /// How long to wait for nodes on whose admin address nobody listens yet.
-        #[arg(long, value_name = "TIME", default_value = "20s", value_parser = super::genesis::duration)]
-        timeout: Duration,
-        /// The channel that the block should be of.
-        #[arg(long = "channelID", value_name = "CHANNEL", hide = true)]
-        #[arg(value_parser = |text: &str| ChannelId::parse(text))]
-        channel: Option<ChannelId>,
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
+    Join(join::Args),
     /// List the channels of a node: name, relation, status, height.
     ///
     /// With --json the list as the node gives it, which has only the names.
@@ -185,33 +162,7 @@ fn as_osnadmin(admin: clap::Arg) -> clap::Arg {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         match self.action {
-            Action::Join {
-                block,
-                timeout,
-                channel,
-                admin,
-            } => {
-                let block = match block {
-                    Some(block) => block,
-                    None => admin.genesis()?.ok_or_else(join::no_block)?,
-                };
-                let content = join::check(read(&block)?, &block, channel.as_ref())?;
-                let json = admin.json;
-                join::wait_for_listeners(&admin.addresses()?, timeout).await;
-                let (mut joined, mut had) = (0, None);
-                for client in admin.clients().await? {
-                    match client.join(content.clone()).await {
-                        // Others may lack it: it was removed from them.
-                        Err(error @ AdminError::Refused { status: 405, .. }) => had = Some(error),
-                        answer => {
-                            print_info(&answer?, json)?;
-                            joined += 1;
-                        }
-                    }
-                }
-                had.filter(|_| joined == 0)
-                    .map_or(Ok(()), |error| Err(error.into()))
-            }
+            Action::Join(args) => args.run().await,
             Action::List { channel: None, admin } => list(admin).await,
             Action::List {
                 channel: Some(channel),

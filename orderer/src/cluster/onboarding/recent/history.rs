@@ -1,0 +1,98 @@
+//! The blocks that lead from block 0 to a later one, fetched from one orderer and verified.
+
+use std::sync::Arc;
+
+use configtx::Bundle;
+use configtx::chain_verify::ChainVerifier;
+use protos::{BlockNumber, SealedBlock, block};
+use sdk::verify::check_after_gap;
+
+use crate::cluster::catchup::link::{Link, within};
+
+/// The blocks are held in memory until all are proven. This is enough for 500 configs behind blocks of 2 MB.
+const BYTES_MAX: usize = 1 << 30;
+/// Blocks before the tip that are searched for consenter metadata. The reference may write some without it
+/// (`docs/spec/wire.md` §12).
+const LOOK_BACK_MAX: u64 = 16;
+
+pub(super) struct History {
+    /// Ascending, from block 0 to the tip.
+    pub(super) blocks: Vec<SealedBlock>,
+    pub(super) tip: SealedBlock,
+    /// The config under which the tip was signed.
+    pub(super) signers: Arc<Bundle>,
+    /// The config in force after it.
+    pub(super) config: Arc<Bundle>,
+}
+
+/// The error says what is wrong with the orderer.
+pub(super) async fn fetch(link: &Link, genesis: &SealedBlock, tip: BlockNumber) -> Result<History, String> {
+    let mut blocks = walk_back(link, tip).await?;
+    blocks.reverse();
+    let genesis = genesis.clone();
+    let verified = tokio::task::spawn_blocking(move || verify(genesis, blocks)).await;
+    verified.map_err(|error| error.to_string())?
+}
+
+/// From `tip` down to block 1, by the config block that each block names.
+async fn walk_back(link: &Link, tip: BlockNumber) -> Result<Vec<SealedBlock>, String> {
+    let (mut blocks, mut bytes, mut at) = (Vec::new(), 0, tip);
+    let mut looks_back = true;
+    while at != BlockNumber::GENESIS {
+        let fetched = within(link.pull_timeout(), link.block(at)).await;
+        let fetched = fetched.map_err(|trouble| format!("block {at}: {trouble}"))?;
+        if fetched.number() != at {
+            return Err(format!("it sent block {} for block {at}", fetched.number()));
+        }
+        bytes += fetched.bytes().len();
+        if bytes > BYTES_MAX {
+            let most = BYTES_MAX >> 20;
+            return Err(format!(
+                "its config blocks and those before them exceed {most} MiB: join without --recent"
+            ));
+        }
+        looks_back &= tip.0 - at.0 < LOOK_BACK_MAX && !has_consenter_metadata(&fetched);
+        let before = BlockNumber(at.0 - 1);
+        // The number decreases in each step, whatever the orderer answers. Block 1 tells two chains with one block 0 apart.
+        at = if looks_back {
+            before
+        } else {
+            last_config(&fetched)?.max(BlockNumber(1)).min(before)
+        };
+        blocks.push(fetched);
+    }
+    Ok(blocks)
+}
+
+fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, String> {
+    let mut chain = ChainVerifier::default();
+    let first = chain.check(&genesis).map_err(|error| error.to_string())?;
+    let config = first.ok_or("block 0 has no config")?;
+    let mut history = History {
+        tip: genesis.clone(),
+        blocks: vec![genesis],
+        signers: Arc::clone(&config),
+        config,
+    };
+    for block in later {
+        check_after_gap(&mut chain, &block)?;
+        history.signers = Arc::clone(&history.config);
+        if let Some(config) = chain.bundle() {
+            history.config = Arc::clone(config);
+        }
+        history.tip = block.clone();
+        history.blocks.push(block);
+    }
+    Ok(history)
+}
+
+pub(super) fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, String> {
+    let decoded = sealed.decode().map_err(|error| error.to_string())?;
+    block::last_config(&decoded).map_err(|error| format!("block {}: {error}", sealed.number()))
+}
+
+fn has_consenter_metadata(sealed: &SealedBlock) -> bool {
+    let decoded = sealed.decode().ok();
+    let metadata = decoded.and_then(|decoded| block::orderer_metadata(&decoded).ok().flatten());
+    metadata.is_some_and(|metadata| !metadata.consenter_metadata.is_empty())
+}

@@ -1,0 +1,191 @@
+//! Fetches and proves the few blocks with which a ledger can begin at a recent block, its *tip*.
+//!
+//! ```text
+//! block 0 ─signs─▶ last block under it ◀─link─ config block ─signs─▶ ... ─signs─▶ tip ◀── proof
+//! ```
+//!
+//! The join block must be one of these config blocks. The cost grows with their number, not with the length of the chain.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `history` | the blocks from one orderer, each verified under the config before it |
+//! | `proof` | why the tip is the channel's, although one orderer alone may have signed it |
+
+mod history;
+mod proof;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use configtx::Bundle;
+use futures::stream::FuturesUnordered;
+use futures::{Stream, StreamExt as _};
+use protos::{BlockNumber, SealedBlock};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::{JoinBlock, LOGGER, genesis};
+use crate::cluster::NEXT;
+use crate::cluster::catchup::Puller;
+use crate::cluster::catchup::link::{Link, within};
+use crate::cluster::catchup::plan::SourceError;
+use crate::cluster::catchup::verifier::Anchor;
+
+/// Below the two minutes for which clients wait for the answer to a join.
+const TIME_MAX: Duration = Duration::from_secs(100);
+/// How long after the first answer those of other orderers are awaited, which may have more blocks.
+const COMPARE_TIME: Duration = Duration::from_millis(500);
+
+/// What a ledger begins with.
+#[derive(Debug)]
+pub struct RecentBlocks {
+    /// Ascending: blocks 0 and 1, each config block with the one before it, and the tip.
+    pub blocks: Vec<SealedBlock>,
+    /// The config in force after the tip.
+    pub config: Arc<Bundle>,
+}
+
+/// Fetches from the orderers that `join` lists. The tip is `at`, or else the newest block of one of them.
+///
+/// # Errors
+/// Why no block is proven, and what to do, for operators.
+pub async fn fetch(puller: Arc<Puller>, join: JoinBlock, at: Option<Anchor>) -> Result<RecentBlocks, String> {
+    if let Some(at) = at.filter(|at| at.number < join.number()) {
+        let (at, join) = (at.number, join.number());
+        return Err(format!(
+            "block {at} is older than the join block {join}{NEXT}name a later block, or join with an earlier config block"
+        ));
+    }
+    let channel = join.config().channel_id();
+    let link = |endpoint| Link::new(Arc::clone(&puller), endpoint, channel.clone());
+    let links: Vec<_> = puller.sources(join.config()).into_iter().map(link).collect();
+    let mut search = Search {
+        puller: &puller,
+        join: &join,
+        at,
+        troubles: BTreeMap::new(),
+    };
+    match timeout(TIME_MAX, search.run(&links)).await {
+        Ok(Some(found)) => Ok(found),
+        Ok(None) => Err(search.explain("no recent block is proven")),
+        Err(_) => Err(search.explain(&format!("no recent block is proven within {TIME_MAX:?}"))),
+    }
+}
+
+struct Search<'a> {
+    puller: &'a Arc<Puller>,
+    join: &'a JoinBlock,
+    at: Option<Anchor>,
+    /// Each reason, with the orderers that were of no use for it.
+    troubles: BTreeMap<String, Vec<String>>,
+}
+
+impl Search<'_> {
+    async fn run(&mut self, links: &[Link]) -> Option<RecentBlocks> {
+        let genesis = self.genesis(links).await?;
+        let ask = |place: usize| async move {
+            let link = &links[place];
+            (
+                place,
+                within(link.pull_timeout(), link.newest())
+                    .await
+                    .map(|newest| newest.number()),
+            )
+        };
+        let mut asked: FuturesUnordered<_> = (0..links.len()).map(ask).collect();
+        while !asked.is_empty() {
+            let mut answers = next_answers(&mut asked).await;
+            answers.sort_by_key(|(_, newest)| Reverse(newest.as_ref().ok().copied()));
+            for (place, newest) in answers {
+                match self.try_source(&links[place], newest, &genesis).await {
+                    Ok(found) => return Some(found),
+                    Err(reason) => self.note(&links[place], reason),
+                }
+            }
+        }
+        None
+    }
+
+    async fn genesis(&mut self, links: &[Link]) -> Option<SealedBlock> {
+        if self.join.number() == BlockNumber::GENESIS {
+            return Some(self.join.block().clone());
+        }
+        let channel = self.join.config().channel_id();
+        let round = genesis::ask(links, channel, self.puller.limits().pull_timeout).await;
+        if round.chosen.is_none() {
+            for (place, trouble) in round.troubles {
+                self.note(&links[place], trouble.to_string());
+            }
+        }
+        round.chosen.map(|genesis| genesis.block)
+    }
+
+    async fn try_source(
+        &self,
+        link: &Link,
+        newest: Result<BlockNumber, SourceError>,
+        genesis: &SealedBlock,
+    ) -> Result<RecentBlocks, String> {
+        let newest = newest.map_err(|trouble| trouble.to_string())?;
+        let needed = self.at.map_or(self.join.number(), |at| at.number);
+        if newest < needed {
+            return Err(format!("its newest block is {newest}, before block {needed}"));
+        }
+        let tip = self.at.map_or(newest, |at| at.number);
+        let history = history::fetch(link, genesis, tip).await?;
+        if !history
+            .blocks
+            .iter()
+            .any(|block| block.hash() == self.join.block().hash())
+        {
+            return Err("the join block is not among its config blocks".to_owned());
+        }
+        let proof = proof::prove(self.puller, &history, self.at).await?;
+        tracing::info!(
+            target: LOGGER,
+            channel = %history.config.channel_id(),
+            "Block [{tip}] with hash {} is proven by {proof}; {} blocks were fetched from {}",
+            hex::encode(history.tip.hash()),
+            history.blocks.len(),
+            link.endpoint().address
+        );
+        Ok(RecentBlocks {
+            blocks: history.blocks,
+            config: history.config,
+        })
+    }
+
+    fn note(&mut self, link: &Link, reason: String) {
+        // The next join must not find a broken connection.
+        link.reset();
+        let address = link.endpoint().address.to_string();
+        self.troubles.entry(reason).or_default().push(address);
+    }
+
+    fn explain(&self, what: &str) -> String {
+        let troubles = self.troubles.iter();
+        let troubles = troubles.map(|(reason, sources)| format!("; {}: {reason}", sources.join(", ")));
+        let next = if self.at.is_some() {
+            "compare number and hash with a node that you trust"
+        } else {
+            "start a majority of the consenters, or vouch for a block with --at NUMBER@HASH"
+        };
+        format!(
+            "{what}{}{NEXT}{next}. If the orderers have other addresses by now, join with the newest config block",
+            troubles.collect::<Vec<_>>().concat()
+        )
+    }
+}
+
+/// The next answer, and those that come right after it.
+async fn next_answers<T>(asked: &mut (impl Stream<Item = T> + Unpin)) -> Vec<T> {
+    let mut answers = Vec::from_iter(asked.next().await);
+    let end = Instant::now() + COMPARE_TIME;
+    while let Ok(Some(answer)) = timeout_at(end, asked.next()).await {
+        answers.push(answer);
+    }
+    answers
+}

@@ -1,0 +1,115 @@
+//! Proves that a verified block is the channel's. A Raft block has the signature of one orderer, and here no later block links to it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use configtx::Bundle;
+use consensus::Member;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use protos::SealedBlock;
+
+use super::history::{History, last_config};
+use crate::cluster::TlsKey;
+use crate::cluster::catchup::Puller;
+use crate::cluster::catchup::endpoints::endpoint_of;
+use crate::cluster::catchup::link::{Link, within};
+use crate::cluster::catchup::verifier::Anchor;
+
+pub(super) enum Proof {
+    /// An operator has named its hash.
+    Trusted,
+    /// A quorum of BFT consenters has signed it.
+    Signatures,
+    Majority {
+        agreeing: usize,
+        consenters: usize,
+    },
+}
+
+impl fmt::Display for Proof {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Trusted => f.write_str("the hash in the request"),
+            Self::Signatures => f.write_str("the signatures of a quorum"),
+            Self::Majority { agreeing, consenters } => write!(f, "{agreeing} of {consenters} consenters"),
+        }
+    }
+}
+
+pub(super) async fn prove(
+    puller: &Arc<Puller>,
+    history: &History,
+    at: Option<Anchor>,
+) -> Result<Proof, String> {
+    let tip = &history.tip;
+    match at {
+        Some(at) if at.hash == *tip.hash() => Ok(Proof::Trusted),
+        Some(_) => Err(format!(
+            "its block {} has hash {}",
+            tip.number(),
+            hex::encode(tip.hash())
+        )),
+        None if history.signers.orderer().is_bft() => Ok(Proof::Signatures),
+        None => by_majority(puller, tip, &history.config).await,
+    }
+}
+
+async fn by_majority(puller: &Arc<Puller>, tip: &SealedBlock, config: &Bundle) -> Result<Proof, String> {
+    let members = puller.members(config);
+    let ask = |place: usize| {
+        let member = &members[place];
+        async move { (place, confirm(puller, member, tip, config).await) }
+    };
+    let mut asked: FuturesUnordered<_> = (0..members.len()).map(ask).collect();
+    // By key, since one node may be listed twice.
+    let (mut keys, mut troubles) = (BTreeSet::new(), Vec::new());
+    let consenters = members.len();
+    while let Some((place, answer)) = asked.next().await {
+        match answer {
+            Ok(key) => keys.extend([key]),
+            Err(reason) => troubles.push(format!("{}: {reason}", members[place].address())),
+        }
+        let agreeing = keys.len();
+        if 2 * agreeing > consenters {
+            return Ok(Proof::Majority { agreeing, consenters });
+        }
+    }
+    troubles.sort();
+    Err(format!(
+        "only {} of {consenters} consenters confirm its block {} with hash {} ({})",
+        keys.len(),
+        tip.number(),
+        hex::encode(tip.hash()),
+        troubles.join("; ")
+    ))
+}
+
+/// The key of `member`, if it has `tip` too. It must name the same config block as well, which the hash does not cover.
+async fn confirm(
+    puller: &Arc<Puller>,
+    member: &Member,
+    tip: &SealedBlock,
+    config: &Bundle,
+) -> Result<TlsKey, String> {
+    let key = TlsKey::of_pem(&member.server_tls_cert).map_err(|error| error.to_string())?;
+    let endpoint = endpoint_of(member, config).ok_or("its address is not valid")?;
+    let link = Link::new(Arc::clone(puller), endpoint, config.channel_id().clone());
+    // A consenter that lags behind answers when it has the block.
+    let asked = async { Ok((link.certificate().await?, link.header(tip.number()).await?)) };
+    let answer = within(link.pull_timeout(), asked).await;
+    let is_member = |shown: &[u8]| TlsKey::of_der(shown).is_ok_and(|shown| shown == key);
+    let trouble = match answer {
+        Ok((Some(shown), header)) if is_member(&shown) => {
+            if header.hash() == tip.hash() && last_config(&header) == last_config(tip) {
+                return Ok(key);
+            }
+            "it has another block".to_owned()
+        }
+        Ok(_) => "it shows another TLS key than the config has".to_owned(),
+        Err(trouble) => trouble.to_string(),
+    };
+    link.reset();
+    Err(trouble)
+}

@@ -1,0 +1,89 @@
+use super::*;
+use crate::cluster::catchup::testing::{Chain, Fault, TestOrderer, in_time, orderers, puller};
+use crate::testing;
+
+/// 100 blocks, of which 20, 21 and 60 are config blocks. None has consenter metadata.
+async fn reconfigured(faults: &[Fault]) -> (Arc<Chain>, Vec<TestOrderer>) {
+    let (chain, served) = orderers(20, faults).await;
+    chain.reconfigure("3s");
+    chain.reconfigure("4s");
+    chain.grow(38, 10);
+    assert_eq!(chain.reconfigure("5s"), BlockNumber(60));
+    chain.grow(39, 10);
+    (chain, served)
+}
+
+fn anchor(block: &SealedBlock) -> Anchor {
+    Anchor {
+        number: block.number(),
+        hash: *block.hash(),
+    }
+}
+
+async fn join(block: &SealedBlock, at: Option<Anchor>) -> Result<RecentBlocks, String> {
+    let join = JoinBlock::read(&block.decode().unwrap()).unwrap();
+    in_time(fetch(puller(testing::orderer()), join, at)).await
+}
+
+#[tokio::test]
+async fn only_config_blocks_those_before_them_and_the_newest_ones_are_fetched() {
+    let (chain, served) = reconfigured(&[Fault::None]).await;
+    let blocks = chain.blocks();
+    let numbers = [0, 1, 19, 20, 21, 59, 60].into_iter().chain(83..100);
+    let expected: Vec<_> = numbers.map(|number: usize| blocks[number].clone()).collect();
+    for join_block in [0, 21, 60] {
+        let found = join(&blocks[join_block], Some(anchor(&blocks[99])))
+            .await
+            .unwrap();
+        assert_eq!(found.blocks, expected);
+        assert_eq!(found.config.sequence(), chain.bundle().sequence());
+    }
+    assert_eq!(served[0].sent(), expected.len());
+}
+
+#[tokio::test]
+async fn an_orderer_that_lies_is_passed_over_and_is_not_believed_alone() {
+    let (chain, served) = reconfigured(&[Fault::Lies, Fault::None, Fault::Lies]).await;
+    let blocks = chain.blocks();
+    let found = join(&blocks[0], Some(anchor(&blocks[60]))).await.unwrap();
+    assert_eq!(found.blocks.last(), Some(&blocks[60]));
+    served[1].kill();
+    let refused = join(&blocks[0], Some(anchor(&blocks[60]))).await.unwrap_err();
+    assert!(refused.starts_with("no recent block is proven"), "{refused}");
+}
+
+#[tokio::test]
+async fn what_does_not_fit_the_chain_is_refused_with_the_reason() {
+    let (chain, _served) = orderers(5, &[Fault::None]).await;
+    let other = chain.fork();
+    other.reconfigure("9s");
+    chain.reconfigure("3s");
+    chain.grow(3, 10);
+    let blocks = chain.blocks();
+    let wrong = |number| Anchor {
+        number: BlockNumber(number),
+        hash: [7; 32],
+    };
+    for (join_block, at, reason) in [
+        (&blocks[0], Some(wrong(7)), "its block 7 has hash"),
+        (
+            &blocks[0],
+            Some(wrong(70)),
+            "its newest block is 8, before block 70",
+        ),
+        (
+            &blocks[5],
+            Some(anchor(&blocks[4])),
+            "older than the join block 5",
+        ),
+        (
+            &other.blocks()[5],
+            Some(anchor(&blocks[8])),
+            "not among its config blocks",
+        ),
+        (&blocks[0], None, "only 0 of 0 consenters"),
+    ] {
+        let refused = join(join_block, at).await.unwrap_err();
+        assert!(refused.contains(reason) && refused.contains(NEXT), "{refused}");
+    }
+}

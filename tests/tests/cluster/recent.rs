@@ -1,0 +1,187 @@
+//! Nodes that join at a recent block, without the chain before it.
+
+use std::process::{Command, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use client::participation::BlockChoice;
+use protos::wire::common::Status;
+use protos::{BlockNumber, SealedBlock};
+use tests::fixture::binaries;
+use tests::fixture::cluster::check::oracle;
+use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::oracle::Oracle;
+
+/// A block that is neither a config block nor the one before it.
+const OLD: u64 = 3;
+
+/// A channel with a config block among some others, and a spare node that runs.
+async fn with_history(spec: ClusterSpec, oracle: &Oracle) -> Cluster {
+    let mut cluster = Cluster::start(&spec.with_spares(1)).await;
+    cluster.launch(&[cluster.spec().members]);
+    cluster.orders(&[0; 6], oracle).await;
+    cluster.set_batch_count(0, 7).await;
+    cluster.orders(&[0; 4], oracle).await;
+    std::fs::write(cluster.folder().join("genesis.block"), cluster.genesis_bytes()).expect("a file");
+    cluster
+}
+
+fn join_command(cluster: &Cluster, node: usize, how: &[&str]) -> Command {
+    let mut command = Command::new(binaries::ordain());
+    command
+        .args(["channel", "join", "--block", "genesis.block"])
+        .args(how);
+    command.arg("-c").arg(cluster.connection_file(node));
+    command.current_dir(cluster.folder());
+    command
+}
+
+fn join(cluster: &Cluster, node: usize, how: &[&str]) -> Result<(), String> {
+    let Output { status, stderr, .. } = join_command(cluster, node, how).output().expect("it runs");
+    let said = String::from_utf8_lossy(&stderr).into_owned();
+    status.success().then_some(()).ok_or(said)
+}
+
+async fn newest(cluster: &Cluster, node: usize) -> SealedBlock {
+    let newest = cluster
+        .admin(node)
+        .block(cluster.channel(), BlockChoice::Newest)
+        .await;
+    newest.expect("the newest block")
+}
+
+/// `node` counts for the quorum while `stopped` are down, has the same chain as node 0, and lacks the old blocks.
+async fn assert_orders_without(cluster: &mut Cluster, node: usize, stopped: &[usize], oracle: &Oracle) {
+    cluster.until_consenter(node).await;
+    cluster.orders(&[node], oracle).await;
+    cluster.stop(stopped);
+    cluster.orders(&[node], oracle).await;
+    cluster.members[node].node.kill();
+    cluster.members[node].node.start();
+    cluster.orders(&[node], oracle).await;
+    cluster.equal_heights(&[0, node], cluster.channel()).await;
+    assert_eq!(
+        newest(cluster, node).await.hash(),
+        newest(cluster, 0).await.hash()
+    );
+    let connection = cluster.connect(node).await.expect("a connection");
+    let seek = Seek::one(Position::Number(BlockNumber(OLD)));
+    let old = DeliverStream::new(&connection, cluster.signer(), seek, Resume::NEVER)
+        .next()
+        .await;
+    let is_not_found =
+        matches!(old, Err(DeliverError::Refused { status }) if status == Status::NotFound as i32);
+    assert!(is_not_found, "{old:?}");
+    cluster.launch(stopped);
+    let complete: Vec<_> = cluster.all().into_iter().filter(|other| *other != node).collect();
+    cluster.assert_converged(&complete, oracle).await;
+}
+
+/// What `ordain config add-consenter` would warn of.
+fn warning(cluster: &Cluster, node: usize, more: &[&str]) -> String {
+    let member = &cluster.members[node];
+    let mut command = Command::new(binaries::ordain());
+    let address = member.addresses().cluster.to_string();
+    command
+        .args(["config", "add-consenter", &address, "--dry-run"])
+        .args(more);
+    command.arg("--tls-cert").arg(member.tls_files().certificate);
+    let output = command
+        .arg("-c")
+        .arg(cluster.connection_file(0))
+        .output()
+        .expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+pub(crate) async fn a_node_that_joins_recent_follows_is_added_and_orders() {
+    let oracle = oracle();
+    let mut cluster = with_history(ClusterSpec::of(3), &oracle).await;
+    let admin = cluster.members[3].addresses().admin.to_string();
+    assert!(warning(&cluster, 3, &[]).contains("cannot see whether"));
+    let said = warning(&cluster, 3, &["--node-admin", &admin]);
+    assert!(said.contains("it has not joined, and has 0 blocks of"), "{said}");
+
+    join(&cluster, 3, &["--recent"]).expect("it joins");
+    assert!(
+        cluster.members[3]
+            .node
+            .log()
+            .contains("proven by 2 of 3 consenters")
+    );
+    cluster.orders(&[0], &oracle).await;
+    cluster.until_height(3, cluster.height_beside(3).await).await;
+    assert_eq!(warning(&cluster, 3, &["--node-admin", &admin]), "");
+    let again = join(&cluster, 3, &["--recent"]).expect_err("it has the channel");
+    assert!(again.contains("already exists"), "{again}");
+    cluster.add_consenter(0, 3);
+    assert_orders_without(&mut cluster, 3, &[1], &oracle).await;
+}
+
+pub(crate) async fn without_a_majority_only_a_hash_of_the_operator_proves_a_block() {
+    let oracle = oracle();
+    let mut cluster = with_history(ClusterSpec::of(3), &oracle).await;
+    // It is a consenter before it joins.
+    cluster.add(0, 3).await;
+    cluster.orders(&[0, 0], &oracle).await;
+    let tip = newest(&cluster, 0).await;
+    cluster.stop(&[2]);
+    let refused = join(&cluster, 3, &["--recent"]).expect_err("no majority");
+    for part in ["only 2 of 4 consenters confirm", "next: start a majority", "--at"] {
+        assert!(refused.contains(part), "{refused}");
+    }
+    let at = |hash: &[u8]| format!("{}@{}", tip.number(), hex::encode(hash));
+    let refused = join(&cluster, 3, &["--at", &at(&[7; 32])]).expect_err("another hash");
+    assert!(refused.contains(&hex::encode(tip.hash())), "{refused}");
+    assert!(cluster.info(3).await.is_none(), "a refused join leaves nothing");
+
+    join(&cluster, 3, &["--at", &at(tip.hash())]).expect("it joins");
+    cluster.launch(&[2]);
+    assert_orders_without(&mut cluster, 3, &[1], &oracle).await;
+}
+
+pub(crate) async fn on_a_bft_channel_the_block_of_one_member_is_proof_enough() {
+    let oracle = oracle();
+    let mut cluster = with_history(ClusterSpec::bft(4), &oracle).await;
+    cluster.stop(&[1, 2, 3]);
+    join(&cluster, 4, &["--recent"]).expect("it joins");
+    cluster.launch(&[1, 2, 3]);
+    cluster.orders(&[0], &oracle).await;
+    cluster.add_consenter(0, 4);
+    assert_orders_without(&mut cluster, 4, &[1], &oracle).await;
+}
+
+pub(crate) async fn a_crash_at_any_moment_leaves_a_channel_that_follows_or_none() {
+    const CRASHES: u32 = 8;
+    let oracle = oracle();
+    let mut cluster = with_history(ClusterSpec::of(1), &oracle).await;
+    let began = Instant::now();
+    join(&cluster, 1, &["--recent"]).expect("it joins");
+    let whole: Duration = began.elapsed();
+    for crash in 1..=CRASHES {
+        cluster
+            .admin(1)
+            .remove(cluster.channel())
+            .await
+            .expect("it is removed");
+        let mut joining = join_command(&cluster, 1, &["--recent", "--timeout", "1s"]);
+        let mut joining = joining
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("it runs");
+        // The disk is written towards the end.
+        tokio::time::sleep(whole * (CRASHES + crash) / (2 * CRASHES)).await;
+        cluster.members[1].node.kill();
+        let is_acknowledged = joining.wait().expect("it ends").success();
+        cluster.members[1].node.start();
+        if cluster.info(1).await.is_none() {
+            assert!(!is_acknowledged, "crash {crash} has lost the channel");
+            join(&cluster, 1, &["--recent"]).expect("it joins");
+        }
+        cluster.orders(&[0], &oracle).await;
+        cluster.until_height(1, cluster.height_beside(1).await).await;
+    }
+    cluster.assert_no_error();
+}
