@@ -356,7 +356,7 @@ impl Life {
             match reader.get(number) {
                 Ok(found) => assert_eq!(found.as_ref(), Some(block)),
                 Err(ReadError::Pruned { first, .. }) => {
-                    assert!(!self.stays(number.0, first.0), "block {number}")
+                    assert!(!self.stays(number.0, first.0), "block {number}");
                 }
                 Err(error) => panic!("{error}"),
             }

@@ -158,14 +158,7 @@ impl Node {
         };
         metrics.sample_with(move |metrics| sources.sample(metrics));
         let statsd = start_statsd(config, &metrics, &stop);
-        for warning in tls_files::warnings(config) {
-            tracing::warn!(target: LOGGER, "{warning}");
-        }
-        expiry::start(config, &manager, own.clone());
-        disk_guard::start(config, &manager);
-        hsm::start(&manager);
-        repair::start(&manager, config.ledger.check_rate);
-        retention::start(&manager);
+        start_maintenance(config, &manager, own.clone());
         Ok(Self {
             manager,
             cluster,
@@ -290,6 +283,18 @@ struct Common {
     metrics: Arc<Metrics>,
     telemetry: Option<Telemetry>,
     consenters: Arc<ConsenterTable>,
+}
+
+/// Starts what looks after certificates, disks, the HSM and old blocks while the node runs.
+fn start_maintenance(config: &Config, manager: &Arc<Manager>, own: OwnPairs) {
+    for warning in tls_files::warnings(config) {
+        tracing::warn!(target: LOGGER, "{warning}");
+    }
+    expiry::start(config, manager, own);
+    disk_guard::start(config, manager);
+    hsm::start(manager);
+    repair::start(manager, config.ledger.check_rate);
+    retention::start(manager);
 }
 
 fn open_manager(

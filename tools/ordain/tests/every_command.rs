@@ -111,7 +111,7 @@ fn completions_know_every_command() {
 const BLOCK: [u8; 4] = [0x0a, 0, 0x12, 0];
 
 /// Commands that speak to a node, with all that they need but the connection.
-const REMOTE: [&str; 18] = [
+const REMOTE: [&str; 19] = [
     "deliver",
     "deliver --from 3 --to 4 --json",
     "broadcast there",

@@ -81,6 +81,7 @@ impl EnvelopeSigner {
 
     /// The same for one of several applications on the channel, whose name is in the header, so that others can skip the
     /// data.
+    #[expect(clippy::needless_pass_by_value, reason = "the released signature")]
     pub fn message(&self, application: &str, data: Bytes) -> SignedEnvelope {
         self.identity
             .until_signed(|| self.try_message(application, data.clone()))
@@ -94,6 +95,7 @@ impl EnvelopeSigner {
     }
 
     /// Signs `data` with a header of type `kind`. Ed25519 signatures of the same arguments are the same.
+    #[expect(clippy::needless_pass_by_value, reason = "the released signature")]
     pub fn sign(&self, kind: HeaderType, data: Bytes, nonce: Nonce, now: SystemTime) -> SignedEnvelope {
         self.identity
             .until_signed(|| self.try_sign(kind, data.clone(), nonce, now))

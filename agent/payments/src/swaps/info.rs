@@ -185,8 +185,8 @@ impl Swaps {
         let mut names = ledgers
             .map(|ledger| ledger.payments.name_of(account))
             .chain([recorded.clone()]);
-        let named = names.find(|name| !name.is_empty() && *name != account.to_string());
-        named.unwrap_or_else(|| account.to_string())
+        let found = names.find(|name| !name.is_empty() && *name != account.to_string());
+        found.unwrap_or_else(|| account.to_string())
     }
 
     /// The channel and the asset of both ledgers, by name.

@@ -272,7 +272,7 @@ impl Swaps {
             let id = hex::encode(channel.agreement.id());
             match self.add(channel).await {
                 Ok(()) => {
-                    tracing::warn!("swap channel {id}: the agent has no record of it, and will close it")
+                    tracing::warn!("swap channel {id}: the agent has no record of it, and will close it");
                 }
                 Err(error) => tracing::error!("{error}"),
             }

@@ -113,7 +113,7 @@ impl ChannelRetention {
         match (&state.trouble, &trouble) {
             (None, Some(trouble)) => tracing::warn!(target: LOGGER, "channel {channel}: {trouble}"),
             (Some(_), None) => {
-                tracing::info!(target: LOGGER, "channel {channel}: archiving and pruning go on")
+                tracing::info!(target: LOGGER, "channel {channel}: archiving and pruning go on");
             }
             _ => {}
         }

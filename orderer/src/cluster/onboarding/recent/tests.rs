@@ -22,7 +22,7 @@ fn anchor(block: &SealedBlock) -> Anchor {
 
 async fn join(block: &SealedBlock, at: Option<Anchor>) -> Result<RecentBlocks, String> {
     let join = JoinBlock::read(&block.decode().unwrap()).unwrap();
-    in_time(fetch(puller(testing::orderer()), join, at)).await
+    in_time(Box::pin(fetch(puller(testing::orderer()), join, at))).await
 }
 
 #[tokio::test]

@@ -85,7 +85,7 @@ impl Args {
         let (nodes, unasked) = rotation.survey(&self.nodes).await?;
         match (nodes.first(), &self.output) {
             (None, _) if unasked.is_empty() => {
-                eprintln!("nothing to rotate: the configs have the nodes' keys")
+                eprintln!("nothing to rotate: the configs have the nodes' keys");
             }
             (None, _) => {}
             (Some(first), Some(folder)) => rotation.write_updates(first, folder).await?,

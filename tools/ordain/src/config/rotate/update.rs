@@ -61,7 +61,7 @@ impl Update {
         signers::sign(
             &mut envelope,
             &task::identities(&rotation.sign_as, &session, &current)?,
-        );
+        )?;
         Ok(Some(Self {
             missing_signers: Report::new(&current, &envelope)?.missing_signers(),
             sequence: current.sequence(),
