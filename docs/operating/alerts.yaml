@@ -115,6 +115,14 @@ groups:
           summary: "{{ $labels.instance }} accepts no envelopes: a disk is full"
           runbook: troubleshoot.md#intakepaused
 
+      - alert: NewKeyPending
+        expr: ordain_new_key_pending == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a new key that it does not use yet"
+          runbook: troubleshoot.md#newkeypending
+
       - alert: HsmFailing
         expr: ordain_hsm_failing == 1
         labels: { severity: critical }

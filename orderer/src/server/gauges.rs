@@ -10,6 +10,7 @@ use consensus::raft::EngineLog;
 use consensus::{ClusterStatus, Members};
 use logging::entries::LevelCounts;
 
+use super::key_rotation::{KeyRotation, new_key_files};
 use crate::api::admin::{ChannelInfo, Participation, Registrar as _, Relation, Status};
 use crate::cluster::onboarding::FollowerStatus;
 use crate::cluster::{Cluster, RefusalReason};
@@ -29,6 +30,7 @@ pub(super) type CertificateEnd = Box<dyn Fn() -> Option<SystemTime> + Send + Syn
 pub(super) struct GaugeSources {
     /// Weak: the end of the node waits until the Manager is dropped.
     pub(super) manager: Weak<Manager>,
+    pub(super) keys: Weak<KeyRotation>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) folders: Vec<(&'static str, PathBuf)>,
     pub(super) certificates: Vec<(&'static str, CertificateEnd)>,
@@ -61,6 +63,10 @@ impl GaugeSources {
                 .set_flag(manager.node().space.is_full());
             let is_failing = manager.node().identity.fault().is_some();
             families.ordain.host.hsm_failing.set_flag(is_failing);
+            if let Some(keys) = self.keys.upgrade() {
+                let files = new_key_files(&keys.general, Some(&keys.own), &manager);
+                families.ordain.host.new_key_pending.set_flag(!files.is_empty());
+            }
         }
         self.sample_cluster(families);
         self.sample_disks(families);

@@ -153,8 +153,19 @@ impl NodeKeys for KeyRotation {
     }
 }
 
+/// Certificate files with a key that is not in use yet. Files that do not fit together are named by the log when they are read again.
+pub(super) fn new_key_files(general: &General, own: Option<&OwnPairs>, manager: &Manager) -> Vec<PathBuf> {
+    let pairs = own.into_iter();
+    let pairs = pairs.flat_map(|own| own.for_orderers().into_iter().chain(&own.client));
+    let pending = pairs.filter(|pair| pair.pending().is_ok_and(|pending| pending.is_some()));
+    let mut files: Vec<_> = pending.map(|pair| pair.files().certificate.clone()).collect();
+    files.dedup();
+    files.extend(new_enrolment_key(general, manager));
+    files
+}
+
 /// The file of the enrolment certificate, if it has a new key and a channel knows this node by the one in use.
-pub(super) fn new_enrolment_key(general: &General, manager: &Manager) -> Option<PathBuf> {
+fn new_enrolment_key(general: &General, manager: &Manager) -> Option<PathBuf> {
     let in_use = manager.node().identity.certificate().public_key();
     let (file, text) = local_msp::certificate(&general.local_msp_dir.join("signcerts")).ok()?;
     let found = Certificate::from_pem(text.as_bytes()).ok()?;

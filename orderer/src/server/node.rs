@@ -152,6 +152,7 @@ impl Node {
         let listeners = [Some(&grpc), orderers.as_ref(), Some(&admin)];
         let sources = GaugeSources {
             manager: Arc::downgrade(&manager),
+            keys: Arc::downgrade(&keys),
             cluster: Arc::clone(&cluster),
             folders: gauges::folders(config),
             certificates: certificates(enrolment_end, &cluster, listeners),

@@ -11,6 +11,8 @@ use tests::fixture::binaries;
 use tests::fixture::cluster::check::{PATIENCE, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::http::Caller;
+use tests::fixture::metrics::Scrape;
 
 /// Acknowledgements that show that ordering goes on.
 const GOES_ON: usize = 20;
@@ -73,8 +75,20 @@ async fn assert_rotated(cluster: &Cluster) {
     );
 }
 
+async fn reports_new_key(cluster: &Cluster) -> bool {
+    let tls = cluster.admin_tls_files();
+    let shows = Some((tls.certificate.as_path(), tls.key.as_path()));
+    let caller = Caller::tls(&cluster.members[0].addresses().operations, &tls.authority, shows);
+    let (_, metrics) = caller.get("/metrics").await.expect("the metrics");
+    Scrape::parse(&metrics).value("ordain_new_key_pending") > 0.0
+}
+
 pub(crate) async fn one_command_puts_new_keys_of_all_nodes_into_all_channels_under_load() {
-    let mut cluster = Cluster::start(&reloading(ClusterSpec::of(3))).await;
+    let spec = ClusterSpec {
+        settings: "Metrics:\n  Provider: prometheus\n".to_owned(),
+        ..ClusterSpec::of(3)
+    };
+    let mut cluster = Cluster::start(&reloading(spec)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let small = [("pair", &[0, 1][..]), ("alone", &[2])];
     for (name, members) in small {
@@ -91,6 +105,7 @@ pub(crate) async fn one_command_puts_new_keys_of_all_nodes_into_all_channels_und
         member.node.wait_for("next: ordain config rotate", PATIENCE);
     }
     load.goes_on(GOES_ON).await;
+    assert!(reports_new_key(&cluster).await);
     let noticed = ["server.crt has a new key", "next: ordain config rotate"];
     assert_says(ordain(&cluster, &["doctor"]), 3, &noticed);
     let mut doctor = Command::new(binaries::orderer());
@@ -121,6 +136,7 @@ pub(crate) async fn one_command_puts_new_keys_of_all_nodes_into_all_channels_und
 
     assert_says(signed(&cluster, &["config", "rotate", "--yes"]), 0, &[]);
     assert_rotated(&cluster).await;
+    assert!(!reports_new_key(&cluster).await);
     load.goes_on(GOES_ON).await;
     load.stop().await;
     cluster.stop(&[2]);

@@ -226,6 +226,7 @@ pub struct HostFamilies {
     pub certificate_days: Family<Gauge>,
     pub hsm_sign_time: Histogram,
     pub hsm_failing: Gauge,
+    pub new_key_pending: Gauge,
 }
 
 impl HostFamilies {
@@ -254,6 +255,10 @@ impl HostFamilies {
                 "ordain.hsm_sign_duration",
                 "Seconds that the HSM took for a signature.",
                 STAGE_BOUNDS,
+            ),
+            new_key_pending: registry.gauge(
+                "ordain.new_key_pending",
+                "1 while a certificate file has a new key that the node does not use yet; else 0.",
             ),
             hsm_failing: registry.gauge(
                 "ordain.hsm_failing",

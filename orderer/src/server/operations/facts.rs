@@ -19,7 +19,7 @@ use crate::api::admin::Participation;
 use crate::api::admin::Registrar as _;
 use crate::config::{Config, DiskGuard, General, ServerTls};
 use crate::multichannel::{ChannelRole, Manager};
-use crate::server::key_rotation::new_enrolment_key;
+use crate::server::key_rotation::new_key_files;
 use crate::tls::{OwnPair, OwnPairs, files};
 
 const DAY_SECONDS: i64 = 24 * 3600;
@@ -132,9 +132,9 @@ impl FactsSource {
             free_bytes_min: self.free_bytes_min,
             certificates: self.certificates(&mut unreadable),
             certificate_warning_time: self.certificate_warning_time,
-            new_keys: manager
-                .as_ref()
-                .map_or_else(Vec::new, |manager| self.new_keys(manager)),
+            new_keys: manager.as_ref().map_or_else(Vec::new, |manager| {
+                new_key_files(&self.general, self.shown.get(), manager)
+            }),
             unreadable,
             channels: manager.map_or_else(Vec::new, |manager| self.channels(&manager)),
         }
@@ -153,17 +153,6 @@ impl FactsSource {
         let mut channels = channels(manager);
         self.lags.update(&mut channels, Instant::now());
         channels
-    }
-
-    /// Files that do not fit together are named by the log when they are read again.
-    fn new_keys(&self, manager: &Manager) -> Vec<PathBuf> {
-        let pairs = self.shown.get().into_iter();
-        let pairs = pairs.flat_map(|own| own.for_orderers().into_iter().chain(&own.client));
-        let pending = pairs.filter(|pair| pair.pending().is_ok_and(|pending| pending.is_some()));
-        let mut files: Vec<_> = pending.map(|pair| pair.files().certificate.clone()).collect();
-        files.dedup();
-        files.extend(new_enrolment_key(&self.general, manager));
-        files
     }
 
     /// Each file system once, for its first folder.
