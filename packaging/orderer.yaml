@@ -84,6 +84,8 @@ General:
     Acknowledge: accepted
     # How long an envelope waits while nobody leads. Nothing: one and a half election timeouts, 5 s at most.
     LeaderWait:
+    # Whether a block is cut at once when no other is in flight, and not after the channel's BatchTimeout.
+    CutWhenIdle: false
 
   # The way of single envelopes, told to an OpenTelemetry collector. Nothing: told to nobody.
   Tracing:
@@ -139,7 +141,7 @@ General:
     Enabled: false
     Address: 0.0.0.0:6060
 
-  # Where and how the signing key is held. SW: in a file.
+  # Where and how the signing key is held. SW: in a file. PKCS11: in an HSM (docs/operating/hsm.md).
   BCCSP:
     Default: SW
     SW:
@@ -149,13 +151,19 @@ General:
         # Nothing: keystore in LocalMSPDir.
         KeyStore:
     PKCS11:
+      # The vendor's library, and the label of the token.
       Library:
       Label:
+      # Better from a file: {File: path}.
       Pin:
+      # The CKA_ID of the key, if it is not found by the certificate; or a list of SKI and ID.
+      AltID:
+      KeyIds:
+      # Without effect, as all below.
       Hash:
       Security: 0
+      SoftwareVerify: false
       Immutable: false
-      AltID:
       FileKeyStore:
         KeyStore:
 
@@ -173,6 +181,13 @@ FileLedger:
   Prefix:
   # How many bytes of blocks are read a second to find damage on the disk; 0: none.
   CheckRate: 1 MB
+  # A file of blocks is closed at this size. Only closed files are archived and pruned.
+  SegmentSize: 64 MB
+  # How much of each channel stays on the disk at least: 30d, 500 GB or 100000 blocks. Empty: everything.
+  Retain:
+  # Where closed files are copied to, and pruned blocks are served from: a folder, or s3://, gs:// or
+  # az://BUCKET/PREFIX. See docs/operating/retention.md.
+  Archive:
 
 # Every request is written to a file of its own in these folders. For finding mistakes only.
 Debug:

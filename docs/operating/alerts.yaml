@@ -29,6 +29,14 @@ groups:
           summary: "{{ $labels.instance }} cannot read a block of channel {{ $labels.channel }}, and no other node sends it"
           runbook: troubleshoot.md#blockdamaged
 
+      - alert: RetentionStalled
+        expr: ordain_ledger_retention_stalled == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot archive or prune channel {{ $labels.channel }}"
+          runbook: troubleshoot.md#retentionstalled
+
       - alert: NoQuorum
         expr: max by (channel) (ordain_raft_quorum_have) < max by (channel) (ordain_raft_quorum_need)
         for: 30s
@@ -106,6 +114,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} accepts no envelopes: a disk is full"
           runbook: troubleshoot.md#intakepaused
+
+      - alert: NewKeyPending
+        expr: ordain_new_key_pending == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a new key that it does not use yet"
+          runbook: troubleshoot.md#newkeypending
+
+      - alert: HsmFailing
+        expr: ordain_hsm_failing == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} writes no blocks: its HSM does not sign"
+          runbook: troubleshoot.md#hsmfailing
 
       - alert: DiskLow
         expr: ordain_disk_free_bytes < 1024 ^ 3

@@ -21,6 +21,7 @@
 //! | `guards` | guards: agents that also have the newest states |
 //! | `routes` | payments over several members |
 //! | `subs` | sub-channels |
+//! | [`swaps`] | payment channels that hold money of two ordering channels |
 //! | [`Family`] | the contract of a payment channel for the arbitrator |
 //! | `limits` | what others can have without asking |
 //! | `opening`, `closing` | opening and closing on the ordering channel |
@@ -58,6 +59,7 @@ mod restored;
 pub mod routes;
 mod start;
 mod subs;
+pub mod swaps;
 mod task;
 mod terms;
 #[cfg(test)]
@@ -101,6 +103,7 @@ pub use restored::mark_restored;
 use routes::Current;
 use routes::registry::Locks;
 pub use routes::{Invoice, InvoiceError};
+pub use start::UnknownChannels;
 use state::account::{Account, AccountKey};
 use state::life::TaskGroup;
 use state::modules::settlement::states::Id;
@@ -177,6 +180,7 @@ struct Shared {
     links: Links,
     guards: Guards,
     terms: Terms,
+    unknown_channels: UnknownChannels,
     /// Accounts by the names in the settings, known after the first connection.
     partners: BTreeMap<String, tokio::sync::watch::Receiver<Option<Account>>>,
     handles: Mutex<BTreeMap<Id, Arc<ChannelHandle>>>,
@@ -192,6 +196,7 @@ struct Shared {
     locks: Locks,
     current: Current,
     freshness: Freshness,
+    swaps: swaps::Hook,
 }
 
 /// Handle of a payment channel's task.
@@ -233,6 +238,11 @@ pub struct Parts {
 impl Payments {
     /// Resumes all stored payment channels. To be called on a runtime.
     pub fn start(parts: Parts) -> Result<Self, StoreError> {
+        Self::start_with(parts, UnknownChannels::default())
+    }
+
+    /// The same with a choice of what becomes of payment channels without a record.
+    pub fn start_with(parts: Parts, unknown_channels: UnknownChannels) -> Result<Self, StoreError> {
         let received_log = ReceivedLog::open(parts.store.clone())?;
         let payments = Self(Arc::new(Shared {
             preimages: Preimages::open(parts.store.clone())?,
@@ -245,6 +255,7 @@ impl Payments {
             links: parts.links,
             guards: parts.guards,
             terms: parts.terms,
+            unknown_channels,
             partners: parts.partners,
             handles: Mutex::default(),
             accepting: Mutex::default(),
@@ -256,6 +267,7 @@ impl Payments {
             locks: Locks::default(),
             current: Current::default(),
             freshness: Freshness::default(),
+            swaps: swaps::Hook::default(),
         }));
         // All hash locks have to be known before the first task signs anything.
         let tasks: Vec<_> = payments

@@ -10,6 +10,7 @@
 //! | [`locate`] | finds the file |
 //! | [`cluster`] | settings for messages between orderers |
 //! | [`metrics`] | how metrics are exposed |
+//! | `retention` | which blocks stay on the disk, and where the others go |
 //! | `assemble` | builds [`Config`], and checks relations between keys |
 //!
 //! Names, defaults and empty values are the reference's (`docs/spec/behaviour.md` §10.1, §10.2, `docs/spec/dropin.md` §1.1).
@@ -21,6 +22,7 @@ pub mod cluster;
 pub mod keys;
 mod locate;
 pub mod metrics;
+mod retention;
 
 #[cfg(test)]
 mod sample;
@@ -40,6 +42,7 @@ pub use ::settings::{
 };
 pub use cluster::{Backoff, ClusterListener, ClusterSettings, Consensus, Replication};
 pub use locate::locate;
+pub use retention::{ArchiveLocation, Cloud, Window};
 
 /// Why there is no [`Config`]. Ends the process with exit status 1.
 #[derive(Debug, thiserror::Error)]
@@ -118,6 +121,8 @@ pub struct General {
     pub cert_reload_interval: Option<Duration>,
     /// How long an envelope waits for a leader before it is refused; none: by the channel's election timeout.
     pub leader_wait: Option<Duration>,
+    /// A batch does not wait for its timeout while no block is in flight. Off by default.
+    pub cut_when_idle: bool,
     /// Section `Cluster`: connections to other orderers.
     pub cluster: ClusterSettings,
     /// Section `Tracing`; none without an endpoint.
@@ -153,7 +158,7 @@ pub struct DiskGuard {
     pub interval: Duration,
 }
 
-/// Software key store (`General.BCCSP` with `Default: SW`).
+/// Where the signing key is (`General.BCCSP`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bccsp {
     /// `SHA2` or `SHA3`.
@@ -162,6 +167,8 @@ pub struct Bccsp {
     pub security_bits: u32,
     /// Folder with private keys; none: `<LocalMSPDir>/keystore`.
     pub key_store: Option<PathBuf>,
+    /// With `Default: PKCS11`: the token that has the key. No file is used then.
+    pub pkcs11: Option<sdk::pkcs11::Pkcs11Config>,
 }
 
 /// Checks on the age of requests and identities.
@@ -189,6 +196,11 @@ pub struct FileLedger {
     pub location: PathBuf,
     /// How many bytes of blocks are read a second to find damage; 0: none. Default 1 MB.
     pub check_rate: u64,
+    /// Size at which a file of blocks is closed. Default 64 MB.
+    pub segment_bytes: u64,
+    /// The blocks of each channel that stay on the disk; none: all.
+    pub retain: Option<Window>,
+    pub archive: Option<ArchiveLocation>,
 }
 
 /// Section `Admin`: the listener of the channel participation API.

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
+use configtx::identity::SigningIdentity;
 use ledger::factory::INDEX;
 use logging::format::Format;
 use logging::spec::Spec;
@@ -14,7 +15,8 @@ use super::places;
 use super::report::Finding;
 use crate::cluster::Cluster;
 use crate::cluster::catchup::Puller;
-use crate::config::{Config, Environment, Listen, ServerTls};
+use crate::config::{ArchiveLocation, Config, Environment, Listen, ServerTls};
+use crate::server::archive;
 use crate::server::expiry::{files, warnings::ExpiryWarnings};
 use crate::server::foreign;
 use crate::server::local_msp;
@@ -32,6 +34,7 @@ pub(super) fn all(config: &Config, environment: &Environment) -> Vec<Finding> {
     findings.extend(listeners(config));
     findings.push(calls(config));
     findings.extend(folders(config));
+    findings.extend(config.ledger.archive.as_ref().map(archive));
     findings.extend(dates(config));
     findings.extend(tls_files::warnings(config).into_iter().map(Finding::warning));
     findings.extend(names::certificates_without_names(config));
@@ -57,13 +60,20 @@ fn identity(config: &Config) -> Vec<Finding> {
     let general = &config.general;
     let identity = match local_msp::load(general) {
         Ok(identity) => Arc::new(identity),
-        Err(error) => return vec![Finding::problem(format!("General.LocalMSPDir: {error}"))],
+        Err(error) => return vec![Finding::problem(format!("{}: {error}", error.setting()))],
     };
     let subject = identity.certificate().subject().to_owned();
     let mut findings = vec![Finding::ok(format!(
         "General.LocalMSPDir: {subject} of {}, with its private key",
         general.local_msp_id
     ))];
+    findings.extend(
+        general
+            .bccsp
+            .pkcs11
+            .as_ref()
+            .map(|token| signature(&identity, &token.label)),
+    );
     let puller = OwnPairs::read(general).and_then(|own| Puller::load(general, &own, identity));
     if let Err(error) = puller {
         findings.push(Finding::problem(format!(
@@ -71,6 +81,18 @@ fn identity(config: &Config) -> Vec<Finding> {
         )));
     }
     findings
+}
+
+/// Times one signature of the HSM, in a session that is open already.
+fn signature(identity: &SigningIdentity, label: &str) -> Finding {
+    let began = Instant::now();
+    match identity.try_sign(b"how long does it take?") {
+        Ok(_) => Finding::ok(format!(
+            "General.BCCSP.PKCS11: token {label:?} has signed in {:.1} ms",
+            began.elapsed().as_secs_f64() * 1000.0
+        )),
+        Err(error) => Finding::problem(format!("General.BCCSP.PKCS11: {error}")),
+    }
 }
 
 /// The certificate for outgoing calls, and the authorities.
@@ -194,6 +216,25 @@ fn folders(config: &Config) -> Vec<Finding> {
         );
     }
     findings
+}
+
+/// A node starts although its archive is away.
+fn archive(location: &ArchiveLocation) -> Finding {
+    let key = "FileLedger.Archive";
+    match (location, archive::open(location)) {
+        (_, Err(error)) => Finding::problem(format!("{key}: {error}")),
+        (ArchiveLocation::Bucket { name, .. }, Ok(_)) => Finding::ok(format!(
+            "{key}: bucket {name}; ordain channel info tells whether the running node reaches it"
+        )),
+        (ArchiveLocation::Folder(folder), Ok(_)) if folder.exists() => {
+            let unusable = places::unusable(key, folder).map(|finding| Finding::warning(finding.text));
+            unusable.unwrap_or_else(|| places::folder(key, folder))
+        }
+        (ArchiveLocation::Folder(folder), Ok(_)) => Finding::warning(format!(
+            "{key}: {} does not exist, so nothing is archived or pruned; make it, or mount its disk",
+            folder.display()
+        )),
+    }
 }
 
 /// The warnings about certificates that the node would log, one for each: listeners often share theirs.

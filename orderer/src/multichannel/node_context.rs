@@ -11,6 +11,7 @@ use super::damage::RepairSignal;
 use super::disk_space::DiskSpace;
 use super::proposals::ProposalChecks;
 use super::refused::Reports;
+use super::retention::Retention;
 use super::writer_pool::WriterPool;
 use crate::metrics::Metrics;
 use crate::telemetry::Telemetry;
@@ -22,6 +23,8 @@ pub struct NodeContext {
     pub identity: Arc<SigningIdentity>,
     /// `General.Authentication.NoExpirationChecks`.
     pub no_expiration_checks: bool,
+    /// `General.Broadcast.CutWhenIdle`.
+    pub cut_when_idle: bool,
     /// Verifies signatures of envelopes.
     pub signatures: Arc<BatchVerifier>,
     /// Checks what other consenters propose.
@@ -32,12 +35,15 @@ pub struct NodeContext {
     pub reports: Reports,
     /// Counts the configs that came into force, on any channel.
     pub configs: watch::Sender<u64>,
+    /// Tells that other orderers see this node under new TLS keys.
+    pub tls_key_changes: watch::Sender<()>,
     pub pool: WriterPool,
     /// The consensus types of this build.
     pub consenters: Arc<ConsenterTable>,
     pub cluster: Arc<dyn ClusterServices>,
     /// Tells that a block cannot be read.
     pub damage: RepairSignal,
+    pub retention: Arc<Retention>,
     pub metrics: Arc<Metrics>,
     /// Exports traces, if that is enabled.
     pub telemetry: Option<Telemetry>,
@@ -53,15 +59,18 @@ impl NodeContext {
         Self {
             identity,
             no_expiration_checks: false,
+            cut_when_idle: false,
             signatures: Arc::default(),
             proposals: ProposalChecks::default(),
             space: DiskSpace::default(),
             reports,
             configs: watch::Sender::new(0),
+            tls_key_changes: watch::Sender::new(()),
             pool: WriterPool::default(),
             consenters: consenters.into(),
             cluster: Arc::new(Standalone::default()),
             damage: RepairSignal::default(),
+            retention: Retention::new(None, None),
             metrics: Arc::default(),
             telemetry: None,
         }

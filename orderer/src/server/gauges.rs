@@ -10,6 +10,7 @@ use consensus::raft::EngineLog;
 use consensus::{ClusterStatus, Members};
 use logging::entries::LevelCounts;
 
+use super::key_rotation::{KeyRotation, new_key_files};
 use crate::api::admin::{ChannelInfo, Participation, Registrar as _, Relation, Status};
 use crate::cluster::onboarding::FollowerStatus;
 use crate::cluster::{Cluster, RefusalReason};
@@ -29,6 +30,7 @@ pub(super) type CertificateEnd = Box<dyn Fn() -> Option<SystemTime> + Send + Syn
 pub(super) struct GaugeSources {
     /// Weak: the end of the node waits until the Manager is dropped.
     pub(super) manager: Weak<Manager>,
+    pub(super) keys: Weak<KeyRotation>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) folders: Vec<(&'static str, PathBuf)>,
     pub(super) certificates: Vec<(&'static str, CertificateEnd)>,
@@ -59,6 +61,12 @@ impl GaugeSources {
                 .host
                 .intake_paused
                 .set_flag(manager.node().space.is_full());
+            let is_failing = manager.node().identity.fault().is_some();
+            families.ordain.host.hsm_failing.set_flag(is_failing);
+            if let Some(keys) = self.keys.upgrade() {
+                let files = new_key_files(&keys.general, Some(&keys.own), &manager);
+                families.ordain.host.new_key_pending.set_flag(!files.is_empty());
+            }
         }
         self.sample_cluster(families);
         self.sample_disks(families);
@@ -137,6 +145,7 @@ fn sample_channel(
     counted
         .member(&families.ordain.channels.damaged, &[])
         .set_flag(damage.is_some());
+    sample_retention(counted, families, channel, info);
     let cluster = match &*channel.role() {
         ChannelRole::Chain { chain, .. } => {
             let status = chain.status();
@@ -164,6 +173,28 @@ fn sample_channel(
         }
         None => forget_consensus(families, channel.id().as_str()),
     }
+}
+
+fn sample_retention(
+    counted: &ChannelMetrics,
+    families: &Families,
+    channel: &ChainSupport,
+    info: &ChannelInfo,
+) {
+    let (families, retention) = (&families.ordain.channels, info.retention.as_ref());
+    let first = retention.map_or(0, |retention| retention.first.0);
+    counted.member(&families.first_block, &[]).set_count(first);
+    let archived = retention.and_then(|retention| retention.archived.as_ref());
+    let archived = archived.map_or(0, |blocks| blocks.end.0);
+    counted.member(&families.archived_height, &[]).set_count(archived);
+    let is_stalled = retention.is_some_and(|retention| retention.trouble.is_some());
+    counted
+        .member(&families.retention_stalled, &[])
+        .set_flag(is_stalled);
+    let missing = channel
+        .view()
+        .map_or(0, |view| view.retention().missing_requests());
+    counted.member(&families.missing_requests, &[]).raise_to(missing);
 }
 
 /// The load of a follower: blocks that it still has to fetch.
@@ -291,6 +322,7 @@ mod tests {
             height: Height(5),
             consensus: None,
             reason: None,
+            retention: None,
         };
         let cluster = ClusterStatus {
             id: ConsenterId(2),

@@ -15,24 +15,30 @@
 //! | `listeners`, [`routes`] | the listeners, and the services behind their gRPC methods |
 //! | `peer_network` | the other orderers, for the channels |
 //! | `authorities` | TLS authorities from the channels' configs |
+//! | [`archive`] | the folder or bucket that old blocks go to |
 //! | `gauges` | metrics that are read from the node |
 //! | [`signals`], `running_node`, [`report`] | signals of the process, and what the node does on them |
 //! | [`shutdown`] | the order of stopping |
 //! | [`operations`] | health, readiness, logging spec, metrics and version over HTTP |
 //! | `reload`, [`tls_files`] | TLS files: reloading, and warnings |
+//! | `key_rotation` | new keys in the files, and the switch to them |
 //! | [`disk_guard`] | stops intake before a disk is full |
+//! | `hsm` | hands leadership over while the HSM fails |
 //! | [`expiry`] | warns of certificates that expire |
 //! | [`local_msp`], [`foreign`] | this node's identity; refuses folders of a reference orderer |
 //! | [`file_modes`], [`open_files`] | permissions of files, limit of open files |
 //!
 //! Not here: settings, logging and exit codes, which are the binary's.
 
+pub mod archive;
 mod authorities;
 pub mod disk_guard;
 pub mod expiry;
 pub mod file_modes;
 pub mod foreign;
 mod gauges;
+mod hsm;
+mod key_rotation;
 mod listeners;
 pub mod local_msp;
 mod node;
@@ -77,10 +83,12 @@ pub enum RunError {
     #[error("cannot start: {0}")]
     Runtime(std::io::Error),
     /// This node's certificate and key.
-    #[error("General.LocalMSPDir: {0}")]
+    #[error("{setting}: {0}", setting = .0.setting())]
     LocalMsp(#[from] LocalMspError),
     #[error("FileLedger.Location: {0}")]
     Manager(#[from] OpenError),
+    #[error("FileLedger.Archive: {0}")]
+    Archive(std::io::Error),
     /// A folder of a reference orderer.
     #[error(transparent)]
     Foreign(#[from] ForeignError),

@@ -13,12 +13,13 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use super::gauges::{self, CertificateEnd, GaugeSources};
+use super::key_rotation::KeyRotation;
 use super::listeners::{
     ListenerContext, RunningListener, own_pairs, start_admin, start_cluster, start_grpc, trace,
 };
 use super::peer_network::PeerNetwork;
 use super::running_node::{Listener, RunningNode};
-use super::{LOGGER, RunError, authorities};
+use super::{LOGGER, RunError, archive, authorities};
 use crate::api::deliver::memory_budget::MemoryBudget;
 use crate::cluster::catchup::Puller;
 use crate::cluster::{Cluster, Step};
@@ -30,9 +31,11 @@ use crate::multichannel::consenters::NodeConsenters;
 use crate::multichannel::manager::Manager;
 use crate::multichannel::refused::Reports;
 use crate::multichannel::repair;
+use crate::multichannel::retention::{self, Retention};
 use crate::server::disk_guard;
 use crate::server::expiry;
 use crate::server::foreign;
+use crate::server::hsm;
 use crate::server::local_msp;
 use crate::server::operations::Operations;
 use crate::server::shutdown;
@@ -46,6 +49,7 @@ pub struct Node {
     cluster: Arc<Cluster>,
     puller: Arc<Puller>,
     own: OwnPairs,
+    keys: Arc<KeyRotation>,
     metrics: Arc<Metrics>,
     /// Sends metrics to a statsd server, if that is enabled.
     statsd: Option<JoinHandle<()>>,
@@ -84,7 +88,9 @@ impl Node {
         let cluster_error = |source| RunError::ClusterTls(Box::new(source));
         let own = own_pairs(&config.general)?;
         let cluster = Cluster::new(&config.general, &own, Arc::clone(&metrics)).map_err(cluster_error)?;
-        let identity = Arc::new(local_msp::load(&config.general)?);
+        let sign_time = metrics.families().ordain.host.hsm_sign_time.clone();
+        let identity = local_msp::load_observed(&config.general, move |time| sign_time.observe_time(time));
+        let identity = Arc::new(identity?);
         let enrolment_end = identity.certificate().expires_at();
         let puller = Puller::load(&config.general, &own, Arc::clone(&identity)).map_err(cluster_error)?;
         let serving = watch::Sender::new(false);
@@ -135,27 +141,31 @@ impl Node {
         let acceptors = [Some(&grpc), orderers.as_ref()].into_iter().flatten();
         let acceptors = acceptors.map(|listening| listening.acceptor.clone()).collect();
         authorities::start(&manager, &cluster, acceptors);
-        let admin = start_admin(config, &manager, stop.clone()).await?;
+        let keys = Arc::new(KeyRotation {
+            general: config.general.clone(),
+            own: own.clone(),
+            cluster: Arc::clone(&cluster),
+            puller: Arc::clone(&puller),
+            manager: Arc::downgrade(&manager),
+        });
+        let admin = start_admin(config, &manager, Arc::clone(&keys), stop.clone()).await?;
         let listeners = [Some(&grpc), orderers.as_ref(), Some(&admin)];
         let sources = GaugeSources {
             manager: Arc::downgrade(&manager),
+            keys: Arc::downgrade(&keys),
             cluster: Arc::clone(&cluster),
             folders: gauges::folders(config),
             certificates: certificates(enrolment_end, &cluster, listeners),
         };
         metrics.sample_with(move |metrics| sources.sample(metrics));
         let statsd = start_statsd(config, &metrics, &stop);
-        for warning in tls_files::warnings(config) {
-            tracing::warn!(target: LOGGER, "{warning}");
-        }
-        expiry::start(config, &manager, own.clone());
-        disk_guard::start(config, &manager);
-        repair::start(&manager, config.ledger.check_rate);
+        start_maintenance(config, &manager, own.clone());
         Ok(Self {
             manager,
             cluster,
             puller,
             own,
+            keys,
             metrics,
             statsd,
             tasks,
@@ -227,6 +237,7 @@ impl Node {
             manager: Arc::downgrade(&self.manager),
             cluster: Arc::clone(&self.cluster),
             puller: Arc::clone(&self.puller),
+            keys: Arc::clone(&self.keys),
             listeners: listeners.chain([operations]).collect(),
             tasks: self.tasks.clone(),
         }
@@ -275,6 +286,18 @@ struct Common {
     consenters: Arc<ConsenterTable>,
 }
 
+/// Starts what looks after certificates, disks, the HSM and old blocks while the node runs.
+fn start_maintenance(config: &Config, manager: &Arc<Manager>, own: OwnPairs) {
+    for warning in tls_files::warnings(config) {
+        tracing::warn!(target: LOGGER, "{warning}");
+    }
+    expiry::start(config, manager, own);
+    disk_guard::start(config, manager);
+    hsm::start(manager);
+    repair::start(manager, config.ledger.check_rate);
+    retention::start(manager);
+}
+
 fn open_manager(
     config: &Config,
     identity: Arc<SigningIdentity>,
@@ -282,14 +305,21 @@ fn open_manager(
     common: Common,
 ) -> Result<Manager, RunError> {
     let reports = Reports::below(&config.ledger.location);
+    let archive = config.ledger.archive.as_ref().map(archive::open).transpose();
     let node = NodeContext {
+        retention: Retention::new(config.ledger.retain, archive.map_err(RunError::Archive)?),
         no_expiration_checks: config.general.authentication.no_expiration_checks,
+        cut_when_idle: config.general.cut_when_idle,
         cluster: Arc::new(network),
         metrics: common.metrics,
         telemetry: common.telemetry,
         ..NodeContext::standalone(identity, reports, common.consenters)
     };
-    Ok(Manager::open(&LedgerOptions::at(&config.ledger.location), node)?)
+    let options = LedgerOptions {
+        segment_bytes_max: config.ledger.segment_bytes,
+        ..LedgerOptions::at(&config.ledger.location)
+    };
+    Ok(Manager::open(&options, node)?)
 }
 
 /// Sends metrics to a statsd server, if that is enabled.

@@ -9,8 +9,11 @@ use futures::future::BoxFuture;
 use protos::{ChannelId, ConsenterId};
 
 use crate::cluster::Cluster;
+use crate::cluster::catchup::holder::{self, Wanted};
+use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::catchup::{Appender, ChannelSource, Puller};
-use crate::cluster::onboarding::{self, FollowerEnd, FollowerStatus, Gap, gap};
+use crate::cluster::onboarding::recent::{self, RecentBlocks};
+use crate::cluster::onboarding::{self, FollowerEnd, FollowerStatus, Gap, JoinBlock, gap};
 use crate::multichannel::cluster_services::{ClusterServices, Follower, FollowerSpec, NoClusterIdentity};
 
 /// The other orderers of a node.
@@ -55,6 +58,18 @@ impl ClusterServices for PeerNetwork {
 
     fn fetch_gap(&self, gap: Gap) -> BoxFuture<'static, Result<(), String>> {
         gap::fetch(Arc::clone(&self.puller), gap).boxed()
+    }
+
+    fn find_holder(&self, wanted: Wanted) -> BoxFuture<'static, Option<String>> {
+        holder::find(Arc::clone(&self.puller), wanted).boxed()
+    }
+
+    fn fetch_recent(
+        &self,
+        join: JoinBlock,
+        at: Option<Anchor>,
+    ) -> BoxFuture<'static, Result<RecentBlocks, String>> {
+        recent::fetch(Arc::clone(&self.puller), join, at).boxed()
     }
 
     fn follow(&self, spec: FollowerSpec) -> Arc<dyn Follower> {

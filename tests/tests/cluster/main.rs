@@ -11,13 +11,16 @@
 //! | `membership` | nodes come and go, certificates are rotated, a node misses its own removal |
 //! | `wiped` | nodes that lost their data or their log |
 //! | `copied` | nodes on copies of their data folders |
+//! | `cutting` | blocks that do not wait for the batch timeout |
 //! | `damaged` | blocks that are damaged on one disk |
+//! | `pruned` | old blocks that leave the disk, with archives and without |
 //! | `damaged_log` | damaged raft logs |
 //! | `random_damage` | any file of a member, damaged in any way |
 //! | `bft` | four members of which one is dead, late or a liar |
 //! | `bft_clients` | clients of a BFT channel, while one member is dead and another one late |
 //! | `bft_fabric` | BFT channels with nodes of Fabric's orderer, which `ORDAIN_OTHER` names |
 //! | `behind` | late joiners, followers, joins with a later block |
+//! | `recent` | joins at a recent block |
 //! | `channels` | channels removed and made again, crashes in the middle of joins and removals |
 //! | `many` | 500 channels |
 //! | `migration` | raft channels that become ones of BFT |
@@ -28,6 +31,7 @@
 //! | `told` | the log texts of `docs/spec/dropin.md` §2 |
 //! | `restarts` | three nodes stopped at once and started at once, twenty times, under load |
 //! | `renewal` | certificates of all nodes renewed with new keys |
+//! | `rotation` | the same with `ordain config rotate` |
 //! | `failover` | `ordain` with a connection file whose first node is down, or dies |
 //! | `sdk` | an application written with the crate `sdk`, on nodes that are killed |
 //!
@@ -39,6 +43,7 @@ mod bft_clients;
 mod bft_fabric;
 mod channels;
 mod copied;
+mod cutting;
 mod damaged;
 mod damaged_log;
 mod ending;
@@ -48,12 +53,15 @@ mod listeners;
 mod many;
 mod membership;
 mod migration;
+mod pruned;
 mod quorum;
 mod random_damage;
+mod recent;
 mod refused;
 mod relied_on;
 mod renewal;
 mod restarts;
+mod rotation;
 mod sdk;
 mod told;
 mod wiped;
@@ -80,6 +88,7 @@ fn main() -> ExitCode {
         bft_fabric::two_of_each_program_lead_in_turn_as_each_is_killed_under_load,
         bft_fabric::a_member_of_each_program_is_removed_and_added_through_the_other_under_load,
         bft_fabric::a_channel_of_both_programs_goes_from_raft_to_bft,
+        pruned::fabrics_orderer_catches_up_past_pruned_members,
         bft_fabric::a_stopped_channel_of_fabrics_goes_on_with_our_nodes,
     ];
     let with_fabric = with_fabric.map(|case| case.only_if(Program::other().is_some()));
@@ -108,6 +117,7 @@ fn main() -> ExitCode {
         faults::envelopes_at_a_follower_while_the_leader_dies_are_ordered_once,
         faults::a_leader_that_is_told_to_end_hands_over_before_it_goes,
         faults::a_leader_that_is_never_idle_hands_over_before_it_goes,
+        cutting::lone_envelopes_do_not_wait_for_the_batch_timeout_where_nodes_cut_when_idle,
         ending::a_leader_ends_in_time_although_a_follower_is_down,
         ending::a_node_without_a_majority_ends_in_time_and_keeps_what_it_accepted,
         ending::a_second_signal_ends_a_node_at_once,
@@ -129,6 +139,14 @@ fn main() -> ExitCode {
         wiped::a_wiped_node_does_not_vote_and_the_command_mends_it,
         wiped::a_node_that_lost_its_log_does_not_vote_and_the_command_mends_it,
         wiped::checkpoints_that_were_deleted_are_made_again,
+        pruned::raft_members_with_archives_serve_the_whole_chain_after_they_were_killed,
+        pruned::bft_members_with_archives_serve_the_whole_chain_after_they_were_killed,
+        pruned::while_the_archive_is_away_nothing_is_pruned_and_the_node_says_so,
+        pruned::a_lone_node_repairs_damaged_blocks_from_its_archive,
+        pruned::a_newcomer_catches_up_past_pruned_members_from_the_complete_one,
+        pruned::members_without_archives_never_prune_the_last_copy,
+        pruned::an_absent_member_holds_blocks_back_for_another_window_and_is_named,
+        pruned::the_last_copy_goes_only_when_the_operator_says_so,
         damaged::a_reader_gets_the_whole_chain_of_a_member_with_a_damaged_block,
         damaged::a_damaged_block_that_nobody_reads_is_found_and_replaced,
         damaged::a_member_takes_part_although_its_start_finds_damage,
@@ -150,6 +168,10 @@ fn main() -> ExitCode {
         behind::a_member_of_three_that_comes_for_the_first_time_makes_up_for_one_that_is_gone,
         behind::a_member_of_four_that_comes_for_the_first_time_makes_up_for_one_that_is_gone,
         behind::a_node_that_is_no_member_follows_and_serves_nobody,
+        recent::a_node_that_joins_recent_follows_is_added_and_orders,
+        recent::without_a_majority_only_a_hash_of_the_operator_proves_a_block,
+        recent::on_a_bft_channel_the_block_of_one_member_is_proof_enough,
+        recent::a_crash_at_any_moment_leaves_a_channel_that_follows_or_none,
         channels::a_removed_channel_is_made_again_in_the_same_processes,
         channels::a_channel_removed_from_one_node_is_joined_again_there,
         channels::folders_deleted_by_hand_after_a_removal_are_made_again,
@@ -183,6 +205,9 @@ fn main() -> ExitCode {
         renewal::new_files_on_all_nodes_stop_nothing_and_are_exchanged_in_the_config_one_by_one,
         renewal::new_certificates_are_added_as_further_members_and_the_old_ones_removed,
         renewal::a_majority_started_with_new_files_too_early_is_told_to_take_the_old_ones_back,
+        rotation::one_command_puts_new_keys_of_all_nodes_into_all_channels_under_load,
+        rotation::a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped,
+        rotation::bft_members_switch_tls_keys_while_they_run_and_are_restarted_for_enrolment_keys,
         failover::every_command_goes_on_at_the_next_node_and_says_so,
         failover::a_submission_to_a_node_that_does_not_answer_ends_when_it_should,
         sdk::each_submission_is_in_one_block_and_followed_once_while_nodes_are_killed,

@@ -11,8 +11,12 @@ use futures::future::{join_all, select_all};
 use metrics::Counter;
 use parking_lot::Mutex;
 use services::AccountKey;
-use services::member::{Member, MemberSettings, MemberTls, ReceivedPayment, Terms, WithoutGuard};
+use services::arbitrator::Extensions;
+use services::member::{
+    Member, MemberOptions, MemberSettings, MemberTls, ReceivedPayment, Terms, WithoutGuard,
+};
 use services::modules::Rules;
+use services::swaps::{SwapLedger, Swaps};
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -30,11 +34,20 @@ const POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a channel may take to stop. All its commitments are on disk anyway.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// What the program has, whatever its settings say.
+#[derive(Clone, Copy)]
+pub(crate) struct Program<'a> {
+    pub(crate) rules: &'a Rules,
+    pub(crate) arbitrator: &'a Extensions,
+}
+
 #[derive(Default)]
 pub(crate) struct Channels {
     running: BTreeMap<String, Channel>,
     /// Channels that failed to start, with the reason.
     broken: BTreeMap<String, String>,
+    /// Payment channels over two of those that run.
+    pub(crate) swaps: Option<Swaps>,
 }
 
 pub(crate) struct Channel {
@@ -62,10 +75,11 @@ impl Channels {
     pub(super) async fn start(
         config: &Config,
         key: &AccountKey,
-        rules: &Rules,
+        program: Program<'_>,
         metrics: &Metrics,
     ) -> Result<Self, Failure> {
         let mut channels = Self::default();
+        let mut ledgers = Vec::new();
         for settings in &config.channels {
             let file = ConnectionFile::read(&settings.connection)?;
             let name = file.channel_id()?.as_str().to_owned();
@@ -76,9 +90,14 @@ impl Channels {
                 );
             }
             let folder = config.folder.join(&name);
-            match Channel::start(settings, file, &folder, key, rules, &name, metrics).await {
+            match Channel::start(settings, file, &folder, key, program, &name, metrics).await {
                 Ok(channel) => {
                     tracing::info!("channel {name} is followed as {}", channel.member.organisation());
+                    ledgers.push(SwapLedger::new(
+                        &name,
+                        channel.member.payments(),
+                        &settings.guard_for,
+                    ));
                     channels.running.insert(name, channel);
                 }
                 Err(reason) => {
@@ -92,6 +111,7 @@ impl Channels {
         {
             return Err(Failure::new(format!("channel {name}: {reason}")));
         }
+        channels.swaps = Some(Swaps::start(ledgers).map_err(Failure::new)?);
         Ok(channels)
     }
 
@@ -155,15 +175,18 @@ impl Channel {
         file: ConnectionFile,
         folder: &Path,
         key: &AccountKey,
-        rules: &Rules,
+        program: Program<'_>,
         name: &str,
         metrics: &Metrics,
     ) -> Result<Self, String> {
         key_file::create_folder(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         let relay = &settings.relay;
         let listeners = &settings.listeners;
+        let options = MemberOptions::default()
+            .with_unknown_channels(settings.unknown_channels)
+            .with_arbitrator(program.arbitrator.clone());
         let settings = member_settings(settings, folder, key);
-        let member = Member::start(settings, rules.clone()).await;
+        let member = Member::start_with(settings, program.rules.clone(), options).await;
         let member = member.map_err(|error| error.to_string())?;
         voting::listen(&member, listeners);
         let owed = Arc::<BeatDelay>::default();

@@ -6,16 +6,19 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Path, Request, State};
 use axum::http::header::ACCEPT;
-use axum::http::{HeaderMap, Method, Response, StatusCode};
+use axum::http::{HeaderMap, Method, Response, StatusCode, Uri};
 use axum::middleware;
 use axum::routing::any;
+use futures::future::BoxFuture;
 use http_server::http1::{no_such_path, with_request_id};
 use prost::Message;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId};
+use sdk::participation::recent::{JOIN_RECENT_PATH, TrustedBlock};
 
 use super::form::{self, FormError};
-use super::registrar::{BlockChoice, Registrar};
+use super::prune;
+use super::registrar::{BlockChoice, ChannelInfo, Registrar};
 use super::reply::{self, CHANNELS_PATH};
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 
@@ -53,11 +56,18 @@ pub fn router<R: Registrar>(registrar: Arc<R>, body_bytes_max: usize) -> Router 
         let (name, id): (String, String) = names;
         one_block::<R>(&api, (&name, &id), &method, &headers).await
     };
+    let blocks = async |State(api), Path(name), method, uri, headers| {
+        let name: String = name;
+        old_blocks::<R>(&api, &name, &method, &uri, &headers).await
+    };
+    let recent = async |State(api), request| join_recent::<R>(api, request).await;
     Router::new()
         .route("/participation/v1", any(to_slash))
         .route("/participation/v1/", any(to_channels))
         .route(CHANNELS_PATH, any(channels))
+        .route(JOIN_RECENT_PATH, any(recent))
         .route("/participation/v1/channels/{channel}", any(channel))
+        .route("/participation/v1/channels/{channel}/old-blocks", any(blocks))
         .route("/participation/v1/channels/{channel}/blocks/{block}", any(block))
         .layer(middleware::from_fn(with_request_id))
         .fallback(async || no_such_path())
@@ -86,13 +96,38 @@ async fn all_channels<R: Registrar>(api: Api<R>, request: Request) -> Response<B
         return not_acceptable();
     }
     match method {
-        Method::POST => join(&api, request).await,
+        Method::POST => join(&api, request, |block| api.registrar.join(block)).await,
         Method::PUT => update(&api, request).await,
         _ => reply::list(&api.registrar.channels()),
     }
 }
 
-async fn join<R: Registrar>(api: &Api<R>, request: Request) -> Response<Body> {
+async fn join_recent<R: Registrar>(api: Api<R>, request: Request) -> Response<Body> {
+    if request.method() != Method::POST {
+        return reply::wrong_method(request.method(), "POST");
+    }
+    if !accepts_json(request.headers()) {
+        return not_acceptable();
+    }
+    let at = request.uri().query().map(parse_at).transpose();
+    match at {
+        Ok(at) => join(&api, request, |block| api.registrar.join_recent(block, at)).await,
+        Err(reason) => bad_request(&format!("invalid query: {reason}")),
+    }
+}
+
+fn parse_at(query: &str) -> Result<TrustedBlock, String> {
+    let value = query.strip_prefix("at=").ok_or("the only parameter is at")?;
+    let parsed = value.replace("%40", "@").parse::<TrustedBlock>();
+    parsed.map_err(|error| error.to_string())
+}
+
+/// Reads the join block, and has `join_with` join its channel.
+async fn join<'a, R: Registrar>(
+    api: &'a Api<R>,
+    request: Request,
+    join_with: impl FnOnce(Block) -> BoxFuture<'a, Result<ChannelInfo, JoinError>>,
+) -> Response<Body> {
     let content = match form::file_part(request, JOIN_KEY, api.body_bytes_max).await {
         Ok(content) => content,
         Err(error) => return refuse_form(&error),
@@ -105,7 +140,7 @@ async fn join<R: Registrar>(api: &Api<R>, request: Request) -> Response<Body> {
             ));
         }
     };
-    match api.registrar.join(block).await {
+    match join_with(block).await {
         Ok(channel) => {
             tracing::info!(target: LOGGER, "Successfully joined channel: {}", channel.name);
             reply::created(&channel)
@@ -197,12 +232,33 @@ async fn remove<R: Registrar>(api: &Api<R>, channel: &ChannelId) -> Response<Bod
     match api.registrar.remove(channel).await {
         Ok(()) => {
             tracing::info!(target: LOGGER, "Successfully removed channel: {channel}");
-            reply::removed()
+            reply::no_content()
         }
         Err(error) => {
             report_remove(channel, &error);
             reply::remove_error(&error)
         }
+    }
+}
+
+async fn old_blocks<R: Registrar>(
+    api: &Api<R>,
+    name: &str,
+    method: &Method,
+    uri: &Uri,
+    headers: &HeaderMap,
+) -> Response<Body> {
+    if ![Method::GET, Method::DELETE].contains(method) {
+        return reply::wrong_method(method, "GET, DELETE");
+    }
+    let channel = match channel_name(name, headers) {
+        Ok(channel) => channel,
+        Err(refusal) => return refusal,
+    };
+    match prune::request(method, uri.query()).map(|request| api.registrar.prune(&channel, request)) {
+        Ok(Some(pruning)) => prune::answer(&pruning.await),
+        Ok(None) => reply::error(StatusCode::NOT_FOUND, "channel does not exist"),
+        Err(text) => bad_request(&text),
     }
 }
 

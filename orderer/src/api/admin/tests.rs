@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use protos::wire::common::{Block, BlockData, BlockHeader};
 use protos::{BlockNumber, ChannelId, ConsenterId, Height, SealedBlock};
+use sdk::participation::recent::TrustedBlock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
@@ -20,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::config::Listen;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
+use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest};
 use crate::tls::testing::{Authority, Files, client};
 use crate::tls::{Acceptor, Incoming, bind};
 
@@ -56,10 +58,19 @@ fn channel(name: &str) -> ChannelInfo {
         height: Height(1),
         consensus: None,
         reason: None,
+        retention: None,
     }
 }
 
 impl Registrar for Fake {
+    fn prune(
+        &self,
+        _: &ChannelId,
+        _: PruneRequest,
+    ) -> Option<BoxFuture<'_, Result<PruneReport, PruneError>>> {
+        None
+    }
+
     fn channels(&self) -> Vec<ChannelId> {
         self.channels
             .lock()
@@ -80,6 +91,14 @@ impl Registrar for Fake {
         assert_eq!(received, block());
         let outcome = self.join_error.clone().map_or_else(|| Ok(channel("ch1")), Err);
         async move { outcome }.boxed()
+    }
+
+    fn join_recent(
+        &self,
+        received: Block,
+        _: Option<TrustedBlock>,
+    ) -> BoxFuture<'_, Result<ChannelInfo, JoinError>> {
+        self.join(received)
     }
 
     fn update(&self, envelope: Bytes) -> BoxFuture<'_, Result<ChannelInfo, UpdateError>> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use ledger::{Cursor, SeekStatus, Step};
+use ledger::{Cursor, ReadError, SeekStatus, Step};
 use logging::limiter::ClientErrorLimiter;
 use protos::wire::common::Status as WireStatus;
 use protos::wire::orderer::seek_info::{SeekContentType, SeekErrorResponse};
@@ -219,6 +219,12 @@ impl Seek {
                 Err(error) => error,
             };
             drop(permit);
+            if let ReadError::Pruned { .. } = error {
+                let blocks = sink.unless_gone(self.source.archived(first, end)).await?;
+                // Also while the archive is away: peers and orderers take any other status for something else.
+                let found = (!blocks.is_empty()).then_some((blocks, None));
+                return found.ok_or(NoBlock::Status(WireStatus::NotFound));
+            }
             let channel = self.request.channel();
             let Some(damaged) = error.block() else {
                 tracing::error!(target: LOGGER, "channel {channel}: cannot deliver block {first}: {error}");

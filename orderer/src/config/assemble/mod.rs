@@ -8,13 +8,17 @@ mod protection;
 use std::path::{Path, PathBuf};
 
 use ::settings::{Assembly, Problem, Values};
+use sdk::pkcs11::Pkcs11Config;
 
 use super::{
-    Acknowledge, Admin, Authentication, Bccsp, ChannelParticipation, Config, Debug, FileLedger, General,
-    Operations, Tracing,
+    Acknowledge, Admin, ArchiveLocation, Authentication, Bccsp, ChannelParticipation, Config, Debug,
+    FileLedger, General, Operations, Tracing,
 };
 use cluster::{cluster, consensus};
 use protection::{disk_guard, throttling};
+
+/// Bounds of `FileLedger.SegmentSize`. A segment is in memory while it is archived.
+const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 30;
 
 /// Builds the configuration, or reports all faults.
 pub(super) fn config(file: &Path, values: &Values) -> Result<Config, Vec<Problem>> {
@@ -74,6 +78,7 @@ fn general(assembly: &mut Assembly<'_>) -> General {
         cert_reload_interval: Some(assembly.values.duration("General.CertReloadInterval"))
             .filter(|interval| !interval.is_zero()),
         leader_wait: assembly.values.duration_if_set("General.Broadcast.LeaderWait"),
+        cut_when_idle: assembly.values.flag("General.Broadcast.CutWhenIdle"),
         cluster,
         tls,
         tracing: tracing(assembly),
@@ -132,10 +137,12 @@ fn check_bootstrap(assembly: &mut Assembly<'_>) {
 }
 
 fn bccsp(assembly: &mut Assembly<'_>) -> Bccsp {
-    if assembly.values.text("General.BCCSP.Default") == "PKCS11" {
-        let what = "General.BCCSP.Default is PKCS11, which is not supported; refusing to look for the key in a \
-                    file instead";
-        assembly.problem("General.BCCSP.Default", what);
+    let is_in_token = assembly.values.text("General.BCCSP.Default") == "PKCS11";
+    if !is_in_token && assembly.values.is_set("General.BCCSP.PKCS11.Library") {
+        assembly.warn(
+            "General.BCCSP.PKCS11.Library is set, but the key is read from a file; to use the HSM, set \
+             General.BCCSP.Default to PKCS11",
+        );
     }
     let security = assembly.values.number("General.BCCSP.SW.Security");
     if security != 256 && security != 384 {
@@ -147,6 +154,7 @@ fn bccsp(assembly: &mut Assembly<'_>) -> Bccsp {
         hash: assembly.values.text("General.BCCSP.SW.Hash").to_owned(),
         security_bits: u32::try_from(security).unwrap_or_default(),
         key_store: Some(key_store).filter(|path| !path.is_empty()).map(PathBuf::from),
+        pkcs11: is_in_token.then(|| Pkcs11Config::assemble(assembly, "General.BCCSP.PKCS11.")),
     }
 }
 
@@ -163,10 +171,42 @@ fn ledger(assembly: &mut Assembly<'_>, file: &Path) -> FileLedger {
             location.display()
         ));
     }
+    let segment_bytes = assembly.values.number("FileLedger.SegmentSize");
+    if !SEGMENT_BYTES.contains(&segment_bytes) {
+        assembly.problem(
+            "FileLedger.SegmentSize",
+            "FileLedger.SegmentSize must be from 4 KB to 1 GB",
+        );
+    }
+    let base = file.parent().unwrap_or(Path::new("."));
+    let retain = parsed(assembly, "FileLedger.Retain", str::parse);
+    let archive = parsed(assembly, "FileLedger.Archive", |text| {
+        ArchiveLocation::parse(text, base)
+    });
+    if retain.is_some() && archive.is_none() {
+        assembly.warn(
+            "FileLedger.Retain is set without FileLedger.Archive: blocks are pruned only while another orderer has them, \
+             and new peers, orderers, agents and backups will need that one",
+        );
+    }
     FileLedger {
         location,
         check_rate: assembly.values.number("FileLedger.CheckRate"),
+        segment_bytes,
+        retain,
+        archive,
     }
+}
+
+/// None for an empty text.
+fn parsed<T>(
+    assembly: &mut Assembly<'_>,
+    key: &str,
+    parse: impl FnOnce(&str) -> Result<T, &'static str>,
+) -> Option<T> {
+    let text = Some(assembly.values.text(key)).filter(|text| !text.is_empty())?;
+    let report = |expected| assembly.problem(key, format!("{key} is '{text}'; {expected}"));
+    parse(text).map_err(report).ok()
 }
 
 fn debug(assembly: &Assembly<'_>) -> Debug {

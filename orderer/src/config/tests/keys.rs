@@ -37,6 +37,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("General.CertReloadInterval", "10s"),
     ("General.Broadcast.Acknowledge", "\"accepted\""),
     ("General.Broadcast.LeaderWait", "\"\""),
+    ("General.Broadcast.CutWhenIdle", "false"),
     ("General.Tracing.Endpoint", "\"\""),
     ("General.Tracing.SampleRatio", "0.01"),
     ("General.Cluster.SendBufferSize", "100"),
@@ -64,10 +65,18 @@ const DEFAULTS: &[(&str, &str)] = &[
         "General.BCCSP.SW.FileKeyStore.KeyStore",
         "\"/etc/node/msp/keystore\"",
     ),
+    ("General.BCCSP.PKCS11.Library", "\"\""),
+    ("General.BCCSP.PKCS11.Label", "\"\""),
+    ("General.BCCSP.PKCS11.Pin", "\"\""),
+    ("General.BCCSP.PKCS11.AltID", "\"\""),
+    ("General.BCCSP.PKCS11.KeyIds", "[]"),
     ("General.Authentication.TimeWindow", "15m0s"),
     ("General.Authentication.NoExpirationChecks", "false"),
     ("FileLedger.Location", "\"/etc/node\""),
     ("FileLedger.CheckRate", "1 MB"),
+    ("FileLedger.SegmentSize", "64 MB"),
+    ("FileLedger.Retain", "\"\""),
+    ("FileLedger.Archive", "\"\""),
     ("Admin.ListenAddress", "\"127.0.0.1:9443\""),
     ("Admin.TLS.Enabled", "false"),
     ("Admin.TLS.PrivateKey", "\"\""),
@@ -109,6 +118,7 @@ fn every_key_has_the_default_of_the_reference() {
 /// A value that is nobody's default, with how it is shown.
 fn sample(key: &Key) -> (String, String) {
     match key.kind {
+        Kind::Text if key.path.ends_with("Retain") => ("30d".into(), "\"30d\"".into()),
         Kind::Text if key.path == "General.BootstrapMethod" => ("none".into(), "\"none\"".into()),
         Kind::Text if key.path.ends_with("ListenAddress") && !key.path.starts_with("General") => {
             ("127.0.0.1:4321".into(), "\"127.0.0.1:4321\"".into())
@@ -129,12 +139,14 @@ fn sample(key: &Key) -> (String, String) {
         Kind::Count if key.path.ends_with("Security") => ("384".into(), "384".into()),
         Kind::Count => ("77".into(), "77".into()),
         Kind::Size => ("2 MB".into(), "2097152".into()),
+        Kind::DiskSize if key.path.ends_with("SegmentSize") => ("7 MB".into(), "7 MB".into()),
         Kind::DiskSize => ("7 GB".into(), "7 GB".into()),
         Kind::Decimal if key.path.ends_with("SampleRatio") => ("0.5".into(), "0.5".into()),
         Kind::Decimal => ("2.5".into(), "2.5".into()),
         Kind::Duration => ("1m7s".into(), "1m7s".into()),
         Kind::Path(_) => ("/some/path".into(), "\"/some/path\"".into()),
         Kind::Paths(_) | Kind::Texts => ("[/a, /b]".into(), "[/a, /b]".into()),
+        Kind::Records => ("[{A: b}]".into(), r#"[{"a": "b"}]"#.into()),
         Kind::Map => ("a: {b: c}".into(), "{a.b}".into()),
     }
 }

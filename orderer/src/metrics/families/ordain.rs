@@ -45,6 +45,11 @@ pub struct ChannelFamilies {
     pub quarantined: Family<Gauge>,
     /// Whether a block of the channel cannot be read.
     pub damaged: Family<Gauge>,
+    pub first_block: Family<Gauge>,
+    pub archived_height: Family<Gauge>,
+    pub retention_stalled: Family<Gauge>,
+    /// Requests for blocks that are pruned and not read from an archive.
+    pub missing_requests: Family<Counter>,
     /// Bytes in the chain's mailbox.
     pub mailbox_bytes: Family<Gauge>,
     /// Envelopes that are not in a block yet.
@@ -85,6 +90,26 @@ impl ChannelFamilies {
             damaged: registry.gauges(
                 "ordain.channel_damaged",
                 "1 while a block of the channel cannot be read on this node, else 0.",
+                CHANNEL,
+            ),
+            first_block: registry.gauges(
+                "ordain.ledger_first_block",
+                "All blocks from this one on are on the disk; 0 unless the channel was pruned or joined late.",
+                CHANNEL,
+            ),
+            archived_height: registry.gauges(
+                "ordain.ledger_archived_height",
+                "The block up to which the archive has the channel; 0 without an archive.",
+                CHANNEL,
+            ),
+            retention_stalled: registry.gauges(
+                "ordain.ledger_retention_stalled",
+                "1 while blocks cannot be archived, or are not pruned for lack of another copy; else 0.",
+                CHANNEL,
+            ),
+            missing_requests: registry.counters(
+                "ordain.deliver_missing_blocks_count",
+                "Requests for a block that is pruned here and could not be read from an archive.",
                 CHANNEL,
             ),
             mailbox_bytes: registry.gauges(
@@ -199,6 +224,9 @@ pub struct HostFamilies {
     /// Whether intake waits for space.
     pub intake_paused: Gauge,
     pub certificate_days: Family<Gauge>,
+    pub hsm_sign_time: Histogram,
+    pub hsm_failing: Gauge,
+    pub new_key_pending: Gauge,
 }
 
 impl HostFamilies {
@@ -222,6 +250,19 @@ impl HostFamilies {
                 "ordain.certificate_days_left",
                 "Days until the certificate ends that this node uses in a role; below 0 afterwards.",
                 &["role"],
+            ),
+            hsm_sign_time: registry.histogram(
+                "ordain.hsm_sign_duration",
+                "Seconds that the HSM took for a signature.",
+                STAGE_BOUNDS,
+            ),
+            new_key_pending: registry.gauge(
+                "ordain.new_key_pending",
+                "1 while a certificate file has a new key that the node does not use yet; else 0.",
+            ),
+            hsm_failing: registry.gauge(
+                "ordain.hsm_failing",
+                "1 while the HSM does not sign, so that blocks wait and nothing is taken in; else 0.",
             ),
         }
     }

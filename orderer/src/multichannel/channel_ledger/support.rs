@@ -17,6 +17,7 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, ConfigSeq, Envelope, Height, block};
 
 use super::ChannelLedger;
+use crate::cluster::catchup::Appender;
 use crate::processor::{self, ProcessError, Verdict, config_update};
 
 impl ChannelLedger {
@@ -102,6 +103,10 @@ impl Keys for ChannelLedger {
         self.node.identity.sign(message).into()
     }
 
+    fn try_sign(&self, message: &[u8]) -> Option<Bytes> {
+        self.node.identity.try_sign(message).ok().map(Bytes::from)
+    }
+
     fn verify(&self, signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool {
         let claim = SignedData {
             identity: &signer.serialized(),
@@ -126,7 +131,10 @@ impl ConsenterSupport for ChannelLedger {
     }
 
     fn batch_config(&self) -> BatchConfig {
-        self.rules().batch()
+        BatchConfig {
+            cut_when_idle: self.node.cut_when_idle,
+            ..self.rules().batch()
+        }
     }
 
     fn consensus_type(&self) -> String {
@@ -138,7 +146,7 @@ impl ConsenterSupport for ChannelLedger {
     }
 
     fn block(&self, number: BlockNumber) -> Result<Option<Block>, String> {
-        let read = self.reader().get(number).map_err(|error| error.to_string())?;
+        let read = Appender::block(self, number)?;
         let decoded = read.map(|sealed| sealed.decode()).transpose();
         decoded.map_err(|error| error.to_string())
     }

@@ -10,6 +10,7 @@ const ADVICE: &[(&str, &str)] = &[
         "did you mean",
         "correct the key in that line; docs/operating/configuration.md lists them",
     ),
+    ("FileLedger.Archive", "see docs/operating/retention.md"),
     (
         "no private key in",
         "put the key that belongs to the certificate into the keystore folder, or the certificate of that key into \
@@ -23,8 +24,7 @@ const ADVICE: &[(&str, &str)] = &[
     (
         "expire",
         "ordain crypto renew FILE makes a newer one for the SAME key, where the key of its authority is; a running node reads it \
-         by itself. One with another key is used from the next start on: tell the channels just before it (ordain config \
-         rotate-consenter-cert), one node after the other",
+         by itself. One with another key must be put into the channels before the node restarts: ordain config rotate",
     ),
     (
         "valid until",

@@ -16,7 +16,10 @@ const CLOCK_MS_MANY: i64 = 5 * 60 * 1000;
 /// All findings about the nodes.
 pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let of_nodes = status.nodes.iter().flat_map(of_node);
-    of_nodes.chain(differences(status)).collect()
+    of_nodes
+        .chain(differences(status))
+        .chain(super::history::findings(status))
+        .collect()
 }
 
 /// Findings about what the nodes should have in common: clocks and versions.
@@ -122,8 +125,7 @@ fn next_step(code: &str) -> &'static str {
         "disk_hangs" => "check the disk (dmesg, iostat): a restart of the node does not help",
         "certificate_expired" | "certificate_expires" => {
             "ordain crypto renew FILE makes a new one for the SAME key, where the key of its authority is; the node reads it by \
-             itself. One with another key is used from the next start on: tell the channels just before it (ordain config \
-             rotate-consenter-cert), one node after the other"
+             itself. One with another key must be put into the channels before the node restarts: ordain config rotate"
         }
         "unreadable" => "restore the file or its mode before the next start",
         "quarantined" => {

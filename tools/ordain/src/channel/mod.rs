@@ -3,15 +3,16 @@
 mod arguments;
 mod fetch;
 mod join;
+mod prune;
 mod update;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Subcommand;
 use client::participation::{AdminClient, AdminError, BlockChoice, ChannelInfo, Consensus};
+use client::retention::Retention;
 use client::status::missing_members;
 use configtx::consensus_metadata::ETCDRAFT;
 use protos::ChannelId;
@@ -22,7 +23,7 @@ use super::{Failure, output, prompt};
 use arguments::{AdminArgs, ChannelArgs};
 pub(super) use join::wait_for_listeners;
 
-/// Join and leave channels, list them, fetch blocks, submit config updates.
+/// Join and leave channels, list them, fetch and prune blocks, submit config updates.
 ///
 /// Talks to the admin listener of a node, as osnadmin does: https with --ca, --client-cert and --client-key, plain http
 /// without. Prints text, or with --json the node's own answer. If the node refuses, the exit status is 1, whatever the
@@ -43,29 +44,7 @@ pub(super) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Join a channel with its config block; with a connection file, on all its nodes that do not have it.
-    ///
-    /// Waits for nodes that are just starting.
-    #[command(
-        mut_arg("admin", as_osnadmin),
-        after_long_help = "Examples:
-  ordain channel join                  all nodes of ./connection.json, with the genesis block that it names
-  ordain channel join --block mychannel.block --admin localhost:7053"
-    )]
-    Join {
-        /// Block file, such as ordain genesis makes [default: the genesis block of the connection file].
-        #[arg(short, long, value_name = "FILE", alias = "config-block")]
-        block: Option<PathBuf>,
-        /// How long to wait for nodes on whose admin address nobody listens yet.
-        #[arg(long, value_name = "TIME", default_value = "20s", value_parser = super::genesis::duration)]
-        timeout: Duration,
-        /// The channel that the block should be of.
-        #[arg(long = "channelID", value_name = "CHANNEL", hide = true)]
-        #[arg(value_parser = |text: &str| ChannelId::parse(text))]
-        channel: Option<ChannelId>,
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
+    Join(join::Args),
     /// List the channels of a node: name, relation, status, height.
     ///
     /// With --json the list as the node gives it, which has only the names.
@@ -88,7 +67,7 @@ enum Action {
     /// On a raft or BFT channel the second line has the node's id there, the leader, the term or view, and the active members,
     /// with BFT also how many are needed. Members
     /// that do not answer, and anything that keeps the channel from ordering or the node from taking part, are listed
-    /// below.
+    /// below. So is which blocks are on the disk and in the archive, on a node that prunes or archives.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Example:
@@ -119,6 +98,7 @@ enum Action {
         #[command(flatten)]
         admin: AdminArgs,
     },
+    Prune(prune::Args),
     /// Fetch one block of a channel from a node.
     ///
     /// The block is written as the node has it, a serialized common.Block: ordain block and ordain config read it, and
@@ -182,33 +162,7 @@ fn as_osnadmin(admin: clap::Arg) -> clap::Arg {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         match self.action {
-            Action::Join {
-                block,
-                timeout,
-                channel,
-                admin,
-            } => {
-                let block = match block {
-                    Some(block) => block,
-                    None => admin.genesis()?.ok_or_else(join::no_block)?,
-                };
-                let content = join::check(read(&block)?, &block, channel.as_ref())?;
-                let json = admin.json;
-                join::wait_for_listeners(&admin.addresses()?, timeout).await;
-                let (mut joined, mut had) = (0, None);
-                for client in admin.clients().await? {
-                    match client.join(content.clone()).await {
-                        // Others may lack it: it was removed from them.
-                        Err(error @ AdminError::Refused { status: 405, .. }) => had = Some(error),
-                        answer => {
-                            print_info(&answer?, json)?;
-                            joined += 1;
-                        }
-                    }
-                }
-                had.filter(|_| joined == 0)
-                    .map_or(Ok(()), |error| Err(error.into()))
-            }
+            Action::Join(args) => args.run().await,
             Action::List { channel: None, admin } => list(admin).await,
             Action::List {
                 channel: Some(channel),
@@ -216,6 +170,7 @@ impl Args {
             } => info(&channel, admin).await,
             Action::Info { channel, admin } => info(&channel.id()?, admin).await,
             Action::Remove { channel, yes, admin } => remove(&channel.id()?, yes, admin).await,
+            Action::Prune(arguments) => arguments.run().await,
             Action::Fetch {
                 channel,
                 block,
@@ -334,9 +289,10 @@ fn print_info(info: &ChannelInfo, json: bool) -> Result<(), Failure> {
         .and_then(|consensus| consensus.trouble.as_ref());
     let missing = consensus.as_ref().and_then(missing_members);
     let missing = missing.as_ref().map(|missing| &missing.message);
+    let retention = Retention::of(info).map(prune::in_words).unwrap_or_default();
     let details = cluster.iter().chain(missing).chain(trouble).chain(reason);
     details
-        .into_iter()
+        .chain(&retention)
         .try_for_each(|what| output::line(format!("  {what}")))
 }
 

@@ -55,6 +55,14 @@ impl SendArgs {
         }
     }
 
+    /// Submits through Broadcast, with retries for up to `wait_max`.
+    pub(super) fn without_waiting(wait_max: Duration) -> Self {
+        Self {
+            no_wait: true,
+            ..Self::waiting(wait_max)
+        }
+    }
+
     /// Submits `update`, which is for config `sequence`, and waits for its block unless `--no-wait` is given.
     pub(super) async fn send(
         self,
@@ -64,7 +72,8 @@ impl SendArgs {
     ) -> Result<Option<OrderedUpdate>, Failure> {
         let first = session.config().await?.newest.next();
         let submit = async || {
-            let sealed = update.seal(&session.identity, rand::random(), SystemTime::now());
+            let sealed = update.try_seal(&session.identity, rand::random(), SystemTime::now());
+            let sealed = sealed.map_err(Failure::from)?;
             match &self.admin {
                 None => by_broadcast(session, sealed).await,
                 Some(address) => by_rest(session, address, sealed).await,

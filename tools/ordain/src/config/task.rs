@@ -87,7 +87,7 @@ impl ChangeArgs {
             eprintln!("nothing to change: the config already has these settings");
             return self.show.nothing(&current);
         };
-        signers::sign(&mut update, &identities(&self.sign_as, session, &current)?);
+        signers::sign(&mut update, &identities(&self.sign_as, session, &current)?)?;
         let mut report = Report::new(&current, &update)?;
         self.show.print(&report)?;
         if let Some(path) = &self.output {
@@ -155,8 +155,8 @@ pub(super) fn identities(
         .collect()
 }
 
-fn write(path: &Path, update: &UpdateEnvelope, session: &Session) -> Result<(), Failure> {
-    let sealed = update.seal(&session.identity, rand::random(), SystemTime::now());
+pub(super) fn write(path: &Path, update: &UpdateEnvelope, session: &Session) -> Result<(), Failure> {
+    let sealed = update.try_seal(&session.identity, rand::random(), SystemTime::now())?;
     file::write(path, &sealed)
 }
 

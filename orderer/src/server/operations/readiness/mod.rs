@@ -3,7 +3,7 @@
 //! A pure function of [`Facts`]. A *blocking* reason makes the node, or the channel, not ready; the others are warnings
 //! to act on before they block.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use configtx::consensus_metadata::BFT;
@@ -28,11 +28,14 @@ pub struct Facts {
     pub disks: Vec<Disk>,
     /// Why intake is refused for lack of space.
     pub no_room: Option<String>,
+    pub hsm_fault: Option<configtx::identity::SignError>,
     /// A file system with less free space causes a warning.
     pub free_bytes_min: u64,
     pub certificates: Vec<Certificate>,
     /// Remaining validity at which a certificate causes a warning.
     pub certificate_warning_time: Duration,
+    /// Certificate files with a key that is not in use yet.
+    pub new_keys: Vec<PathBuf>,
     /// Files and folders that cannot be read, with the reason.
     pub unreadable: Vec<String>,
     pub channels: Vec<ChannelFacts>,
@@ -138,8 +141,12 @@ pub enum Code {
     DiskFull,
     /// The disk will be full.
     DiskLow,
+    /// The HSM does not sign: blocks wait.
+    HsmFailing,
     CertificateExpired,
     CertificateExpires,
+    /// A certificate was renewed with a new key, which is not in use yet.
+    NewKey,
     /// A file or folder that the next start needs cannot be read.
     Unreadable,
     /// The disk does not answer.
@@ -156,6 +163,8 @@ pub enum Code {
     Behind,
     /// A block cannot be read, and is not replaced yet.
     DamagedBlock,
+    /// Blocks cannot be archived, or are not pruned for lack of another copy.
+    RetentionStalled,
     /// A consenter that only follows.
     NotTakingPart,
     /// There is no leader, though a majority may be up.
@@ -215,6 +224,12 @@ pub fn judge(facts: Facts) -> Report {
                 .no_room
                 .map(|reason| Reason::blocking(Code::DiskFull, reason)),
         )
+        .chain(facts.hsm_fault.map(|fault| {
+            Reason::blocking(
+                Code::HsmFailing,
+                format!("blocks wait and intake is paused, since {fault}"),
+            )
+        }))
         .chain(
             facts
                 .disks
@@ -222,6 +237,7 @@ pub fn judge(facts: Facts) -> Report {
                 .filter_map(|disk| low(disk, facts.free_bytes_min)),
         )
         .chain(certificates)
+        .chain(facts.new_keys.iter().map(PathBuf::as_path).map(new_key))
         .chain(unreadable)
         .collect();
     Report {
@@ -250,6 +266,15 @@ fn low(disk: &Disk, free_bytes_min: u64) -> Option<Reason> {
         );
         Reason::warning(Code::DiskLow, text)
     })
+}
+
+fn new_key(file: &Path) -> Reason {
+    let text = format!(
+        "{} has a new key. The node uses the old one until it is restarted; it then only follows the channels whose configs lack \
+         the new one; next: ordain config rotate",
+        file.display()
+    );
+    Reason::warning(Code::NewKey, text)
 }
 
 /// One reason for each certificate that has expired or will soon: listeners often share theirs.
@@ -334,6 +359,11 @@ fn judge_channel(facts: ChannelFacts) -> ChannelReport {
     );
     // It still orders, and serves all other blocks.
     reasons.extend(damaged.map(|text| Reason::warning(Code::DamagedBlock, text)));
+    let stalled = info
+        .retention
+        .as_ref()
+        .and_then(|retention| retention.trouble.as_ref());
+    reasons.extend(stalled.map(|text| Reason::warning(Code::RetentionStalled, text)));
     ChannelReport {
         info,
         behind,

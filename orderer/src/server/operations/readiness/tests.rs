@@ -14,6 +14,7 @@ fn info(relation: Relation, status: ChannelStatus) -> ChannelInfo {
         height: Height(7),
         consensus: None,
         reason: None,
+        retention: None,
     }
 }
 
@@ -236,9 +237,11 @@ fn node(stage: Stage) -> Facts {
         stage,
         disks: vec![disk(50 * GIB, 100 * GIB)],
         no_room: None,
+        hsm_fault: None,
         free_bytes_min: GIB,
         certificates: vec![certificate(100 * DAY_SECONDS)],
         certificate_warning_time: Duration::from_hours(7 * 24),
+        new_keys: Vec::new(),
         unreadable: Vec::new(),
         channels: Vec::new(),
     }
