@@ -6,9 +6,9 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use prost::encoding::{encode_varint, encoded_len_varint};
-use sha2::{Digest, Sha256};
 
 use crate::der::Reader;
+use crate::hash::Sha256;
 use crate::id::{BlockNumber, Height};
 use crate::wire::common::{
     Block, BlockData, BlockHeader, BlockMetadata, HeaderType, LastConfig, Metadata, MetadataSignature,
@@ -16,8 +16,7 @@ use crate::wire::common::{
 };
 use crate::{der, envelope};
 
-/// A SHA-256 hash.
-pub type Hash = [u8; 32];
+pub use crate::hash::Hash;
 
 /// How many metadata entries a block made by an orderer has.
 pub const METADATA_SLOTS: usize = 5;
@@ -51,14 +50,14 @@ pub fn read_header_bytes(bytes: &Bytes) -> Option<BlockHeader> {
 
 /// SHA-256 of [`header_bytes`]: what the next block names as its previous hash.
 pub fn header_hash(header: &BlockHeader) -> Hash {
-    Sha256::digest(header_bytes(header)).into()
+    Sha256::digest(header_bytes(header))
 }
 
 /// SHA-256 over all entries, joined with nothing between them.
 pub fn data_hash<'a>(entries: impl IntoIterator<Item = &'a [u8]>) -> Hash {
-    let mut hasher = Sha256::new();
+    let mut hasher = Sha256::default();
     entries.into_iter().for_each(|entry| hasher.update(entry));
-    hasher.finalize().into()
+    hasher.finalize()
 }
 
 /// The data hash of a block's entries as they stand.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use sha2::{Digest, Sha256};
+use crate::hash::Sha256;
 
 /// Longest channel name and config key, in bytes (`docs/spec/rules.md` §5).
 pub const NAME_BYTES_MAX: usize = 249;
@@ -143,10 +143,10 @@ pub struct TxId([u8; 32]);
 impl TxId {
     /// The id of an envelope with this signature header content.
     pub fn compute(nonce: &[u8], creator: &[u8]) -> Self {
-        let mut hasher = Sha256::new();
+        let mut hasher = Sha256::default();
         hasher.update(nonce);
         hasher.update(creator);
-        Self(hasher.finalize().into())
+        Self(hasher.finalize())
     }
 
     /// The id with these bytes, such as one that was kept.

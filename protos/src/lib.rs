@@ -7,6 +7,7 @@
 //! | [`id`] | [`ChannelId`], [`BlockNumber`], [`Height`], [`ConfigSeq`], [`ConsenterId`], [`TxId`] |
 //! | [`block`] | header bytes and hashes, data hash, metadata slots, [`SealedBlock`] |
 //! | [`block_file`] | blocks as a row of records: the reference's block files, our portable copies |
+//! | [`hash`] | SHA-256 |
 //! | [`der`] | the encoding of block headers, proposals, signatures and certificates |
 //! | [`envelope`] | [`Envelope`]: one block entry with its size; opening one into its headers |
 //!
@@ -21,6 +22,7 @@ pub mod block;
 pub mod block_file;
 pub mod der;
 pub mod envelope;
+pub mod hash;
 pub mod id;
 pub mod wire;
 

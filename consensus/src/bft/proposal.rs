@@ -15,15 +15,15 @@ use prost::Message;
 use protos::block::{self, Hash, IllFormed, METADATA_SLOTS, SLOT_LAST_CONFIG, SLOT_SIGNATURES};
 use protos::der::{self, OCTET_STRING, Reader, SEQUENCE};
 use protos::envelope::Opened;
+use protos::hash::Sha256;
 use protos::wire::common::{
     Block, BlockData, BlockHeader, BlockMetadata, HeaderType, LastConfig, Metadata, OrdererBlockMetadata,
 };
 use protos::wire::smartbftprotos::{Proposal, Signature, ViewMetadata};
 use protos::{BlockNumber, ConfigSeq};
-use sha2::{Digest, Sha256};
 
 use crate::bft::fields::canonical;
-use crate::bft::request::RequestId;
+use crate::bft::request::{ClientHashes, RequestId};
 use crate::bft::signature;
 
 /// An entry of `BlockData` whose payload and signature have one byte each.
@@ -187,14 +187,14 @@ fn check_requests(
         return Err(BadProposal::Count { found, max });
     }
     let mut requests = Vec::with_capacity(entries.len());
-    let mut seen = BTreeSet::new();
+    let (mut seen, mut clients) = (BTreeSet::new(), ClientHashes::default());
     let mut bytes = 0;
     for (index, entry) in entries.iter().enumerate() {
         let opened = Opened::open(entry.clone()).map_err(|_| BadProposal::Request { index })?;
         if opened.channel_header.r#type == HeaderType::Config as i32 && !is_config {
             return Err(BadProposal::ConfigAmongOthers { index });
         }
-        let request = RequestId::of_opened(&opened).ok_or(BadProposal::Request { index })?;
+        let request = RequestId::of_opened(&opened, &mut clients).ok_or(BadProposal::Request { index })?;
         if !seen.insert(request) {
             return Err(BadProposal::Twice { request });
         }
@@ -219,7 +219,7 @@ pub fn digest(proposal: &Proposal) -> String {
         .zip(fields)
         .map(|(head, field)| head.len() + field.len())
         .sum();
-    let mut hasher = Sha256::new();
+    let mut hasher = Sha256::default();
     hasher.update(der::head(SEQUENCE, octets + sequence.len()));
     for (head, field) in heads.iter().zip(fields) {
         hasher.update(head);

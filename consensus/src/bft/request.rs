@@ -1,5 +1,6 @@
 //! Requests: envelopes on their way into a block, and what tells them apart (`docs/spec/bft.md` §1.6).
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
@@ -7,8 +8,8 @@ use prost::Message;
 use protos::TxId;
 use protos::block::Hash;
 use protos::envelope::Opened;
+use protos::hash::Sha256;
 use protos::wire::common::{ConfigEnvelope, HeaderType};
-use sha2::{Digest, Sha256};
 
 use crate::chain::{Submission, SubmissionKind};
 
@@ -37,6 +38,19 @@ pub struct Request {
 #[error("headers of the envelope do not decode")]
 pub struct UnreadableRequest;
 
+/// Hashes each creator once, for the requests of one block.
+#[derive(Default)]
+pub(super) struct ClientHashes(BTreeMap<Bytes, Hash>);
+
+impl ClientHashes {
+    fn of(&mut self, creator: Bytes) -> Hash {
+        *self
+            .0
+            .entry(creator)
+            .or_insert_with_key(|creator| Sha256::digest(creator))
+    }
+}
+
 impl Request {
     pub fn new(submission: Submission) -> Result<Self, UnreadableRequest> {
         let id = RequestId::of(submission.envelope.entry()).ok_or(UnreadableRequest)?;
@@ -56,17 +70,17 @@ impl Request {
 impl RequestId {
     /// That of a block entry; none if its headers cannot be read.
     pub fn of(entry: &Bytes) -> Option<Self> {
-        Self::of_opened(&Opened::open(entry.clone()).ok()?)
+        Self::of_opened(&Opened::open(entry.clone()).ok()?, &mut ClientHashes::default())
     }
 
-    pub(super) fn of_opened(request: &Opened) -> Option<Self> {
+    pub(super) fn of_opened(request: &Opened, clients: &mut ClientHashes) -> Option<Self> {
         if request.channel_header.r#type == HeaderType::Config as i32 {
             return Self::of_config(request.data.clone());
         }
         let signer = request.signature_header().ok()?;
         Some(Self {
-            client: Sha256::digest(&signer.creator).into(),
             id: *TxId::compute(&signer.nonce, &signer.creator).as_bytes(),
+            client: clients.of(signer.creator),
         })
     }
 
@@ -76,7 +90,7 @@ impl RequestId {
         if opened.channel_header.r#type == HeaderType::ConfigUpdate as i32 {
             return Self::of_update(entry);
         }
-        Self::of_opened(&opened)
+        Self::of_opened(&opened, &mut ClientHashes::default())
     }
 
     fn of_config(envelope: Bytes) -> Option<Self> {
@@ -87,8 +101,8 @@ impl RequestId {
     fn of_update(update: &Bytes) -> Option<Self> {
         let signer = Opened::open(update.clone()).ok()?.signature_header().ok()?;
         Some(Self {
-            client: Sha256::digest(&signer.creator).into(),
-            id: Sha256::digest(update).into(),
+            client: Sha256::digest(&signer.creator),
+            id: Sha256::digest(update),
         })
     }
 }

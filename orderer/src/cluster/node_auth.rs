@@ -9,11 +9,11 @@ use bytes::Bytes;
 use configtx::identity::{HashFamily, SigningIdentity};
 use prost::Message as _;
 use protos::der::{OCTET_STRING, SEQUENCE, encode, encode_text, encode_unsigned};
+use protos::hash::Sha256;
 use protos::wire::orderer::cluster_node_service_step_request::Payload;
 use protos::wire::orderer::{ClusterNodeServiceStepRequest, NodeAuthRequest};
 use protos::{ChannelId, ConsenterId};
 use sdk::tls::TlsSession;
-use sha2::{Digest as _, Sha256};
 
 use super::directory::{CallerKey, Directory};
 use crate::codec;
@@ -82,13 +82,13 @@ pub(super) fn authenticate(
 
 /// What the keying material is made for, beside the session.
 fn exporter_context(request: &NodeAuthRequest) -> [u8; 32] {
-    let mut hash = Sha256::new();
+    let mut hash = Sha256::default();
     hash.update(request.version.to_string());
     hash.update(seconds(request));
     hash.update(request.from_id.to_string());
     hash.update(request.to_id.to_string());
     hash.update(&request.channel);
-    hash.finalize().into()
+    hash.finalize()
 }
 
 fn signed_bytes(request: &NodeAuthRequest) -> Vec<u8> {

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use protos::hash::Sha256;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::{self, PemObject as _};
-use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 /// The public key of a TLS certificate, with its algorithm. A renewed certificate with the same key is the same orderer

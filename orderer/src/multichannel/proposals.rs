@@ -20,8 +20,8 @@ use crate::processor::{ProcessError, Rules};
 const LOGGER: &str = "orderer.consensus.smartbft";
 const VERIFIER: &str = "orderer.consensus.smartbft.verifier";
 
-/// Entries that a thread checks at a time, in some 2 ms with P-256.
-const ENTRIES_PER_CHECK: usize = 16;
+/// Entries that a thread checks at a time, in a few milliseconds at most.
+const ENTRIES_PER_CHECK: usize = 32;
 
 /// The threads. They start with the first proposal. Their queue is bounded by the proposals that a chain has checked at a
 /// time.
@@ -115,16 +115,15 @@ impl NodeContext {
     fn check_normal(&self, rules: &Arc<Rules>, entries: Vec<Bytes>) -> BoxFuture<'static, Verdict> {
         let (rules, signatures) = (Arc::clone(rules), Arc::clone(&self.signatures));
         self.put(entries.len(), move || {
-            let mut checked = entries.iter().map(|entry| rules.check_entry(entry, &signatures));
-            let refused = checked.find(Result::is_err);
-            if let Some(Err(ProcessError::Denied { path, .. })) = &refused {
+            let verdict = rules.check_entries(&entries, &signatures);
+            if let Err(ProcessError::Denied { path, .. }) = &verdict {
                 tracing::debug!(
                     target: VERIFIER, channel = %rules.bundle().channel_id(),
                     "SigFilter evaluation failed: implicit policy evaluation failed - 0 sub-policies were satisfied, but \
                      this policy requires 1 of the 'Writers' sub-policies to be satisfied, policyName: {path}"
                 );
             }
-            refused.unwrap_or(Ok(()))
+            verdict
         })
     }
 

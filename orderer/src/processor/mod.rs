@@ -84,7 +84,7 @@ where
     let channel = &opened.channel_header.channel_id;
     let rules = rules_of(channel).ok_or(ProcessError::UnknownChannel)?;
     let prepared = rules.prepare(opened, now)?;
-    let verified = prepared.verify_once(|| prepared.signature().verify());
+    let verified = prepared.signature().verify();
     prepared.verdict(verified)
 }
 

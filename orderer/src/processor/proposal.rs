@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use configtx::config_block::ConfigBlock;
-use configtx::identity::BatchVerifier;
+use configtx::identity::{BatchVerifier, Identity};
 use configtx::policy::SignedData;
 use prost::Message as _;
 use protos::envelope::Opened;
@@ -20,27 +20,40 @@ impl Rules {
     /// Whether `signed` is by a consenter who may write blocks.
     pub fn is_signed_by_consenter(&self, signed: &SignedData<'_>, signatures: &BatchVerifier) -> bool {
         let identity = self.orderer_writers.signer(self.bundle(), signed.identity);
-        identity.is_ok_and(|identity| signatures.verify_alone(&identity.check(signed.data, signed.signature)))
+        identity.is_ok_and(|identity| {
+            signatures.verify_each(&[identity.check(signed.data, signed.signature)]) == [true]
+        })
     }
 
-    /// Checks a proposed entry that is no config. What was verified under this config is not verified again.
-    pub fn check_entry(&self, entry: &Bytes, signatures: &BatchVerifier) -> Result<(), ProcessError> {
-        self.verified.verify_once(entry, || {
-            let opened = super::open(entry.clone())?;
-            self.check_channel(&opened)?;
-            kind::check(&opened.channel_header)?;
-            size::check(
-                opened.envelope.size(),
-                self.bundle().orderer().batch_size.absolute_max_bytes,
-            )?;
-            let header = opened.signature_header().map_err(ProcessError::SignatureHeader)?;
-            let signer = self.writers.signer(self.bundle(), &header.creator)?;
-            if signatures.verify_alone(&signer.check(&opened.payload, &opened.signature)) {
-                Ok(())
-            } else {
-                Err(self.writers.bad_signature())
-            }
-        })
+    /// Checks proposed entries that are no config. A signature that was verified under this config is not verified again.
+    pub fn check_entries(&self, entries: &[Bytes], signatures: &BatchVerifier) -> Result<(), ProcessError> {
+        let opened = entries.iter().map(|entry| self.open_entry(entry));
+        let opened: Vec<_> = opened.collect::<Result<_, _>>()?;
+        let checks = opened
+            .iter()
+            .map(|(opened, signer)| signer.check(&opened.payload, &opened.signature));
+        let entries = entries.iter().map(AsRef::as_ref).zip(checks);
+        let verdicts = self
+            .verified
+            .verify_once(entries, |checks| signatures.verify_each(checks));
+        if verdicts.contains(&false) {
+            return Err(self.writers.bad_signature());
+        }
+        Ok(())
+    }
+
+    /// All checks of a proposed entry but that of its signature; returns its signer too.
+    fn open_entry(&self, entry: &Bytes) -> Result<(Opened, Arc<Identity>), ProcessError> {
+        let opened = super::open(entry.clone())?;
+        self.check_channel(&opened)?;
+        kind::check(&opened.channel_header)?;
+        size::check(
+            opened.envelope.size(),
+            self.bundle().orderer().batch_size.absolute_max_bytes,
+        )?;
+        let header = opened.signature_header().map_err(ProcessError::SignatureHeader)?;
+        let signer = self.writers.signer(self.bundle(), &header.creator)?;
+        Ok((opened, signer))
     }
 
     /// Checks the only entry of a proposed config block, by computing the config anew from the update in it.

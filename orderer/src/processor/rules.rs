@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use blockcutter::{BatchLimits, LimitsError};
 use configtx::Bundle;
-use configtx::identity::{Identity, SignatureCheck};
+use configtx::identity::{BatchVerifier, Identity, SignatureCheck};
 use consensus::{BatchConfig, SubmissionKind};
 use protos::envelope::Opened;
 use protos::{ConfigSeq, Envelope};
@@ -188,26 +188,47 @@ impl UnverifiedEnvelope {
         self.rules.writers_now().has_recent_bad_signatures()
     }
 
-    /// Whether its signature must be verified by itself: other consenters verify it too, and a batch may accept what they
-    /// refuse.
-    pub fn is_verified_alone(&self) -> bool {
+    /// Whether the signature of each is good.
+    pub fn verify_all(envelopes: &[&Self], signatures: &BatchVerifier) -> Vec<bool> {
+        let (bft, others): (Vec<&Self>, Vec<&Self>) =
+            envelopes.iter().partition(|envelope| envelope.is_bft());
+        let others: Vec<_> = others.into_iter().map(Self::signature).collect();
+        let mut others = signatures.verify(&others).into_iter();
+        let of_one_config = bft.chunk_by(|a, b| Arc::ptr_eq(&a.rules, &b.rules));
+        let mut bft = of_one_config.flat_map(|envelopes| Self::verify_for_bft(envelopes, signatures));
+        let verdict = |envelope: &&Self| {
+            if envelope.is_bft() {
+                bft.next()
+            } else {
+                others.next()
+            }
+        };
+        envelopes
+            .iter()
+            .map(verdict)
+            .map(Option::unwrap_or_default)
+            .collect()
+    }
+
+    /// Each by itself: other consenters verify it too, and a batch may accept what they refuse. What one of them has forwarded or
+    /// proposed before is not verified again.
+    fn verify_for_bft(envelopes: &[&Self], signatures: &BatchVerifier) -> Vec<bool> {
+        let Some(first) = envelopes.first() else {
+            return Vec::new();
+        };
+        let entries = envelopes
+            .iter()
+            .map(|unverified| (&unverified.opened.envelope.entry()[..], unverified.signature()));
+        let verify = |checks: &[SignatureCheck<'_>]| signatures.verify_each(checks);
+        first.rules.verified.verify_once(entries, verify)
+    }
+
+    fn is_bft(&self) -> bool {
         self.rules.bundle.orderer().is_bft()
     }
 
     pub fn signature(&self) -> SignatureCheck<'_> {
         self.signer.check(&self.opened.payload, &self.opened.signature)
-    }
-
-    /// Whether `verify` finds the signature good. On BFT channels it is not asked about an envelope that another consenter has
-    /// forwarded or proposed before.
-    pub fn verify_once(&self, verify: impl FnOnce() -> bool) -> bool {
-        // An update is no entry of a block.
-        if self.class == Class::ConfigUpdate || !self.is_verified_alone() {
-            return verify();
-        }
-        let verify = || if verify() { Ok(()) } else { Err(()) };
-        let entry = self.opened.envelope.entry();
-        self.rules.verified.verify_once(entry, verify).is_ok()
     }
 
     /// Ends the checks; `verified` tells whether [`signature`](Self::signature) is good.

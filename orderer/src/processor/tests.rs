@@ -94,29 +94,47 @@ fn a_checked_envelope_names_the_config_it_was_checked_against() {
     assert_eq!(*checked.envelope.entry(), received);
 }
 
-#[test]
-fn what_a_bft_consenter_took_is_not_verified_again_in_proposals() {
-    let rules = rules_of(&testing::bft_block(1, 0));
-    let (taken, new) = ["taken", "new"]
-        .map(|text| testing::message(&testing::bft_client(), "bft-four", text))
-        .into();
-    process_on(&rules, taken.clone()).unwrap();
-    let is_verified = |entry: &Bytes| rules.verified.verify_once(entry, || Err(())).is_ok();
-    assert!(is_verified(&taken) && !is_verified(&new));
-    rules.check_entry(&new, &BatchVerifier::default()).unwrap();
-    assert!(is_verified(&new));
+fn unverified(rules: &Arc<Rules>, received: &Bytes) -> UnverifiedEnvelope {
+    let opened = open(received.clone()).unwrap();
+    rules.prepare(opened, SystemTime::now()).unwrap()
+}
+
+fn with_bad_signature(received: &Bytes) -> Bytes {
+    let mut forged = received.to_vec();
+    *forged.last_mut().unwrap() ^= 1;
+    forged.into()
 }
 
 #[test]
-fn what_another_bft_consenter_proposed_is_not_verified_again_when_its_client_brings_it() {
-    let rules = rules_of(&testing::bft_block(1, 0));
-    let entry = testing::message(&testing::bft_client(), "bft-four", "proposed first");
-    let prepared = rules
-        .prepare(open(entry.clone()).unwrap(), SystemTime::now())
-        .unwrap();
-    assert!(!prepared.verify_once(|| false));
-    rules.check_entry(&entry, &BatchVerifier::default()).unwrap();
-    assert!(prepared.verify_once(|| false));
+fn a_bft_consenter_remembers_the_good_signatures_of_clients_and_of_proposals() {
+    let (rules, verifier) = (rules_of(&testing::bft_block(1, 0)), BatchVerifier::default());
+    let [taken, proposed] =
+        ["taken", "proposed"].map(|text| testing::message(&testing::bft_client(), "bft-four", text));
+    UnverifiedEnvelope::verify_all(&[&unverified(&rules, &taken)], &verifier);
+    assert!(rules.verified.knows(&taken) && !rules.verified.knows(&proposed));
+
+    let forged = with_bad_signature(&proposed);
+    let refused = rules.check_entries(&[taken, forged.clone(), proposed.clone()], &verifier);
+    assert!(matches!(refused, Err(ProcessError::Denied { .. })), "{refused:?}");
+    assert!(rules.verified.knows(&proposed) && !rules.verified.knows(&forged));
+}
+
+#[test]
+fn envelopes_of_bft_channels_and_of_others_each_get_their_own_verdict() {
+    let (bft, solo) = (
+        rules_of(&testing::bft_block(1, 0)),
+        rules_of(&Genesis::solo("ch").block()),
+    );
+    let for_bft = testing::message(&testing::bft_client(), "bft-four", "a");
+    let for_solo = testing::message(&testing::client(), "ch", "a");
+    let envelopes = [
+        unverified(&solo, &with_bad_signature(&for_solo)),
+        unverified(&bft, &for_bft),
+        unverified(&solo, &for_solo),
+        unverified(&bft, &with_bad_signature(&for_bft)),
+    ];
+    let verdicts = UnverifiedEnvelope::verify_all(&envelopes.each_ref(), &BatchVerifier::default());
+    assert_eq!(verdicts, [false, true, true, false]);
 }
 
 #[test]

@@ -1,56 +1,94 @@
-//! Remembers which entries were verified, so that what comes from a client and from other consenters is verified once.
+//! Remembers the entries whose signatures were verified, so that what comes from a client and from other consenters is verified once.
 
 use std::collections::HashSet;
+use std::fmt;
 
 use parking_lot::Mutex;
-use protos::block::Hash;
-use sha2::{Digest as _, Sha256};
+use siphasher::sip128::SipHasher24;
 
-/// At least the last so many are remembered, and at most twice as many: 3 MB. An entry is proposed soon after it was taken.
+/// At least the last so many are remembered, and at most twice as many: 2 MB. An entry is proposed soon after it was taken.
 const ENTRIES_MAX: usize = 32_768;
 
-/// Hashes of recent entries.
-#[derive(Debug, Default)]
-pub(super) struct VerifiedEntries(Mutex<Generations>);
+/// A MAC of an entry. Without the key nobody can make two entries with the same one, and it costs a fraction of SHA-256.
+type Tag = u128;
 
-#[derive(Debug, Default)]
+/// Tags of recent entries.
+pub(super) struct VerifiedEntries {
+    /// With a random key that never leaves the process.
+    hasher: SipHasher24,
+    generations: Mutex<Generations>,
+}
+
+#[derive(Default)]
 struct Generations {
-    young: HashSet<Hash>,
-    old: HashSet<Hash>,
+    young: HashSet<Tag>,
+    old: HashSet<Tag>,
+}
+
+impl Default for VerifiedEntries {
+    fn default() -> Self {
+        Self {
+            hasher: SipHasher24::new_with_key(&rand::random()),
+            generations: Mutex::default(),
+        }
+    }
+}
+
+impl fmt::Debug for VerifiedEntries {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("VerifiedEntries").finish_non_exhaustive()
+    }
 }
 
 impl VerifiedEntries {
-    /// Verifies an entry, unless that was done before.
-    pub(super) fn verify_once<E>(
+    /// Whether the signature of each entry is good. `verify` is asked about those that are not known to be, in their order.
+    pub(super) fn verify_once<'a, T>(
         &self,
-        entry: &[u8],
-        verify: impl FnOnce() -> Result<(), E>,
-    ) -> Result<(), E> {
-        let hash = hash(entry);
-        if self.contains(&hash) {
-            return Ok(());
+        entries: impl IntoIterator<Item = (&'a [u8], T)>,
+        verify: impl FnOnce(&[T]) -> Vec<bool>,
+    ) -> Vec<bool> {
+        let (mut verdicts, mut unknown, mut signatures) = (Vec::new(), Vec::new(), Vec::new());
+        for (place, (entry, signature)) in entries.into_iter().enumerate() {
+            let tag = self.tag(entry);
+            let is_known = self.contains(tag);
+            verdicts.push(is_known);
+            if !is_known {
+                unknown.push((place, tag));
+                signatures.push(signature);
+            }
         }
-        verify()?;
-        self.insert(hash);
-        Ok(())
+        for ((place, tag), is_good) in unknown.into_iter().zip(verify(&signatures)) {
+            if is_good {
+                verdicts[place] = true;
+                self.insert(tag);
+            }
+        }
+        verdicts
     }
 
-    fn contains(&self, hash: &Hash) -> bool {
-        let generations = self.0.lock();
-        generations.young.contains(hash) || generations.old.contains(hash)
+    fn tag(&self, entry: &[u8]) -> Tag {
+        self.hasher.hash(entry).as_u128()
     }
 
-    fn insert(&self, hash: Hash) {
-        let mut generations = self.0.lock();
+    fn contains(&self, tag: Tag) -> bool {
+        let generations = self.generations.lock();
+        generations.young.contains(&tag) || generations.old.contains(&tag)
+    }
+
+    fn insert(&self, tag: Tag) {
+        let mut generations = self.generations.lock();
         if generations.young.len() >= ENTRIES_MAX {
             generations.old = std::mem::take(&mut generations.young);
         }
-        generations.young.insert(hash);
+        generations.young.insert(tag);
     }
 }
 
-fn hash(entry: &[u8]) -> Hash {
-    Sha256::digest(entry).into()
+#[cfg(test)]
+impl VerifiedEntries {
+    pub(super) fn knows(&self, entry: &[u8]) -> bool {
+        self.contains(self.tag(entry))
+    }
 }
 
 #[cfg(test)]
@@ -60,19 +98,30 @@ mod tests {
     #[test]
     fn the_last_entries_are_remembered_and_old_ones_are_forgotten() {
         let verified = VerifiedEntries::default();
-        let entry = |number: usize| number.to_be_bytes();
-        let add = |number| verified.verify_once(&entry(number), || Ok::<_, ()>(()));
-        assert!((0..3 * ENTRIES_MAX).all(|number| add(number).is_ok()));
-        let is_known = |number| verified.verify_once(&entry(number), || Err(())).is_ok();
-        assert!((2 * ENTRIES_MAX..3 * ENTRIES_MAX).all(is_known));
-        assert!(!is_known(0));
+        let entries: Vec<_> = (0..3 * ENTRIES_MAX).map(usize::to_be_bytes).collect();
+        verified.verify_once(entries.iter().map(|entry| (&entry[..], true)), <[_]>::to_vec);
+        assert!(
+            entries[2 * ENTRIES_MAX..]
+                .iter()
+                .all(|entry| verified.knows(entry))
+        );
+        assert!(!verified.knows(&entries[0]));
     }
 
     #[test]
-    fn what_did_not_verify_is_verified_again() {
+    fn only_what_is_not_known_to_be_good_is_verified() {
         let verified = VerifiedEntries::default();
-        assert_eq!(verified.verify_once(b"entry", || Err("bad")), Err("bad"));
-        assert_eq!(verified.verify_once(b"entry", || Ok::<_, ()>(())), Ok(()));
-        assert_eq!(verified.verify_once(b"entry", || Err("asked again")), Ok(()));
+        let verify = |signed: [(&'static str, bool); 3]| {
+            let entries = signed.map(|(entry, is_good)| (entry.as_bytes(), is_good));
+            verified.verify_once(entries, <[_]>::to_vec)
+        };
+        assert_eq!(
+            verify([("a", false), ("b", true), ("c", false)]),
+            [false, true, false]
+        );
+        assert_eq!(
+            verify([("a", false), ("b", false), ("c", true)]),
+            [false, true, true]
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Verifies many signatures at once, for Broadcast only.
+//! Verifies many signatures at once.
 //!
 //! | signatures | are verified |
 //! |---|---|
@@ -12,21 +12,21 @@ use std::sync::{Arc, OnceLock};
 
 use ed25519_dalek::Signature;
 
-use super::ed25519_batch::{self, Claim};
-use super::p256_table::Table;
+use super::ed25519_batch;
+use super::p256_table::{self, Table};
 use super::{Curve, Kind, Pair, SignatureCheck};
 use crate::identity::recent::Recent;
 
-/// At least this number of recent keys keep their tables, and at most twice as many: 33 MB.
+/// At least this number of recent keys keep their tables, and at most twice as many: 90 MB.
 const KEYS_MAX: usize = 512;
 
-/// A table takes as long as five verifications save.
-const SIGNATURES_BEFORE_TABLE: u32 = 16;
+/// Making a table takes about as long as it saves on so many signatures.
+const SIGNATURES_BEFORE_TABLE: u32 = 24;
 
 /// Verifies many signatures at once, and remembers keys that sign often.
 ///
 /// Of several together it may accept a crafted Ed25519 signature that single verification refuses. So whatever nodes must
-/// agree on needs [`verify_alone`](Self::verify_alone).
+/// agree on needs [`verify_each`](Self::verify_each).
 pub struct BatchVerifier {
     /// ECDSA keys on P-256, by their points.
     keys: Recent<Arc<Key>>,
@@ -55,32 +55,31 @@ impl BatchVerifier {
         let claims: Vec<_> = checks.iter().map(ed25519_claim).collect();
         let batch: Vec<_> = claims.iter().flatten().copied().collect();
         let all_are_good = batch.len() > 1 && ed25519_batch::verify(&batch);
-        let verdict = |(claim, check): (&Option<_>, &SignatureCheck<'_>)| {
-            claim.is_some() && all_are_good || self.verify_alone(check)
-        };
-        claims.iter().zip(checks).map(verdict).collect()
+        let confirmed = claims.iter().zip(self.confirm_by_tables(checks));
+        let confirmed = confirmed.map(|(claim, by_table)| by_table || claim.is_some() && all_are_good);
+        verify_unconfirmed(checks, confirmed)
     }
 
-    /// Verifies one signature with the verdict of [`SignatureCheck::verify`], on which all nodes agree.
-    pub fn verify_alone(&self, check: &SignatureCheck<'_>) -> bool {
-        self.verifies_by_table(check) || check.verify()
+    /// The results of [`SignatureCheck::verify`], on which all nodes agree, in the order of `checks`.
+    pub fn verify_each(&self, checks: &[SignatureCheck<'_>]) -> Vec<bool> {
+        verify_unconfirmed(checks, self.confirm_by_tables(checks))
     }
 
     /// False: the library must verify it.
-    fn verifies_by_table(&self, check: &SignatureCheck<'_>) -> bool {
-        if !matches!(check.key.kind, Kind::Ecdsa(Curve::P256, _)) {
-            return false;
-        }
-        let key = self.key(&check.key.raw);
-        let Some(table) = key.table(&check.key.raw) else {
-            return false;
+    fn confirm_by_tables(&self, checks: &[SignatureCheck<'_>]) -> Vec<bool> {
+        let key = |check: &SignatureCheck<'_>| {
+            matches!(check.key.kind, Kind::Ecdsa(Curve::P256, _)).then(|| self.key(&check.key.raw))
         };
-        let pair = Pair::read(check.signature).filter(|pair| pair.is_low_s(Curve::P256));
-        let signature = pair.and_then(|pair| pair.to_fixed(Curve::P256));
-        let digest = check.hash.digest(check.message);
-        digest.is_some_and(|digest| {
-            signature.is_some_and(|signature| table.verifies(digest.as_ref(), &signature))
-        })
+        let keys: Vec<_> = checks.iter().map(key).collect();
+        let claims = checks.iter().zip(&keys).enumerate();
+        let (places, claims): (Vec<_>, Vec<_>) = claims
+            .filter_map(|(place, (check, key))| Some((place, p256_claim(check, key.as_ref()?)?)))
+            .unzip();
+        let mut confirmed = vec![false; checks.len()];
+        for (place, is_good) in places.into_iter().zip(p256_table::verify(&claims)) {
+            confirmed[place] = is_good;
+        }
+        confirmed
     }
 
     fn key(&self, point: &[u8]) -> Arc<Key> {
@@ -107,12 +106,27 @@ impl fmt::Debug for BatchVerifier {
     }
 }
 
+fn verify_unconfirmed(checks: &[SignatureCheck<'_>], confirmed: impl IntoIterator<Item = bool>) -> Vec<bool> {
+    let checks = checks.iter().zip(confirmed);
+    checks
+        .map(|(check, is_confirmed)| is_confirmed || check.verify())
+        .collect()
+}
+
+/// None for a key without a table yet, and for what cannot verify anyway.
+fn p256_claim<'a>(check: &SignatureCheck<'_>, key: &'a Key) -> Option<p256_table::Claim<'a>> {
+    let table = key.table(&check.key.raw)?;
+    let pair = Pair::read(check.signature).filter(|pair| pair.is_low_s(Curve::P256))?;
+    let digest = check.hash.digest(check.message)?;
+    p256_table::Claim::new(table, digest.as_ref(), &pair.to_fixed(Curve::P256)?)
+}
+
 /// None for another algorithm, and for what cannot verify anyway.
-fn ed25519_claim<'a>(check: &SignatureCheck<'a>) -> Option<Claim<'a>> {
+fn ed25519_claim<'a>(check: &SignatureCheck<'a>) -> Option<ed25519_batch::Claim<'a>> {
     let Kind::Ed25519(Some(key)) = &check.key.kind else {
         return None;
     };
-    Some(Claim {
+    Some(ed25519_batch::Claim {
         key,
         message: check.message,
         signature: Signature::from_slice(check.signature).ok()?,

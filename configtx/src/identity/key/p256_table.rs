@@ -1,118 +1,179 @@
-//! ECDSA on P-256 by a key that signs often.
+//! ECDSA on P-256 by keys that sign often.
 //!
-//! Three quarters of a verification are doublings of the key's point, the same ones each time. Where they are kept, a
-//! verification takes less than half as long.
+//! A signature holds if `r` is the x of `u·G + v·Q`, where `Q` is the key. A table has every signed digit's multiple of a
+//! point, for every place of a scalar. So the two products are a sum of 69 table entries, without any doubling.
 //!
-//! A number has 44 digits of 6 bits, each -31 to 32. The table has a row for every fourth digit, with that digit's
-//! multiples of the point; the columns between are reached by doubling the sum:
-//!
-//! ```text
-//! digit   0  1  2  3 | 4  5  6  7 | ... | 40 41 42 43
-//! row         0      |     1      |     |     10
-//! ```
+//! The entries are added in pairs, in affine coordinates. Each such addition divides, and all divisions of one round share one
+//! inversion (Montgomery's trick), across signatures too. Nothing else is shared: each signature has its own equation, and its
+//! result does not depend on the others.
 
-use std::array;
+use std::iter;
 use std::sync::LazyLock;
 
 use crrl::field::GFp256;
 use crrl::p256::{Point, Scalar};
 
-const DIGIT_BITS: u32 = 6;
-/// The highest digit.
-const MULTIPLES: usize = 1 << (DIGIT_BITS - 1);
-/// Digits from one row of the table to the next.
-const COLUMNS: usize = 4;
-const ROWS: usize = 11;
+/// Those of a scalar, and one for the carry of its highest digit.
+const SCALAR_BITS: usize = 257;
+/// 86 KiB for each key.
+const KEY_DIGIT_BITS: usize = 6;
+/// 832 KiB, once.
+const BASE_DIGIT_BITS: usize = 10;
 
-type Digits = [i16; ROWS * COLUMNS];
+static BASE: LazyLock<Table> = LazyLock::new(|| Table::of(Point::BASE, BASE_DIGIT_BITS));
 
-/// Of the point that all keys are multiples of.
-static BASE: LazyLock<Table> = LazyLock::new(|| Table::of(Point::BASE));
+/// A point other than the identity.
+#[derive(Clone, Copy)]
+struct AffinePoint {
+    x: GFp256,
+    y: GFp256,
+}
 
-/// Multiples of a point, 33 KiB.
-pub(super) struct Table(Vec<[Point; MULTIPLES]>);
+/// Multiples of a point.
+pub(super) struct Table {
+    digit_bits: usize,
+    /// For each place of a scalar, the multiples by 1 to `2^(digit_bits - 1)`.
+    multiples: Vec<AffinePoint>,
+}
 
 impl Table {
     /// Of a key, given as an uncompressed point. None if it is not on the curve.
     pub(super) fn new(key: &[u8]) -> Option<Self> {
-        Point::decode(key).map(Self::of)
+        let point = Point::decode(key).filter(|point| point.isneutral() == 0)?;
+        Some(Self::of(point, KEY_DIGIT_BITS))
     }
 
-    fn of(point: Point) -> Self {
-        let row = |first: &Point| {
-            let mut multiple = Point::NEUTRAL;
-            array::from_fn(|_| {
-                multiple += first;
-                multiple
-            })
+    fn of(point: Point, digit_bits: usize) -> Self {
+        let next_place = |unit: &Point| Some((0..digit_bits).fold(*unit, |point, _| point.double()));
+        let row = |unit: Point| iter::successors(Some(unit), move |multiple| Some(multiple + unit));
+        let multiples: Vec<_> = iter::successors(Some(point), next_place)
+            .take(SCALAR_BITS.div_ceil(digit_bits))
+            .flat_map(|unit| row(unit).take(1 << (digit_bits - 1)))
+            .map(Point::to_projective)
+            .collect();
+        let mut inverses: Vec<_> = multiples.iter().map(|(_, _, z)| *z).collect();
+        invert_all(&mut inverses);
+        let affine = |((x, y, _), inverse)| AffinePoint {
+            x: x * inverse,
+            y: y * inverse,
         };
-        let next = |first: &Point| Some(first.xdouble(DIGIT_BITS * 4));
-        Self(
-            std::iter::successors(Some(point), next)
-                .take(ROWS)
-                .map(|first| row(&first))
-                .collect(),
-        )
+        Self {
+            digit_bits,
+            multiples: multiples.into_iter().zip(inverses).map(affine).collect(),
+        }
     }
 
-    /// True if the signature, `r` and `s` of 32 bytes each, is good. False says that the library must be asked: of `r`
-    /// with two meanings, which no signer ever finds, only one is tried.
-    pub(super) fn verifies(&self, digest: &[u8], signature: &[u8]) -> bool {
+    /// The entries whose sum is the point times `scalar`.
+    fn terms(&self, scalar: Scalar) -> impl Iterator<Item = AffinePoint> {
+        let rows = self.multiples.chunks_exact(1 << (self.digit_bits - 1));
+        let digits = signed_digits(scalar, self.digit_bits);
+        rows.zip(digits).filter_map(|(row, digit)| {
+            let AffinePoint { x, y } = *row.get(digit.unsigned_abs().checked_sub(1)?)?;
+            let y = if digit < 0 { -y } else { y };
+            Some(AffinePoint { x, y })
+        })
+    }
+}
+
+/// A signature, with what is needed to verify it.
+pub(super) struct Claim<'a> {
+    table: &'a Table,
+    digest: Scalar,
+    r: Scalar,
+    s: Scalar,
+    /// `r` as a coordinate.
+    x: GFp256,
+}
+
+impl<'a> Claim<'a> {
+    /// `signature` is `r` and `s`, of 32 bytes each. None if one of them is zero, or not below the group's order.
+    pub(super) fn new(table: &'a Table, digest: &[u8], signature: &[u8]) -> Option<Self> {
         let (r, s) = signature.split_at(signature.len() / 2);
-        let (r, s) = (little_endian(r), little_endian(s));
-        let (Some(r_scalar), Some(s), Some(r)) = (Scalar::decode(&r), Scalar::decode(&s), GFp256::decode(&r))
-        else {
-            return false;
-        };
-        if r_scalar.iszero() != 0 || s.iszero() != 0 {
-            return false;
-        }
-        let inverse = Scalar::ONE / s;
-        let of_base = Scalar::decode_reduce(&little_endian(digest)) * inverse;
-        let sum = sum([(&*BASE, digits(of_base)), (self, digits(r_scalar * inverse))]);
-        let (x, _, z) = sum.to_projective();
-        sum.isneutral() == 0 && x.equals(r * z) != 0
-    }
-
-    fn add_column(&self, sum: &mut Point, digits: &Digits, column: usize) {
-        for (row, digits) in self.0.iter().zip(digits.chunks_exact(COLUMNS)) {
-            let digit = digits[column];
-            let Some(place) = usize::from(digit.unsigned_abs()).checked_sub(1) else {
-                continue;
-            };
-            if digit > 0 {
-                *sum += &row[place];
-            } else {
-                *sum -= &row[place];
-            }
-        }
+        let scalar = |number| Scalar::decode(&little_endian(number)).filter(|scalar| scalar.iszero() == 0);
+        Some(Self {
+            table,
+            digest: Scalar::decode_reduce(&little_endian(digest)),
+            r: scalar(r)?,
+            s: scalar(s)?,
+            x: GFp256::decode(&little_endian(r))?,
+        })
     }
 }
 
-/// Each table's point times its number, all added up.
-fn sum(products: [(&Table, Digits); 2]) -> Point {
-    let mut sum = Point::NEUTRAL;
-    for column in (0..COLUMNS).rev() {
-        for (table, digits) in &products {
-            table.add_column(&mut sum, digits, column);
-        }
-        if column > 0 {
-            sum.set_xdouble(DIGIT_BITS);
-        }
+/// True for each signature that is good. False says that the library must be asked: two cases that no honest signer ever meets
+/// are left to it, an x above the group's order and a sum of two points with the same x.
+pub(super) fn verify(claims: &[Claim<'_>]) -> Vec<bool> {
+    let mut inverses: Vec<_> = claims.iter().map(|claim| claim.s).collect();
+    Scalar::batch_invert(&mut inverses);
+    let terms = |(claim, inverse): (&Claim<'_>, Scalar)| {
+        let mut terms = Vec::with_capacity(SCALAR_BITS / BASE_DIGIT_BITS + SCALAR_BITS / KEY_DIGIT_BITS + 2);
+        terms.extend(BASE.terms(claim.digest * inverse));
+        terms.extend(claim.table.terms(claim.r * inverse));
+        terms
+    };
+    let mut sums: Vec<_> = claims.iter().zip(inverses).map(terms).collect();
+    while sums.iter().any(|terms| terms.len() > 1) {
+        add_pairs(&mut sums);
     }
-    sum
+    let holds = |(claim, sum): (&Claim<'_>, Vec<AffinePoint>)| {
+        sum.first().is_some_and(|point| point.x.equals(claim.x) != 0)
+    };
+    claims.iter().zip(sums).map(holds).collect()
 }
 
-fn digits(number: Scalar) -> Digits {
-    let mut bytes = [0; 34];
-    bytes[..32].copy_from_slice(&number.encode());
+/// Halves the number of terms of each sum. A sum with a pair of equal x loses all terms, since the chord rule does not apply.
+fn add_pairs(sums: &mut [Vec<AffinePoint>]) {
+    let mut inverses = Vec::with_capacity(sums.iter().map(|terms| terms.len() / 2).sum());
+    for terms in &mut *sums {
+        let before = inverses.len();
+        inverses.extend(terms.as_chunks().0.iter().map(|[a, b]| b.x - a.x));
+        if inverses[before..].iter().any(|run| run.iszero() != 0) {
+            inverses.truncate(before);
+            terms.clear();
+        }
+    }
+    invert_all(&mut inverses);
+    let mut rest = &inverses[..];
+    for terms in sums {
+        let (inverses, later) = rest.split_at(terms.len() / 2);
+        rest = later;
+        for (pair, inverse) in inverses.iter().enumerate() {
+            let (a, b) = (terms[2 * pair], terms[2 * pair + 1]);
+            let slope = (b.y - a.y) * inverse;
+            let x = slope.square() - a.x - b.x;
+            let y = slope * (a.x - x) - a.y;
+            terms[pair] = AffinePoint { x, y };
+        }
+        terms.drain(inverses.len()..2 * inverses.len());
+    }
+}
+
+/// None of them may be zero. That of `crrl` takes constant time, and inverts once for every 200.
+fn invert_all(numbers: &mut [GFp256]) {
+    let mut product = GFp256::ONE;
+    let mut products_before = Vec::with_capacity(numbers.len());
+    for number in &*numbers {
+        products_before.push(product);
+        product *= number;
+    }
+    let mut inverse = GFp256::ONE / product;
+    for (number, before) in numbers.iter_mut().zip(products_before).rev() {
+        (*number, inverse) = (inverse * before, inverse * *number);
+    }
+}
+
+/// From the lowest on, each above `-2^(bits - 1)` and at most `2^(bits - 1)`.
+fn signed_digits(scalar: Scalar, bits: usize) -> impl Iterator<Item = isize> {
+    let mut bytes = [0; 35];
+    bytes[..32].copy_from_slice(&scalar.encode());
     let mut carry = 0;
-    array::from_fn(|place| {
-        let bit = place * 6;
-        let window = u16::from_le_bytes([bytes[bit / 8], bytes[bit / 8 + 1]]) >> (bit % 8) & 63;
-        let digit = window.cast_signed() + carry;
-        carry = i16::from(digit > 32);
-        digit - 64 * carry
+    (0..SCALAR_BITS).step_by(bits).map(move |bit| {
+        let window = (0..3).fold(0, |window, byte| {
+            window | isize::from(bytes[bit / 8 + byte]) << (8 * byte)
+        });
+        let digit = (window >> (bit % 8) & ((1 << bits) - 1)) + carry;
+        carry = isize::from(digit > 1 << (bits - 1));
+        digit - (carry << bits)
     })
 }
 
@@ -123,4 +184,115 @@ fn little_endian(number: &[u8]) -> [u8; 32] {
         *to = *from;
     }
     turned
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::identity::ecdsa::{Curve, Pair};
+    use crate::identity::key::HashFamily;
+    use crate::identity::testing::ecdsa;
+
+    fn big_endian(number: [u8; 32]) -> [u8; 32] {
+        little_endian(&number)
+    }
+
+    fn confirms(table: &Table, digest: &[u8], signature: &[u8]) -> bool {
+        Claim::new(table, digest, signature).is_some_and(|claim| verify(&[claim]) == [true])
+    }
+
+    fn product(table: &Table, scalar: Scalar) -> Option<Point> {
+        let mut sums = [table.terms(scalar).collect::<Vec<_>>()];
+        while sums[0].len() > 1 {
+            add_pairs(&mut sums);
+        }
+        sums[0].first().and_then(|sum| Point::from_affine(sum.x, sum.y))
+    }
+
+    /// Digest and signature whose equation has the factors `u` and `v`, for the key that is the base point.
+    fn with_factors(u: Scalar, v: Scalar) -> ([u8; 32], Vec<u8>) {
+        let r = Scalar::decode_reduce(&Point::mulgen(&(u + v)).to_affine().0.encode32());
+        let s = r / v;
+        let signature = [r, s].map(|number| big_endian(number.encode())).concat();
+        (big_endian((u * s).encode()), signature)
+    }
+
+    #[test]
+    fn signatures_of_the_library_are_confirmed_and_spoiled_ones_beside_them_are_not() {
+        let keys = [ecdsa(Curve::P256), ecdsa(Curve::P256)];
+        let tables = [0, 1].map(|n| Table::new(keys[n].signer().public_key().as_bytes()).unwrap());
+        let claim = |n: usize| {
+            let message = n.to_be_bytes();
+            let signature = keys[n % 2].signer().sign(&message);
+            let mut signature = Pair::read(&signature).unwrap().to_fixed(Curve::P256).unwrap();
+            let mut digest = HashFamily::Sha2.digest(&message).unwrap().as_ref().to_vec();
+            let mut table = &tables[n % 2];
+            match n % 7 {
+                1 => signature[31] ^= 1,
+                2 => signature[63] ^= 1,
+                3 => digest[n % 32] ^= 1,
+                4 => table = &tables[1 - n % 2],
+                _ => {}
+            }
+            Claim::new(table, &digest, &signature).unwrap()
+        };
+        let claims: Vec<_> = (0..250).map(claim).collect();
+        let expected: Vec<_> = (0..250).map(|n| !(1..=4).contains(&(n % 7))).collect();
+        assert_eq!(verify(&claims), expected);
+        assert!(verify(&[]).is_empty());
+    }
+
+    #[test]
+    fn numbers_outside_the_group_make_no_claim_and_what_is_no_point_no_table() {
+        let table = Table::of(Point::BASE, KEY_DIGIT_BITS);
+        let (digest, good) = with_factors(Scalar::from_u32(5), Scalar::from_u32(7));
+        assert!(confirms(&table, &digest, &good));
+        for number in [&[0; 32][..], &[0xff; 32], Curve::P256.order()] {
+            for half in [0..32, 32..64] {
+                let mut wrong = good.clone();
+                wrong[half].copy_from_slice(number);
+                assert!(Claim::new(&table, &digest, &wrong).is_none(), "{wrong:?}");
+            }
+        }
+        for key in [&[4; 65][..], &[0], &[]] {
+            assert!(Table::new(key).is_none(), "{key:?}");
+        }
+    }
+
+    #[test]
+    fn a_sum_of_points_with_one_x_is_left_to_the_library_and_spoils_no_other() {
+        let table = Table::of(Point::BASE, KEY_DIGIT_BITS);
+        let five = Scalar::from_u32(5);
+        let signed = [
+            with_factors(five, five),
+            with_factors(five, Scalar::from_u32(7)),
+            with_factors(Scalar::ZERO, five),
+        ];
+        let claims = signed
+            .iter()
+            .map(|(digest, signature)| Claim::new(&table, digest, signature));
+        let claims: Vec<_> = claims.map(Option::unwrap).collect();
+        assert_eq!(verify(&claims), [false, true, true]);
+
+        // With `u = -v` the sum is the identity, which has no x.
+        let (_, signature) = with_factors(five, five);
+        let r = Scalar::decode(&little_endian(&signature[..32])).unwrap();
+        assert!(!confirms(&table, &big_endian((-r).encode()), &signature));
+    }
+
+    proptest! {
+        #[test]
+        fn the_entries_of_a_table_add_up_to_the_product(
+            bytes in proptest::array::uniform32(prop_oneof![Just(0), Just(0xff), Just(0x80), any::<u8>()]),
+        ) {
+            static KEY: LazyLock<Table> = LazyLock::new(|| Table::of(Point::BASE, KEY_DIGIT_BITS));
+            let scalar = Scalar::decode_reduce(&bytes);
+            prop_assume!(scalar.iszero() == 0);
+            for table in [&*BASE, &*KEY] {
+                prop_assert_ne!(product(table, scalar).unwrap().equals(Point::mulgen(&scalar)), 0);
+            }
+        }
+    }
 }

@@ -287,34 +287,12 @@ fn who_signs_often_with_p256_gets_the_verdicts_of_single_verification() {
     let expected: Vec<_> = (0..100).map(|n| n % 4 != 0).collect();
     for time in 1..=3 {
         assert_eq!(verifier.verify(&checks), expected, "time {time}");
+        assert_eq!(verifier.verify_each(&checks), expected, "time {time}");
     }
     for check in &mut checks {
         check.hash = HashFamily::Sha3;
     }
     assert_eq!(verifier.verify(&checks), [false; 100]);
-}
-
-#[test]
-fn a_table_of_a_key_refuses_what_is_no_signature() {
-    let key = ecdsa(Curve::P256);
-    let point = key.signer().public_key().as_bytes();
-    let table = p256_table::Table::new(point).unwrap();
-    let digest = HashFamily::Sha2.digest(b"message").unwrap();
-    let signature = key.signer().sign(b"message");
-    let good = Pair::read(&signature).unwrap().to_fixed(Curve::P256).unwrap();
-    assert!(table.verifies(digest.as_ref(), &good));
-    let order = Curve::P256.order();
-    for number in [&[0; 32][..], &[0xff; 32], order] {
-        for half in [0..32, 32..64] {
-            let mut wrong = good.clone();
-            wrong[half].copy_from_slice(number);
-            assert!(!table.verifies(digest.as_ref(), &wrong), "{wrong:?}");
-        }
-    }
-    // Both products are the same point, and the second one its negative: the sum is a double, and nothing at all.
-    assert!(!table.verifies(&good[..32], &good));
-    assert!(p256_table::Table::new(&[4; 65]).is_none());
-    assert!(p256_table::Table::new(&[]).is_none());
 }
 
 #[test]

@@ -13,6 +13,7 @@ use configtx::Bundle;
 use futures::future::{BoxFuture, FutureExt, ready};
 use prost::Message;
 use protos::block::{Hash, header_hash, is_config_block};
+use protos::hash::Sha256;
 use protos::wire::common::{
     Block, ChannelHeader, ConfigEnvelope, Envelope as WireEnvelope, Header, HeaderType, Orderers, Payload,
     SignatureHeader,
@@ -20,7 +21,6 @@ use protos::wire::common::{
 use protos::wire::orderer::ConsensusType;
 use protos::wire::orderer::smartbft::Options;
 use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope, Height};
-use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 use tokio::sync::watch;
 
@@ -336,8 +336,7 @@ impl Node {
 
 /// Whoever knows the certificate can sign: tests have no thieves.
 fn sign(certificate: &Bytes, message: &[u8]) -> Bytes {
-    let digest = Sha256::new_with_prefix(certificate).chain_update(message);
-    Bytes::copy_from_slice(&digest.finalize())
+    Bytes::copy_from_slice(&Sha256::digest([&certificate[..], message].concat()))
 }
 
 impl Revalidate for Support {

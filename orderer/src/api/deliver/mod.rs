@@ -37,8 +37,8 @@ use bytes::Bytes;
 use http::{Request, Response};
 use hyper::body::Body;
 use logging::limiter::ClientErrorLimiter;
+use protos::hash::Sha256;
 use protos::wire::common::Status as WireStatus;
-use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -102,7 +102,7 @@ impl Client {
     pub fn new(address: SocketAddr, tls_certificate: Option<&[u8]>) -> Self {
         Self {
             address,
-            tls_hash: tls_certificate.map(|der| Sha256::digest(der).into()),
+            tls_hash: tls_certificate.map(Sha256::digest),
         }
     }
 }

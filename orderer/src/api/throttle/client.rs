@@ -1,6 +1,6 @@
 //! Identifies clients and their organisations by the key identifiers in their TLS certificates.
 
-use sha2::{Digest as _, Sha256};
+use protos::hash::Sha256;
 use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate};
 
 use super::shares::Key;
@@ -30,8 +30,8 @@ impl Client {
             }
         }
         Some(Self {
-            key: Sha256::digest(subject).into(),
-            organisation: Sha256::digest(issuer).into(),
+            key: Sha256::digest(subject),
+            organisation: Sha256::digest(issuer),
         })
     }
 }

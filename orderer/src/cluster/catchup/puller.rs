@@ -156,10 +156,11 @@ impl Puller {
 
 /// Address and authorities: channels may have different ones for one address.
 fn key(endpoint: &Endpoint) -> String {
-    use sha2::{Digest as _, Sha256};
-    let authorities = endpoint.authorities.iter().fold(Sha256::new(), |hash, der| {
-        hash.chain_update(der.len().to_be_bytes()).chain_update(der)
-    });
+    let mut authorities = protos::hash::Sha256::default();
+    for der in &endpoint.authorities {
+        authorities.update(der.len().to_be_bytes());
+        authorities.update(der);
+    }
     format!("{} {:x?}", endpoint.address, &authorities.finalize()[..])
 }
 

@@ -77,19 +77,9 @@ fn verify(signatures: &BatchVerifier, batches: &[Batch]) -> Vec<bool> {
 }
 
 fn verify_together(signatures: &BatchVerifier, batches: &[Batch]) -> Vec<bool> {
-    let candidates = || batches.iter().flat_map(|batch| &batch.candidates);
-    let prepared = || candidates().map(|candidate| &candidate.prepared);
-    let together = prepared().filter(|prepared| !prepared.is_verified_alone());
-    let together: Vec<_> = together.map(UnverifiedEnvelope::signature).collect();
-    let mut together = signatures.verify(&together).into_iter();
-    let verdict = |prepared: &UnverifiedEnvelope| {
-        if prepared.is_verified_alone() {
-            prepared.verify_once(|| signatures.verify_alone(&prepared.signature()))
-        } else {
-            together.next().unwrap_or(false)
-        }
-    };
-    prepared().map(verdict).collect()
+    let candidates = batches.iter().flat_map(|batch| &batch.candidates);
+    let envelopes: Vec<_> = candidates.map(|candidate| &candidate.prepared).collect();
+    UnverifiedEnvelope::verify_all(&envelopes, signatures)
 }
 
 impl Manager {

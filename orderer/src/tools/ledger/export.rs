@@ -8,9 +8,9 @@ use std::time::Instant;
 
 use cli::Failure;
 use ledger::{Damage, Inspection};
+use protos::hash::Sha256;
 use protos::{BlockNumber, ChannelId, SealedBlock, block_file};
 use serde::Serialize;
-use sha2::{Digest as _, Sha256};
 
 use super::archived::ArchivedBlocks;
 use super::folder::{FolderArguments, speed};
@@ -188,7 +188,7 @@ fn copy<W: Write>(
     bar: &indicatif::ProgressBar,
 ) -> Result<(Exported, W), Failure> {
     let mut output = BufWriter::with_capacity(WRITE_BYTES, output);
-    let mut hasher = Sha256::new();
+    let mut hasher = Sha256::default();
     let mut previous: Option<SealedBlock> = None;
     let mut exported = Exported {
         channel: arguments.channel.to_string(),
