@@ -27,17 +27,22 @@ use std::time::Duration;
 
 use client::broadcast::Acknowledge;
 use client::load::LoadSpec;
-use tests::fixture::candidate::{Candidate, NO_TIME_MAX, Program, Terms};
+use tests::fixture::candidate::{Candidate, Figures, NO_TIME_MAX, Program, Terms};
 use tests::fixture::cpu;
 use tests::fixture::variables::{choice, number};
 
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// What is compared, with its unit.
-const COLUMNS: [(&str, &str); 3] = [("rate", "/s"), ("p50", " ms"), ("processor", " us")];
+/// Name, unit and value of a figure.
+type Column = (&'static str, &'static str, fn(&Figures) -> f64);
 
-/// One run: envelopes a second, median latency to the block, processor time of the nodes for each envelope.
-type Row = [f64; COLUMNS.len()];
+/// What is compared: envelopes a second, median latency to the block, processor time of nodes and load for each envelope.
+const COLUMNS: [Column; 4] = [
+    ("rate", "/s", |figures| figures.rate),
+    ("p50", " ms", |figures| figures.p50_ms),
+    ("processor", " us", |figures| figures.processor_us),
+    ("load", " us", |figures| figures.load_us),
+];
 
 struct Options {
     pairs: usize,
@@ -122,9 +127,9 @@ async fn compare(options: &Options, [a, b]: &[Program; 2]) {
         );
         pairs.push(rows);
     }
-    for (column, (name, unit)) in COLUMNS.iter().enumerate() {
-        let of_a: Vec<_> = pairs.iter().map(|[a, _]| a[column]).collect();
-        let ratios: Vec<_> = pairs.iter().map(|[a, b]| a[column] / b[column]).collect();
+    for (name, unit, value) in COLUMNS {
+        let of_a: Vec<_> = pairs.iter().map(|[a, _]| value(a)).collect();
+        let ratios: Vec<_> = pairs.iter().map(|[a, b]| value(a) / value(b)).collect();
         let lowest = ratios.iter().copied().fold(f64::INFINITY, f64::min);
         let highest = ratios.iter().copied().fold(0.0, f64::max);
         println!(
@@ -132,6 +137,14 @@ async fn compare(options: &Options, [a, b]: &[Program; 2]) {
             geometric_mean(&of_a),
             geometric_mean(&ratios)
         );
+    }
+    for (side, name) in ["A", "B"].iter().enumerate() {
+        let of_node = |node: usize| {
+            let times: Vec<_> = pairs.iter().map(|pair| pair[side].nodes_us[node]).collect();
+            geometric_mean(&times)
+        };
+        let nodes: Vec<_> = (0..options.terms.nodes).map(of_node).collect();
+        println!("processor of each node of {name}, the busiest first: {nodes:.1?} us");
     }
 }
 
@@ -141,7 +154,7 @@ fn geometric_mean(values: &[f64]) -> f64 {
 }
 
 /// Every other pair begins with the second candidate.
-async fn measure_pair(options: &Options, [a, b]: &[Candidate; 2], pair: usize) -> [Row; 2] {
+async fn measure_pair(options: &Options, [a, b]: &[Candidate; 2], pair: usize) -> [Figures; 2] {
     if pair.is_multiple_of(2) {
         let of_b = measure(options, b).await;
         return [measure(options, a).await, of_b];
@@ -149,15 +162,15 @@ async fn measure_pair(options: &Options, [a, b]: &[Candidate; 2], pair: usize) -
     [measure(options, a).await, measure(options, b).await]
 }
 
-async fn measure(options: &Options, candidate: &Candidate) -> Row {
-    let figures = candidate.measure(&options.load, NO_TIME_MAX).await;
-    [figures.rate, figures.p50_ms, figures.processor_us]
+async fn measure(options: &Options, candidate: &Candidate) -> Figures {
+    candidate.measure(&options.load, NO_TIME_MAX).await
 }
 
-fn line([a, b]: &[Row; 2]) -> String {
-    let figures = COLUMNS.iter().zip(a.iter().zip(b));
-    let columns =
-        figures.map(|((name, unit), (a, b))| format!("   {name} {a:.1} / {b:.1}{unit} = {:.3}", a / b));
+fn line([a, b]: &[Figures; 2]) -> String {
+    let columns = COLUMNS.iter().map(|(name, unit, value)| {
+        let (a, b) = (value(a), value(b));
+        format!("   {name} {a:.1} / {b:.1}{unit} = {:.3}", a / b)
+    });
     columns.collect::<Vec<_>>().concat()
 }
 

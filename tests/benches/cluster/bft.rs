@@ -1,24 +1,29 @@
 //! Four nodes with BFT beside four with Raft: envelopes a second, and the time of one at 30 % of that.
 //!
-//! A decision takes three one-way messages and four disk syncs, one after the other; the time of a sync is measured in the
-//! same folder.
+//! A decision takes three one-way messages, four disk syncs and the checks of its block, one after the other. These are
+//! measured beside it, on nodes at rest.
 
-use std::io::Write as _;
+use std::sync::Arc;
 use std::time::Instant;
 
 use client::broadcast::Acknowledge;
 use client::crypto::KeyType;
-use client::genesis::BatchSpec;
-use client::load::{self, LoadReport, LoadSpec, Progress};
+use client::genesis::{BatchSpec, ConsensusKind};
+use client::load::{LoadReport, LoadSpec};
+use configtx::Bundle;
+use configtx::identity::BatchVerifier;
+use consensus::bft::proposal::{self, Expected};
+use orderer::processor::Rules;
+use protos::{BlockNumber, ConfigSeq};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::variables::number;
 
+use super::probes::{PAYLOAD_BYTES, load, one_at_a_time, sync_ms};
 use super::{quantile, row};
 
 const NODES: usize = 4;
-const PAYLOAD_BYTES: usize = 1024;
 const BLOCK_ENVELOPES: u32 = 500;
-const SYNCS: usize = 200;
+const CHECKED_BLOCKS: usize = 21;
 
 pub(crate) async fn run() {
     let rounds: usize = number("ORDAIN_BENCH_ROUNDS", 3);
@@ -54,54 +59,75 @@ fn specs() -> [ClusterSpec; 2] {
 async fn measure(spec: &ClusterSpec) -> f64 {
     let cluster = Cluster::start(spec).await;
     let envelopes = number("ORDAIN_BENCH_ENVELOPES", 60_000);
-    let full = load(&cluster, envelopes, None).await;
+    let committed = |envelopes, rate| {
+        load(&cluster, move |spec| LoadSpec {
+            envelopes,
+            rate,
+            acknowledge: Some(Acknowledge::Committed),
+            ..spec
+        })
+    };
+    let full = committed(envelopes, None).await;
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         reason = "some thousands a second"
     )]
     let rate = (full.throughput * 0.3) as u32;
-    let light = load(&cluster, envelopes / 6, Some(rate)).await;
+    let light = committed(envelopes / 6, Some(rate)).await;
     row(
         &format!(
             "{NODES} nodes with {:?}, {rate} envelopes a second",
             spec.consensus
         ),
         &format!(
-            "latency {:.1} ms at the median, {:.1} ms at p99; a sync takes {:.2} ms",
-            light.acknowledgement.p50_ms,
-            light.acknowledgement.p99_ms,
-            sync_ms(&cluster)
+            "latency {:.1} ms at the median, {:.1} ms at p99",
+            light.acknowledgement.p50_ms, light.acknowledgement.p99_ms,
         ),
     );
+    if spec.consensus == ConsensusKind::Bft {
+        tell_parts(&cluster, &light).await;
+    }
     full.throughput
 }
 
-async fn load(cluster: &Cluster, envelopes: usize, rate: Option<u32>) -> LoadReport {
-    let leader = cluster.leader().await;
-    let spec = LoadSpec {
-        envelopes,
-        payload_bytes: PAYLOAD_BYTES,
-        acknowledge: Some(Acknowledge::Committed),
-        rate,
-        ..LoadSpec::new(vec![cluster.target(leader)], vec![cluster.signer()])
-    };
-    let report = load::run(&spec, &Progress::default().into())
-        .await
-        .expect("a load that runs");
-    assert!(report.ok, "{report}");
-    report
+async fn tell_parts(cluster: &Cluster, light: &LoadReport) {
+    let entries = usize::try_from(light.delivered / light.blocks).expect("one block");
+    let message = one_at_a_time(cluster, Acknowledge::Accepted).await / 2.0;
+    let (sync, checks) = (sync_ms(cluster), checks_ms(cluster, entries));
+    row(
+        &format!("the parts of a decision about {entries} envelopes, without the batch interval"),
+        &format!(
+            "3 messages of {message:.2} ms + 4 syncs of {sync:.2} ms + checks of {checks:.2} ms = {:.1} ms",
+            3.0 * message + 4.0 * sync + checks
+        ),
+    );
 }
 
-/// The median time in milliseconds to append a little to a file of the nodes' disk and sync it.
-fn sync_ms(cluster: &Cluster) -> f64 {
-    let mut file = std::fs::File::create(cluster.folder().join("synced")).expect("a file");
-    let mut times = Vec::with_capacity(SYNCS);
-    for _ in 0..SYNCS {
+/// The median time in milliseconds that one thread takes to check a proposal of so many new envelopes.
+fn checks_ms(cluster: &Cluster, entries: usize) -> f64 {
+    let bundle = Bundle::from_block(cluster.genesis()).expect("a config");
+    let rules = Rules::new(Arc::new(bundle), false).expect("batch limits");
+    let (signer, signatures) = (cluster.signer(), BatchVerifier::default());
+    let expected = Expected {
+        number: BlockNumber(1),
+        previous_hash: [0; 32],
+        last_config: BlockNumber::GENESIS,
+        config_seq: ConfigSeq(0),
+        metadata: protos::wire::smartbftprotos::ViewMetadata::default(),
+        count_max: usize::MAX,
+        bytes_max: usize::MAX,
+    };
+    let check = |_| {
+        let envelope = |_| signer.transaction(vec![7; PAYLOAD_BYTES].into()).bytes;
+        let proposed = proposal::build(&expected, (0..entries).map(envelope).collect());
         let began = Instant::now();
-        file.write_all(&[7; 4096]).expect("room on the disk");
-        file.sync_data().expect("a sync");
-        times.push(began.elapsed().as_secs_f64() * 1e3);
-    }
-    quantile(&mut times, 0.5)
+        let checked = proposal::check(&proposed, &expected).expect("a good proposal");
+        rules
+            .check_entries(&checked.entries, &signatures)
+            .expect("good entries");
+        std::hint::black_box(proposal::digest(&proposed));
+        began.elapsed().as_secs_f64() * 1e3
+    };
+    quantile(&mut (0..CHECKED_BLOCKS).map(check).collect::<Vec<_>>(), 0.5)
 }

@@ -7,6 +7,7 @@
 //! | `start` | from the start of the process to the first accepted envelope: 10,000 blocks, 500 channels |
 //! | `idle` | resident memory, threads, sockets, and use of a core at rest, with 1 and with 500 channels |
 //! | `throughput` | envelopes a second through the leader and through a follower |
+//! | `lone` | the time of one envelope on an idle channel, with `CutWhenIdle` and without |
 //! | `bft` | four nodes with BFT beside four with Raft |
 //!
 //! | variable | default | says |
@@ -24,7 +25,9 @@
 mod bft;
 mod catch_up;
 mod failover;
+mod lone;
 mod many;
+mod probes;
 mod throughput;
 
 use std::future::Future;
@@ -34,12 +37,13 @@ use tests::fixture::cpu;
 
 type Part = (&'static str, fn() -> Pin<Box<dyn Future<Output = ()>>>);
 
-const PARTS: [Part; 6] = [
+const PARTS: [Part; 7] = [
     ("failover", || Box::pin(failover::run())),
     ("catch_up", || Box::pin(catch_up::run())),
     ("start", || Box::pin(many::start())),
     ("idle", || Box::pin(many::idle())),
     ("throughput", || Box::pin(throughput::run())),
+    ("lone", || Box::pin(lone::run())),
     ("bft", || Box::pin(bft::run())),
 ];
 

@@ -1,0 +1,52 @@
+//! Loads and times that several parts measure.
+
+use std::io::Write as _;
+use std::time::Instant;
+
+use client::broadcast::Acknowledge;
+use client::load::{self, LoadReport, LoadSpec, Progress};
+use tests::fixture::cluster::Cluster;
+
+use super::quantile;
+
+pub(crate) const PAYLOAD_BYTES: usize = 1024;
+const SAMPLES: usize = 200;
+
+/// Runs a load at the leader.
+pub(crate) async fn load(cluster: &Cluster, change: impl FnOnce(LoadSpec) -> LoadSpec) -> LoadReport {
+    let leader = cluster.leader().await;
+    let spec = change(LoadSpec {
+        payload_bytes: PAYLOAD_BYTES,
+        ..LoadSpec::new(vec![cluster.target(leader)], vec![cluster.signer()])
+    });
+    let report = load::run(&spec, &Progress::default().into())
+        .await
+        .expect("a load that runs");
+    assert!(report.ok, "{report}");
+    report
+}
+
+/// The median time in milliseconds to the answer, where each envelope is sent once the one before is answered.
+pub(crate) async fn one_at_a_time(cluster: &Cluster, level: Acknowledge) -> f64 {
+    let alone = |spec| LoadSpec {
+        envelopes: SAMPLES,
+        streams: 1,
+        in_flight_max: 1,
+        acknowledge: Some(level),
+        ..spec
+    };
+    load(cluster, alone).await.acknowledgement.p50_ms
+}
+
+/// The median time in milliseconds to append a little to a file of the nodes' disk and sync it.
+pub(crate) fn sync_ms(cluster: &Cluster) -> f64 {
+    let mut file = std::fs::File::create(cluster.folder().join("synced")).expect("a file");
+    let mut times = Vec::with_capacity(SAMPLES);
+    for _ in 0..SAMPLES {
+        let began = Instant::now();
+        file.write_all(&[7; 4096]).expect("room on the disk");
+        file.sync_data().expect("a sync");
+        times.push(began.elapsed().as_secs_f64() * 1e3);
+    }
+    quantile(&mut times, 0.5)
+}
