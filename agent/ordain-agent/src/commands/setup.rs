@@ -127,6 +127,7 @@ impl Args {
                 msp_id,
             } => {
                 let connection = ConnectionFile::read(&connection)?;
+                check_channel(&agent.channel(), &connection.channel)?;
                 let mut identity = connection.identity.clone();
                 identity.msp = msp.unwrap_or(identity.msp);
                 identity.msp_id = msp_id.unwrap_or(identity.msp_id);
@@ -206,6 +207,17 @@ fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> R
     fs::write(file, signed).map_err(|error| Failure::file(file, &error))?;
     let count = setup.signatures.len() + 1;
     output::line(format_args!("{}: signatures: {count}", file.display()))
+}
+
+/// The connection file decides which channel a signature is for.
+fn check_channel(asked: &str, found: &str) -> Result<(), Failure> {
+    if asked.is_empty() || asked == found {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "the connection file is that of channel {found}, not of {asked}"
+    ))
+    .hint(format!("name the connection file of {asked} with -c")))
 }
 
 /// A signature is valid for one channel, which its genesis block identifies.
@@ -305,6 +317,12 @@ mod tests {
         let text = make(found, 0, rules);
         let signed = setup_file::parse(Path::new("setup.yaml"), &text).unwrap();
         (text, Setup::decode(signed.body).unwrap())
+    }
+
+    #[test]
+    fn nothing_is_signed_for_another_channel_than_the_one_that_is_named() {
+        assert!(check_channel("", "shop").is_ok() && check_channel("shop", "shop").is_ok());
+        assert!(check_channel("bank", "shop").is_err());
     }
 
     #[test]
