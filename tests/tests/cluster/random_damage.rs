@@ -6,6 +6,7 @@
 
 use std::fs;
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,6 +22,9 @@ use tests::fixture::variables::number;
 use tests::oracle::Oracle;
 
 const DAMAGES: usize = 10;
+
+/// Each round compares whole chains, which grow with every round.
+const DAMAGES_OF_A_CLUSTER_MAX: usize = 20;
 
 /// How long a member gets to mend itself before its advice is followed.
 const SELF_REPAIR_TIME: Duration = Duration::from_secs(5);
@@ -65,12 +69,20 @@ pub(crate) async fn other_damaged_files_are_mended_or_named_with_a_step_that_wor
 
 async fn damage_files(seed: u64, chosen: fn(&Path) -> bool) {
     let mut random = StdRng::seed_from_u64(number("ORDAIN_SEED", 0) << 8 | seed);
+    let damages = number("ORDAIN_DAMAGES", DAMAGES);
+    for first in (0..damages).step_by(DAMAGES_OF_A_CLUSTER_MAX) {
+        let rounds = first..damages.min(first + DAMAGES_OF_A_CLUSTER_MAX);
+        damage_cluster(&mut random, rounds, chosen).await;
+    }
+}
+
+async fn damage_cluster(random: &mut StdRng, rounds: Range<usize>, chosen: fn(&Path) -> bool) {
     let oracle = oracle();
     let mut spec = ClusterSpec::of(3);
     spec.options.snapshot_interval_size = 64 << 10;
     let mut cluster = Cluster::start(&spec).await;
     let old = cluster.folder().join("old");
-    for round in 0..number("ORDAIN_DAMAGES", DAMAGES) {
+    for round in rounds {
         let member = random.random_range(0..3);
         let others: Vec<usize> = (0..3).filter(|other| *other != member).collect();
         let load = Load::start(&cluster, &others, &oracle, LoadSpec::default());
@@ -78,12 +90,12 @@ async fn damage_files(seed: u64, chosen: fn(&Path) -> bool) {
         cluster.members[member].node.kill();
         let folder = cluster.members[member].folder().to_owned();
         let files = written_files(&folder, chosen);
-        let file = files.choose(&mut random).expect("a file");
-        let damage = *ALL.choose(&mut random).expect("a damage");
+        let file = files.choose(random).expect("a file");
+        let damage = *ALL.choose(random).expect("a damage");
         eprintln!("round {round}: member {member}, {}: {damage:?}", file.display());
         let other = cluster.members[others[0]].folder().join(file);
         apply(
-            &mut random,
+            random,
             damage,
             &folder.join(file),
             &old.join(member.to_string()).join(file),

@@ -133,23 +133,34 @@ fn whoever_redeems_is_paid_although_voters_leave() {
     assert_quiet(redemptions::run, 0..30);
 }
 
-/// A test of many more episodes for each kind, for a change of the rules.
+/// A test of many more episodes for each kind, for a change of the rules: 100,000 in all.
 macro_rules! many_more {
-    ($($kind:ident)*) => {
+    ($($kind:ident: $episodes:literal,)*) => {
         mod many_more {
             use super::assert_quiet;
             $(
                 #[test]
                 #[ignore = "takes minutes; run `cargo episodes`"]
                 fn $kind() {
-                    assert_quiet(super::$kind::run, 1_000_000..1_002_000);
+                    assert_quiet(super::$kind::run, 1_000_000..1_000_000 + $episodes);
                 }
             )*
         }
     };
 }
 
-many_more!(polls deposits redemptions payments families routes clock relays leaves);
+// About the shares of the plain run.
+many_more! {
+    payments: 25_000,
+    families: 14_000,
+    routes: 12_000,
+    clock: 10_000,
+    relays: 6_000,
+    leaves: 20_000,
+    polls: 7_000,
+    deposits: 4_000,
+    redemptions: 2_000,
+}
 
 #[test]
 #[ignore = "takes minutes: one episode in a thousand notices it; run `cargo episodes`"]
