@@ -35,7 +35,7 @@
 //! | `failover` | `ordain` with a connection file whose first node is down, or dies |
 //! | `sdk` | an application written with the crate `sdk`, on nodes that are killed |
 //!
-//! Links that are cut or slow are cases of the suite `root`.
+//! Three long cases run only where a word chooses them, such as `10_000` or `500`. Links that are cut or slow are cases of the suite `root`.
 
 mod behind;
 mod bft;
@@ -69,6 +69,7 @@ mod wiped;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use libtest_mimic::Arguments;
 use tests::cases;
 use tests::fixture::candidate::Program;
 use tests::fixture::cases::Suite;
@@ -92,18 +93,21 @@ fn main() -> ExitCode {
         bft_fabric::a_stopped_channel_of_fabrics_goes_on_with_our_nodes,
     ];
     let with_fabric = with_fabric.map(|case| case.only_if(Program::other().is_some()));
-    let cases = cases![
+    let long = cases![
         behind::a_late_joiner_10_000_blocks_behind_catches_up,
+        bft::a_bft_member_10_000_blocks_behind_catches_up,
+        many::three_nodes_order_500_channels_with_bounded_threads_sockets_and_memory,
+    ];
+    let long = long.map(|case| case.only_if(Arguments::from_args().filter.is_some()));
+    let cases = cases![
         bft::a_leader_killed_twenty_times_under_load_loses_nothing_committed,
         bft::certificates_of_all_members_are_renewed_one_by_one_under_load,
-        bft::a_bft_member_10_000_blocks_behind_catches_up,
         bft::one_member_that_sends_forged_messages_stops_nobody,
         bft::four_that_are_killed_together_come_back,
         bft::a_stopped_leader_is_replaced_and_follows_when_it_goes_on,
         bft_clients::clients_need_a_quorum_and_no_member_in_particular,
         bft_clients::a_config_update_that_all_members_get_is_no_mistake_until_one_gets_it_again,
         many::one_node_orders_500_channels_with_bounded_threads_sockets_and_memory,
-        many::three_nodes_order_500_channels_with_bounded_threads_sockets_and_memory,
         membership::certificates_of_all_nodes_are_rotated_one_by_one_under_load,
         membership::nodes_are_added_and_removed_one_after_another_under_load,
         faults::a_killed_leader_is_replaced_among_three,
@@ -212,5 +216,5 @@ fn main() -> ExitCode {
         failover::a_submission_to_a_node_that_does_not_answer_ends_when_it_should,
         sdk::each_submission_is_in_one_block_and_followed_once_while_nodes_are_killed,
     ];
-    suite.run(&[&cases[..], &with_fabric].concat())
+    suite.run(&[&long[..], &cases, &with_fabric].concat())
 }
