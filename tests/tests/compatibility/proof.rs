@@ -12,7 +12,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Folders without sources of ours.
-const SKIPPED: [&str; 4] = ["target", "node_modules", ".git", "vectors"];
+const SKIPPED: [&str; 5] = ["target", "node_modules", ".venv", ".git", "vectors"];
 
 pub(crate) struct Tests {
     /// Relative to the workspace, with `/`, and the content.
