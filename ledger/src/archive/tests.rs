@@ -375,7 +375,7 @@ fn nothing_that_was_to_be_kept_is_missing_after_crashes_and_lost_archives() {
 }
 
 #[test]
-#[ignore = "takes a minute"]
+#[ignore = "takes a minute; run `cargo test -p ledger --lib 5000_seeds -- --ignored`"]
 fn nothing_is_missing_in_5000_seeds() {
     live(5_000);
 }

@@ -36,7 +36,7 @@ fn a_slow_clock_or_a_leaked_permit_costs_nothing_and_a_stall_one_unanswered_exch
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes; run `cargo test -p payments --lib many_more_episodes -- --ignored`"]
 fn many_more_episodes() {
     for world in WORLDS {
         assert_eq!(broken(world, None, 1000..4000), None);
