@@ -6,6 +6,7 @@ use protos::ConsenterId;
 use protos::wire::etcdraft::{ClusterMetadata, TakenPart};
 
 use super::apply::BACKLOG_MAX;
+use super::resume::with_remedy;
 use super::{Action, Notice, RaftCore, RunState, StepContext, VotingStatus};
 use crate::raft::wire::{self, Incoming, MessageClass, Refusal};
 use crate::transport::ClusterMessage;
@@ -84,10 +85,11 @@ impl RaftCore {
                     self.node.step(incoming);
                 }
             }
-            Err(Refusal::Lost { commit, last }) => self.lose(
-                format!("the leader presumes entry {commit} of the log, the last one here is {last}"),
-                ctx,
-            ),
+            Err(Refusal::Lost { commit, last }) => {
+                let cause =
+                    format!("the leader presumes entry {commit} of the log, the last one here is {last}");
+                self.lose(with_remedy(&cause), ctx);
+            }
             // Ids are never reused, so a higher one is newer than ours.
             Err(Refusal::WrongAddressee { to, own }) if to > own => {
                 ctx.notice(Notice::AddressedAs(to));

@@ -12,7 +12,7 @@
 //! Until then it sends no messages (ADR 019).
 
 use super::open::InitialState;
-use super::resume::resume;
+use super::resume::{resume, with_remedy};
 use super::seen_members::SeenMembers;
 use super::voting::VotingStatus;
 use super::{Action, Notice, RaftCore, StepContext};
@@ -100,7 +100,7 @@ impl RaftCore {
         }
         match resume(&start, &identity, &self.setup.raft) {
             Ok(initial) => self.resume_log(initial, &start, ctx),
-            Err(error) => self.lose(error.to_string(), ctx),
+            Err(error) => self.lose(with_remedy(&error.to_string()), ctx),
         }
     }
 

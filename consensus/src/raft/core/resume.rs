@@ -35,7 +35,7 @@ pub(super) fn resume(
     let (base, entries) = match layout(log) {
         Ok(layout) => layout,
         Err(reason) => {
-            initial.lost = Some(reason);
+            initial.lost = Some(with_remedy(&reason));
             return Ok(initial);
         }
     };
@@ -153,7 +153,7 @@ fn number_at(entries: &[LogEntry], otherwise: u64) -> u64 {
 pub(in crate::raft) fn find_loss(log: &LogState, identity: &Identity, tip: &Tip) -> Option<String> {
     let (base, entries) = match layout(log) {
         Ok(layout) => layout,
-        Err(reason) => return Some(reason),
+        Err(reason) => return Some(with_remedy(&reason)),
     };
     let last = base.index + entries.len() as u64;
     loss(log, identity, tip, (base, last, applied(log).0), &entries)
@@ -166,10 +166,12 @@ fn loss(
     bounds: (LogPosition, u64, u64),
     entries: &[LogEntry],
 ) -> Option<String> {
-    let reason = missing_part(log, identity, tip, bounds, entries)?;
-    Some(format!(
-        "{reason}: remove this node from the consenters and add it again"
-    ))
+    missing_part(log, identity, tip, bounds, entries).map(|cause| with_remedy(&cause))
+}
+
+/// What operators are told of a lost log.
+pub(super) fn with_remedy(cause: &str) -> String {
+    format!("{cause}: remove this node from the consenters and add it again")
 }
 
 fn missing_part(

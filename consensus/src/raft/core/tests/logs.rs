@@ -384,6 +384,7 @@ fn a_leader_that_presumes_entries_shows_that_the_log_is_lost() {
         panic!("it takes part");
     };
     assert!(reason.starts_with("the leader presumes entry 5"), "{reason}");
+    assert!(reason.ends_with("add it again"), "{reason}");
     let identity = world.nodes[&lost].log.identity.as_ref().unwrap();
     assert_eq!(identity.lost.as_ref(), Some(reason));
 }
