@@ -67,6 +67,23 @@ pub(crate) async fn a_stopped_leader_is_replaced_and_follows_when_it_goes_on() {
     cluster.assert_converged(&all, &oracle).await;
 }
 
+/// No timeout can replace it: the heartbeat timeout is too long, and no request waits.
+pub(crate) async fn a_leader_that_is_told_to_end_hands_over() {
+    let spec = ClusterSpec {
+        leader_silence: Duration::from_mins(10),
+        ..ClusterSpec::bft(MEMBERS)
+    };
+    let mut cluster = Cluster::start(&spec).await;
+    let (all, oracle) = (cluster.all(), oracle());
+    cluster.orders(&all, &oracle).await;
+    let leader = cluster.leader().await;
+    cluster.stop(&[leader]);
+    let next = cluster.leader_other_than(leader).await;
+    cluster.orders(&[next], &oracle).await;
+    cluster.members[leader].node.start();
+    cluster.assert_converged(&all, &oracle).await;
+}
+
 /// Each gets another TLS certificate and another enrolment key, by which the others know it.
 pub(crate) async fn certificates_of_all_members_are_renewed_one_by_one_under_load() {
     let mut cluster = Cluster::start(&ClusterSpec::bft(MEMBERS)).await;

@@ -103,6 +103,7 @@ fn main() -> ExitCode {
         bft::a_leader_killed_twenty_times_under_load_loses_nothing_committed,
         bft::certificates_of_all_members_are_renewed_one_by_one_under_load,
         bft::one_member_that_sends_forged_messages_stops_nobody,
+        bft::a_leader_that_is_told_to_end_hands_over,
         bft::four_that_are_killed_together_come_back,
         bft::a_stopped_leader_is_replaced_and_follows_when_it_goes_on,
         bft_clients::clients_need_a_quorum_and_no_member_in_particular,

@@ -7,18 +7,23 @@ use crate::chain::{Ended, Submission};
 use crate::raft::log::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes};
 use crate::support::WriteError;
 
+/// Most ticks that a leader waits for its successor. If all members stop at once, none comes.
+const HANDOVER_TICKS: u64 = 3;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RunState {
     Running,
     /// Orders the requests of this node's clients, and then ends.
     Halting,
+    /// A leader that has ordered them asks for the next view, and ends once that has started.
+    HandingOver,
     Ended(Ended),
     Failed,
 }
 
 impl RunState {
     pub(super) fn is_active(&self) -> bool {
-        matches!(self, Self::Running | Self::Halting)
+        matches!(self, Self::Running | Self::Halting | Self::HandingOver)
     }
 }
 
@@ -40,9 +45,24 @@ impl BftCore {
         let has_requests = self.pool.has_any_of(self.own) || !self.intake.restored.is_empty();
         // The others may need this member's votes for what is in flight.
         let is_idle = self.writing.is_none() && self.accepted.is_none() && self.view.judging.is_none();
-        if self.run == RunState::Halting && !has_requests && is_idle {
-            self.end(Ended::Halted, ctx);
+        if has_requests || !is_idle {
+            return;
         }
+        match self.run {
+            RunState::Halting if self.leads() && self.silence.is_none() && self.halt_at.is_some() => {
+                self.hand_over(ctx);
+            }
+            RunState::Halting => self.end(Ended::Halted, ctx),
+            RunState::HandingOver if self.is_in_view() && !self.leads() => self.end(Ended::Halted, ctx),
+            _ => {}
+        }
+    }
+
+    /// Spares the others the heartbeat timeout.
+    fn hand_over(&mut self, ctx: &mut StepContext<'_>) {
+        self.run = RunState::HandingOver;
+        self.halt_at = self.halt_at.min(Some(self.now + HANDOVER_TICKS));
+        self.ask_for_next_view(ctx);
     }
 
     pub(super) fn end(&mut self, ended: Ended, ctx: &mut StepContext<'_>) {

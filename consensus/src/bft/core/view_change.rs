@@ -17,7 +17,7 @@ use protos::wire::smartbftprotos::message::Content;
 use super::collected::Evidence;
 use super::send::send;
 use super::votes::Position;
-use super::{BftCore, Notice, StepContext, ticks_of};
+use super::{BftCore, Notice, RunState, StepContext, ticks_of};
 use crate::bft::records::Record;
 
 /// The view-change timeout grows with each failure in a row, up to so many times its length.
@@ -37,6 +37,8 @@ pub(super) struct ViewChange {
     asked: BTreeMap<ConsenterId, (u64, u64)>,
     /// The leader's proposal for this place was bad.
     pub(super) bad_proposal: Option<Position>,
+    /// When the leader of the running view last asked for the next one.
+    resigned_at: Option<u64>,
     /// A request was not ordered in time.
     pub(super) has_overdue: bool,
     /// The log write that says that the view before was left.
@@ -120,7 +122,7 @@ impl BftCore {
         }
         if self.leader() == self.own {
             // It sends no heartbeats either, but repeats its votes: whoever lacks those of others takes that for a sign of life.
-            return self.change.has_overdue;
+            return self.change.has_overdue || self.run == RunState::HandingOver;
         }
         let timeout = self.config.heartbeat_timeout;
         let is_silent = self.leader_silence() >= ticks_of(timeout);
@@ -128,7 +130,10 @@ impl BftCore {
             let leader = self.leader();
             ctx.notice(Notice::LeaderSilent { leader, timeout });
         }
-        is_silent || self.change.has_overdue || self.change.bad_proposal == Some(self.position())
+        let lately = ticks_of(self.config.view_change_timeout);
+        let has_resigned = self.change.resigned_at.is_some_and(|at| self.now - at < lately);
+        let is_bad = self.change.bad_proposal == Some(self.position());
+        is_silent || has_resigned || is_bad || self.change.has_overdue
     }
 
     /// How many others ask for a view after the one that this member is committed to.
@@ -147,7 +152,7 @@ impl BftCore {
             .map(|(view, _)| *view)
     }
 
-    fn ask_for_next_view(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn ask_for_next_view(&mut self, ctx: &mut StepContext<'_>) {
         let last_view = self.change.view;
         ctx.notice(Notice::ViewChangeStarted { last_view });
         self.change.is_asking = true;
@@ -200,6 +205,21 @@ impl BftCore {
             // It comes after, and needs the votes that this member has given before.
             send(from, ask(view), ctx);
         }
+        if self.is_in_view() && from == self.leader() && view == self.change.next() {
+            self.leader_resigned(ctx);
+        }
+    }
+
+    /// This gives a lying leader no new power: by silence it is replaced as well.
+    fn leader_resigned(&mut self, ctx: &mut StepContext<'_>) {
+        // Members that stop together begin no view change, which they would have to finish after their restart.
+        if self.halt_at.is_some() || self.silence.is_some() {
+            return;
+        }
+        self.change.resigned_at = Some(self.now);
+        if !self.change.is_asking {
+            self.ask_for_next_view(ctx);
+        }
     }
 
     /// Leaves the view once a quorum asks for the next one. If the others are further, it joins them there.
@@ -250,6 +270,7 @@ impl BftCore {
     /// What follows from a leader that may be another one.
     pub(super) fn start_view(&mut self, ctx: &mut StepContext<'_>) {
         self.monitor.restart(self.now);
+        self.change.resigned_at = None;
         self.restart_requests();
         let metadata = self.next_metadata();
         ctx.notice(Notice::ViewStarted {

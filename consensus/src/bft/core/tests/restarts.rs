@@ -152,3 +152,37 @@ fn a_leader_that_is_told_to_end_orders_what_its_clients_have_sent() {
     world.ticks(10 * SECOND);
     assert_eq!(world.node(2).told[&next], Ok(BlockNumber(2)));
 }
+
+fn halt(world: &mut World, id: u64) {
+    world.step(id, Event::Halt);
+    world.step(id, Event::AllSubmitted);
+}
+
+#[test]
+fn a_leader_that_is_told_to_end_is_replaced_without_a_timeout() {
+    for members in [4, 7] {
+        let mut world = World::running(1..=members);
+        halt(&mut world, 1);
+        world.run();
+        assert_eq!(world.node(1).ended, Some(Ended::Halted));
+        let ticket = world.submit(3, request("a"));
+        world.run();
+        assert_eq!(world.core(3).view().view, 1);
+        assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(1)));
+        world.start(1);
+        world.ticks(5 * SECOND);
+        assert_eq!(world.core(1).view(), world.core(3).view());
+    }
+}
+
+#[test]
+fn members_that_are_told_to_end_together_stay_in_their_view() {
+    let mut world = World::running(1..=4);
+    for id in 2..=4 {
+        world.step(id, Event::Halt);
+    }
+    halt(&mut world, 1);
+    world.ticks(SECOND);
+    assert_eq!(world.node(1).ended, Some(Ended::Halted));
+    assert!((2..=4).all(|id| world.core(id).view().view == 0 && !world.core(id).view().is_stopped));
+}
