@@ -13,7 +13,7 @@ use super::driver::{Driver, DriverParts};
 use super::inbox::Inbox;
 use super::opening::Opened;
 use super::ordered::{ALREADY_PROCESSED, OrderedRequests};
-use super::request::RequestId;
+use super::request::{CreatorCache, RequestId};
 use crate::chain::{Chain, ChainFailure, ChainStatus, Ended, EnqueueError, Phase, ReceiveError, Submission};
 use crate::cluster_view::ClusterView;
 use crate::consenter::{HandleChainError, Members};
@@ -42,6 +42,7 @@ pub(super) struct BftChain {
     /// Taken by the start.
     driver: Mutex<Option<Driver>>,
     halt: watch::Sender<bool>,
+    creators: Mutex<CreatorCache>,
     shared: Arc<SharedState>,
 }
 
@@ -83,6 +84,7 @@ impl BftChain {
             mailbox,
             driver: Mutex::new(Some(driver)),
             halt,
+            creators: Mutex::default(),
             shared,
         })
     }
@@ -114,7 +116,8 @@ impl Chain for BftChain {
     }
 
     fn refusal(&self, envelope: &Envelope) -> Option<&'static str> {
-        let request = RequestId::of_submitted(envelope.entry())?;
+        let mut creators = self.creators.lock().unwrap_or_else(PoisonError::into_inner);
+        let request = RequestId::of_submitted(envelope.entry(), &mut creators)?;
         self.shared
             .ordered
             .contains(&request)

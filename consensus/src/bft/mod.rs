@@ -53,5 +53,5 @@ pub use ledger_only::StoppedBft;
 pub use options::BftConfig;
 pub use proposal::Decision;
 pub use records::Record;
-pub use request::{Request, RequestId};
+pub use request::{Request, RequestId, RequestInfo};
 pub use validator::{BftMetadataError, BftValidator};

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use self::messages::describe;
 use super::core::Notice;
-use super::request::RequestId;
+use super::request::RequestInfo;
 use crate::raft::notices::BlockLogLimiter;
 
 mod messages;
@@ -281,7 +281,7 @@ impl Notices {
         }
     }
 
-    fn removed(&self, requests: &[RequestId]) {
+    fn removed(&self, requests: &[RequestInfo]) {
         for request in requests {
             say_in!(
                 "deleteRequest",

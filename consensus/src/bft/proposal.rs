@@ -23,7 +23,7 @@ use protos::wire::smartbftprotos::{Proposal, Signature, ViewMetadata};
 use protos::{BlockNumber, ConfigSeq};
 
 use crate::bft::fields::canonical;
-use crate::bft::request::{ClientHashes, RequestId};
+use crate::bft::request::{CreatorCache, RequestId, RequestInfo};
 use crate::bft::signature;
 
 /// An entry of `BlockData` whose payload and signature have one byte each.
@@ -94,7 +94,7 @@ pub enum BadProposal {
         index: usize,
     },
     #[error("request {request} is in it twice")]
-    Twice { request: RequestId },
+    Twice { request: RequestInfo },
     #[error("config request {index} is not alone")]
     ConfigAmongOthers {
         /// From 0.
@@ -187,15 +187,16 @@ fn check_requests(
         return Err(BadProposal::Count { found, max });
     }
     let mut requests = Vec::with_capacity(entries.len());
-    let (mut seen, mut clients) = (BTreeSet::new(), ClientHashes::default());
+    let (mut seen, mut creators) = (BTreeSet::new(), CreatorCache::default());
     let mut bytes = 0;
     for (index, entry) in entries.iter().enumerate() {
         let opened = Opened::open(entry.clone()).map_err(|_| BadProposal::Request { index })?;
         if opened.channel_header.r#type == HeaderType::Config as i32 && !is_config {
             return Err(BadProposal::ConfigAmongOthers { index });
         }
-        let request = RequestId::of_opened(&opened, &mut clients).ok_or(BadProposal::Request { index })?;
+        let request = RequestId::of_opened(&opened, &mut creators).ok_or(BadProposal::Request { index })?;
         if !seen.insert(request) {
+            let request = RequestInfo(entry.clone());
             return Err(BadProposal::Twice { request });
         }
         requests.push(request);

@@ -13,16 +13,24 @@ use protos::wire::common::{ConfigEnvelope, HeaderType};
 
 use crate::chain::{Submission, SubmissionKind};
 
-/// Identifies a request on all members: whose it is, and which one of theirs.
-///
-/// Each member wraps and signs the same config update anew, so a config request is identified by the update.
+/// Most creators whose hashes one cache keeps.
+const CACHED_CREATORS_MAX: usize = 32;
+/// Larger ones are not cached. An identity with its certificate has about 1 KiB.
+const CACHED_CREATOR_BYTES_MAX: usize = 4096;
+
+/// Identifies a request within this node. Two are equal exactly if the requests have the same [`RequestInfo`], whose
+/// transaction id would hash the creator's certificate again for every envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RequestId {
+    /// SHA-256 of the nonce, or of the config update. It comes first, so that most comparisons end at once.
+    pub id: Hash,
     /// SHA-256 of the creator.
     pub client: Hash,
-    /// Transaction id, or SHA-256 of the config update.
-    pub id: Hash,
 }
+
+/// Shows the request of a block entry as the logs of all members do: `client:id`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct RequestInfo(pub Bytes);
 
 /// An envelope that this node has checked.
 #[derive(Clone, Debug)]
@@ -38,27 +46,101 @@ pub struct Request {
 #[error("headers of the envelope do not decode")]
 pub struct UnreadableRequest;
 
-/// Hashes each creator once, for the requests of one block.
-#[derive(Default)]
-pub(super) struct ClientHashes(BTreeMap<Bytes, Hash>);
+/// The hashes of recent creators.
+#[derive(Debug, Default)]
+pub(super) struct CreatorCache(BTreeMap<Vec<u8>, Hash>);
 
-impl ClientHashes {
-    fn of(&mut self, creator: Bytes) -> Hash {
-        *self
-            .0
-            .entry(creator)
-            .or_insert_with_key(|creator| Sha256::digest(creator))
+impl CreatorCache {
+    fn hash(&mut self, creator: &[u8]) -> Hash {
+        if let Some(hash) = self.0.get(creator) {
+            return *hash;
+        }
+        let hash = Sha256::digest(creator);
+        if creator.len() <= CACHED_CREATOR_BYTES_MAX {
+            if self.0.len() == CACHED_CREATORS_MAX {
+                self.0.clear();
+            }
+            // A copy, since a slice would keep its whole block in memory.
+            self.0.insert(creator.to_vec(), hash);
+        }
+        hash
+    }
+}
+
+/// The fields that identify a request.
+enum Identity {
+    Normal {
+        creator: Bytes,
+        nonce: Bytes,
+    },
+    /// Each member wraps and signs the same config update anew, so only the update counts.
+    Config {
+        creator: Bytes,
+        update: Bytes,
+    },
+}
+
+impl Identity {
+    fn of_entry(entry: &Bytes) -> Option<Self> {
+        Self::of_opened(&Opened::open(entry.clone()).ok()?)
+    }
+
+    fn of_opened(request: &Opened) -> Option<Self> {
+        if request.channel_header.r#type == HeaderType::Config as i32 {
+            let update = ConfigEnvelope::decode(request.data.clone()).ok()?.last_update?;
+            return Self::of_update(update.encode_to_vec().into());
+        }
+        let signer = request.signature_header().ok()?;
+        Some(Self::Normal {
+            creator: signer.creator,
+            nonce: signer.nonce,
+        })
+    }
+
+    fn of_update(update: Bytes) -> Option<Self> {
+        let creator = Opened::open(update.clone())
+            .ok()?
+            .signature_header()
+            .ok()?
+            .creator;
+        Some(Self::Config { creator, update })
+    }
+
+    fn id(&self, creators: &mut CreatorCache) -> RequestId {
+        // The first byte keeps a nonce from standing for an update.
+        let (creator, kind, content) = match self {
+            Self::Normal { creator, nonce } => (creator, [0], nonce),
+            Self::Config { creator, update } => (creator, [1], update),
+        };
+        let mut id = Sha256::default();
+        id.update(kind);
+        id.update(content);
+        RequestId {
+            id: id.finalize(),
+            client: creators.hash(creator),
+        }
     }
 }
 
 impl Request {
     pub fn new(submission: Submission) -> Result<Self, UnreadableRequest> {
-        let id = RequestId::of(submission.envelope.entry()).ok_or(UnreadableRequest)?;
+        Self::with_cache(submission, &mut CreatorCache::default())
+    }
+
+    pub(super) fn with_cache(
+        submission: Submission,
+        creators: &mut CreatorCache,
+    ) -> Result<Self, UnreadableRequest> {
+        let identity = Identity::of_entry(submission.envelope.entry()).ok_or(UnreadableRequest)?;
         Ok(Self {
-            id,
+            id: identity.id(creators),
             submission,
             is_renewed: false,
         })
+    }
+
+    pub(super) fn info(&self) -> RequestInfo {
+        RequestInfo(self.submission.envelope.entry().clone())
     }
 
     /// Whether a leader may propose it as it is. A config may be a bad one by now: dates of certificates count.
@@ -70,45 +152,87 @@ impl Request {
 impl RequestId {
     /// That of a block entry; none if its headers cannot be read.
     pub fn of(entry: &Bytes) -> Option<Self> {
-        Self::of_opened(&Opened::open(entry.clone()).ok()?, &mut ClientHashes::default())
+        Some(Identity::of_entry(entry)?.id(&mut CreatorCache::default()))
     }
 
-    pub(super) fn of_opened(request: &Opened, clients: &mut ClientHashes) -> Option<Self> {
-        if request.channel_header.r#type == HeaderType::Config as i32 {
-            return Self::of_config(request.data.clone());
-        }
-        let signer = request.signature_header().ok()?;
-        Some(Self {
-            id: *TxId::compute(&signer.nonce, &signer.creator).as_bytes(),
-            client: clients.of(signer.creator),
-        })
+    /// Those of the entries whose headers can be read.
+    pub(super) fn of_all(entries: &[Bytes]) -> Vec<Self> {
+        let mut creators = CreatorCache::default();
+        let identities = entries.iter().filter_map(Identity::of_entry);
+        identities.map(|identity| identity.id(&mut creators)).collect()
+    }
+
+    pub(super) fn of_opened(request: &Opened, creators: &mut CreatorCache) -> Option<Self> {
+        Some(Identity::of_opened(request)?.id(creators))
     }
 
     /// That of an envelope as a client sends it: its config update becomes a config request on the way.
-    pub(super) fn of_submitted(entry: &Bytes) -> Option<Self> {
+    pub(super) fn of_submitted(entry: &Bytes, creators: &mut CreatorCache) -> Option<Self> {
         let opened = Opened::open(entry.clone()).ok()?;
         if opened.channel_header.r#type == HeaderType::ConfigUpdate as i32 {
-            return Self::of_update(entry);
+            return Some(Identity::of_update(entry.clone())?.id(creators));
         }
-        Self::of_opened(&opened, &mut ClientHashes::default())
-    }
-
-    fn of_config(envelope: Bytes) -> Option<Self> {
-        let update = ConfigEnvelope::decode(envelope).ok()?.last_update?;
-        Self::of_update(&update.encode_to_vec().into())
-    }
-
-    fn of_update(update: &Bytes) -> Option<Self> {
-        let signer = Opened::open(update.clone()).ok()?.signature_header().ok()?;
-        Some(Self {
-            client: Sha256::digest(&signer.creator),
-            id: Sha256::digest(update),
-        })
+        Self::of_opened(&opened, creators)
     }
 }
 
-impl fmt::Display for RequestId {
+impl fmt::Display for RequestInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", hex::encode(self.client), hex::encode(self.id))
+        let (creator, id) = match Identity::of_entry(&self.0) {
+            Some(Identity::Normal { creator, nonce }) => {
+                let id = *TxId::compute(&nonce, &creator).as_bytes();
+                (creator, id)
+            }
+            Some(Identity::Config { creator, update }) => (creator, Sha256::digest(update)),
+            None => return f.write_str(":"),
+        };
+        write!(f, "{}:{}", hex::encode(Sha256::digest(creator)), hex::encode(id))
+    }
+}
+
+impl fmt::Debug for RequestInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_differ_by_creator_by_nonce_and_by_kind() {
+        let normal = |creator: &'static str, nonce: &'static str| Identity::Normal {
+            creator: creator.into(),
+            nonce: nonce.into(),
+        };
+        let config = Identity::Config {
+            creator: "a".into(),
+            update: "1".into(),
+        };
+        // The last two normal ones have the same transaction id.
+        let identities = [
+            normal("a", "1"),
+            normal("a", "2"),
+            normal("b", "1"),
+            normal("1b", ""),
+            config,
+        ];
+        let mut creators = CreatorCache::default();
+        let ids = identities.each_ref().map(|identity| identity.id(&mut creators));
+        assert_eq!(std::collections::BTreeSet::from(ids).len(), identities.len());
+        assert_eq!(ids, identities.map(|one| one.id(&mut CreatorCache::default())));
+    }
+
+    #[test]
+    fn the_cache_of_creators_is_bounded() {
+        let mut creators = CreatorCache::default();
+        for creator in (0..3 * CACHED_CREATORS_MAX).map(usize::to_be_bytes) {
+            assert_eq!(creators.hash(&creator), Sha256::digest(creator));
+            assert!(creators.0.len() <= CACHED_CREATORS_MAX);
+        }
+        let large = [7; CACHED_CREATOR_BYTES_MAX + 1];
+        assert_eq!(creators.hash(&large), Sha256::digest(large));
+        assert!(!creators.0.contains_key(&large[..]));
     }
 }

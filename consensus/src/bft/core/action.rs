@@ -7,7 +7,7 @@ use protos::wire::smartbftprotos::Proposal;
 use protos::{BlockNumber, ConsenterId};
 
 use crate::bft::proposal::Expected;
-use crate::bft::request::RequestId;
+use crate::bft::request::RequestInfo;
 use crate::chain::Ended;
 use crate::raft::log::LogWrite;
 use crate::support::WriteError;
@@ -108,11 +108,14 @@ pub enum Notice {
     /// `N received bad proposal from M: reason`.
     BadProposal { from: ConsenterId, reason: String },
     /// `Removed request R from request pool`, for each.
-    RequestsRemoved(Vec<RequestId>),
+    RequestsRemoved(Vec<RequestInfo>),
     /// `Request R timeout expired, forwarding request to leader: N`: the leader did not propose it in time.
-    ForwardingLate { request: RequestId, to: ConsenterId },
+    ForwardingLate { request: RequestInfo, to: ConsenterId },
     /// `Request R leader-forwarding timeout expired, complaining about leader: N`.
-    RequestTimedOut { request: RequestId, leader: ConsenterId },
+    RequestTimedOut {
+        request: RequestInfo,
+        leader: ConsenterId,
+    },
     /// `Heartbeat timeout (T) from N expired; ...`, `Heartbeat timeout expired, complaining about leader: N`.
     LeaderSilent { leader: ConsenterId, timeout: Duration },
     /// `Node N started view change, last view is V`.

@@ -90,8 +90,8 @@ impl BftCore {
         let mut removed = Vec::new();
         for id in &requests.ids {
             if let Some(pending) = self.pool.remove(id) {
+                removed.push(pending.request.info());
                 tickets.extend(pending.tickets);
-                removed.push(*id);
             }
         }
         tickets.sort_unstable();

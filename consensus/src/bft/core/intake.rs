@@ -9,7 +9,7 @@ use protos::wire::smartbftprotos::Proposal;
 use super::remembered::OrderedRequests;
 use super::{Action, BftCore, Notice, StepContext, ticks_of};
 use crate::bft::proposal::into_block;
-use crate::bft::request::{Request, RequestId};
+use crate::bft::request::{Request, RequestId, RequestInfo};
 use crate::chain::{Submission, SubmissionKind};
 use crate::ticket::{TicketError, TicketId};
 use crate::transport::{ClusterMessage, MessageKind};
@@ -242,7 +242,7 @@ impl BftCore {
     /// Hands this member's overdue requests to all others, so that they judge the leader by them as well.
     fn share_overdue(&mut self, overdue: &[RequestId], ctx: &mut StepContext<'_>) {
         let leader = self.leader();
-        if let Some(request) = overdue.first().copied() {
+        if let Some(request) = self.info_of_first(overdue) {
             ctx.notice(Notice::RequestTimedOut { request, leader });
         }
         for id in overdue {
@@ -270,11 +270,15 @@ impl BftCore {
     }
 
     fn forward_again(&mut self, late: Vec<RequestId>, ctx: &mut StepContext<'_>) {
-        if let Some(request) = late.first().copied() {
+        if let Some(request) = self.info_of_first(&late) {
             let to = self.leader();
             ctx.notice(Notice::ForwardingLate { request, to });
         }
         self.intake.unforwarded.extend(late);
+    }
+
+    fn info_of_first(&self, ids: &[RequestId]) -> Option<RequestInfo> {
+        Some(self.pool.get(ids.first()?)?.request.info())
     }
 
     /// Takes up the requests of the previous run.

@@ -24,7 +24,7 @@ pub(super) struct OrderedRequests {
 impl OrderedRequests {
     pub(super) fn of(block: &Block) -> Self {
         let entries = block.data.as_ref().map_or(&[][..], |data| &data.data);
-        Self::known(block, entries.iter().filter_map(RequestId::of).collect())
+        Self::known(block, RequestId::of_all(entries))
     }
 
     /// The same without hashing, where the requests in the block are known.

@@ -37,7 +37,7 @@ use self::pull::Pull;
 use super::chain::SharedState;
 use super::core::{Action, BftCore, Event, TICK};
 use super::notices::Notices;
-use super::request::{Request, RequestId};
+use super::request::{CreatorCache, Request, RequestId};
 use crate::backlog::Backlog;
 use crate::batch_timer::{BatchTimer, asked_to_halt, serving_or_halted};
 use crate::chain::{ChainFailure, Submission, SubmissionKind};
@@ -71,6 +71,7 @@ pub(super) struct Driver {
     watch: Stopwatch,
     /// The requests behind open tickets.
     requests: BTreeMap<TicketId, RequestId>,
+    creators: CreatorCache,
     halt: watch::Receiver<bool>,
     is_halting: bool,
     log: ChannelLog,
@@ -126,6 +127,7 @@ impl Driver {
             backlog: Backlog::new(parts.mailbox, Arc::clone(&meter)),
             watch: Stopwatch::new(meter),
             requests: BTreeMap::new(),
+            creators: CreatorCache::default(),
             halt: parts.halt,
             is_halting: false,
             log: parts.log,
@@ -208,7 +210,7 @@ impl Driver {
                 SubmissionKind::Normal => normal += 1,
                 SubmissionKind::Config => config += 1,
             }
-            match Request::new(submission) {
+            match Request::with_cache(submission, &mut self.creators) {
                 Ok(request) => {
                     self.requests.insert(ticket, request.id);
                     self.step(Event::Submitted { ticket, request });
@@ -255,7 +257,8 @@ impl Driver {
             let config_seq = self.support.config_seq();
             for (from, envelope) in self.shared.inbox.take_envelopes(self.checks.room()) {
                 self.notices.received_request(from);
-                match Request::new(Submission::forwarded(envelope, config_seq)) {
+                let submission = Submission::forwarded(envelope, config_seq);
+                match Request::with_cache(submission, &mut self.creators) {
                     // Clients bring it to all members, and each of these forwards it.
                     Ok(request) if self.core.knows(&request.id) => {}
                     Ok(request) => self.checks.check_forwarded(from, request, members.clone()),

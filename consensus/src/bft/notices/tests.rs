@@ -2,12 +2,14 @@
 
 use prost::Message as _;
 use protos::BlockNumber;
+use protos::wire::common::HeaderType;
 use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{
     Commit, HeartBeat, Message, PrePrepare, Prepare, StateTransferRequest, ViewChange,
 };
 
 use super::*;
+use crate::bft::testing::entry;
 use crate::testing::logged;
 
 /// Logger, then level, text and fields.
@@ -88,10 +90,7 @@ fn what_scripts_search_for_is_said_as_they_expect_it() {
 fn all_notices() -> Vec<Notice> {
     let (leader, from, to) = (ConsenterId(1), ConsenterId(3), ConsenterId(1));
     let (view, sequence, reason) = (3, 5, "it is bad".to_owned());
-    let request = RequestId {
-        client: [1; 32],
-        id: [2; 32],
-    };
+    let request = RequestInfo(entry(HeaderType::EndorserTransaction, "a"));
     let started = |leads| Notice::ViewStarted {
         view,
         sequence,
@@ -114,8 +113,11 @@ fn all_notices() -> Vec<Notice> {
             signers: vec![leader, from],
         },
         Notice::BadProposal { from, reason },
-        Notice::RequestsRemoved(vec![request]),
-        Notice::ForwardingLate { request, to },
+        Notice::RequestsRemoved(vec![request.clone()]),
+        Notice::ForwardingLate {
+            request: request.clone(),
+            to,
+        },
         Notice::RequestTimedOut { request, leader },
         Notice::LeaderSilent {
             leader,

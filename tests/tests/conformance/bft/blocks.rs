@@ -98,11 +98,13 @@ impl Step {
 
         let checked = proposal::check(&proposal, &expected).map_err(|error| error.to_string())?;
         let Checked {
-            requests, is_config, ..
+            requests,
+            entries,
+            is_config,
         } = checked;
         findings.equal("requests", &self.requests.len(), &requests.len());
-        for (identity, request) in self.requests.iter().zip(requests) {
-            identity.check("request", Some(request), findings);
+        for (identity, entry) in self.requests.iter().zip(&entries) {
+            identity.check("request", entry, findings);
         }
         let changes_config = self.config_sequence != self.config_sequence_after;
         findings.equal("is config", &changes_config, &is_config);

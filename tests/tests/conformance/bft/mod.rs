@@ -5,7 +5,8 @@ mod evidence;
 mod members;
 mod messages;
 
-use consensus::bft::{RequestId, proposal};
+use bytes::Bytes;
+use consensus::bft::{RequestId, RequestInfo, proposal};
 use protos::ConsenterId;
 use protos::wire::smartbftprotos::Proposal;
 use serde::Deserialize;
@@ -121,17 +122,18 @@ struct Identity {
 }
 
 impl Identity {
-    /// Whether it is that of `request`.
-    fn check(&self, what: &str, request: Option<RequestId>, findings: &mut Findings) {
-        let found = request.map_or_else(|| ":".to_owned(), |request| request.to_string());
+    /// Whether it is that of the request in `entry`.
+    fn check(&self, what: &str, entry: &Bytes, findings: &mut Findings) {
+        let found = RequestInfo(entry.clone()).to_string();
         findings.equal(what, &format!("{}:{}", self.client, self.id), &found);
+        let client = RequestId::of(entry).map(|request| hex::encode(request.client));
+        findings.equal(what, &self.client, &client.unwrap_or_default());
     }
 }
 
 fn request_ids(cases: &Value, findings: &mut Findings) -> Result<(), String> {
     for case in parse::<Vec<RequestCase>>(cases)? {
-        let found = RequestId::of(&case.envelope.0);
-        case.identity.check(&case.case, found, findings);
+        case.identity.check(&case.case, &case.envelope.0, findings);
     }
     Ok(())
 }
