@@ -192,6 +192,28 @@ async fn beside_a_running_node_the_doctor_finds_its_place_and_its_fellows() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bft_member_is_recognised_by_its_enrolment_key() {
+    let cluster = Cluster::start(&ClusterSpec::bft(4)).await;
+    let shown = until(0, || orderer_doctor(&cluster, 0, &[]));
+    let own = address(&cluster, 0);
+    for part in [
+        &format!("it is the consenter {own}, with the enrolment key that the config has"),
+        "4 of 4 consenters can be reached with the right certificate, 3 are needed",
+    ] {
+        assert!(shown.contains(part), "{part} in\n{shown}");
+    }
+
+    cluster.exchange_identity(0);
+    let shown = until(2, || orderer_doctor(&cluster, 0, &[]));
+    let place = format!("PROBLEM  this node in fixture: the config has another enrolment key for {own}");
+    let wrong = finding(&shown, &place);
+    assert!(
+        wrong.contains("next: give General.LocalMSPDir its old"),
+        "{wrong}"
+    );
+}
+
 /// As with the MSP id of another organisation in `orderer.yaml`: the node would run, and its blocks be refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_blocks_nobody_would_take_is_told_so() {
