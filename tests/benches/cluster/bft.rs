@@ -1,10 +1,10 @@
 //! Four nodes with BFT beside four with Raft: envelopes a second, and the time of one at 30 % of that.
 //!
 //! A decision takes three one-way messages, four disk syncs and the checks of its block, one after the other. These are
-//! measured beside it, on nodes at rest.
+//! measured beside the same load, since the nodes share processors and disk.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use client::broadcast::Acknowledge;
 use client::crypto::KeyType;
@@ -18,12 +18,18 @@ use protos::{BlockNumber, ConfigSeq};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::variables::number;
 
-use super::probes::{PAYLOAD_BYTES, load, one_at_a_time, sync_ms};
+use super::probes::{PAYLOAD_BYTES, load, sync_ms};
 use super::{quantile, row};
 
 const NODES: usize = 4;
 const BLOCK_ENVELOPES: u32 = 500;
 const CHECKED_BLOCKS: usize = 21;
+/// So that the probe itself does not keep a processor busy.
+const CHECK_PAUSE: Duration = Duration::from_millis(47);
+/// The load beside which the parts are measured. It outlasts the probes.
+const PROBED_SECONDS: usize = 6;
+/// The load signs its envelopes first.
+const PROBES_DELAY: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run() {
     let rounds: usize = number("ORDAIN_BENCH_ROUNDS", 3);
@@ -86,15 +92,25 @@ async fn measure(spec: &ClusterSpec) -> f64 {
         ),
     );
     if spec.consensus == ConsensusKind::Bft {
-        tell_parts(&cluster, &light).await;
+        tell_parts(&cluster, &light, rate).await;
     }
     full.throughput
 }
 
-async fn tell_parts(cluster: &Cluster, light: &LoadReport) {
+async fn tell_parts(cluster: &Cluster, light: &LoadReport, rate: u32) {
     let entries = usize::try_from(light.delivered / light.blocks).expect("one block");
-    let message = one_at_a_time(cluster, Acknowledge::Accepted).await / 2.0;
-    let (sync, checks) = (sync_ms(cluster), checks_ms(cluster, entries));
+    let accepted = load(cluster, |spec| LoadSpec {
+        envelopes: rate as usize * PROBED_SECONDS,
+        rate: Some(rate),
+        acknowledge: Some(Acknowledge::Accepted),
+        ..spec
+    });
+    let probes = async {
+        tokio::time::sleep(PROBES_DELAY).await;
+        (sync_ms(cluster).await, checks_ms(cluster, entries).await)
+    };
+    let (accepted, (sync, checks)) = tokio::join!(accepted, probes);
+    let message = accepted.acknowledgement.p50_ms / 2.0;
     row(
         &format!("the parts of a decision about {entries} envelopes, without the batch interval"),
         &format!(
@@ -105,7 +121,7 @@ async fn tell_parts(cluster: &Cluster, light: &LoadReport) {
 }
 
 /// The median time in milliseconds that one thread takes to check a proposal of so many new envelopes.
-fn checks_ms(cluster: &Cluster, entries: usize) -> f64 {
+async fn checks_ms(cluster: &Cluster, entries: usize) -> f64 {
     let bundle = Bundle::from_block(cluster.genesis()).expect("a config");
     let rules = Rules::new(Arc::new(bundle), false).expect("batch limits");
     let (signer, signatures) = (cluster.signer(), BatchVerifier::default());
@@ -118,7 +134,7 @@ fn checks_ms(cluster: &Cluster, entries: usize) -> f64 {
         count_max: usize::MAX,
         bytes_max: usize::MAX,
     };
-    let check = |_| {
+    let check = || {
         let envelope = |_| signer.transaction(vec![7; PAYLOAD_BYTES].into()).bytes;
         let proposed = proposal::build(&expected, (0..entries).map(envelope).collect());
         let began = Instant::now();
@@ -129,5 +145,10 @@ fn checks_ms(cluster: &Cluster, entries: usize) -> f64 {
         std::hint::black_box(proposal::digest(&proposed));
         began.elapsed().as_secs_f64() * 1e3
     };
-    quantile(&mut (0..CHECKED_BLOCKS).map(check).collect::<Vec<_>>(), 0.5)
+    let mut times = Vec::with_capacity(CHECKED_BLOCKS);
+    for _ in 0..CHECKED_BLOCKS {
+        tokio::time::sleep(CHECK_PAUSE).await;
+        times.push(check());
+    }
+    quantile(&mut times, 0.5)
 }

@@ -24,7 +24,7 @@ pub(crate) async fn run() {
             ),
             &format!(
                 "committed after {committed:.2} ms; a sync takes {:.2} ms",
-                sync_ms(&cluster)
+                sync_ms(&cluster).await
             ),
         );
     }

@@ -1,7 +1,7 @@
 //! Loads and times that several parts measure.
 
 use std::io::Write as _;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use client::broadcast::Acknowledge;
 use client::load::{self, LoadReport, LoadSpec, Progress};
@@ -11,6 +11,8 @@ use super::quantile;
 
 pub(crate) const PAYLOAD_BYTES: usize = 1024;
 const SAMPLES: usize = 200;
+/// So that the probe itself does not keep the disk busy.
+const SYNC_PAUSE: Duration = Duration::from_millis(7);
 
 /// Runs a load at the leader.
 pub(crate) async fn load(cluster: &Cluster, change: impl FnOnce(LoadSpec) -> LoadSpec) -> LoadReport {
@@ -39,10 +41,11 @@ pub(crate) async fn one_at_a_time(cluster: &Cluster, level: Acknowledge) -> f64 
 }
 
 /// The median time in milliseconds to append a little to a file of the nodes' disk and sync it.
-pub(crate) fn sync_ms(cluster: &Cluster) -> f64 {
+pub(crate) async fn sync_ms(cluster: &Cluster) -> f64 {
     let mut file = std::fs::File::create(cluster.folder().join("synced")).expect("a file");
     let mut times = Vec::with_capacity(SAMPLES);
     for _ in 0..SAMPLES {
+        tokio::time::sleep(SYNC_PAUSE).await;
         let began = Instant::now();
         file.write_all(&[7; 4096]).expect("room on the disk");
         file.sync_data().expect("a sync");
