@@ -8,13 +8,13 @@ use configtx::consensus_metadata::{BFT, ETCDRAFT};
 use configtx::identity::Certificate;
 use configtx::{bft, keys};
 use prost::Message as _;
-use protos::address::host_port;
 use protos::wire::common::{Config, Consenter, Orderers};
 use protos::wire::etcdraft::ConfigMetadata;
 use protos::wire::orderer::ConsensusType;
 
 use super::EditError;
 use super::consenter::{TlsCertificates, TlsChange};
+use super::consenter_list::{ConsenterList, Endpoint as _};
 use super::group::{Group, decode};
 use super::policy::set_policy;
 use crate::connection::Address;
@@ -121,10 +121,10 @@ pub fn move_to_bft(mut config: Config, enrolments: &[(Address, Enrolment)]) -> R
             server_tls_cert: raft.server_tls_cert,
             ..Consenter::default()
         };
-        let enrolment = enrolments.iter().find(|(address, _)| is_at(&member, address));
+        let enrolment = enrolments.iter().find(|(address, _)| member.is_at(address));
         let (_, enrolment) = enrolment.ok_or_else(|| EditError::Enrolment {
             path: members.path.clone(),
-            address: address_of(&member),
+            address: member.address(),
             reason: "it is missing".to_owned(),
         })?;
         member.msp_id.clone_from(&enrolment.msp_id);
@@ -143,45 +143,18 @@ pub fn move_to_bft(mut config: Config, enrolments: &[(Address, Enrolment)]) -> R
     set_members(config, members.list)
 }
 
-struct Members {
-    /// Path of the value in the config.
-    path: String,
-    list: Vec<Consenter>,
-}
+type Members = ConsenterList<Consenter>;
 
 impl Members {
-    fn find(&self, address: &Address) -> Result<usize, EditError> {
-        let found = self.list.iter().position(|member| is_at(member, address));
-        found.ok_or_else(|| EditError::NoConsenter {
-            path: self.path.clone(),
-            address: address.to_string(),
-            known: self.list.iter().map(address_of).collect(),
-        })
-    }
-
-    fn refuse_taken(&self, address: &Address) -> Result<(), EditError> {
-        if !self.list.iter().any(|member| is_at(member, address)) {
-            return Ok(());
-        }
-        Err(EditError::IsConsenter {
-            path: self.path.clone(),
-            address: address.to_string(),
-        })
-    }
-
     /// The consenter at `index` must have valid certificates, and an enrolment key that no other one has.
     fn check(&self, index: usize) -> Result<(), EditError> {
         let member = &self.list[index];
         for pem in [&member.client_tls_cert, &member.server_tls_cert] {
-            Certificate::from_pem(pem).map_err(|source| EditError::Certificate {
-                path: self.path.clone(),
-                address: address_of(member),
-                source,
-            })?;
+            self.check_certificate(member, pem)?;
         }
         let refused = |reason: String| EditError::Enrolment {
             path: self.path.clone(),
-            address: address_of(member),
+            address: member.address(),
             reason,
         };
         let enrolled = Certificate::from_pem(&member.identity).map_err(|error| refused(error.to_string()))?;
@@ -196,18 +169,10 @@ impl Members {
         };
         let mut others = self.list.iter().enumerate().filter(|(other, _)| *other != index);
         match others.find(|(_, other)| has_same_key(other)) {
-            Some((_, other)) => Err(refused(format!("consenter {} has it already", address_of(other)))),
+            Some((_, other)) => Err(refused(format!("consenter {} has it already", other.address()))),
             None => Ok(()),
         }
     }
-}
-
-fn is_at(member: &Consenter, address: &Address) -> bool {
-    member.host == address.host() && member.port == u32::from(address.port())
-}
-
-fn address_of(member: &Consenter) -> String {
-    host_port(&member.host, member.port)
 }
 
 /// Whether the config is that of a BFT channel.

@@ -7,16 +7,15 @@
 use bytes::Bytes;
 use configtx::consensus_metadata::{ETCDRAFT, SOLO};
 use configtx::genesis::raft_options;
-use configtx::identity::Certificate;
 use configtx::keys;
 use prost::Message as _;
-use protos::address::host_port;
 use protos::wire::common::Config;
 use protos::wire::etcdraft::{ConfigMetadata, Consenter, Options};
 use protos::wire::orderer::ConsensusType;
 
 use super::EditError;
 use super::bft_consenter::{self, Enrolment, is_bft};
+use super::consenter_list::{ConsenterList, Endpoint as _};
 use super::group::{Group, decode};
 use super::organisation::add_endpoint;
 use crate::connection::Address;
@@ -137,11 +136,7 @@ pub fn rotate_certificates(
     replace_consenter(config, address, address, certificates)
 }
 
-struct Members {
-    /// Path of the value in the config.
-    path: String,
-    list: Vec<Consenter>,
-}
+type Members = ConsenterList<Consenter>;
 
 impl Members {
     fn add(&mut self, address: &Address, certificates: &TlsCertificates) -> Result<(), EditError> {
@@ -155,53 +150,22 @@ impl Members {
         self.check(self.list.len() - 1)
     }
 
-    fn find(&self, address: &Address) -> Result<usize, EditError> {
-        let found = self.list.iter().position(|member| is_at(member, address));
-        found.ok_or_else(|| EditError::NoConsenter {
-            path: self.path.clone(),
-            address: address.to_string(),
-            known: self.list.iter().map(address_of).collect(),
-        })
-    }
-
-    fn refuse_taken(&self, address: &Address) -> Result<(), EditError> {
-        if !self.list.iter().any(|member| is_at(member, address)) {
-            return Ok(());
-        }
-        Err(EditError::IsConsenter {
-            path: self.path.clone(),
-            address: address.to_string(),
-        })
-    }
-
     /// The certificates of the consenter at `index` must be valid and used by no other one.
     fn check(&self, index: usize) -> Result<(), EditError> {
         let member = &self.list[index];
         for pem in [&member.client_tls_cert, &member.server_tls_cert] {
-            Certificate::from_pem(pem).map_err(|source| EditError::Certificate {
-                path: self.path.clone(),
-                address: address_of(member),
-                source,
-            })?;
+            self.check_certificate(member, pem)?;
             let mut others = self.list.iter().enumerate().filter(|(other, _)| *other != index);
             let holds = |other: &Consenter| [&other.client_tls_cert, &other.server_tls_cert].contains(&pem);
             if let Some((_, other)) = others.find(|(_, other)| holds(other)) {
                 return Err(EditError::CertificateTaken {
                     path: self.path.clone(),
-                    address: address_of(other),
+                    address: other.address(),
                 });
             }
         }
         Ok(())
     }
-}
-
-fn is_at(member: &Consenter, address: &Address) -> bool {
-    member.host == address.host() && member.port == u32::from(address.port())
-}
-
-fn address_of(member: &Consenter) -> String {
-    host_port(&member.host, member.port)
 }
 
 fn change(

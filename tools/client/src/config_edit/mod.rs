@@ -22,6 +22,7 @@
 pub mod batch;
 pub mod bft_consenter;
 pub mod consenter;
+mod consenter_list;
 mod group;
 pub mod msp;
 pub mod options;
