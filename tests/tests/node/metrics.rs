@@ -261,10 +261,13 @@ fn members_tell_who_leads_and_how_many_there_are() {
             .await;
         let newest = u32::try_from(height - 1).map(f64::from).expect("a short chain");
         for node in 0..3 {
-            let scrape = scraped.scrapers[node].wait_for("all members active", |scrape| {
-                scrape.get(&of("consensus_etcdraft_active_nodes")) == Some(3.0)
-                    && scrape.get(&of("consensus_etcdraft_committed_block_number")) == Some(newest)
-            });
+            let scrape =
+                scraped.scrapers[node].wait_for("all members active, and nothing left to do", |scrape| {
+                    scrape.get(&of("consensus_etcdraft_active_nodes")) == Some(3.0)
+                        && scrape.get(&of("consensus_etcdraft_committed_block_number")) == Some(newest)
+                        && scrape.get(&of("ordain_channel_lag_blocks")) == Some(0.0)
+                        && scrape.get(&of("ordain_chain_pending_envelopes")) == Some(0.0)
+                });
             let value = |name: &str| scrape.value(&of(name));
             let leads = f64::from(u8::from(node == leader));
             assert_eq!(value("consensus_etcdraft_is_leader"), leads, "node {node}");
@@ -280,8 +283,6 @@ fn members_tell_who_leads_and_how_many_there_are() {
             assert!(value("consensus_etcdraft_data_persist_duration_count") >= newest);
             assert!(scrape.value("etcd_disk_wal_fsync_duration_seconds_count") >= 1.0);
             assert_eq!(value("participation_consensus_relation"), 1.0);
-            assert_eq!(value("ordain_channel_lag_blocks"), 0.0);
-            assert_eq!(value("ordain_chain_pending_envelopes"), 0.0);
             // One for each kind of message and peer, made when it is first needed.
             let connections = scrape.value("cluster_comm_egress_tls_connection_count");
             assert!((2.0..=6.0).contains(&connections), "{connections}");
@@ -292,10 +293,10 @@ fn members_tell_who_leads_and_how_many_there_are() {
         }
         let beside = scraped.scrapers[3].wait_for("the follower has all blocks", |scrape| {
             scrape.get(&of("ledger_blockchain_height")) == Some(newest + 1.0)
+                && scrape.get(&of("ordain_channel_lag_blocks")) == Some(0.0)
         });
         assert_eq!(beside.value(&of("participation_consensus_relation")), 2.0);
         assert_eq!(beside.get(&of("consensus_etcdraft_is_leader")), None);
-        assert_eq!(beside.value(&of("ordain_channel_lag_blocks")), 0.0);
 
         scraped.cluster.members[leader].node.kill();
         let next = scraped.cluster.leader_other_than(leader).await;
