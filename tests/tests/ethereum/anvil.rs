@@ -14,11 +14,11 @@ use serde_json::{Value, json};
 use services::account::ChannelTag;
 use tests::fixture::ports;
 
-use super::{PATIENCE, until};
+use super::{TIMEOUT, until};
 
 /// Chain id of every such node.
 pub(crate) const CHAIN: u64 = 31_337;
-/// Seconds from one block to the next.
+/// Seconds from one block to the next, until mining is first paused.
 const BLOCK_TIME: &str = "0.2";
 /// `deposit(bytes32)`.
 const DEPOSIT: &str = "b214faa5";
@@ -26,7 +26,7 @@ const DEPOSIT: &str = "b214faa5";
 const UNIT: u128 = 1_000_000_000;
 const END_TIME_MAX: Duration = Duration::from_secs(10);
 /// Requests that are sent as one.
-const TOGETHER_MAX: usize = 50;
+const BATCH_MAX: usize = 50;
 /// It knows the key of this address, and signs for it. The voters have the next four keys.
 const DEPOSITOR: &str = "0xf39fd6e51aad88f6f4ce6ab8827279cfffb92266";
 
@@ -62,7 +62,7 @@ impl Anvil {
         let process = Process::start(command, log).expect(
             "anvil starts; agent/listeners/contract/check installs it, and its folder must be on the PATH",
         );
-        let http = Client::builder().no_proxy().timeout(PATIENCE).build();
+        let http = Client::builder().no_proxy().timeout(TIMEOUT).build();
         let mut anvil = Self {
             url: format!("http://127.0.0.1:{port}"),
             http: http.expect("a client"),
@@ -104,7 +104,7 @@ impl Anvil {
     /// One answer for each of these parameters, in their order.
     async fn ask_all(&self, method: &str, all: &[Value]) -> Vec<Value> {
         let mut answers = Vec::new();
-        for some in all.chunks(TOGETHER_MAX) {
+        for some in all.chunks(BATCH_MAX) {
             let request = |(id, params): (usize, &Value)| json!({"jsonrpc": "2.0", "id": id, "method": method, "params": params});
             let requests: Vec<_> = some.iter().enumerate().map(request).collect();
             let answer = self.send(&Value::Array(requests)).await.expect("an answer");
@@ -139,10 +139,35 @@ impl Anvil {
         receipt.filter(|receipt| !receipt.is_null())
     }
 
-    /// Makes deposits for accounts, and returns the hashes of their transactions.
+    /// Makes deposits for accounts, a batch in each block, and returns the hashes of their transactions.
+    ///
+    /// Nothing is mined while a batch is sent: anvil 1.7.1 may leave a transaction queued for ever if it arrives while
+    /// the one with the nonce before is being mined.
     pub(crate) async fn deposit(&self, deposits: &[(String, u64)]) -> Vec<Value> {
+        self.pause_mining().await;
+        let mut hashes = Vec::new();
+        for batch in deposits.chunks(BATCH_MAX) {
+            hashes.extend(self.send_deposits(batch).await);
+            self.ask("evm_mine", json!([])).await;
+        }
+        self.resume_mining().await;
+        let missing = self.missing(&hashes).await;
+        assert!(missing.is_empty(), "deposits in no block: {missing:?}");
+        hashes
+    }
+
+    async fn pause_mining(&self) {
+        self.ask("anvil_setIntervalMining", json!([0])).await;
+    }
+
+    /// A block each second: the call takes no fractions.
+    async fn resume_mining(&self) {
+        self.ask("anvil_setIntervalMining", json!([1])).await;
+    }
+
+    async fn send_deposits(&self, deposits: &[(String, u64)]) -> Vec<Value> {
         let sent = self
-            .ask("eth_getTransactionCount", json!([DEPOSITOR, "pending"]))
+            .ask("eth_getTransactionCount", json!([DEPOSITOR, "latest"]))
             .await;
         let transaction = |(nonce, (account, amount)): (u64, &(String, u64))| {
             json!([{
@@ -179,7 +204,7 @@ impl Anvil {
             self.newest().await > self.deployed + depth
         })
         .await;
-        self.ask("anvil_setIntervalMining", json!([0])).await;
+        self.pause_mining().await;
         let newest = self.newest().await;
         let mut again = Vec::new();
         let kept = if keeps { depth } else { 0 };
@@ -192,7 +217,7 @@ impl Anvil {
             }
         }
         self.ask("anvil_reorg", json!([depth, again])).await;
-        self.ask("anvil_setIntervalMining", json!([1])).await;
+        self.resume_mining().await;
     }
 
     /// What these addresses have, in units of the asset.

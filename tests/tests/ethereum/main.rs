@@ -37,8 +37,8 @@ const REDEMPTIONS: u64 = 200;
 /// Accounts that get deposits in turn. The first one is that of who redeems.
 const ACCOUNTS: u64 = 5;
 /// Longer than anything takes here.
-const PATIENCE: Duration = Duration::from_mins(3);
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_mins(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Blocks that are replaced before they count, and after.
 const SHALLOW: u64 = 4;
 const DEEP: u64 = 12;
@@ -73,10 +73,10 @@ fn deposits_and_redemptions_count_once_whatever_voters_orderers_and_the_chain_go
 }
 
 async fn until(what: &str, condition: impl AsyncFn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition().await {
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        sleep(LOOK_INTERVAL).await;
+        assert!(Instant::now() < deadline, "not within {TIMEOUT:?}: {what}");
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -145,11 +145,7 @@ async fn bring_and_redeem() {
 async fn bring(channel: &mut Channel, anvil: &Anvil, user: &Member) {
     let numbers: Vec<u64> = (0..DEPOSITS).collect();
     let (first, second) = numbers.split_at(numbers.len() / 2);
-    let mut hashes = deposit(anvil, user, first).await;
-    until("the first half is in blocks", async || {
-        anvil.missing(&hashes).await.is_empty()
-    })
-    .await;
+    let hashes = deposit(anvil, user, first).await;
     channel.kill_voter(0);
     anvil.reorganise(SHALLOW, false).await;
     // Whoever has paid in one of those blocks has to pay again.
@@ -159,16 +155,9 @@ async fn bring(channel: &mut Channel, anvil: &Anvil, user: &Member) {
         .into_iter()
         .map(|place| first[place])
         .collect();
-    let again = deposit(anvil, user, &lost).await;
-    for (number, hash) in lost.iter().zip(again) {
-        hashes[usize::try_from(*number).expect("a place")] = hash;
-    }
+    deposit(anvil, user, &lost).await;
     kill_orderers(channel);
-    hashes.extend(deposit(anvil, user, second).await);
-    until("all are in blocks", async || {
-        anvil.missing(&hashes).await.is_empty()
-    })
-    .await;
+    deposit(anvil, user, second).await;
     channel.start_voter(0);
     anvil.reorganise(DEEP, true).await;
 

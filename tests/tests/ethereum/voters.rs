@@ -27,7 +27,7 @@ use tempfile::TempDir;
 use tests::fixture::process::Node;
 
 use super::anvil::{Anvil, CHAIN};
-use super::{ETHER, PATIENCE, TEST};
+use super::{ETHER, TEST, TIMEOUT};
 
 /// Set in a voter's process: its folder.
 const VOTER: &str = "ORDAIN_VOTER";
@@ -196,7 +196,7 @@ impl Channel {
             .stdin(Stdio::null());
         let log = Log::append(&folder.join("voter.log")).expect("a log");
         let process = Process::start(command, log).expect("the voter starts");
-        assert!(process.wait_for(READY, PATIENCE), "{}", process.log().text());
+        assert!(process.wait_for(READY, TIMEOUT), "{}", process.log().text());
         self.voters[voter] = Some(process);
     }
 
