@@ -35,9 +35,9 @@ const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 const BLOCK_ENVELOPES: u32 = 500;
 /// Short, as an update leaves a last block that is not full, which waits for so long.
 const BATCH_TIMEOUT: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// How often the end of signing is looked for.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no minutes of load.
 fn main() {
@@ -94,7 +94,7 @@ async fn run(network: &Network, envelopes: usize, progress: &Arc<Progress>) -> f
     let spec = LoadSpec {
         envelopes,
         acknowledge: Some(Acknowledge::Accepted),
-        patience: PATIENCE,
+        patience: TIMEOUT,
         ..LoadSpec::new(vec![network.target()], vec![network.signer()])
     };
     let report = load::run(&spec, progress).await;
@@ -109,7 +109,7 @@ async fn run_with_updates(network: &Network, envelopes: usize) -> (f64, u32) {
     let sending = async {
         // What is signed beforehand is not measured.
         while progress.signed.load(Ordering::Relaxed) < envelopes as u64 {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         update_for_ever(network, &mut updates).await;
     };

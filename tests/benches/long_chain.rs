@@ -28,7 +28,7 @@ use tests::fixture::{chain, memory};
 const SEEKS: u64 = 500;
 /// A prime: the blocks that are fetched lie all over the chain.
 const SEEK_STEP: u64 = 7_368_787;
-const PATIENCE: Duration = Duration::from_mins(10);
+const TIMEOUT: Duration = Duration::from_mins(10);
 
 /// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no gigabytes written.
 fn main() {
@@ -49,7 +49,7 @@ fn main() {
     fs::remove_dir_all(network.data_folder().join(INDEX)).expect("there is an index");
     start(&mut network, "start without an index");
     network.node.terminate();
-    network.node.wait_for_end(PATIENCE);
+    network.node.wait_for_end(TIMEOUT);
     start(&mut network, "start with an index");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
@@ -74,7 +74,7 @@ fn main() {
 fn start(network: &mut Network, what: &str) {
     let began = Instant::now();
     network.node.launch();
-    network.node.wait_for(READY, PATIENCE);
+    network.node.wait_for(READY, TIMEOUT);
     let took = began.elapsed();
     let used = CpuTimes::of(network.node.id()).total();
     tell(network, &format!("{what}: {took:.2?}, {used:.2?} of a core"));

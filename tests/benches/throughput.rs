@@ -32,9 +32,9 @@ use tests::fixture::variables::number;
 
 const PAYLOAD_BYTES: usize = 1024;
 const BLOCK_ENVELOPES: u32 = 500;
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// How often the end of signing is looked for.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The machine the targets are stated for.
 const CORES: f64 = 2.0;
 
@@ -74,7 +74,7 @@ impl Options {
             streams: self.streams,
             in_flight_max: self.in_flight_max,
             acknowledge: Some(acknowledge),
-            patience: PATIENCE,
+            patience: TIMEOUT,
             ..LoadSpec::new(vec![network.target()], vec![network.signer()])
         }
     }
@@ -181,7 +181,7 @@ impl Run {
 /// Processor times at the moment when signing is over and sending begins.
 async fn after_signing(progress: Arc<Progress>, envelopes: usize, processes: [u32; 2]) -> [CpuTimes; 2] {
     while progress.signed.load(Ordering::Relaxed) < envelopes as u64 {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     processes.map(CpuTimes::of)
 }

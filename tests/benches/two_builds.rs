@@ -31,7 +31,7 @@ use tests::fixture::candidate::{Candidate, Figures, NO_TIME_MAX, Program, Terms}
 use tests::fixture::cpu;
 use tests::fixture::variables::{choice, number};
 
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Name, unit and value of a figure.
 type Column = (&'static str, &'static str, fn(&Figures) -> f64);
@@ -63,7 +63,7 @@ impl Options {
                 in_flight_max: number("ORDAIN_BENCH_IN_FLIGHT", 32),
                 one_by_one: choice("ORDAIN_BENCH_LOAD", [("one-by-one", true), ("streams", false)]),
                 acknowledge: Some(Acknowledge::Accepted),
-                patience: PATIENCE,
+                patience: TIMEOUT,
                 ..LoadSpec::new(Vec::new(), Vec::new())
             },
         }

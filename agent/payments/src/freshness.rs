@@ -17,8 +17,8 @@ use state::modules::{clock, setup};
 use state::replica::Position;
 use state::wire::clock::{ClockMessage, Wake, clock_message};
 
-/// Between two looks at the age of the newest block.
-const LOOK_INTERVAL: Duration = if cfg!(test) {
+/// How often the age of the newest block is checked.
+const POLL_INTERVAL: Duration = if cfg!(test) {
     Duration::from_millis(50)
 } else {
     Duration::from_secs(5)
@@ -205,7 +205,7 @@ impl Payments {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return, // the agent is stopping
                 Err(_) => {
-                    look_at = Instant::now() + LOOK_INTERVAL;
+                    look_at = Instant::now() + POLL_INTERVAL;
                     self.look(&mut last);
                 }
             }

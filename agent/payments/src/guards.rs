@@ -22,7 +22,7 @@ use state::modules::settlement::states::{Id, channel_id, sub_id};
 use state::wire::settlement::{LedgerState, Params, ShownSub, Signed, Sub};
 
 /// How long payments wait for a remote guard where they may continue without one.
-const PATIENCE: Duration = Duration::from_secs(1);
+const GUARD_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Stands for the organisation in the watcher's records of applications. No MSP id is empty.
@@ -268,7 +268,7 @@ impl GuardedChannel {
         let one_knows = select_ok(waits);
         match self.without {
             WithoutGuard::Wait => drop(self.closing.run_until_cancelled(one_knows).await),
-            WithoutGuard::GoOn => drop(timeout(PATIENCE, one_knows).await),
+            WithoutGuard::GoOn => drop(timeout(GUARD_TIMEOUT, one_knows).await),
         }
     }
 }

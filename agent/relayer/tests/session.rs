@@ -49,7 +49,7 @@ const EURO: &str = "eur";
 const SERVICE: &str = "weather";
 const PRICE: u64 = 3;
 const REQUESTS: u64 = 20;
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// An agent with the keys of both sides.
 #[derive(Clone)]
@@ -248,8 +248,8 @@ async fn back_end() -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_is_served_claimed_challenged_shown_and_paid() {
-    let played = timeout(PATIENCE, play()).await;
-    assert!(played.is_ok(), "it does not come to an end within {PATIENCE:?}");
+    let played = timeout(TIMEOUT, play()).await;
+    assert!(played.is_ok(), "it does not come to an end within {TIMEOUT:?}");
 }
 
 async fn play() {

@@ -29,7 +29,7 @@ const FIRST: &str = "f843c2e.tar.gz";
 const CHANNEL: &str = "mychannel";
 const STATE: &str = "state.redb";
 const ORGANISATION: &str = "BankMSP";
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(10);
 
 fn stored() -> TempDir {
@@ -175,7 +175,7 @@ async fn start(folder: &Path) -> (Arc<FakeOrderer>, Result<Member, MemberError>)
         without_guard: WithoutGuard::GoOn,
         terms: Terms::default(),
     };
-    let started = timeout(PATIENCE, Member::start(settings, Rules::default())).await;
+    let started = timeout(TIMEOUT, Member::start(settings, Rules::default())).await;
     (orderer, started.expect("in time"))
 }
 

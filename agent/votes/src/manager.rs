@@ -36,7 +36,7 @@ use state::store::{Store, StoreError};
 use state::submit::Submitter;
 
 /// How often the replica is compared with the height of the orderers, and how long it may take to reach that.
-const LOOK_INTERVAL: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
 const LATE_MAX: Duration = Duration::from_secs(10);
 /// Shortest and longest pause before a failed listener is restarted.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -340,7 +340,7 @@ async fn compare_heights(client: Client, replica: Replica, caught_up: watch::Sen
         let has_caught_up = timeout(LATE_MAX, is_there).await.is_ok();
         caught_up.send_replace(has_caught_up);
         if has_caught_up {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -31,7 +31,7 @@ const UNDER_WAY_MAX: usize = 5000;
 /// Most bytes of bodies in a message: with all else it is no larger than `ENVELOPE_BYTES_MAX`.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// Interval between checks. Events that arrive meanwhile share messages.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// After a rejected message.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -171,7 +171,7 @@ impl Voter {
                     Some(from)
                 }
             };
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
             let is_all = next.is_none();
             from = next.unwrap_or_default();
             if is_all || self.under_way.lock().len() >= UNDER_WAY_MAX {

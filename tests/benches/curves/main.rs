@@ -41,7 +41,7 @@ use tests::fixture::candidate::{BATCH_TIMEOUT, BLOCK_ENVELOPES, Candidate, Figur
 use tests::fixture::cpu;
 use tests::fixture::variables::{in_repository, number, path};
 
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Signed for a run that is as fast as it can be: more than most use up.
 const ENVELOPES: usize = 100_000;
 
@@ -122,7 +122,7 @@ fn load() -> LoadSpec {
     LoadSpec {
         envelopes: ENVELOPES,
         acknowledge: Some(Acknowledge::Accepted),
-        patience: PATIENCE,
+        patience: TIMEOUT,
         ..LoadSpec::new(Vec::new(), Vec::new())
     }
 }

@@ -42,9 +42,9 @@ const CHANNELS: u64 = 10_000;
 const PARTNER: [u8; 32] = [200; 32];
 /// Blocks whose cost is looked at.
 const BLOCKS: u32 = 60;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an agent is watched to see whether it has come to rest, and how much of that it may use then.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const REST: Duration = Duration::from_millis(25);
 
 pub(crate) async fn run() {
@@ -72,7 +72,7 @@ pub(crate) async fn run() {
     let began = Instant::now();
     let agent = start(&busy);
     let answered = wait_until_answered(bank.replica(), &last.id);
-    timeout(PATIENCE, answered).await.expect("the agent answers");
+    timeout(TIMEOUT, answered).await.expect("the agent answers");
     row(
         &format!(
             "start of an agent with {CHANNELS} guarded payment channels, until an old state is answered"
@@ -198,21 +198,21 @@ fn stop(agent: &Process) {
     agent
         .signal(Signal::TERM)
         .expect("a process of ours takes signals");
-    let ended = agent.wait_for_end(PATIENCE).expect("a child can be asked");
+    let ended = agent.wait_for_end(TIMEOUT).expect("a child can be asked");
     assert!(ended.is_some(), "it does not end:\n{}", agent.log().text());
 }
 
 /// Waits until an agent serves and has nothing more to do.
 async fn rest(agent: &Process) {
     assert!(
-        agent.wait_for(READY, PATIENCE),
+        agent.wait_for(READY, TIMEOUT),
         "it does not serve:\n{}",
         agent.log().text()
     );
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let before = CpuTimes::of(agent.id());
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         if CpuTimes::of(agent.id()).since(&before).total() < REST {
             return;
         }

@@ -23,7 +23,7 @@ const CHANNELS: usize = 100;
 const WATCHED: Duration = Duration::from_secs(5);
 /// What north puts into each payment channel.
 const OWN: u64 = 1_000_000;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Until the agents are tried again that do not know each other yet.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -43,7 +43,7 @@ impl Two {
         let issued = bank.issue(EURO, north.account(), OWN * channels as u64).await;
         assert_eq!(issued.expect("an answer"), Code::Ok);
         let opened = join_all((0..channels).map(|_| open(&north)));
-        let ids = timeout(PATIENCE, opened).await.expect("they open in time");
+        let ids = timeout(TIMEOUT, opened).await.expect("they open in time");
         Self {
             north,
             south,

@@ -14,7 +14,7 @@ use crate::sim::seed::Micros;
 
 /// How long a run may take to come to rest when faults have ended: several leaders may be traitors, and the time until the next one
 /// takes over grows.
-const PATIENCE: Micros = Micros::secs(60);
+const SETTLE_TIMEOUT: Micros = Micros::secs(60);
 /// How often it is looked whether the cluster has come to rest.
 const PROBE_EVERY: Micros = Micros::millis(250);
 /// How many fresh envelopes are sent in the end.
@@ -100,7 +100,7 @@ impl World {
 
     /// Goes on until all honest nodes are equal and nothing is pending.
     fn comes_to_rest(&mut self, when: &str) -> Holds {
-        let end = self.now + PATIENCE;
+        let end = self.now + SETTLE_TIMEOUT;
         while !self.stands_still {
             self.run_until(self.now + PROBE_EVERY)?;
             let Some(unrest) = self.unrest() else {
@@ -110,8 +110,8 @@ impl World {
                 continue;
             }
             if !self.is_undecided() {
-                let patience = PATIENCE.0 / 1_000_000;
-                return Err(format!("liveness: {when}, {patience} s without faults, {unrest}"));
+                let seconds = SETTLE_TIMEOUT.0 / 1_000_000;
+                return Err(format!("liveness: {when}, {seconds} s without faults, {unrest}"));
             }
             self.say(0, || "nobody can say which proposal must be finished");
             self.stands_still = true;

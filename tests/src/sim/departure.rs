@@ -4,7 +4,7 @@
 //! all is well ─> as many of those who stay go down as may ─> another one is taken off the list ─> order!
 //! ```
 
-use super::newcomer::{EVERY, PATIENCE};
+use super::newcomer::{EVERY, PROGRESS_TIMEOUT};
 use super::workload::Change;
 use super::world::{Holds, World};
 
@@ -33,7 +33,7 @@ impl World {
 
     /// Asks until the config does not list the node.
     fn removes(&mut self, node: usize, through: &[usize]) -> Holds {
-        let end = self.now + PATIENCE;
+        let end = self.now + PROGRESS_TIMEOUT;
         while self.members().contains(&node) {
             if self.now > end {
                 return Err(format!("liveness: node {node} is not removed"));

@@ -11,7 +11,7 @@ use super::workload::Change;
 use super::world::{Holds, World};
 
 /// How long a majority may take to elect and to order.
-pub(super) const PATIENCE: Micros = Micros::secs(30);
+pub(super) const PROGRESS_TIMEOUT: Micros = Micros::secs(30);
 /// How often it is looked at.
 pub(super) const EVERY: Micros = Micros::millis(200);
 
@@ -57,7 +57,7 @@ impl World {
 
     /// Asks until the config lists the node, and waits until raft counts on it.
     fn adds(&mut self, node: usize, through: &[usize]) -> Holds {
-        let end = self.now + PATIENCE;
+        let end = self.now + PROGRESS_TIMEOUT;
         while !self.is_counted_on(node, through) {
             if self.now > end {
                 return Err(format!("liveness: node {node} is not added"));
@@ -79,7 +79,7 @@ impl World {
 
     /// One of these takes an envelope, and it is in a block soon.
     pub(super) fn orders_through(&mut self, up: &[usize]) -> Holds {
-        let end = self.now + PATIENCE;
+        let end = self.now + PROGRESS_TIMEOUT;
         let mut is_taken = false;
         while !is_taken || self.told.counts().pending > 0 {
             if self.now > end {

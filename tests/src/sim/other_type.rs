@@ -14,7 +14,7 @@ use protos::wire::orderer::ConsensusType;
 
 use super::config::is_raft;
 use super::material::{Material, nonce_of};
-use super::newcomer::{EVERY, PATIENCE};
+use super::newcomer::{EVERY, PROGRESS_TIMEOUT};
 use super::world::{Holds, World};
 
 const OTHER_TYPE: &str = "solo";
@@ -28,7 +28,7 @@ impl World {
         if is_away {
             self.goes_down_for_now(away)?;
         }
-        let end = self.now + PATIENCE;
+        let end = self.now + PROGRESS_TIMEOUT;
         while !self.members().is_empty() {
             if self.now > end {
                 return Err("liveness: the consensus type does not change".to_owned());
@@ -45,7 +45,7 @@ impl World {
 
     /// Waits until every node but this one has the block and no chain.
     fn all_have_ended(&mut self, but: Option<usize>) -> Holds {
-        let end = self.now + PATIENCE;
+        let end = self.now + PROGRESS_TIMEOUT;
         while let Some(node) = (0..self.nodes.len()).find(|node| Some(*node) != but && self.goes_on(*node)) {
             if self.now > end {
                 return Err(format!(

@@ -107,7 +107,7 @@ impl World {
 
     /// Goes on until all nodes are equal and nothing is pending.
     pub(super) fn comes_to_rest(&mut self, when: &str) -> Holds {
-        let end = self.now + Self::PATIENCE;
+        let end = self.now + Self::SETTLE_TIMEOUT;
         let mut probes = 0;
         while self.now < end {
             self.run_until(self.now + PROBE_EVERY)?;
@@ -122,7 +122,7 @@ impl World {
         let unrest = self.unrest().unwrap_or_default();
         Err(format!(
             "liveness: {when}, {} s without faults, {unrest}",
-            Self::PATIENCE.0 / 1_000_000
+            Self::SETTLE_TIMEOUT.0 / 1_000_000
         ))
     }
 
@@ -197,7 +197,7 @@ impl World {
     /// off the list by an update from before.
     fn orders_afresh(&mut self) -> Holds {
         for (node, place) in self.members().into_iter().zip(Self::kept()) {
-            let end = self.now + Self::PATIENCE;
+            let end = self.now + Self::SETTLE_TIMEOUT;
             loop {
                 let run = self.nodes[node].process.as_ref().map(|process| process.run);
                 let is_taken = match run {

@@ -253,5 +253,5 @@ impl World {
     }
 
     /// How long a run may take to come to rest when faults have ended.
-    pub(super) const PATIENCE: Micros = Micros::secs(90);
+    pub(super) const SETTLE_TIMEOUT: Micros = Micros::secs(90);
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use tests::fixture::binaries;
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
@@ -113,7 +113,7 @@ pub(crate) async fn a_fork_that_came_about_all_the_same_stops_the_channel_where_
     let mut told = Vec::new();
     for node in [FAILING, leader] {
         let text = "is quarantined: ";
-        cluster.members[node].node.wait_for(text, PATIENCE);
+        cluster.members[node].node.wait_for(text, TIMEOUT);
         let log = cluster.members[node].node.log();
         let (_, reason) = log.split_once(text).expect("a reason");
         let (_, block) = reason.split_once("both signed: block ").expect("a block");

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use ledger::disk::RealDisk;
 use ledger::{Inspected, Inspection};
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
@@ -74,7 +74,7 @@ pub(crate) async fn a_damaged_block_that_nobody_reads_is_found_and_replaced() {
     cluster.launch(&[DAMAGED]);
     cluster.members[DAMAGED]
         .node
-        .wait_for(": repaired: block ", PATIENCE);
+        .wait_for(": repaired: block ", TIMEOUT);
     assert!(is_sound(&cluster));
     assert_repaired(cluster, &oracle).await;
 }
@@ -89,7 +89,7 @@ pub(crate) async fn a_member_takes_part_although_its_start_finds_damage() {
     cluster.launch(&[DAMAGED]);
     cluster.members[DAMAGED]
         .node
-        .wait_for(": repaired: block ", PATIENCE);
+        .wait_for(": repaired: block ", TIMEOUT);
     assert_repaired(cluster, &oracle).await;
 }
 

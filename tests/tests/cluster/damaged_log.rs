@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use protos::ChannelId;
 use protos::wire::common::Block;
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
@@ -144,7 +144,7 @@ pub(crate) async fn a_raft_log_that_does_not_open_is_kept_aside_and_lost_for_all
         .join(".raft-engine.unreadable-1");
     assert!(!log_files(&aside).is_empty());
     let named = aside.display().to_string();
-    cluster.members[DAMAGED].node.wait_for(&named, PATIENCE);
+    cluster.members[DAMAGED].node.wait_for(&named, TIMEOUT);
     let second = cluster
         .info_of(DAMAGED, &world.second)
         .await

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::broadcast::Acknowledge;
-use tests::fixture::cluster::check::{PATIENCE, SubmitError, oracle};
+use tests::fixture::cluster::check::{SubmitError, TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
@@ -107,7 +107,7 @@ pub(crate) async fn a_second_signal_ends_a_node_at_once() {
     cluster.members[leader].node.terminate();
     cluster.members[leader]
         .node
-        .wait_for("Received signal: 15 (terminated)", PATIENCE);
+        .wait_for("Received signal: 15 (terminated)", TIMEOUT);
     cluster.members[leader].node.terminate();
     let began = Instant::now();
     let status = cluster.members[leader].node.wait_for_end(END_TIME_MAX);
@@ -139,7 +139,7 @@ async fn longest_gap(cluster: &Cluster, node: usize, oracle: &Oracle) -> Duratio
             Err(SubmitError::Refused(..) | SubmitError::NoAnswer(_)) => {}
             Err(error) => panic!("{error:?}"),
         }
-        assert!(began.elapsed() < PATIENCE, "nothing is ordered any more");
+        assert!(began.elapsed() < TIMEOUT, "nothing is ordered any more");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     longest
@@ -163,7 +163,7 @@ pub(crate) async fn clients_of_the_others_wait_less_for_a_leader_that_ends_than_
         }
         gaps.push(longest_gap(&cluster, (leader + 1) % 3, &oracle).await);
         if is_asked {
-            let status = cluster.members[leader].node.wait_for_end(PATIENCE);
+            let status = cluster.members[leader].node.wait_for_end(TIMEOUT);
             assert!(status.success(), "{status}");
         }
         cluster.members[leader].node.start();

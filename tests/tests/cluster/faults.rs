@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use client::broadcast::Acknowledge;
 use protos::wire::common::Status;
-use tests::fixture::cluster::check::{PATIENCE, SubmitError, oracle};
+use tests::fixture::cluster::check::{SubmitError, TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
@@ -182,7 +182,7 @@ async fn hands_over_under(load: LoadSpec) {
     cluster.leader_other_than(leader).await;
     let took = told.elapsed();
     assert!(took < spec.election_timeout(), "another one leads after {took:?}");
-    let ended = cluster.members[leader].node.wait_for_end(PATIENCE);
+    let ended = cluster.members[leader].node.wait_for_end(TIMEOUT);
     assert!(ended.success(), "{ended}");
     load.goes_on(GOES_ON).await;
     cluster.members[leader].node.start();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use futures::StreamExt as _;
 use protos::ChannelId;
-use tests::fixture::cluster::check::PATIENCE;
+use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::memory;
 
@@ -70,7 +70,7 @@ async fn all_order(cluster: &Cluster, node: usize) {
                 };
                 match submit_all(&connection, options, [envelope]).await {
                     Ok(_) => return,
-                    Err(error) => assert!(began.elapsed() < PATIENCE, "{}: {error}", signer.channel()),
+                    Err(error) => assert!(began.elapsed() < TIMEOUT, "{}: {error}", signer.channel()),
                 }
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }

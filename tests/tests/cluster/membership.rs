@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::broadcast::Acknowledge;
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
@@ -141,7 +141,7 @@ pub(crate) async fn a_node_removed_and_added_again_takes_part_under_its_new_id()
     cluster.orders(&all, &oracle).await;
     // Ids are not used again: 3 went, 4 went, 5 is here.
     let id = "channel=fixture node=5";
-    cluster.members[node].node.wait_for(id, PATIENCE);
+    cluster.members[node].node.wait_for(id, TIMEOUT);
     cluster.assert_converged(&all, &oracle).await;
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
-use tests::fixture::cluster::check::{PATIENCE, SubmitError, oracle};
+use tests::fixture::cluster::check::{SubmitError, TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
@@ -27,7 +27,7 @@ pub(crate) async fn without_a_majority_clients_and_operators_are_told_and_its_re
     // Nobody knows of it yet: the wait is bounded by 1.5 election timeouts.
     assert_refused(&cluster, leader, &oracle, spec.election_timeout() * 3 / 2).await;
     let text = "stepped down to follower since quorum is not active";
-    cluster.members[leader].node.wait_for(text, PATIENCE);
+    cluster.members[leader].node.wait_for(text, TIMEOUT);
     // Now it is known.
     assert_refused(&cluster, leader, &oracle, Duration::ZERO).await;
     assert_told(&cluster, leader);
@@ -134,7 +134,7 @@ async fn first_answer(
     node: usize,
     envelope: &Bytes,
 ) -> (Result<(), SubmitError>, Duration) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let began = Instant::now();
         match cluster.submit(node, envelope.clone()).await {
@@ -194,7 +194,7 @@ async fn is_ordered_within_the_wait(cluster: &mut Cluster, oracle: &Oracle) {
     let waiting = [envelope.clone()];
     let waiting = tokio::spawn(async move { submit_all(&connection, options, waiting).await });
     cluster.launch(&[1, 2]);
-    let ordered = tokio::time::timeout(PATIENCE, waiting).await.expect("an answer");
+    let ordered = tokio::time::timeout(TIMEOUT, waiting).await.expect("an answer");
     assert_eq!(ordered.expect("no panic").expect("it is ordered"), 1);
     oracle.acknowledged(&envelope);
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::process::READY;
@@ -205,7 +205,7 @@ impl Repair<'_> {
         let began = Instant::now();
         while !self.takes_part().await {
             assert!(
-                began.elapsed() < 2 * PATIENCE,
+                began.elapsed() < 2 * TIMEOUT,
                 "neither sound nor mended: {}",
                 self.told()
             );
@@ -222,14 +222,14 @@ impl Repair<'_> {
         member.node.launch();
         let began = Instant::now();
         while member.node.is_running() && !member.node.log().contains(READY) {
-            assert!(began.elapsed() < PATIENCE, "neither served nor ended");
+            assert!(began.elapsed() < TIMEOUT, "neither served nor ended");
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         if member.node.is_running() {
             return true;
         }
         let log = member.node.log();
-        member.node.wait_for_end(PATIENCE);
+        member.node.wait_for_end(TIMEOUT);
         let last = log.lines().last().expect("a reason");
         let folder = member.folder().display().to_string();
         assert!(

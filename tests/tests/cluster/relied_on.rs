@@ -9,7 +9,7 @@ use client::config_edit::organisation::{Part, add_organisation};
 use client::crypto::{self, KeyType, OrgKind, OrgPaths, OrgSpec};
 use client::genesis::{GenesisOrg, organisation_group};
 use client::participation::{AdminError, BlockChoice};
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::member::TlsFiles;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
@@ -24,7 +24,7 @@ pub(crate) async fn a_member_without_leader_still_answers_its_administrators() {
     let update = cluster.batch_update(0).await;
     cluster.members[1].node.kill();
     let lost = "No leader is present, cluster size is 2";
-    cluster.members[0].node.wait_for(lost, PATIENCE);
+    cluster.members[0].node.wait_for(lost, TIMEOUT);
     let (admin, channel) = (cluster.admin(0), cluster.channel());
     for choice in [
         BlockChoice::Newest,
@@ -126,7 +126,7 @@ pub(crate) async fn a_member_of_a_new_organisation_and_its_authority_come_in_one
     // From when it hears from the leader it counts: with one of the others it is a majority.
     cluster.members[2]
         .node
-        .wait_for("Raft leader changed: 0 -> ", PATIENCE);
+        .wait_for("Raft leader changed: 0 -> ", TIMEOUT);
     cluster.orders(&[0, 1], &oracle).await;
     let height = cluster.equal_heights(&[0, 1], cluster.channel()).await;
     cluster.until_height(2, height).await;

@@ -12,7 +12,7 @@ use protos::wire::common::Config;
 use protos::wire::etcdraft::{ConfigMetadata, Consenter};
 use protos::wire::orderer::ConsensusType;
 use tests::fixture::binaries;
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
@@ -34,7 +34,7 @@ async fn with_new_files() -> (Cluster, Arc<Oracle>) {
     }
     for node in ALL {
         let read = "TLS files of block requests to other orderers are read again";
-        cluster.members[node].node.wait_for(read, PATIENCE);
+        cluster.members[node].node.wait_for(read, TIMEOUT);
     }
     (cluster, oracle)
 }
@@ -66,7 +66,7 @@ async fn restart(cluster: &mut Cluster, node: usize) {
     cluster.members[node].node.start();
     cluster.until_consenter(node).await;
     for text in ["Raft leader changed: 0 -> ", "Store ActiveNodes"] {
-        cluster.members[node].node.wait_for(text, PATIENCE);
+        cluster.members[node].node.wait_for(text, TIMEOUT);
     }
     cluster.equal_heights(&ALL, cluster.channel()).await;
     assert!(gives_newest_block(cluster, node).await);

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use client::participation::AdminError;
 use protos::ChannelId;
 use tests::fixture::binaries;
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::http::Caller;
@@ -102,7 +102,7 @@ pub(crate) async fn one_command_puts_new_keys_of_all_nodes_into_all_channels_und
         cluster.members[*node].install(&cluster.second_tls_files(*node));
     }
     for member in &cluster.members {
-        member.node.wait_for("next: ordain config rotate", PATIENCE);
+        member.node.wait_for("next: ordain config rotate", TIMEOUT);
     }
     load.goes_on(GOES_ON).await;
     assert!(reports_new_key(&cluster).await);
@@ -240,7 +240,7 @@ pub(crate) async fn bft_members_switch_tls_keys_while_they_run_and_are_restarted
     }
     cluster.members[3]
         .node
-        .wait_for("BFT channels know this node by the old one", PATIENCE);
+        .wait_for("BFT channels know this node by the old one", TIMEOUT);
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
     let mut rotate = signed(&cluster, &["config", "rotate", "--yes"]);
     let mut rotate = rotate.stdout(Stdio::piped()).spawn().expect("it runs");

@@ -1,6 +1,6 @@
 //! The log texts of `docs/spec/dropin.md` §2, in their order and with their fields.
 
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 /// Reads the log of a running node forward, as tools do: each text is searched after the one before.
@@ -161,7 +161,7 @@ pub(crate) async fn a_tick_interval_that_is_overridden_is_told() {
     "  TickIntervalOverride: 642ms\n".clone_into(&mut spec.consensus_settings);
     let cluster = Cluster::start(&spec).await;
     let text = "TickIntervalOverride is set, overriding channel configuration tick interval to 642ms";
-    cluster.members[0].node.wait_for(text, PATIENCE);
+    cluster.members[0].node.wait_for(text, TIMEOUT);
     cluster.assert_converged(&[0], &oracle()).await;
 }
 

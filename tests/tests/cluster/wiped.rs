@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use client::participation::ChannelInfo;
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
@@ -111,6 +111,6 @@ pub(crate) async fn checkpoints_that_were_deleted_are_made_again() {
     cluster.wait_for_some("a checkpoint", there).await;
     cluster.members[2]
         .node
-        .wait_for("channel=fixture node=3", PATIENCE);
+        .wait_for("channel=fixture node=3", TIMEOUT);
     cluster.assert_converged(&all, &oracle).await;
 }

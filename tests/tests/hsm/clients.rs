@@ -6,7 +6,7 @@ use client::crypto::KeyType;
 use sdk::{Address, ConnectionFile};
 use tests::fixture::agent::Agent;
 use tests::fixture::clients::until;
-use tests::fixture::cluster::check::PATIENCE;
+use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::http::Caller;
 use tests::fixture::members::{EURO, Members, set_up};
@@ -71,7 +71,7 @@ async fn an_agent_keeps_a_message_that_its_token_cannot_sign_yet_also_when_it_is
         hsm.unplug();
         let mut issue = bank.spawn(&["asset", "issue", EURO, amount]);
         let statement = || String::from_utf8(bank.run(&["statement"]).stdout).unwrap();
-        until("a message that waits", PATIENCE, || {
+        until("a message that waits", TIMEOUT, || {
             statement().contains("open issue")
         })
         .await;
@@ -86,7 +86,7 @@ async fn an_agent_keeps_a_message_that_its_token_cannot_sign_yet_also_when_it_is
         } else {
             hsm.plug_in();
         }
-        until("the money", PATIENCE, || balance(&bank).contains(sum)).await;
+        until("the money", TIMEOUT, || balance(&bank).contains(sum)).await;
         assert!(issue.wait().unwrap().success() || is_killed);
     }
     assert!(!bank.log().contains(PIN));

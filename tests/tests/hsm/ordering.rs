@@ -8,7 +8,7 @@ use client::crypto::KeyType;
 use client::genesis::BatchSpec;
 use sdk::{Client, ConnectionFile, Options};
 use tests::fixture::clients::{read_chain, until};
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::http::Caller;
@@ -55,7 +55,7 @@ async fn metric(cluster: &Cluster, node: usize, name: &str) -> f64 {
 }
 
 async fn until_logged(cluster: &Cluster, node: usize, text: &str) {
-    until(text, PATIENCE, || cluster.members[node].node.log().contains(text)).await;
+    until(text, TIMEOUT, || cluster.members[node].node.log().contains(text)).await;
 }
 
 /// The leader's token goes while all nodes have clients. The others go on, and it has every block in the end.
@@ -124,11 +124,11 @@ async fn what_a_solo_node_has_accepted_waits_for_its_token() {
 
     hsm.unplug();
     client.send("meanwhile").await.unwrap();
-    until(FAILS, PATIENCE, || network.node.log().contains(FAILS)).await;
+    until(FAILS, TIMEOUT, || network.node.log().contains(FAILS)).await;
     assert_eq!(read_chain(&network).await.len(), 2);
     hsm.plug_in();
     let mut blocks = client.blocks(2).await.unwrap();
-    tokio::time::timeout(PATIENCE, blocks.next())
+    tokio::time::timeout(TIMEOUT, blocks.next())
         .await
         .unwrap()
         .unwrap();
@@ -164,7 +164,7 @@ async fn a_slow_token_signs_each_block_once_and_many_at_a_time() {
     let load = Load::start(&cluster, &[0], &oracle, flood);
     load.goes_on(300).await;
     let at_a_time = || tokens[0].calls("sign").into_iter().max().unwrap();
-    until("eight signatures at a time", PATIENCE, || at_a_time() >= 8).await;
+    until("eight signatures at a time", TIMEOUT, || at_a_time() >= 8).await;
     load.stop().await;
     let height = cluster.assert_converged(&[0], &oracle).await.len() as u64;
     assert!(at_a_time() <= 16, "{} sessions", at_a_time());
@@ -203,7 +203,7 @@ async fn a_pin_that_a_token_has_begun_to_refuse_is_tried_once() {
     hsm.make_token("another");
     until_logged(&cluster, 0, "refuses the PIN").await;
     let tries = hsm.calls("initialize").len();
-    until("more tries", PATIENCE, || {
+    until("more tries", TIMEOUT, || {
         hsm.calls("initialize").len() > tries + 2
     })
     .await;

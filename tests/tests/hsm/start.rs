@@ -6,7 +6,7 @@ use std::process::Command;
 
 use client::crypto::KeyType;
 use tests::fixture::binaries;
-use tests::fixture::cluster::check::PATIENCE;
+use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::network::{Network, NetworkSpec};
 
 use crate::assert_contains;
@@ -29,7 +29,7 @@ fn node() -> (SoftHsm, Network, PathBuf) {
 
 /// The last line of a start that fails.
 fn refusal(network: &mut Network) -> String {
-    let status = network.node.start_in_vain(PATIENCE);
+    let status = network.node.start_in_vain(TIMEOUT);
     let log = network.node.stderr();
     assert_eq!(status.code(), Some(2), "{log}");
     assert!(!log.contains(PIN), "{log}");

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use client::participation::{BlockChoice, ChannelInfo};
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 use super::operations::status_until;
@@ -42,7 +42,7 @@ async fn a_member_is_active_at_once_ready_with_a_quorum_and_a_follower_once_remo
     cluster.configure(0, &["remove-consenter", &address]);
     let began = Instant::now();
     while info(&cluster, 3).await.consensus_relation != "follower" {
-        assert!(began.elapsed() < PATIENCE, "it is still a consenter");
+        assert!(began.elapsed() < TIMEOUT, "it is still a consenter");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let newest = cluster
@@ -100,6 +100,6 @@ async fn the_log_of_a_member_has_the_lines_that_scripts_search_for() {
             " -> Subchannel Connectivity change to IDLE, last error: connection error: ",
         ),
     ] {
-        cluster.members[node].node.wait_for(text, PATIENCE);
+        cluster.members[node].node.wait_for(text, TIMEOUT);
     }
 }

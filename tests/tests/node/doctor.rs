@@ -8,7 +8,7 @@ use tests::fixture::binaries;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 /// How long anything may take on a busy machine.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 fn stdout(output: &Output) -> String {
@@ -33,7 +33,7 @@ fn until(code: i32, run: impl Fn() -> Output) -> String {
             return stdout(&output);
         }
         assert!(
-            began.elapsed() < PATIENCE,
+            began.elapsed() < TIMEOUT,
             "not {code}: {:?}\n{}{}",
             output.status,
             stdout(&output),
@@ -101,7 +101,7 @@ async fn with_another_pair() -> Cluster {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let node = &mut cluster.members[2].node;
     node.terminate();
-    assert!(node.wait_for_end(PATIENCE).success());
+    assert!(node.wait_for_end(TIMEOUT).success());
     let other = cluster.second_tls_files(2);
     cluster.members[2].install(&other);
     cluster.members[2].node.start();
@@ -133,7 +133,7 @@ async fn a_channel_in_quarantine_is_found_with_its_reason_and_the_way_back() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let node = &mut cluster.members[0].node;
     node.terminate();
-    assert!(node.wait_for_end(PATIENCE).success());
+    assert!(node.wait_for_end(TIMEOUT).success());
     let folder = cluster.members[0].data_folder().join("chains/fixture");
     let file = folder.join("blocks-00000000000000000000.v1");
     let segment = std::fs::File::options()
@@ -271,7 +271,7 @@ async fn the_only_orderer_with_another_tls_pair_says_so_wherever_it_is_asked() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let node = &mut cluster.members[0].node;
     node.terminate();
-    assert!(node.wait_for_end(PATIENCE).success());
+    assert!(node.wait_for_end(TIMEOUT).success());
     let other = cluster.second_tls_files(0);
     cluster.members[0].install(&other);
     cluster.members[0].node.start();
@@ -280,14 +280,14 @@ async fn the_only_orderer_with_another_tls_pair_says_so_wherever_it_is_asked() {
         address(&cluster, 0)
     );
     let next = "next: give the node its old certificate and key back and restart it";
-    cluster.members[0].node.wait_for(&what, PATIENCE);
+    cluster.members[0].node.wait_for(&what, TIMEOUT);
     let began = Instant::now();
     let reason = loop {
         let info = cluster.admin(0).info(cluster.channel()).await;
         if let Some(reason) = info.expect("the channel").reason {
             break reason;
         }
-        assert!(began.elapsed() < PATIENCE, "no reason is given");
+        assert!(began.elapsed() < TIMEOUT, "no reason is given");
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     assert!(reason.contains(&what) && reason.contains(next), "{reason}");
@@ -301,7 +301,7 @@ async fn a_node_that_cannot_start_is_told_why_and_what_to_do() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let node = &mut cluster.members[0].node;
     node.terminate();
-    assert!(node.wait_for_end(PATIENCE).success());
+    assert!(node.wait_for_end(TIMEOUT).success());
     // The certificate of one pair with the key of another.
     let (own, other) = (cluster.members[0].tls_files(), cluster.second_tls_files(0));
     std::fs::copy(&other.key, &own.key).expect("another key");
@@ -359,7 +359,7 @@ async fn on_a_bft_channel_the_doctor_looks_at_the_enrolment_key_and_the_quorum()
     std::fs::write(&file, block.expect("the config block").bytes()).expect("written");
     let node = &mut cluster.members[3].node;
     node.terminate();
-    assert!(node.wait_for_end(PATIENCE).success());
+    assert!(node.wait_for_end(TIMEOUT).success());
     cluster.exchange_identity(3);
     let file = file.display().to_string();
     let shown = until(2, || orderer_doctor(&cluster, 3, &["--block", &file]));

@@ -29,7 +29,7 @@ const CONNECTIONS: usize = 4;
 const AT_ONCE: usize = 16;
 
 const ACKNOWLEDGED_MIN: usize = 1_000;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn what_was_accepted_is_ordered_before_a_node_ends() {
@@ -67,7 +67,7 @@ fn what_was_accepted_on_a_stream_of_its_own_is_ordered_before_a_node_ends() {
                 clients.push(tokio::spawn(client));
             }
         }
-        until("acknowledgements of single envelopes", PATIENCE, || {
+        until("acknowledgements of single envelopes", TIMEOUT, || {
             oracle.counts().acknowledged >= ACKNOWLEDGED_MIN
         })
         .await;
@@ -75,7 +75,7 @@ fn what_was_accepted_on_a_stream_of_its_own_is_ordered_before_a_node_ends() {
         for client in clients {
             client.await.expect("a client does not panic");
         }
-        let status = network.node.wait_for_end(PATIENCE);
+        let status = network.node.wait_for_end(TIMEOUT);
         assert!(status.success(), "it ended with {status}");
         network.node.start();
         read_chain(&network).await
@@ -111,7 +111,7 @@ async fn submit_singly(connection: Connection, signer: EnvelopeSigner, oracle: A
 async fn end_under_load(network: &mut Network, oracle: &Arc<Oracle>) {
     let before = oracle.counts();
     let load = Load::start(network, oracle, LOAD).await;
-    until("acknowledgements under load", PATIENCE, || {
+    until("acknowledgements under load", TIMEOUT, || {
         oracle.counts().acknowledged >= before.acknowledged + ACKNOWLEDGED_MIN
     })
     .await;
@@ -119,7 +119,7 @@ async fn end_under_load(network: &mut Network, oracle: &Arc<Oracle>) {
     for end in load.finish().await {
         assert!(is_clear(&end), "a stream ended with: {end}");
     }
-    let status = network.node.wait_for_end(PATIENCE);
+    let status = network.node.wait_for_end(TIMEOUT);
     assert!(
         status.success(),
         "a node that was told to end did so with {status}"

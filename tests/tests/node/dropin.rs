@@ -17,7 +17,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::process::Node;
 
 /// How long anything may take on a busy machine.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Certificates are made for ten years.
 const LONG_AGO: Duration = Duration::from_hours(11 * 365 * 24);
 /// How a socket that listens is marked in `/proc/net/tcp`.
@@ -182,7 +182,7 @@ async fn a_join_is_told_in_the_log() {
     network.node.start();
     network.join().await;
     let told = "Created and started new channel fixture";
-    network.node.wait_for(told, PATIENCE);
+    network.node.wait_for(told, TIMEOUT);
     let log = network.node.log();
     let place = |text: &str| log.find(text).unwrap_or_else(|| panic!("no {text:?} in\n{log}"));
     assert!(place("Joining channel fixture") < place(told), "{log}");
@@ -228,7 +228,7 @@ async fn fifty_connections_with_one_envelope_on_the_way_each_get_more_than_500_a
     let rate = f64::from(sent) / took.as_secs_f64();
     assert!(rate > 500.0, "{rate:.0} a second");
     let height = u64::from(sent) + 1;
-    let deadline = began + PATIENCE;
+    let deadline = began + TIMEOUT;
     while network
         .admin()
         .info(network.channel())

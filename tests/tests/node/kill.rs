@@ -31,7 +31,7 @@ const LOAD: LoadSpec = LoadSpec {
 const ACKNOWLEDGED_MIN: usize = 200;
 const DELIVERED_MIN: usize = 3;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_node_killed_in_the_middle_of_load_loses_nothing_that_clients_were_told() {
@@ -74,7 +74,7 @@ fn a_node_killed_in_the_middle_of_load_loses_nothing_that_clients_were_told() {
 async fn kill_under_load(network: &mut Network, oracle: &Arc<Oracle>, kill: u64) -> usize {
     let before = oracle.counts();
     let load = Load::start(network, oracle, LOAD).await;
-    until("acknowledgements and blocks under load", PATIENCE, || {
+    until("acknowledgements and blocks under load", TIMEOUT, || {
         let now = oracle.counts();
         now.acknowledged >= before.acknowledged + ACKNOWLEDGED_MIN
             && now.delivered >= before.delivered + DELIVERED_MIN

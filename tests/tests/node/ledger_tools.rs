@@ -21,7 +21,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::process::Node;
 
 const CHANNEL: &str = "fixture";
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Kills of an import, spread over the time that one takes.
 const KILLS: u32 = 12;
 
@@ -100,7 +100,7 @@ fn started(spec: &NetworkSpec, sizes: &[usize]) -> Network {
 
 fn end(node: &mut Node) {
     node.terminate();
-    assert!(node.wait_for_end(PATIENCE).success());
+    assert!(node.wait_for_end(TIMEOUT).success());
 }
 
 fn path(path: &Path) -> &str {
@@ -162,7 +162,7 @@ fn a_node_does_not_start_while_its_folder_is_checked_and_a_lock_is_told() {
     let lock = fs::File::open(network.data_folder().join("ordain.lock")).expect("the lock");
     lock.lock_shared().expect("locked");
     let mut twin = network.twin();
-    assert_eq!(twin.start_in_vain(PATIENCE).code(), Some(2));
+    assert_eq!(twin.start_in_vain(TIMEOUT).code(), Some(2));
     assert!(twin.stderr().contains("in use by another process"));
 }
 
@@ -350,7 +350,7 @@ fn folders_of_a_reference_orderer_are_refused_by_name_and_nothing_in_them_change
     fs::create_dir_all(log.parent().expect("a folder")).expect("made");
     fs::write(&log, b"log").expect("written");
     let before = picture(&data);
-    assert_eq!(network.node.start_in_vain(PATIENCE).code(), Some(2));
+    assert_eq!(network.node.start_in_vain(TIMEOUT).code(), Some(2));
     let said = network.node.stderr();
     assert!(
         said.contains("0000000000000000-0000000000000000.wal is part of a raft log of the reference"),
@@ -360,7 +360,7 @@ fn folders_of_a_reference_orderer_are_refused_by_name_and_nothing_in_them_change
     fs::create_dir_all(data.join("chains/ch1")).expect("made");
     fs::write(data.join("chains/ch1/blockfile_000000"), b"blocks").expect("written");
     let before = picture(&data);
-    assert_eq!(network.node.start_in_vain(PATIENCE).code(), Some(2));
+    assert_eq!(network.node.start_in_vain(TIMEOUT).code(), Some(2));
     let said = network.node.stderr();
     assert!(
         said.contains("is a data folder of the reference implementation")

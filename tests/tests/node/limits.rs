@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tonic::Code;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running node with these variables, which orders its channel.
 async fn running(variables: &'static [(&'static str, &'static str)]) -> Network {
@@ -119,7 +119,7 @@ async fn connections_above_the_bound_are_told_so_and_room_that_is_given_back_is_
     assert_eq!(metric(&network, refused).await, 1);
 
     drop(second);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let again = RawConnection::open(&network).await;
         let outcome = again.send(Rpc::Broadcast, call.clone()).await;
@@ -144,7 +144,7 @@ async fn a_block_that_is_too_large_to_join_with_is_refused_and_the_log_names_the
         "the node refused (400): cannot read form from request body: http: request body too large"
     );
     let limit = "it may have 2048 bytes (ChannelParticipation.MaxRequestBodySize)";
-    network.node.wait_for(limit, PATIENCE);
+    network.node.wait_for(limit, TIMEOUT);
 }
 
 /// Whether the admin listener has no place, so many times in a row. It must say so.
@@ -173,7 +173,7 @@ async fn the_admin_listener_has_the_same_bound_and_says_so_in_its_own_way() {
         Some((&pair.0, &pair.1)),
     );
     // The place of the connection that joined the channel is given back a moment later: until then nobody else has it.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let held = loop {
         // Not even a handshake: whoever holds a place has it.
         let held = TcpStream::connect(&address).await.expect("a connection");
@@ -183,7 +183,7 @@ async fn the_admin_listener_has_the_same_bound_and_says_so_in_its_own_way() {
         assert!(Instant::now() < deadline, "the bound is not kept");
     };
     drop(held);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while caller
         .get("/participation/v1/channels")
         .await
@@ -252,7 +252,7 @@ async fn pings_around_answers_and_pings_that_keep_their_distance_are_fine() {
 /// Reads until the other side closes; what came, and how long that took.
 async fn read_to_the_end(mut stream: impl AsyncRead + Unpin) -> (Vec<u8>, Duration) {
     let (began, mut read) = (Instant::now(), Vec::new());
-    let end = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut read)).await;
+    let end = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut read)).await;
     // Without a farewell of TLS it is an error, which is an end as well.
     let _ = end.expect("the node ends the connection");
     (read, began.elapsed())
@@ -335,7 +335,7 @@ async fn handshakes_that_are_never_finished_delay_others_by_their_time_at_most()
     drop(network.connect().await);
     // Two rounds of two, each of a second.
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
-    until("the silent ones are put out", PATIENCE, || {
+    until("the silent ones are put out", TIMEOUT, || {
         silent
             .iter()
             .all(|stream| stream.try_read(&mut [0]).is_ok_and(|read| read == 0))

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use client::deliver::{DeliverStream, Position, Resume, Seek};
 use prost::Message as _;
 use protos::wire::raftpb::{self, MessageType};
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::member::Member;
 use tests::fixture::cluster::peer::{self, PeerConnection};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
@@ -162,7 +162,7 @@ fn every_row_of_the_table_has_its_test() {
 
 /// The line of a log with this text, which must be there by now.
 fn line(node: &Node, text: &str) -> String {
-    node.wait_for(text, PATIENCE);
+    node.wait_for(text, TIMEOUT);
     let log = node.log();
     let found = log.lines().find(|line| line.contains(text));
     found.expect("it was there a moment ago").to_owned()
@@ -257,7 +257,7 @@ async fn a_list_of_active_members_that_stays_the_same_is_said_once() {
     let cluster = Cluster::start(&spec).await;
     let leader = cluster.leader().await;
     let follower = &cluster.members[(leader + 1) % 3].node;
-    follower.wait_for("Store ActiveNodes [", PATIENCE);
+    follower.wait_for("Store ActiveNodes [", TIMEOUT);
     let told = |log: &str| log.matches("Current active nodes in cluster are: ").count();
     let before = told(&cluster.members[leader].node.log());
     let look = async || (told(&cluster.members[leader].node.log()) >= before + 3).then_some(());
@@ -312,7 +312,7 @@ async fn a_member_addressed_by_another_id_halts_and_follows() {
     assert_line(node, "WARN [orderer.consensus.etcdraft]", text);
     node.wait_for(
         "Created and started a follower.Chain for channel fixture",
-        PATIENCE,
+        TIMEOUT,
     );
     cluster.assert_converged(&[1, 2], &oracle).await;
 }

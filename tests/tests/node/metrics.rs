@@ -20,7 +20,7 @@ use orderer::metrics::Metrics;
 use orderer::metrics::family::Kind;
 use protos::ChannelId;
 use tests::fixture::clients::read_chain;
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::metrics::{Scrape, Scraper, with_variables};
@@ -323,7 +323,7 @@ const LARGE: LoadSpec = LoadSpec {
 const GOES_ON: usize = 10;
 
 /// Three members that give a stream up soon, and whose leader stays.
-fn members_with_short_patience() -> ClusterSpec {
+fn members_with_short_timeouts() -> ClusterSpec {
     let mut spec = ClusterSpec::of(3);
     spec.variables = vec![("ORDERER_GENERAL_CLUSTER_RPCTIMEOUT".to_owned(), "1s".to_owned())];
     spec.options.election_tick = 50;
@@ -337,7 +337,7 @@ fn a_peer_that_takes_nothing_and_one_that_is_gone_show_in_the_queues_and_streams
         let Scraped {
             mut cluster,
             scrapers,
-        } = Scraped::start(&members_with_short_patience()).await;
+        } = Scraped::start(&members_with_short_timeouts()).await;
         let (all, oracle) = (cluster.all(), oracle());
         cluster.orders(&all, &oracle).await;
         let leader = cluster.leader().await;
@@ -635,7 +635,7 @@ fn check_statsd(network: &str, address: &str, received: &Received) {
         let mut blocks = DeliverStream::new(&connection, cluster.signer(), seek, Resume::NEVER);
         while blocks.next().await.expect("blocks").is_some() {}
         drop(blocks);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let missing = || {
             let text = received.lock().expect("the text");
             STATSD

@@ -17,7 +17,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::process::READY;
 
 /// How long anything may take on a busy machine.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 async fn running(settings: &'static str) -> Network {
@@ -144,7 +144,7 @@ async fn a_logging_spec_that_is_put_changes_what_is_logged_at_once() {
     assert_eq!(put("debug").await, (204, String::new()));
     assert_eq!(spec().await, "{\"spec\":\"debug\"}\n");
     bystander::orders(&network.connect().await, &network.signer()).await;
-    network.node.wait_for(" DEBU ", PATIENCE);
+    network.node.wait_for(" DEBU ", TIMEOUT);
     assert_eq!(put("info:orderer.common.cluster=warn").await.0, 204);
     assert_eq!(spec().await, "{\"spec\":\"orderer.common.cluster=warn:info\"}\n");
     let (status, reason) = put("a=b=c:::").await;
@@ -179,7 +179,7 @@ async fn the_listener_opens_before_the_channels_do_and_closes_after_them() {
     while let Ok((status, body)) = caller.get("/readyz").await {
         told.push((status, body));
     }
-    assert!(network.node.wait_for_end(PATIENCE).success());
+    assert!(network.node.wait_for_end(TIMEOUT).success());
     let stopping = told
         .iter()
         .filter(|(status, body)| *status == 503 && body.contains("stopping"));
@@ -214,7 +214,7 @@ fn without_a_section_it_listens_on_loopback_on_a_port_that_the_log_names() {
 fn a_taken_port_ends_the_start_with_1_and_its_name() {
     let mut network = Network::new(&NetworkSpec::default());
     let _taken = TcpListener::bind(("127.0.0.1", network.operations_address().port())).expect("a free port");
-    let status = network.node.start_in_vain(PATIENCE);
+    let status = network.node.start_in_vain(TIMEOUT);
     assert_eq!(status.code(), Some(1));
     let told = format!("cannot listen on {} (operations): ", network.operations_address());
     assert!(network.node.stderr().contains(&told), "{}", network.node.stderr());
@@ -228,7 +228,7 @@ fn nothing_is_said_of_tls_files_that_a_listener_does_not_have() {
     node.start();
     node.reload();
     let last = "TLS files of block requests to other orderers are read again";
-    node.wait_for(last, PATIENCE);
+    node.wait_for(last, TIMEOUT);
     let log = node.log();
     assert!(!log.contains("TLS files of the operations listener"), "{log}");
 }
@@ -240,7 +240,7 @@ fn sighup_reads_its_tls_files_again() {
     network.node.reload();
     network
         .node
-        .wait_for("TLS files of the operations listener are read again", PATIENCE);
+        .wait_for("TLS files of the operations listener are read again", TIMEOUT);
 }
 
 /// A node with a good channel, and one whose last block was cut off while it was down.
@@ -249,7 +249,7 @@ async fn with_a_broken_channel() -> Network {
     Bystander::join(&network).await.orders().await;
     bystander::orders(&network.connect().await, &network.signer()).await;
     network.node.terminate();
-    assert!(network.node.wait_for_end(PATIENCE).success());
+    assert!(network.node.wait_for_end(TIMEOUT).success());
     let folder = network
         .data_folder()
         .join("chains")
@@ -343,7 +343,7 @@ fn until(connection: &Path, command: &str, code: i32, text: &str) -> String {
             return shown;
         }
         assert!(
-            began.elapsed() < PATIENCE,
+            began.elapsed() < TIMEOUT,
             "no {text:?} with {code}: {:?}\n{shown}{}",
             output.status,
             String::from_utf8_lossy(&output.stderr)

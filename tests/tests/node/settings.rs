@@ -20,7 +20,7 @@ use tests::fixture::ports;
 use tests::fixture::process::Node;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Certificates are made for ten years, these eleven years ago.
 const EXPIRED_BEFORE: Duration = Duration::from_hours(11 * 365 * 24);
 /// Takes handshakes back to when they were valid.
@@ -342,7 +342,7 @@ async fn each_listener_combination_in_use_starts_and_serves() {
             );
         }
         node.terminate();
-        assert!(node.wait_for_end(PATIENCE).success(), "{}", combination.name);
+        assert!(node.wait_for_end(TIMEOUT).success(), "{}", combination.name);
     }
 }
 
@@ -350,7 +350,7 @@ async fn each_listener_combination_in_use_starts_and_serves() {
 fn without_a_file_the_places_searched_and_quickstart_are_named_with_exit_code_1() {
     let folder = TempDir::new().expect("a folder");
     let mut node = Node::new(folder.path());
-    let status = node.start_in_vain(PATIENCE);
+    let status = node.start_in_vain(TIMEOUT);
     assert_eq!(status.code(), Some(1));
     let told = node.stderr();
     for part in [
@@ -436,7 +436,7 @@ async fn certificates_that_change_are_used_without_a_restart_and_bad_ones_are_no
     }
     replace(&world, &other);
     let told = |text: &str| node.stderr().contains(text);
-    until("the operations listener has the new files", PATIENCE, || {
+    until("the operations listener has the new files", TIMEOUT, || {
         told("TLS files of the operations listener are read again")
     })
     .await;
@@ -458,7 +458,7 @@ async fn certificates_that_change_are_used_without_a_restart_and_bad_ones_are_no
 
     let junk = "-----BEGIN PRIVATE KEY-----\nbm8ga2V5IGF0IGFsbA==\n-----END PRIVATE KEY-----\n";
     fs::write(world.tls().join("server.key"), junk).expect("written");
-    until("the bad key is told", PATIENCE, || {
+    until("the bad key is told", TIMEOUT, || {
         told("TLS files of the general listener are kept as they were")
     })
     .await;
@@ -486,9 +486,9 @@ async fn no_secret_is_in_what_a_node_prints_at_its_most_talkative() {
     node.start();
     assert_serves(&world, &listeners).await;
     node.reload();
-    node.wait_for("TLS files of the operations listener are read again", PATIENCE);
+    node.wait_for("TLS files of the operations listener are read again", TIMEOUT);
     node.terminate();
-    assert!(node.wait_for_end(PATIENCE).success());
+    assert!(node.wait_for_end(TIMEOUT).success());
     let printed = node.stderr();
     assert!(
         printed.contains("General.BCCSP.PKCS11.Pin = (secret)"),

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tests::fixture::cluster::check::{PATIENCE, oracle};
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -168,9 +168,9 @@ async fn a_collector_that_hangs_slows_nothing_down() {
         assert!(one.elapsed() < Duration::from_secs(2), "{:?}", one.elapsed());
     }
     let told = "spans are not sent to the collector: http://127.0.0.1:";
-    cluster.members[0].node.wait_for(told, PATIENCE);
+    cluster.members[0].node.wait_for(told, TIMEOUT);
     cluster.members[0].node.terminate();
-    let status = cluster.members[0].node.wait_for_end(PATIENCE);
+    let status = cluster.members[0].node.wait_for_end(TIMEOUT);
     assert!(status.success(), "{status}");
     held.abort();
 }

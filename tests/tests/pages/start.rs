@@ -54,7 +54,7 @@ fn the_commands_that_a_new_network_prints_start_a_cluster_and_use_it() {
     for node in nodes {
         run(format!("({node} 2> orderer.log) &"));
     }
-    let in_patience = |command: &str| {
+    let with_retries = |command: &str| {
         // The nodes may still be choosing their leader.
         if command.contains("broadcast") {
             format!("until {command}; do sleep 0.1; done")
@@ -64,7 +64,7 @@ fn the_commands_that_a_new_network_prints_start_a_cluster_and_use_it() {
     };
     let printed: String = others
         .into_iter()
-        .map(|command| run(in_patience(command)))
+        .map(|command| run(with_retries(command)))
         .collect();
     assert!(printed.contains(HELLO_IN_BASE64), "{printed}");
 }

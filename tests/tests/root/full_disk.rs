@@ -20,7 +20,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 use tests::oracle::Oracle;
 
 const PAUSED: &str = "intake pauses until there is room: disk full while writing";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Acknowledgements that show that ordering goes on.
 const GOES_ON: usize = 100;
 
@@ -66,7 +66,7 @@ pub(crate) async fn intake_stops_before_the_disk_is_full_and_goes_on_only_with_r
     take(&fillers[0], free - 25 * MB);
     orders(&network.connect().await, &network.signer()).await;
     take(&fillers[1], 10 * MB);
-    network.node.wait_for("intake stops: ", PATIENCE);
+    network.node.wait_for("intake stops: ", TIMEOUT);
     assert_refused_for_room(&network).await;
     let now = entries(&network.connect().await, &network.signer()).await;
     assert!(now.is_superset(&before), "blocks are read all the same");
@@ -75,7 +75,7 @@ pub(crate) async fn intake_stops_before_the_disk_is_full_and_goes_on_only_with_r
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_refused_for_room(&network).await;
     fs::remove_file(&fillers[0]).expect("removed");
-    network.node.wait_for("intake resumes: there is space", PATIENCE);
+    network.node.wait_for("intake resumes: there is space", TIMEOUT);
     orders(&network.connect().await, &network.signer()).await;
     assert!(!network.node.stderr().contains(PAUSED), "no write ever failed");
 }
@@ -147,7 +147,7 @@ pub(crate) async fn a_leader_whose_disk_gets_full_is_replaced_and_takes_part_aga
     let filler = folder.join("filler");
     let free = orderer::server::disk_guard::free_bytes(&folder).expect("the file system answers");
     take(&filler, usize::try_from(free).expect("64 MB at most") - 15 * MB);
-    cluster.members[full].node.wait_for("intake stops: ", PATIENCE);
+    cluster.members[full].node.wait_for("intake stops: ", TIMEOUT);
     cluster.leader_other_than(full).await;
     let envelope = cluster.signer().transaction(Bytes::from_static(b"no room")).bytes;
     oracle.sent(&envelope);
@@ -163,7 +163,7 @@ pub(crate) async fn a_leader_whose_disk_gets_full_is_replaced_and_takes_part_aga
     fs::remove_file(&filler).expect("removed");
     cluster.members[full]
         .node
-        .wait_for("intake resumes: there is space", PATIENCE);
+        .wait_for("intake resumes: there is space", TIMEOUT);
     all_agree(&cluster, &oracle, load).await;
     let is_paused = |member: &Member| member.node.stderr().contains(PAUSED);
     assert!(!cluster.members.iter().any(is_paused), "no write ever failed");
@@ -240,7 +240,7 @@ async fn assert_paused(network: &Network) {
     let before = told();
     let first = submit_all(&network.connect().await, options, [envelope()]).await;
     assert_eq!(first.expect("nobody knows yet that the disk is full"), 1);
-    until("the writer finds the disk full", PATIENCE, || told() > before).await;
+    until("the writer finds the disk full", TIMEOUT, || told() > before).await;
     match submit_all(&network.connect().await, options, [envelope()]).await {
         Err(BroadcastError::Refused {
             index: 0,

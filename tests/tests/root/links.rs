@@ -54,7 +54,7 @@ async fn cut_off_leader(nodes: usize, companions: usize) {
         } else {
             "-> 0 channel"
         };
-        log.wait_for(text, tests::fixture::cluster::check::PATIENCE);
+        log.wait_for(text, tests::fixture::cluster::check::TIMEOUT);
     }
     let answer = cluster.submit_at(leader, Acknowledge::Accepted, envelope).await;
     let text = answer.expect_err("the minority orders nothing").unavailable();

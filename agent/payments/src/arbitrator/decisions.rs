@@ -80,7 +80,7 @@ impl Decisions {
             return; // the partner's money, and so the partner's business
         }
         if times.now >= lock.expiry {
-            self.owed.insert(hash, times.patience(lock.expiry));
+            self.owed.insert(hash, times.grace_period(lock.expiry));
         } else {
             self.look_again(lock.expiry);
         }
@@ -88,7 +88,7 @@ impl Decisions {
 
     fn add_incoming(&mut self, hash: Hash, lock: &Lock, times: &Times, known: &HashFacts) {
         if let Some(beat) = known.revealed.filter(|beat| *beat < lock.expiry) {
-            self.owed.insert(hash, times.patience(beat));
+            self.owed.insert(hash, times.grace_period(beat));
             return;
         }
         if times.now >= lock.expiry {

@@ -49,7 +49,7 @@ impl Times {
     }
 
     /// How much longer the partner may take for a lock that expired at beat `end`, by this agent's clock.
-    pub(super) fn patience(&self, end: u64) -> Duration {
+    pub(super) fn grace_period(&self, end: u64) -> Duration {
         let all = self.time(self.delta);
         if self.now >= end.saturating_add(self.delta) {
             all.min(PARTNER_TIME)
@@ -80,9 +80,9 @@ mod tests {
             interval: Duration::from_secs(10),
             delta: 60,
         };
-        assert_eq!(times(100).patience(100), Duration::from_mins(10));
-        assert_eq!(times(159).patience(100), Duration::from_mins(10));
-        assert_eq!(times(160).patience(100), Duration::from_mins(1));
+        assert_eq!(times(100).grace_period(100), Duration::from_mins(10));
+        assert_eq!(times(159).grace_period(100), Duration::from_mins(10));
+        assert_eq!(times(160).grace_period(100), Duration::from_mins(1));
         assert_eq!(times(100).claim_at(200), 140);
         assert_eq!(times(100).warn_at(1000), 640, "an hour before");
         assert_eq!(times(100).until(106), Duration::from_mins(1));

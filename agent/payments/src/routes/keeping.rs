@@ -27,7 +27,7 @@ use state::wire::settlement::Revealed;
 /// How long the next hop may take to sign.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 /// Interval between checks of all locks while there is no new beat.
-const LOOK_INTERVAL: Duration = Duration::from_mins(1);
+const POLL_INTERVAL: Duration = Duration::from_mins(1);
 /// Events read at a time.
 const EVENTS_MAX: usize = 1000;
 
@@ -58,7 +58,7 @@ impl Payments {
                     }
                 }
                 () = self.0.locks.changed() => {}
-                () = sleep(LOOK_INTERVAL) => last_beat = None,
+                () = sleep(POLL_INTERVAL) => last_beat = None,
             }
         }
     }

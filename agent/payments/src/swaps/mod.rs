@@ -58,8 +58,8 @@ use state::modules::settlement::states::Id;
 use state::modules::swap_channel::{self, Agreement};
 use state::replica::Position;
 
-/// Longest time between two looks at all swap channels, and between two repetitions of a message.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Longest time between two checks of all swap channels, and between two repetitions of a message.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Shortest time between two looks, so that many blocks cost few.
 const PAUSE: Duration = Duration::from_millis(10);
 /// Messages of partners and guards that wait. More are dropped: they are repeated.
@@ -222,14 +222,14 @@ struct News {
 }
 
 impl News {
-    /// Returns after a block of any ledger, a change of any swap channel, or [`LOOK_INTERVAL`].
+    /// Returns after a block of any ledger, a change of any swap channel, or [`POLL_INTERVAL`].
     async fn next(&mut self) {
         let blocks = self
             .positions
             .iter_mut()
             .map(|position| position.changed().boxed());
         let any = select_all(blocks.chain([self.changed.changed().boxed()]));
-        let _ = timeout(LOOK_INTERVAL, any).await; // each outcome is a reason to look
+        let _ = timeout(POLL_INTERVAL, any).await; // each outcome is a reason to look
         sleep(PAUSE).await;
     }
 }

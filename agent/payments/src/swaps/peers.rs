@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::calls::now_ms;
 use super::duties::View;
-use super::{Entry, LOOK_INTERVAL, SwapLedger, Swaps};
+use super::{Entry, POLL_INTERVAL, SwapLedger, Swaps};
 use crate::WithoutGuard;
 use crate::wire::payments::PairMessage;
 use crate::wire::swaps::swap_message::Kind;
@@ -143,7 +143,7 @@ impl Swaps {
         let mut repeat_at = Instant::now();
         loop {
             if Instant::now() >= repeat_at {
-                repeat_at = Instant::now() + LOOK_INTERVAL;
+                repeat_at = Instant::now() + POLL_INTERVAL;
                 sent.clear();
                 self.take_up_unknown().await;
                 self.forget_closed().await;

@@ -16,7 +16,7 @@ use super::supplier::Supplier;
 use crate::web::body::whole;
 
 /// Time limit of a probe, enough for a TLS handshake over long distances.
-const LOOK_TIME_MAX: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Shared {
     /// Marks a supplier as unreachable and starts to probe it in the background.
@@ -65,7 +65,7 @@ impl Shared {
         *request.uri_mut() = uri;
         let is_sent = Ct::new();
         is_sent.cancel();
-        let answered = timeout(LOOK_TIME_MAX, self.caller.call(request, &is_sent)).await;
+        let answered = timeout(PROBE_TIMEOUT, self.caller.call(request, &is_sent)).await;
         matches!(answered, Ok(Ok(_)))
     }
 

@@ -67,7 +67,7 @@ use crate::web::{Body, FORWARDED_HOST, FORWARDED_PROTO, FlushCallback, text};
 use exchange::Failure;
 pub use options::GatewaySettings;
 use session::{Session, SessionSupplier, Tried};
-use supplier::{LOOK_PAUSE, Supplier};
+use supplier::{PROBE_INTERVAL, Supplier};
 
 /// First pause before a temporarily refused request is sent again, with exponential backoff. Suppliers can claim each
 /// signed request.
@@ -382,7 +382,7 @@ fn explain(error: &GatewayError) -> Response<Body> {
     };
     let mut response = text(status, &error.to_string());
     if matches!(error, GatewayError::Lost(_)) {
-        let seconds = HeaderValue::from(LOOK_PAUSE.as_secs());
+        let seconds = HeaderValue::from(PROBE_INTERVAL.as_secs());
         response.headers_mut().insert(RETRY_AFTER, seconds);
     }
     response

@@ -22,10 +22,10 @@ const ANSWER_TIME_MIN: f64 = 0.001;
 const NEWEST: f64 = 0.2;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(1));
 /// Interval between probes of an unreachable supplier.
-pub(super) const LOOK_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest interval for one that answers probes but serves nothing, since each try is a signed request that can be
 /// claimed.
-const LOOK_PAUSE_MAX: Duration = Duration::from_secs(5);
+const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// While a supplier has to wait for longer, requests go to others.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -193,8 +193,8 @@ impl Supplier {
     pub(super) fn lose(&self) -> Option<Duration> {
         let mut health = self.health.lock();
         match std::mem::replace(&mut health.reach, Reach::Lost) {
-            Reach::Good => Some(LOOK_PAUSE),
-            Reach::Found => Some(LOOK_PAUSE_MAX),
+            Reach::Good => Some(PROBE_INTERVAL),
+            Reach::Found => Some(PROBE_INTERVAL_MAX),
             Reach::Lost => None,
         }
     }
@@ -278,18 +278,18 @@ mod tests {
     #[test]
     fn a_lost_supplier_is_looked_for_once_and_less_often_if_it_serves_nothing_when_found() {
         let supplier = Supplier::new(Account([1; 32]));
-        assert_eq!(supplier.lose(), Some(LOOK_PAUSE));
+        assert_eq!(supplier.lose(), Some(PROBE_INTERVAL));
         assert_eq!(supplier.lose(), None, "somebody looks for it");
         supplier.accept(); // what was under way
         assert!(supplier.is_lost());
         assert_eq!(supplier.lose(), None, "somebody still looks for it");
         supplier.find();
         assert!(!supplier.is_lost() && supplier.was_lost());
-        assert_eq!(supplier.lose(), Some(LOOK_PAUSE_MAX));
+        assert_eq!(supplier.lose(), Some(PROBE_INTERVAL_MAX));
         supplier.find();
         supplier.accept();
         assert!(!supplier.was_lost());
-        assert_eq!(supplier.lose(), Some(LOOK_PAUSE));
+        assert_eq!(supplier.lose(), Some(PROBE_INTERVAL));
     }
 
     #[tokio::test(start_paused = true)]

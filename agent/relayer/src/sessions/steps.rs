@@ -24,7 +24,7 @@ use crate::channel::{ChannelError, Now, signed};
 use crate::meter::SessionId;
 
 /// Interval of checks for pending requests before a claim.
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Shared {
     /// Starts the next steps of all sessions at each block, concurrently.
@@ -141,7 +141,7 @@ impl Shared {
     async fn close(&self, id: SessionId, header: &SessionHeader) -> Result<Root, StepError> {
         let until = Instant::now() + self.settings.closing_time;
         while self.meter.open(&id) > 0 && Instant::now() < until {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
         let tree = {
             let mut active = self.active.lock().await;

@@ -104,7 +104,7 @@ pub(crate) async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> bool)
             tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         }
     };
-    let patience = std::time::Duration::from_secs(30);
-    let found = tokio::time::timeout(patience, looking).await;
-    assert!(found.is_ok(), "{what}: not within {patience:?}");
+    let limit = std::time::Duration::from_secs(30);
+    let found = tokio::time::timeout(limit, looking).await;
+    assert!(found.is_ok(), "{what}: not within {limit:?}");
 }

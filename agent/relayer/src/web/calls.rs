@@ -48,7 +48,7 @@ impl Default for Timeouts {
 #[derive(Clone)]
 pub(crate) struct Caller {
     client: Client<HttpsConnector<HttpConnector<Resolver>>, Body>,
-    patience: Timeouts,
+    timeouts: Timeouts,
 }
 
 /// Why a call has failed.
@@ -72,7 +72,7 @@ impl Caller {
     /// Trusts the system's root certificates and those in `trusted`, in DER. Redirects are answers like others. Whether an address in a
     /// URL may be called is for [`Base::is_within`] to say.
     pub(crate) fn new(
-        patience: Timeouts,
+        timeouts: Timeouts,
         trusted: &[CertificateDer<'static>],
         reach: Reach,
     ) -> Result<Self, sdk::tls::TlsError> {
@@ -83,7 +83,7 @@ impl Caller {
         let mut tcp = HttpConnector::new_with_resolver(reach.resolver());
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(patience.connect));
+        tcp.set_connect_timeout(Some(timeouts.connect));
         let connector = HttpsConnectorBuilder::new()
             .with_tls_config(tls)
             .https_or_http()
@@ -93,7 +93,7 @@ impl Caller {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIME)
             .build(connector);
-        Ok(Self { client, patience })
+        Ok(Self { client, timeouts })
     }
 
     /// Sends a request and returns the head of the response. `is_sent` is cancelled when the whole request was sent,
@@ -123,7 +123,7 @@ impl Caller {
 
     /// Completes when the server has exceeded a timeout.
     async fn out_of_time(&self, is_sent: &Ct, taken: &AtomicU64) -> CallError {
-        let Timeouts { answer, idle, .. } = self.patience;
+        let Timeouts { answer, idle, .. } = self.timeouts;
         // The client's own pauses are limited to `idle`, so a longer one is caused by the server.
         let (pause, mut before) = (2 * idle, 0);
         while is_sent.run_until_cancelled(sleep(pause)).await.is_some() {
@@ -145,7 +145,7 @@ impl Caller {
 
     /// Timeout between two pieces of a body.
     pub(crate) fn idle_time(&self) -> Duration {
-        self.patience.idle
+        self.timeouts.idle
     }
 }
 

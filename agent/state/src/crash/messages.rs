@@ -26,7 +26,7 @@ use crate::wire::setup::{SetupMessage, SignedSetup, setup_message};
 
 const MESSAGES: usize = 3;
 const CUTS_MAX: u64 = 30;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// The part of an agent that sends messages.
@@ -142,7 +142,7 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
 #[tokio::test]
 async fn a_message_is_on_disk_before_it_is_sent_and_comes_into_a_block_after_any_cut() {
     for sees_blocks in [false, true] {
-        let play_in_time = |cut| timeout(PATIENCE, play(sees_blocks, cut));
+        let play_in_time = |cut| timeout(TIMEOUT, play(sees_blocks, cut));
         let steps = play_in_time(None).await.expect("it goes on");
         for cut in cuts(steps, CUTS_MAX) {
             let played = play_in_time(Some(cut)).await;
@@ -167,7 +167,7 @@ async fn messages_that_are_left_are_signed_anew_after_a_new_certificate() {
     assert_eq!(kept(&own).len(), MESSAGES);
     let (_orderer, address) = orderer.start_beside(Faults::default()).await;
     let agent = Agent::start_as(client_of("bank", &[address]), &own);
-    let done = timeout(PATIENCE, agent.wait_until_all_are_in_a_block()).await;
+    let done = timeout(TIMEOUT, agent.wait_until_all_are_in_a_block()).await;
     done.expect("they are done with");
     agent.life.end().await;
 }
@@ -182,7 +182,7 @@ async fn a_message_that_was_signed_for_older_rules_is_signed_anew() {
         kind: Some(clock_message::Kind::Wake(Wake { until_beat: 20 })),
     };
     let submitted = agent.submitter.submit(b"wake", clock::NAME, &message);
-    let code = timeout(PATIENCE, submitted).await.expect("it is in a block");
+    let code = timeout(TIMEOUT, submitted).await.expect("it is in a block");
     assert_eq!(code.unwrap(), Code::Ok);
     agent.life.end().await;
 }

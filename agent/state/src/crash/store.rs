@@ -16,8 +16,8 @@ use crate::store::Store;
 const WRITERS: usize = 3;
 const ROUNDS: u64 = 12;
 const CUTS_MAX: u64 = 300;
-const PATIENCE: Duration = Duration::from_secs(20);
-const LOOK_INTERVAL: Duration = Duration::from_millis(1);
+const TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The last number that each writer was told is kept.
 type Told = [u64; WRITERS];
@@ -108,14 +108,12 @@ async fn what_a_failing_disk_did_not_take_is_written_when_it_is_mended() {
         disk.fail(Some(trouble));
         let mending = async {
             while store.trouble().is_none() {
-                sleep(LOOK_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
             disk.fail(None);
         };
         let both = async { tokio::join!(store.write(batch(0, 2)), mending) };
-        let (written, ()) = timeout(PATIENCE, both)
-            .await
-            .expect("the store goes on by itself");
+        let (written, ()) = timeout(TIMEOUT, both).await.expect("the store goes on by itself");
         written.unwrap();
         assert_eq!(store.trouble(), None, "{trouble:?}");
         for store in [&store, &open(&disk.survivor(0))] {

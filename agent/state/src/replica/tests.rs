@@ -20,7 +20,7 @@ use crate::wire::settlement::Part;
 use crate::wire::setup::Setup;
 
 const CUTS_MAX: u64 = 60;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Two members are given money, and one of them closes a payment channel alone. Once a signature was not good.
 fn chain() -> Chain {
@@ -125,7 +125,7 @@ async fn a_message_for_older_rules_is_signed_anew_while_the_position_is_still_ol
             sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(PATIENCE, is_sent).await.expect("it is sent again");
+    timeout(TIMEOUT, is_sent).await.expect("it is sent again");
     assert_eq!(submitter.open().len(), 1);
     life.end().await;
     drop(position);
@@ -192,7 +192,7 @@ async fn another_orderer_stands_in_for_one_that_breaks_off_or_withholds_blocks()
         let replica = Replica::start(client, &MATERIAL.genesis, rules, store.clone(), &life).unwrap();
         let mut position = replica.position();
         let is_there = position.wait_for(|position| position.height == blocks.len() as u64);
-        let is_there = timeout(PATIENCE, is_there)
+        let is_there = timeout(TIMEOUT, is_there)
             .await
             .expect("it goes on elsewhere")
             .is_ok();

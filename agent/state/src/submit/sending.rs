@@ -55,7 +55,7 @@ impl Submitter {
                 bytes: submission.envelope.clone(),
                 tx_id,
             };
-            let until = Instant::now() + self.patience();
+            let until = Instant::now() + self.resend_timeout();
             let sent = self
                 .0
                 .client
@@ -160,7 +160,7 @@ impl Submitter {
     }
 
     /// How long a message may take into a block before it is sent again.
-    fn patience(&self) -> Duration {
+    fn resend_timeout(&self) -> Duration {
         let setup = self.0.replica.read(setup::current).unwrap_or_default();
         let interval = match setup.interval_ms {
             0 => setup::INTERVAL,

@@ -16,8 +16,8 @@ use crate::modules::{Rules, asset};
 use crate::testing::{Chain, EURO, MATERIAL, client_of, key};
 use crate::wire::asset::{AssetMessage, Issue, asset_message};
 
-const PATIENCE: Duration = Duration::from_secs(30);
-const LOOK_INTERVAL: Duration = Duration::from_millis(1);
+const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const KEY: &[u8] = b"issue";
 
 /// A second copy is `OLD_NUMBER`.
@@ -58,7 +58,7 @@ impl Bank {
     async fn follows(&self, chain: &Chain) {
         let mut position = self.submitter.0.replica.position();
         let seen = position.wait_for(|position| position.height >= chain.height);
-        drop(timeout(PATIENCE, seen).await.expect("it follows").unwrap());
+        drop(timeout(TIMEOUT, seen).await.expect("it follows").unwrap());
     }
 
     fn submit(&self) -> tokio::task::JoinHandle<Result<Code, StoreError>> {
@@ -69,10 +69,10 @@ impl Bank {
     async fn until(&self, holds: impl Fn(&OpenMessage) -> bool) {
         let waiting = async {
             while !self.submitter.open_messages().iter().any(&holds) {
-                sleep(LOOK_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
-        timeout(PATIENCE, waiting).await.expect("it comes to that");
+        timeout(TIMEOUT, waiting).await.expect("it comes to that");
     }
 
     fn record(&self) -> Option<Submission> {
@@ -98,7 +98,7 @@ async fn a_copy_that_comes_into_a_block_after_another_one_was_refused_counts() {
     let first = bank.record().expect("it is on disk").envelope;
     bank.until(|open| open.refusal.is_some()).await;
     orderer.append(vec![first]);
-    let code = timeout(PATIENCE, issued).await.expect("it ends").unwrap();
+    let code = timeout(TIMEOUT, issued).await.expect("it ends").unwrap();
     assert_eq!(code.unwrap(), Code::Ok);
     bank.life.end().await;
 }
@@ -179,7 +179,7 @@ async fn a_message_that_needs_no_record_is_sent_while_the_disk_is_full() {
     let recorded = bank.submit();
     let message = issue();
     let submitted = bank.submitter.submit_unrecorded(b"other", asset::NAME, &message);
-    let code = timeout(PATIENCE, submitted).await.expect("it gets through");
+    let code = timeout(TIMEOUT, submitted).await.expect("it gets through");
     assert_eq!(code.unwrap(), Code::Ok);
     assert_eq!(
         orderer.blocks().len() as u64,
@@ -205,7 +205,7 @@ async fn a_message_that_waits_for_the_disk_is_listed_and_can_be_taken_back() {
     assert!(!is_taken, "the disk does not take that either");
     disk.fail(None);
     let ended = bank.submitter.wait_for_all(KEY);
-    timeout(PATIENCE, ended).await.expect("the disk has room again");
+    timeout(TIMEOUT, ended).await.expect("the disk has room again");
     assert_eq!(bank.record(), None);
     assert_eq!(orderer.blocks().len() as u64, chain.height);
     bank.life.end().await;

@@ -4,7 +4,7 @@ use futures::{StreamExt as _, stream};
 use prost::Message as _;
 use tokio::time::timeout;
 
-use super::{Channel, Faults, PATIENCE, until};
+use super::{Channel, Faults, TIMEOUT, until};
 use state::crash::cuts;
 use state::crash::disk::Disk;
 use state::modules::resolution::KV_SET;
@@ -55,9 +55,9 @@ async fn play(cut: Option<u64>) -> u64 {
 
 #[tokio::test]
 async fn what_was_kept_is_decided_whichever_write_is_cut_off() {
-    let steps = timeout(PATIENCE, play(None)).await.expect("it comes to an end");
+    let steps = timeout(TIMEOUT, play(None)).await.expect("it comes to an end");
     let stories = stream::iter(cuts(steps, CUTS_MAX)).map(|cut| async move {
-        let played = timeout(PATIENCE, play(Some(cut))).await;
+        let played = timeout(TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "cut {cut}: it does not come to an end");
     });
     stories.buffer_unordered(TOGETHER_MAX).collect::<Vec<()>>().await;

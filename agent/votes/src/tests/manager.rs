@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
-use super::{Channel, Faults, PATIENCE, until};
+use super::{Channel, Faults, TIMEOUT, until};
 use crate::manager::follow_seat;
 use crate::{
     EventStore, ListenError, ListenFunc, ListenerState, NoListener, Service, Settings, register_listener,
@@ -27,7 +27,7 @@ pub(super) struct Calls(mpsc::UnboundedReceiver<Call>);
 
 impl Calls {
     pub(super) async fn called(&mut self) -> Call {
-        let call = timeout(PATIENCE, self.0.recv()).await;
+        let call = timeout(TIMEOUT, self.0.recv()).await;
         call.expect("it is called").expect("it is registered")
     }
 }
@@ -86,7 +86,7 @@ async fn a_listener_is_called_with_the_seat_cancelled_without_it_and_called_agai
         );
         until(|| agent.state("seat") == ListenerState::Running).await;
         channel.set_voters(sequence + 1, &[("north", 1)]);
-        timeout(PATIENCE, call.ct.cancelled())
+        timeout(TIMEOUT, call.ct.cancelled())
             .await
             .expect("it is cancelled");
         until(|| agent.state("seat") == ListenerState::Waiting).await;
@@ -107,7 +107,7 @@ async fn a_listener_is_cancelled_while_the_setup_has_no_votes_and_called_again()
     let mut setup = Channel::setup(&channel.chain, 2, &voters);
     setup.modules.retain(|module| module.name != resolution::NAME);
     channel.orderer.append(vec![channel.chain.signed_setup(&setup)]);
-    timeout(PATIENCE, call.ct.cancelled())
+    timeout(TIMEOUT, call.ct.cancelled())
         .await
         .expect("it is cancelled");
     channel.set_voters(3, &voters);
@@ -130,7 +130,7 @@ async fn no_listener_runs_while_the_agent_has_not_caught_up() {
     for now in [true, false, true] {
         caught_up.send_replace(now);
         let is_told = is_ready.wait_for(|ready| *ready == now);
-        drop(timeout(PATIENCE, is_told).await.expect("it is told"));
+        drop(timeout(TIMEOUT, is_told).await.expect("it is told"));
     }
     agent.life.end().await;
 }

@@ -30,16 +30,16 @@ use state::wire::setup::Setup;
 
 /// Length of a beat, in milliseconds: a lost message is sent again after two of them.
 const INTERVAL: u64 = 100;
-const LOOK_INTERVAL: Duration = Duration::from_millis(2);
-const PATIENCE: Duration = Duration::from_mins(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 async fn until(holds: impl Fn() -> bool) {
     let wait = async {
         while !holds() {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    timeout(PATIENCE, wait).await.expect("it comes to that");
+    timeout(TIMEOUT, wait).await.expect("it comes to that");
 }
 
 struct Channel {

@@ -18,8 +18,7 @@ use crate::cluster::catchup::{Appender, Puller};
 const TROUBLE_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long no block may come although sources answer.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
-/// How often that is looked at.
-const LOOK_PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What to fetch.
 pub struct Gap {
@@ -99,15 +98,15 @@ async fn lasting_trouble(appender: &dyn Appender, trouble: watch::Receiver<Optio
     let (mut idle, mut in_trouble) = (Duration::ZERO, Duration::ZERO);
     loop {
         let tip = appender.tip();
-        tokio::time::sleep(LOOK_PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let reason = trouble.borrow().clone();
         idle = if appender.tip() == tip {
-            idle + LOOK_PAUSE
+            idle + POLL_INTERVAL
         } else {
             Duration::ZERO
         };
         in_trouble = if reason.is_some() {
-            in_trouble + LOOK_PAUSE
+            in_trouble + POLL_INTERVAL
         } else {
             Duration::ZERO
         };

@@ -42,8 +42,8 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_hours(1);
 /// How long repairs of one channel may fail before the other channels have their turn.
 const FAILURES_TIME_MAX: Duration = Duration::from_secs(10);
 const NO_OTHERS: &str = "no other node has the channel";
-/// How often the thread looks whether the node has ended.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+/// How often the thread checks whether the node has ended.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Repairs blocks until the channels are dropped, and reads `check_rate` bytes of them a second to find damage; 0: none.
 /// Must be called within a `tokio` runtime. Uses a thread: a disk that hangs must block nothing else.
@@ -72,7 +72,7 @@ impl RepairTask {
         let (mut retry_at, mut pause) = (Instant::now(), RETRY_PAUSE_FIRST);
         while self.manager.strong_count() > 0 {
             let now = Instant::now();
-            let end = (now + LOOK_PAUSE).min(check.due().unwrap_or(now + LOOK_PAUSE));
+            let end = (now + POLL_INTERVAL).min(check.due().unwrap_or(now + POLL_INTERVAL));
             if self.signal.wait_until(end) || Instant::now() >= retry_at {
                 let is_done = self.repair_all();
                 retry_at = Instant::now() + pause;

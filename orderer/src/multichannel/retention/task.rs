@@ -12,8 +12,8 @@ use super::{ChannelRetention, PruneError, PruneReport, Pruning};
 use crate::config::Window;
 use crate::multichannel::{LOGGER, Manager};
 
-/// How often the thread looks for new segments, and whether the node has ended.
-const LOOK_PAUSE: Duration = Duration::from_millis(250);
+/// How often the thread checks for new segments, and whether the node has ended.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A turn that has failed, or was held back, is repeated after this pause at first. It doubles each time.
 const RETRY_PAUSE_FIRST: Duration = Duration::from_secs(1);
 /// Every channel has a turn at least so often.
@@ -64,7 +64,7 @@ fn run(manager: &Weak<Manager>, runtime: &Handle, pause: Duration) {
                 retention.note(result);
             }
         }
-        std::thread::sleep(LOOK_PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -35,7 +35,7 @@ pub use certificate::{ExpiringCertificate, Role};
 use warnings::ExpiryWarnings;
 
 /// How often the dates are checked: often enough to notice a certificate that was installed an hour before its expiry.
-const LOOK_INTERVAL: Duration = Duration::from_mins(10);
+const POLL_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Logs the dates of this node's own certificates, and warns of those that expire soon until its channels are dropped.
 /// `shown` are those in use. Must be called within a `tokio` runtime.
@@ -52,7 +52,7 @@ pub fn start(config: &Config, manager: &Arc<Manager>, shown: OwnPairs) {
     task.look();
     tokio::spawn(async move {
         loop {
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             // Reads files.
             let looked = tokio::task::spawn_blocking(move || task.look().then_some(task)).await;
             match looked {

@@ -4,7 +4,7 @@ use tokio::net::{TcpListener, UdpSocket};
 use super::*;
 use crate::{Counter, Registry};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn settings(network: Network, address: std::net::SocketAddr) -> Statsd {
     Statsd {
@@ -35,7 +35,7 @@ async fn line(stream: tokio::net::TcpStream, beginning: &str) -> String {
         }
         panic!("the connection ended");
     };
-    tokio::time::timeout(PATIENCE, found).await.unwrap()
+    tokio::time::timeout(TIMEOUT, found).await.unwrap()
 }
 
 #[tokio::test]
@@ -49,14 +49,14 @@ async fn a_lost_tcp_connection_is_dialled_again_and_loses_nothing_counted() {
     let name = "org_orderer.deliver.streams_opened:";
     assert_eq!(line(first, name).await, format!("{name}2.000000|c"));
     // The connection is closed now. What comes after that may go into it and be lost, so it is awaited first.
-    let (second, _) = tokio::time::timeout(PATIENCE, listener.accept())
+    let (second, _) = tokio::time::timeout(TIMEOUT, listener.accept())
         .await
         .unwrap()
         .unwrap();
     opened.add(3);
     assert_eq!(line(second, name).await, format!("{name}3.000000|c"));
     stop.cancel();
-    tokio::time::timeout(PATIENCE, writing).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, writing).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -69,14 +69,14 @@ async fn a_server_that_comes_later_gets_what_was_counted_before() {
     let writing = tokio::spawn(run(collect, settings(Network::Tcp, address), stop.clone()));
     tokio::time::sleep(Duration::from_millis(100)).await;
     let listener = TcpListener::bind(address).await.unwrap();
-    let (stream, _) = tokio::time::timeout(PATIENCE, listener.accept())
+    let (stream, _) = tokio::time::timeout(TIMEOUT, listener.accept())
         .await
         .unwrap()
         .unwrap();
     let name = "org_orderer.deliver.streams_opened:";
     assert_eq!(line(stream, name).await, format!("{name}4.000000|c"));
     stop.cancel();
-    tokio::time::timeout(PATIENCE, writing).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, writing).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -87,7 +87,7 @@ async fn udp_packets_carry_whole_lines_and_the_last_ones_come_at_the_stop() {
     settings.write_interval = Duration::from_hours(1);
     let writing = tokio::spawn(run(collect, settings, stop.clone()));
     let mut packet = vec![0; 2000];
-    let bytes = tokio::time::timeout(PATIENCE, server.recv(&mut packet))
+    let bytes = tokio::time::timeout(TIMEOUT, server.recv(&mut packet))
         .await
         .unwrap()
         .unwrap();
@@ -98,7 +98,7 @@ async fn udp_packets_carry_whole_lines_and_the_last_ones_come_at_the_stop() {
     );
     closed.add(5);
     stop.cancel();
-    tokio::time::timeout(PATIENCE, writing).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, writing).await.unwrap().unwrap();
     let found = async {
         loop {
             let bytes = server.recv(&mut packet).await.unwrap();
@@ -108,7 +108,7 @@ async fn udp_packets_carry_whole_lines_and_the_last_ones_come_at_the_stop() {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, found).await.unwrap();
+    tokio::time::timeout(TIMEOUT, found).await.unwrap();
 }
 
 #[test]

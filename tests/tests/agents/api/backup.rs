@@ -34,7 +34,7 @@ fn a_backup_of_an_agent_that_runs_brings_its_money_back() {
     agents[1].succeed(&["backup", backup]);
     runtime.block_on(pays_on(&books));
     is_over.store(true, Ordering::Relaxed);
-    let paid = runtime.block_on(async { timeout(PATIENCE, paying).await });
+    let paid = runtime.block_on(async { timeout(TIMEOUT, paying).await });
     paid.expect("the last payment is made").expect("no panic");
 
     agents[1].kill();

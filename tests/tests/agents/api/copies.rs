@@ -57,7 +57,7 @@ async fn pay_five(agent: &Agent, id: &str) -> String {
             .error
             .clone()
     };
-    timeout(PATIENCE, paying).await.expect("an answer in time")
+    timeout(TIMEOUT, paying).await.expect("an answer in time")
 }
 
 #[test]

@@ -89,11 +89,11 @@ fn payments_count_once_although_their_agents_are_killed_fifty_times() {
     is_over.store(true, Ordering::Relaxed);
 
     runtime.block_on(async {
-        let paid = timeout(PATIENCE, join_all(payers)).await;
+        let paid = timeout(TIMEOUT, join_all(payers)).await;
         paid.expect("the last payments are made")
             .into_iter()
             .for_each(|payer| payer.expect("no panic"));
-        let closed = timeout(PATIENCE, close(&members, &agents[1], &ids)).await;
+        let closed = timeout(TIMEOUT, close(&members, &agents[1], &ids)).await;
         let [bank, north, south] = closed.expect("closed in time").expect("closed");
         books[0].check(south);
         books[1].check(bank);

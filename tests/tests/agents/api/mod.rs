@@ -47,7 +47,7 @@ const DEPOSIT: u64 = 1_000_000;
 /// Payments that are handed over together.
 const TOGETHER: u64 = 4;
 const PAUSE: Duration = Duration::from_millis(10);
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 type Api = AgentClient<Channel>;
 
@@ -129,8 +129,8 @@ async fn until(what: &str, holds: impl AsyncFn() -> bool) {
             sleep(PAUSE).await;
         }
     };
-    let held = timeout(PATIENCE, held).await;
-    assert!(held.is_ok(), "not within {PATIENCE:?}: {what}");
+    let held = timeout(TIMEOUT, held).await;
+    assert!(held.is_ok(), "not within {TIMEOUT:?}: {what}");
 }
 
 /// Pays again and again, over one connection after the other, until it is over.
@@ -186,7 +186,7 @@ async fn open(agent: &Agent, partner: &str, [own, theirs]: [u64; 2]) -> String {
             }
         }
     };
-    timeout(PATIENCE, opened).await.expect("it opens in time")
+    timeout(TIMEOUT, opened).await.expect("it opens in time")
 }
 
 /// The channel gets its setup, and north its money.

@@ -35,7 +35,7 @@ impl Module for Names {
 }
 
 async fn send(member: &Member, name: &[u8]) -> Result<Code, MessageError> {
-    let sent = timeout(PATIENCE, member.submit_message("names", name)).await;
+    let sent = timeout(TIMEOUT, member.submit_message("names", name)).await;
     sent.expect("it comes into a block")
 }
 

@@ -68,7 +68,7 @@ async fn leader(members: &Members) -> usize {
             }
         }
     };
-    timeout(PATIENCE, leads).await.expect("one of the nodes leads")
+    timeout(TIMEOUT, leads).await.expect("one of the nodes leads")
 }
 
 /// Kills the leader, and now and then an agent, while money is moved. Each is started again.
@@ -200,7 +200,7 @@ fn money_is_moved_once_although_the_leader_is_killed_again_and_again() {
     is_over.store(true, Ordering::Relaxed);
 
     runtime.block_on(async {
-        let moved = timeout(PATIENCE, join_all(moving)).await;
+        let moved = timeout(TIMEOUT, join_all(moving)).await;
         let moved = moved.expect("the last ones are made").into_iter();
         moved.for_each(|moved| moved.expect("no panic"));
         let finish = PaymentChannelRequest {
@@ -208,7 +208,7 @@ fn money_is_moved_once_although_the_leader_is_killed_again_and_again() {
             ..PaymentChannelRequest::default()
         };
         let mut north = api(&agents[1]).await;
-        let finished = timeout(PATIENCE, north.finish_payment_channel(finish)).await;
+        let finished = timeout(TIMEOUT, north.finish_payment_channel(finish)).await;
         finished.expect("in time").expect("it ends");
         come_to_rest(&agents).await;
         for agent in &agents {

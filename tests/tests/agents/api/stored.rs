@@ -57,7 +57,7 @@ fn unpack(folder: &Path) -> [Agent; 3] {
 
 /// Waits until a command prints this under `key`.
 fn wait_for(agent: &Agent, command: &[&str], key: &str, expected: &Value) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let output = agent.run(command);
         let found: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();

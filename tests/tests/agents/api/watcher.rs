@@ -142,7 +142,7 @@ async fn stop(agent: &Agent, id: String) -> Result<(), Code> {
 }
 
 async fn next<T>(stream: &mut Streaming<T>) -> Option<T> {
-    timeout(PATIENCE, stream.message())
+    timeout(TIMEOUT, stream.message())
         .await
         .expect("it comes")
         .unwrap()

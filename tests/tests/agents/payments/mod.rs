@@ -24,11 +24,11 @@ use services::payments::{Opening, PaymentError};
 use tests::fixture::members::{EURO, Members, set_up};
 
 /// Longer than anything takes here.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 const PAUSE: Duration = Duration::from_millis(10);
 
 async fn in_time<T>(work: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, work)
+    tokio::time::timeout(TIMEOUT, work)
         .await
         .expect("it is done in time")
 }

@@ -10,7 +10,7 @@ use devnet::{Log, Process};
 use tempfile::TempDir;
 use tests::fixture::ports;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use super::killed::TEST;
 
 /// Set in the process: the address.
@@ -48,7 +48,7 @@ impl BackEnd {
             .stdin(Stdio::null());
         let log = Log::append(&self.folder.path().join("log")).expect("a log");
         let process = Process::start(command, log).expect("the back end starts");
-        assert!(process.wait_for(READY, PATIENCE), "{}", process.log().text());
+        assert!(process.wait_for(READY, TIMEOUT), "{}", process.log().text());
         self.running = Some(process);
     }
 

@@ -56,7 +56,7 @@ impl Market {
                 sleep(PAUSE).await;
             }
         };
-        timeout(PATIENCE, found).await.expect("the session goes on")
+        timeout(TIMEOUT, found).await.expect("the session goes on")
     }
 
     fn kill_and_start(&mut self, runtime: &Runtime) {

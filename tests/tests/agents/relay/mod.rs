@@ -51,7 +51,7 @@ const MONEY: u64 = 1_000_000;
 const STAKE: u64 = 30_000;
 const PAUSE: Duration = Duration::from_millis(10);
 /// Longer than anything takes here.
-const PATIENCE: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const EVENTS_MAX: usize = 1000;
 
 /// In beats of 100 ms.
@@ -73,8 +73,8 @@ async fn until(what: &str, holds: impl AsyncFn() -> bool) {
             sleep(PAUSE).await;
         }
     };
-    let held = timeout(PATIENCE, held).await;
-    assert!(held.is_ok(), "not within {PATIENCE:?}: {what}");
+    let held = timeout(TIMEOUT, held).await;
+    assert!(held.is_ok(), "not within {TIMEOUT:?}: {what}");
 }
 
 /// Gives the channel its rules, and members some money.

@@ -31,7 +31,7 @@ use tests::fixture::process::Node;
 
 pub(crate) const CHANNEL: &str = "changing";
 /// How long anything may take on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 const HOST: &str = "o1";
 const LOCALHOST: &str = "127.0.0.1";
 

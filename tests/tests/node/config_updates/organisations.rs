@@ -7,7 +7,7 @@ use prost::Message as _;
 use protos::wire::common::Status;
 use protos::wire::msp::{FabricMspConfig, MspConfig};
 
-use super::field::{Field, Org, PATIENCE, group, refusal, replay, set_value};
+use super::field::{Field, Org, TIMEOUT, group, refusal, replay, set_value};
 use super::revocation;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,7 +139,7 @@ async fn until(field: &Field, org: &Org, served: bool) {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting)
+    tokio::time::timeout(TIMEOUT, waiting)
         .await
         .expect("the authorities are taken over");
 }

@@ -12,7 +12,7 @@ use protos::wire::common::implicit_meta_policy::Rule;
 use protos::wire::common::{ConfigGroup, Status};
 use protos::wire::orderer::BatchTimeout;
 
-use super::field::{Field, PATIENCE, group, refusal, replay, set_batch, set_value};
+use super::field::{Field, TIMEOUT, group, refusal, replay, set_batch, set_value};
 
 /// How often two updates are sent together until both are checked before either is ordered.
 const ROUNDS_MAX: u32 = 50;
@@ -55,8 +55,8 @@ async fn at_level_accepted_the_loss_is_logged_with_the_reason_and_counted() {
         let both = conflicting(&field, 10 * round).await;
         // The second may have been checked after the first was in force; then it is refused at once.
         if field.send(Acknowledge::Accepted, both).await.is_ok() {
-            field.node.wait_for("dropped=1", PATIENCE);
-            field.node.wait_for(STALE, PATIENCE);
+            field.node.wait_for("dropped=1", TIMEOUT);
+            field.node.wait_for(STALE, TIMEOUT);
             return;
         }
     }

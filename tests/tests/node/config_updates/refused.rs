@@ -13,7 +13,7 @@ use protos::wire::common::{
 };
 use protos::{BlockNumber, ChannelId, SealedBlock, block};
 
-use super::field::{CHANNEL, Field, PATIENCE, refusal, set_batch};
+use super::field::{CHANNEL, Field, TIMEOUT, refusal, set_batch};
 
 const OTHER: &str = "other";
 
@@ -26,7 +26,7 @@ async fn a_committed_config_that_does_not_follow_quarantines_its_channel_with_bo
     let tip = field.chain().await.pop().expect("a block");
     let config = field.config().await;
     field.node.terminate();
-    assert!(field.node.wait_for_end(PATIENCE).success());
+    assert!(field.node.wait_for_end(TIMEOUT).success());
     append(&field, &forged(&field, &tip, config));
 
     field.node.start();
@@ -45,7 +45,7 @@ async fn a_committed_config_that_does_not_follow_quarantines_its_channel_with_bo
     ] {
         assert!(report.contains(part), "no {part} in {report}");
     }
-    field.node.wait_for(expected, PATIENCE);
+    field.node.wait_for(expected, TIMEOUT);
 
     // Its blocks can be read, by whom the config before lets in.
     let mut seek = Seek::range(Position::Oldest, Position::Newest);

@@ -7,7 +7,7 @@ use client::participation::AdminError;
 use protos::ChannelId;
 use protos::wire::common::Status;
 
-use super::field::{CHANNEL, Field, PATIENCE, refusal, replay, set_batch};
+use super::field::{CHANNEL, Field, TIMEOUT, refusal, replay, set_batch};
 
 fn channel() -> ChannelId {
     ChannelId::parse(CHANNEL).expect("a channel name")
@@ -32,7 +32,7 @@ async fn a_removed_channel_ends_its_streams_and_may_come_again() {
 
     field.admin().remove(&channel()).await.expect("it is removed");
     for mut stream in streams {
-        let ended = tokio::time::timeout(PATIENCE, stream.next())
+        let ended = tokio::time::timeout(TIMEOUT, stream.next())
             .await
             .expect("streams end");
         let unavailable = Status::ServiceUnavailable as i32;

@@ -11,7 +11,7 @@ use prost::Message as _;
 use protos::wire::common::{ConfigUpdate, ConfigUpdateEnvelope, HeaderType};
 use tests::fixture::binaries;
 
-use super::field::{CHANNEL, Field, PATIENCE, refusal, replay, set_batch};
+use super::field::{CHANNEL, Field, TIMEOUT, refusal, replay, set_batch};
 
 /// The newest config after a while.
 async fn until_batch(field: &Field, messages: u32) {
@@ -25,7 +25,7 @@ async fn until_batch(field: &Field, messages: u32) {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting)
+    tokio::time::timeout(TIMEOUT, waiting)
         .await
         .expect("the update is ordered");
 }

@@ -7,7 +7,7 @@ use protos::block::is_config_block;
 use protos::wire::common::Status;
 use protos::wire::common::implicit_meta_policy::Rule;
 
-use super::field::{Field, PATIENCE, group, refusal, replay, set_batch};
+use super::field::{Field, TIMEOUT, group, refusal, replay, set_batch};
 
 /// How often a node is killed at a config block.
 const KILLS: u32 = 6;
@@ -59,7 +59,7 @@ async fn configs_survive_a_restart_and_every_block_names_its_last_config() {
         field.order(&signer).await.expect("ordered");
     }
     field.node.terminate();
-    assert!(field.node.wait_for_end(PATIENCE).success());
+    assert!(field.node.wait_for_end(TIMEOUT).success());
     field.node.start();
     field.order(&signer).await.expect("ordered");
     field.change(|root| set_batch(root, 7)).await;

@@ -15,7 +15,7 @@ use tests::fixture::binaries;
 use tests::fixture::bystander::{self, Bystander};
 use tests::fixture::network::{ChannelSpec, Network, NetworkSpec};
 
-use super::{PATIENCE, assert_refused, fetch, noise, running, whole_chain};
+use super::{TIMEOUT, assert_refused, fetch, noise, running, whole_chain};
 
 /// The head of a record (`ledger/src/segment/record.rs`).
 const HEAD_BYTES: usize = 29;
@@ -28,7 +28,7 @@ async fn stopped() -> (Network, Vec<SealedBlock>) {
     let chain = whole_chain(&network).await;
     assert!(chain.len() >= 4, "{} blocks", chain.len());
     network.node.terminate();
-    assert!(network.node.wait_for_end(PATIENCE).success());
+    assert!(network.node.wait_for_end(TIMEOUT).success());
     (network, chain)
 }
 
@@ -134,7 +134,7 @@ async fn a_durable_block_that_is_cut_off_quarantines_its_channel_at_every_start(
         network.node.start();
         assert_quarantined_at(&network, &chain, chain.len() - 1).await;
         network.node.terminate();
-        assert!(network.node.wait_for_end(PATIENCE).success());
+        assert!(network.node.wait_for_end(TIMEOUT).success());
     }
 }
 
@@ -144,7 +144,7 @@ async fn a_tail_that_nothing_vouches_for_is_cut_off_and_the_channel_goes_on() {
     cut_tail(&network, 10);
     fs::remove_dir_all(index(&network)).expect("removed");
     network.node.start();
-    network.node.wait_for("of an incomplete write from", PATIENCE);
+    network.node.wait_for("of an incomplete write from", TIMEOUT);
     assert_eq!(whole_chain(&network).await, chain[..chain.len() - 1]);
     bystander::orders(&network.connect().await, &network.signer()).await;
     Bystander::of(&network).orders().await;
@@ -186,7 +186,7 @@ async fn damage_in_the_middle_that_a_reader_finds_ends_its_stream_and_ordering_g
     );
     network
         .node
-        .wait_for("cannot deliver block 2: block 2 is damaged in", PATIENCE);
+        .wait_for("cannot deliver block 2: block 2 is damaged in", TIMEOUT);
     let (blocks, status) = fetch(&network, &network.signer(), best_effort(3, 3)).await;
     assert_eq!((&blocks[..], status), (&chain[3..4], None));
     let envelope = network.signer().transaction(Bytes::from_static(b"x")).bytes;
@@ -241,7 +241,7 @@ async fn an_index_that_is_stale_missing_or_unreadable_is_made_good_from_the_bloc
         bystander::orders(&network.connect().await, &network.signer()).await;
         chain = whole_chain(&network).await;
         network.node.terminate();
-        assert!(network.node.wait_for_end(PATIENCE).success());
+        assert!(network.node.wait_for_end(TIMEOUT).success());
         let told = network.node.stderr().matches(text).count();
         spoil(&network, &stale);
         network.node.start();

@@ -12,7 +12,7 @@ use protos::wire::common::{Block, Status};
 use tests::fixture::bystander::Bystander;
 use tests::fixture::network::{ChannelSpec, Network, NetworkSpec};
 
-use super::{PATIENCE, assert_refused, fetch, noise, running};
+use super::{TIMEOUT, assert_refused, fetch, noise, running};
 
 /// Envelopes of `signer` get this answer, and its seeks are forbidden.
 async fn assert_shut_out(network: &Network, signer: &EnvelopeSigner, status: Status, text: &str) {
@@ -65,10 +65,10 @@ async fn a_node_whose_blocks_nobody_would_take_says_so_and_one_of_the_channel_do
         ..NetworkSpec::default()
     };
     let network = running(&spec).await;
-    network.node.wait_for(says, PATIENCE);
+    network.node.wait_for(says, TIMEOUT);
     network.node.wait_for(
         "Are General.LocalMSPID and LocalMSPDir those of an orderer",
-        PATIENCE,
+        TIMEOUT,
     );
 }
 
@@ -88,7 +88,7 @@ async fn an_expired_certificate_is_told_so() {
         "broadcast client identity expired",
     )
     .await;
-    network.node.wait_for("deliver client identity expired", PATIENCE);
+    network.node.wait_for("deliver client identity expired", TIMEOUT);
     bystander.orders().await;
 }
 
@@ -208,7 +208,7 @@ async fn a_node_without_its_signing_key_says_which_files_do_not_fit() {
         let mut network = Network::new(&NetworkSpec::default());
         let [msp, _] = network.node_folders();
         spoil(&msp.join("keystore"), key);
-        let status = network.node.start_in_vain(PATIENCE);
+        let status = network.node.start_in_vain(TIMEOUT);
         let stderr = network.node.stderr();
         assert_eq!(status.code(), Some(2), "{stderr}");
         let names_both = stderr.contains("keystore") && stderr.contains("signcerts");
@@ -230,7 +230,7 @@ async fn a_node_without_its_tls_key_says_of_which_listener_and_file() {
         (b"", "server.key holds no private key in PEM form"),
     ] {
         fs::write(tls.join("server.key"), bytes).expect("written");
-        let status = network.node.start_in_vain(PATIENCE);
+        let status = network.node.start_in_vain(TIMEOUT);
         assert_eq!(status.code(), Some(1));
         let stderr = network.node.stderr();
         assert!(stderr.contains("TLS of the general listener: "), "{stderr}");
@@ -249,7 +249,7 @@ async fn a_tls_key_that_breaks_while_the_node_runs_leaves_the_old_one_in_force()
     network.node.reload();
     for listener in ["general", "admin"] {
         let text = format!("TLS files of the {listener} listener are kept as they were: ");
-        network.node.wait_for(&text, PATIENCE);
+        network.node.wait_for(&text, TIMEOUT);
     }
     bystander.orders().await;
     assert_eq!(network.admin().list().await.expect("a list").channels.len(), 2);

@@ -14,7 +14,7 @@ use tests::fixture::raw::{RawAnswer, RawConnection, RawSender, Rpc, prefix};
 use tokio::task::JoinHandle;
 use tonic::Code;
 
-use super::{PATIENCE, noise, running};
+use super::{TIMEOUT, noise, running};
 
 /// The bound: all that the process ever had resident.
 const RESIDENT_BYTES_MAX: u64 = 1 << 30;
@@ -90,7 +90,7 @@ async fn streams_of_large_messages_and_a_thousand_idle_ones_stay_below_a_gibibyt
     }
     let mut first = vec![Stalled::begin(&network).await, Stalled::begin(&network).await];
     let all = PIECE_BYTES * BEGINNING_PIECES;
-    until("two messages have room", PATIENCE, || {
+    until("two messages have room", TIMEOUT, || {
         first.iter().all(|stalled| stalled.sent() == all)
     })
     .await;
@@ -98,7 +98,7 @@ async fn streams_of_large_messages_and_a_thousand_idle_ones_stay_below_a_gibibyt
     for _ in first.len()..STALLED {
         others.push(Stalled::begin(&network).await);
     }
-    until("the others send as much as they may", PATIENCE, || {
+    until("the others send as much as they may", TIMEOUT, || {
         others.iter().all(|stalled| stalled.sent() >= 12 * PIECE_BYTES)
     })
     .await;

@@ -15,7 +15,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::raw::{RawConnection, framed};
 use tests::oracle::Oracle;
 
-use super::{PATIENCE, running, whole_chain};
+use super::{TIMEOUT, running, whole_chain};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_port_in_use_is_named_and_the_node_ends_with_1() {
@@ -25,7 +25,7 @@ async fn a_port_in_use_is_named_and_the_node_ends_with_1() {
         (network.admin_address().clone(), "admin"),
     ] {
         let taken = TcpListener::bind((address.host(), address.port())).expect("a free port");
-        let status = network.node.start_in_vain(PATIENCE);
+        let status = network.node.start_in_vain(TIMEOUT);
         let stderr = network.node.stderr();
         assert_eq!(status.code(), Some(1), "{stderr}");
         let text = format!("cannot listen on {address} ({listener}): Address already in use");
@@ -44,7 +44,7 @@ async fn a_second_process_on_the_same_folder_gives_up_and_the_first_goes_on() {
     let bystander = Bystander::join(&network).await;
     let mut twin = network.twin();
     let status = tokio::task::spawn_blocking(move || {
-        let status = twin.start_in_vain(PATIENCE);
+        let status = twin.start_in_vain(TIMEOUT);
         (status, twin.stderr())
     });
     // While the other one still tries.
@@ -63,12 +63,12 @@ async fn a_process_that_starts_while_another_ends_gets_all_of_its_folder() {
     let network = running(&NetworkSpec::default()).await;
     let mut twin = network.twin();
     twin.launch();
-    twin.wait_for("Operations are served at ", PATIENCE);
+    twin.wait_for("Operations are served at ", TIMEOUT);
     // Long enough for it to have tried, and it goes on trying for longer than this.
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert!(!twin.stderr().contains("Beginning to serve requests"));
     network.node.terminate();
-    twin.wait_for("Beginning to serve requests", PATIENCE);
+    twin.wait_for("Beginning to serve requests", TIMEOUT);
     let stderr = twin.stderr();
     assert!(!stderr.contains("the raft log is not usable"), "{stderr}");
 }
@@ -100,7 +100,7 @@ async fn a_node_told_to_end_says_not_serving_and_orders_what_it_accepted() {
     assert_eq!(next().await, 1);
     let oracle = Arc::new(Oracle::default());
     let load = Load::start(&network, &oracle, LOAD).await;
-    until("acknowledgements under load", PATIENCE, || {
+    until("acknowledgements under load", TIMEOUT, || {
         oracle.counts().acknowledged >= 1000
     })
     .await;
@@ -117,7 +117,7 @@ async fn a_node_told_to_end_says_not_serving_and_orders_what_it_accepted() {
         };
         assert!(is_clear, "a stream ended with: {end}");
     }
-    assert!(network.node.wait_for_end(PATIENCE).success());
+    assert!(network.node.wait_for_end(TIMEOUT).success());
     network.node.start();
     assert_eq!(oracle.judge(&read_chain(&network).await), Vec::<String>::new());
 }
@@ -140,7 +140,7 @@ async fn a_node_told_to_end_does_not_wait_for_the_batch_timer() {
     assert_eq!(answered.expect("it is accepted"), 1);
     assert_eq!(whole_chain(&network).await.len(), 1, "it is not in a block yet");
     network.node.terminate();
-    assert!(network.node.wait_for_end(PATIENCE).success());
+    assert!(network.node.wait_for_end(TIMEOUT).success());
     network.node.start();
     let chain = whole_chain(&network).await;
     let block = chain[1].decode().expect("a block");

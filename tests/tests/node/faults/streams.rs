@@ -20,7 +20,7 @@ use tests::fixture::memory;
 use tests::fixture::network::NetworkSpec;
 use tests::fixture::raw::{RawAnswers, RawConnection, Rpc, framed};
 
-use super::{PATIENCE, running, whole_chain};
+use super::{TIMEOUT, running, whole_chain};
 
 /// Far below what unbounded buffers would come to in these tests.
 const RESIDENT_BYTES_MAX: u64 = 300 << 20;
@@ -181,7 +181,7 @@ async fn a_client_that_reads_no_answers_is_stopped_and_gets_them_all_when_it_doe
         sender.finish();
         sender
     });
-    until("much of it is taken", PATIENCE, || {
+    until("much of it is taken", TIMEOUT, || {
         sent.load(Ordering::Relaxed) >= UNREAD_BYTES.start
     })
     .await;

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::Code;
 
-use super::{PATIENCE, assert_refused, fetch, noise, running, submit};
+use super::{TIMEOUT, assert_refused, fetch, noise, running, submit};
 use client::deliver::{Position, Seek};
 
 /// `General.MaxRecvMsgSize` where the settings do not say anything else.
@@ -107,7 +107,7 @@ async fn is_closed(mut stream: impl AsyncRead + AsyncWrite + Unpin, bytes: &[u8]
         let mut answer = [0; 4096];
         while stream.read(&mut answer).await.is_ok_and(|count| count > 0) {}
     };
-    let in_time = tokio::time::timeout(PATIENCE, closed).await;
+    let in_time = tokio::time::timeout(TIMEOUT, closed).await;
     in_time.expect("the node closes the connection");
 }
 
@@ -216,6 +216,6 @@ async fn a_channel_that_is_not_here_is_told_apart_by_each_call() {
     let (blocks, status) = fetch(&network, &signer, Seek::one(Position::Oldest)).await;
     assert_eq!((blocks.len(), status), (0, Some(Status::NotFound)));
     let text = "channel does not exist";
-    network.node.wait_for(text, PATIENCE);
+    network.node.wait_for(text, TIMEOUT);
     bystander.orders().await;
 }

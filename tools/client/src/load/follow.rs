@@ -14,7 +14,7 @@ use super::{LoadError, LoadSpec};
 use crate::verify::{ChainVerifier, VerifyError};
 
 /// Interval between checks for missing envelopes.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Statistics of one chain, or of all.
 #[derive(Clone, Copy, Debug, Default)]
@@ -189,10 +189,14 @@ impl Follower {
                 ended = &mut self.task => {
                     return Waited::Ended(ended.map_or_else(|e| e.to_string(), |e| e.to_string()));
                 }
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
             let moved = self.latest.has_changed().unwrap_or(false);
-            idle = if moved { Duration::ZERO } else { idle + LOOK };
+            idle = if moved {
+                Duration::ZERO
+            } else {
+                idle + POLL_INTERVAL
+            };
         }
     }
 }

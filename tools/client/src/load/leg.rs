@@ -10,7 +10,7 @@ use super::tally::Tally;
 use crate::broadcast::{BroadcastAnswers, BroadcastError, BroadcastSender, StreamEnded};
 
 /// Interval between checks for overdue answers.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Why not everything was acknowledged.
 #[derive(Debug, thiserror::Error)]
@@ -136,7 +136,7 @@ impl<'a> Leg<'a> {
     async fn watch(&self) -> LegError {
         let tally = &self.work.tally;
         loop {
-            tokio::time::sleep(LOOK.min(self.patience)).await;
+            tokio::time::sleep(POLL_INTERVAL.min(self.patience)).await;
             let oldest = self.work.at(self.begin + self.answered());
             let last_answer = self.last_answer.load(Ordering::Acquire);
             let quiet = Duration::from_nanos(tally.now().saturating_sub(last_answer));

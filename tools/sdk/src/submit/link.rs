@@ -19,7 +19,7 @@ use crate::channel::{Channel, Rotation, StaleReads};
 use crate::consensus::Consensus;
 
 /// How often the reader checks for an overdue answer.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Starts of refusals after which the envelope was not accepted, and those behind it were not read.
 const NOT_TAKEN: [&str; 6] = [
@@ -221,7 +221,7 @@ impl Reader {
     /// Reads until the stream fails. None: an answer is overdue, or the stream is no longer used.
     async fn read(&mut self) -> Option<BroadcastError> {
         loop {
-            match timeout(LOOK_INTERVAL, self.answers.next()).await {
+            match timeout(POLL_INTERVAL, self.answers.next()).await {
                 Ok(Ok(Some(_))) => {
                     if self.node.is_none() {
                         self.channel.acknowledged.send_replace(());

@@ -17,7 +17,7 @@ use crate::ethereum::deposits::{Deposits, Escrow, Start};
 use crate::testing::Disk;
 
 /// Shorter than a single call without an answer.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// Number of the newest block.
 const NEWEST: u8 = 99;
 /// Number of the block with the only deposit.
@@ -181,7 +181,7 @@ async fn a_silent_provider_is_named_and_does_not_hold_up_the_deposits_that_the_o
     let (disk, progress) = (Arc::<Disk>::default(), Progress::default());
     let health = [Health::Silent, Health::Good, Health::Good];
     let mut listener = listener(health, &disk, &progress).await;
-    let read = timeout(PATIENCE, listener.catch_up()).await;
+    let read = timeout(TIMEOUT, listener.catch_up()).await;
     read.expect("nobody waits for the silent one").unwrap();
     assert_eq!(disk.wanted().len(), 1);
     let warnings = progress.warnings();
@@ -283,7 +283,7 @@ async fn questions_to_one_provider_go_to_a_silent_one_last() {
     let providers = providers([Health::Silent, Health::Good, Health::Good]).await;
     providers.heads().await;
     let asked = providers.ask_one::<U64>(0, "eth_chainId", json!([]));
-    let answer = timeout(PATIENCE, asked).await;
+    let answer = timeout(TIMEOUT, asked).await;
     assert_eq!(answer.expect("another one is asked first"), Ok(U64::from(1)));
 }
 

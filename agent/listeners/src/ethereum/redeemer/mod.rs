@@ -56,7 +56,7 @@ const TOGETHER: usize = 256;
 /// Signatures submitted at a time.
 const SUBMITTED_MAX: usize = 64;
 /// Interval between checks. New redemptions meanwhile are signed together.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An unpaid redemption.
 struct Open {
@@ -142,7 +142,7 @@ impl Redeemer {
                 yield_now().await;
                 continue;
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
             let changed = tokio::select! {
                 changed = seen.changed() => changed,
                 changed = position.changed() => changed,

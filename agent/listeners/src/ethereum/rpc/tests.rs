@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::*;
 
 /// Longer than anything takes here, and shorter than a call without an answer.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 const GOOD: &str = r#"{"jsonrpc":"2.0","id":0,"result":"0x1"}"#;
 
 /// An answer as it goes over the wire. `more` has further lines of its head.
@@ -151,7 +151,7 @@ async fn a_websocket_that_stays_silent_is_opened_again_also_after_a_call_that_wa
         stream
     };
     let asking = provider.call::<String>("eth_chainId", json!([]));
-    let both = timeout(PATIENCE, Box::pin(async { tokio::join!(asking, answering) })).await;
+    let both = timeout(TIMEOUT, Box::pin(async { tokio::join!(asking, answering) })).await;
     let (answer, _) = both.expect("a new connection is opened");
     assert_eq!(answer, Ok("0x1".to_owned()));
 }
@@ -169,7 +169,7 @@ async fn a_websocket_that_is_lost_and_stays_silent_when_it_is_opened_again_is_cl
         while silent.read(&mut part).await.is_ok_and(|count| count > 0) {}
     };
     let asking = provider.call::<String>("eth_chainId", json!([]));
-    let both = timeout(PATIENCE, Box::pin(async { tokio::join!(asking, losing) })).await;
+    let both = timeout(TIMEOUT, Box::pin(async { tokio::join!(asking, losing) })).await;
     let (answer, ()) = both.expect("it is closed");
     assert!(matches!(answer, Err(ProviderError::Silent(_))), "{answer:?}");
 }

@@ -69,7 +69,7 @@ pub(super) struct ChannelArbitrator {
     resolvers: JoinSet<()>,
     /// Cancelled to stop the resolvers.
     over: Ct,
-    patience: Deadlines,
+    deadlines: Deadlines,
     /// Locks that were reported.
     warned: BTreeSet<Hash>,
     answers: Vec<Answer>,
@@ -130,7 +130,7 @@ impl ChannelArbitrator {
             request: None,
             resolvers: JoinSet::new(),
             over: Ct::new(),
-            patience: Deadlines::default(),
+            deadlines: Deadlines::default(),
             warned: BTreeSet::new(),
             answers: Vec::new(),
         }
@@ -307,7 +307,7 @@ impl ChannelArbitrator {
         }
         self.warn_of(decisions.urgent);
         let now = Instant::now();
-        let overdue = self.patience.note(&decisions.owed, now);
+        let overdue = self.deadlines.note(&decisions.owed, now);
         if self.state == ArbitratorState::Default {
             let is_overdue = overdue.is_some_and(|until| until <= now);
             if is_overdue {

@@ -223,15 +223,15 @@ fn a_partner_that_does_not_settle_or_cancel_in_time_has_its_payment_channel_clos
         "his own, expired"
     );
 
-    let mut patience = decisions::Deadlines::default();
+    let mut deadlines = decisions::Deadlines::default();
     let now = tokio::time::Instant::now();
-    assert_eq!(patience.note(&expired, now), Some(now + time));
+    assert_eq!(deadlines.note(&expired, now), Some(now + time));
     assert_eq!(
-        patience.note(&expired, now + time / 2),
+        deadlines.note(&expired, now + time / 2),
         Some(now + time),
         "noted once"
     );
-    assert_eq!(patience.note(&BTreeMap::new(), now), None, "settled");
+    assert_eq!(deadlines.note(&BTreeMap::new(), now), None, "settled");
 }
 
 #[tokio::test]

@@ -38,7 +38,7 @@ use state::testing::{Chain, EURO, MATERIAL, client, envelope, tick};
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{LedgerState, Part, Register, SettlementMessage};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// Alice and Bob have 40 each, and 10 each in a payment channel in which she leads.
@@ -178,7 +178,7 @@ impl World {
                 sleep(PAUSE).await;
             }
         };
-        let settled = timeout(PATIENCE, settling).await;
+        let settled = timeout(TIMEOUT, settling).await;
         assert!(settled.is_ok(), "it does not come to rest");
     }
 
@@ -200,7 +200,7 @@ async fn until(holds: impl Fn() -> bool) {
             sleep(PAUSE).await;
         }
     };
-    assert!(timeout(PATIENCE, waiting).await.is_ok(), "it takes too long");
+    assert!(timeout(TIMEOUT, waiting).await.is_ok(), "it takes too long");
 }
 
 /// Bob's agent, as far as the arbitrator needs it. No guard helps it.
@@ -321,7 +321,7 @@ impl Agent {
 
 /// All of these events. The last one is that each contract has ended.
 async fn all(events: BoxStream<'static, CloseEvent>) -> Vec<CloseEvent> {
-    let events: Vec<_> = timeout(PATIENCE, events.collect()).await.expect("it is resolved");
+    let events: Vec<_> = timeout(TIMEOUT, events.collect()).await.expect("it is resolved");
     assert_eq!(events.last(), Some(&CloseEvent::Resolved), "{events:?}");
     events
 }

@@ -57,7 +57,7 @@ async fn play(cut: Option<u64>) -> u64 {
 async fn whichever_write_is_cut_off_the_balances_are_those_of_a_run_without() {
     let steps = play(None).await;
     let stories = cuts(steps, CUTS_MAX).map(|cut| async move {
-        let played = timeout(2 * PATIENCE, play(Some(cut))).await;
+        let played = timeout(2 * TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "cut {cut}: it does not come to an end");
     });
     let stories = stream::iter(stories).buffer_unordered(TOGETHER_MAX);

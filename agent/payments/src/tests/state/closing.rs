@@ -71,14 +71,14 @@ async fn a_payment_channel_can_be_closed_while_a_guard_of_another_one_is_away() 
     let waits = async {
         let has_preimage = |kept: Watched| !kept.preimages.is_empty();
         while !bob.guard.kept(&from_alice.id()).await.is_some_and(has_preimage) {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    timeout(PATIENCE, waits)
+    timeout(TIMEOUT, waits)
         .await
         .expect("Bob's own guard has the preimage");
     let id = to_carol.id();
-    let stopped = timeout(PATIENCE, bob.payments.stop_signing(&id)).await;
+    let stopped = timeout(TIMEOUT, bob.payments.stop_signing(&id)).await;
     stopped.expect("it stops").unwrap();
     bob.life.end().await;
 }
@@ -130,7 +130,7 @@ async fn the_arbitrator_is_asked_once_however_often_a_partner_refuses_the_end() 
         ..PairMessage::default()
     };
     bob.hear(&alice(), message.clone()).await;
-    let asked = timeout(PATIENCE, wanted.recv())
+    let asked = timeout(TIMEOUT, wanted.recv())
         .await
         .expect("it has to be closed");
     assert_eq!(asked.unwrap().0, id);
@@ -195,7 +195,7 @@ async fn a_payment_channel_that_cannot_be_closed_holds_up_no_other_one() {
         biased;
         _ = payments.ask_to_close(&first) => panic!("it never stops"),
         closed = payments.ask_to_close(&second) => closed.unwrap(),
-        () = sleep(PATIENCE) => panic!("it waits for the first one"),
+        () = sleep(TIMEOUT) => panic!("it waits for the first one"),
     }
     bob.life.end().await;
 }

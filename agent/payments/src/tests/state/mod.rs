@@ -34,8 +34,8 @@ use ::state::submit::Submitter;
 use ::state::testing::{EURO, MATERIAL, client};
 
 const SECRET: Preimage = [7; 32];
-const PATIENCE: Duration = Duration::from_secs(20);
-const LOOK_INTERVAL: Duration = Duration::from_millis(1);
+const TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// What Bob puts by himself into a payment channel that another member opens.
 const ACCEPTED: u64 = 10;
 
@@ -178,10 +178,10 @@ impl Bob {
 async fn until(holds: impl Fn() -> bool) {
     let waiting = async {
         while !holds() {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    timeout(PATIENCE, waiting).await.expect("it comes to that");
+    timeout(TIMEOUT, waiting).await.expect("it comes to that");
 }
 
 /// Alice and Bob have money, and have signed a payment channel in which she leads.
@@ -280,7 +280,7 @@ async fn money_is_received_once_the_payment_channel_stands_in_a_block() {
     assert_eq!(bob.payments.received_from(0, 9).unwrap(), []);
     assert_eq!(pair.open(&mut chain), Code::Ok);
     orderer.append(chain.blocks[chain.blocks.len() - 1].clone());
-    let money = timeout(PATIENCE, received.recv()).await.expect("it is told");
+    let money = timeout(TIMEOUT, received.recv()).await.expect("it is told");
     assert_eq!(money.unwrap().amount, 5);
     until(|| !bob.payments.received_from(0, 9).unwrap().is_empty()).await;
     bob.life.end().await;

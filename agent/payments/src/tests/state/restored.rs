@@ -84,7 +84,7 @@ async fn a_member_closes_with_the_state_of_a_backup_only_when_it_is_told_to() {
     let (payments, closing) = (bob.payments.clone(), id.clone());
     bob.life
         .spawn(async move { drop(payments.close_from_backup(&closing).await) });
-    let asked = timeout(PATIENCE, wanted.recv()).await.expect("it is closed");
+    let asked = timeout(TIMEOUT, wanted.recv()).await.expect("it is closed");
     assert_eq!(asked.unwrap().0, id);
     assert_eq!(bob.payments.newest(&id).unwrap(), Some(state(&pair, 4, 10)));
     bob.life.end().await;
@@ -109,10 +109,10 @@ async fn can_claim(bob: &Bob, id: &Id) {
     let guarded = async {
         let has_preimage = |kept: Watched| !kept.preimages.is_empty();
         while !bob.guard.kept(id).await.is_some_and(has_preimage) {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    timeout(PATIENCE, guarded).await.expect("it gets the preimage");
+    timeout(TIMEOUT, guarded).await.expect("it gets the preimage");
 }
 
 /// Alice may have her receipt already, and did not sign that he has the money. His backup does not say so.
@@ -160,7 +160,7 @@ async fn a_restored_partner_is_shown_the_newest_state_while_a_guard_is_away() {
         ..PairMessage::default()
     };
     bob.hear(&alice(), recall).await;
-    let answer = timeout(PATIENCE, said.recv()).await.expect("he answers");
+    let answer = timeout(TIMEOUT, said.recv()).await.expect("he answers");
     let answer = answer.expect("the connection stands");
     assert!(
         matches!(answer[0].kind, Some(pair_message::Kind::Newest(_))),

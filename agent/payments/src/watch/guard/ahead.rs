@@ -111,8 +111,8 @@ mod tests {
     /// Of a message of that module, while it is slow. All of them together take much longer than the fold may be busy.
     const WORK: Duration = Duration::from_millis(20);
     const MESSAGES: usize = 1000;
-    const PATIENCE: Duration = Duration::from_secs(30);
-    const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+    const TIMEOUT: Duration = Duration::from_secs(30);
+    const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
     /// Rules that keep the fold busy while a test wants that.
     struct Slow(Arc<AtomicBool>);
@@ -159,10 +159,10 @@ mod tests {
     async fn until(holds: impl Fn() -> bool) {
         let held = async {
             while !holds() {
-                sleep(LOOK_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
-        timeout(PATIENCE, held).await.expect("it comes to that");
+        timeout(TIMEOUT, held).await.expect("it comes to that");
     }
 
     fn store() -> Store {

@@ -28,8 +28,7 @@ use crate::wire::guard::{Answer, Problem, Refusal, Request};
 /// Most pending requests. Further callers wait.
 const OPEN_MAX: usize = 1024;
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
-/// Time limit for the next answer.
-const PATIENCE: Duration = Duration::from_secs(30);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pauses between connections. Short, since payments may be waiting.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
@@ -199,7 +198,7 @@ async fn listen(
     (backoff, trouble): (&mut Backoff, &Trouble),
 ) -> io::Result<()> {
     loop {
-        let frame = match timeout(PATIENCE, from.next()).await {
+        let frame = match timeout(ANSWER_TIMEOUT, from.next()).await {
             Ok(frame) => frame.ok_or(io::ErrorKind::UnexpectedEof)??,
             Err(_) if is_overdue(waiting) => return Err(io::ErrorKind::TimedOut.into()),
             Err(_) => continue,
@@ -219,5 +218,7 @@ async fn listen(
 
 fn is_overdue(waiting: &Mutex<VecDeque<Call>>) -> bool {
     let waiting = waiting.lock();
-    waiting.front().is_some_and(|call| call.sent.elapsed() > PATIENCE)
+    waiting
+        .front()
+        .is_some_and(|call| call.sent.elapsed() > ANSWER_TIMEOUT)
 }

@@ -19,7 +19,7 @@ use state::account::Account;
 use state::modules::settlement::testing::{alice, carol};
 
 /// Within this time everything that is to happen has happened.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Far less than the pauses of eight connections in a row that are of no use.
 const SOON: Duration = Duration::from_secs(5);
 const PIPE_BYTES: usize = 64 << 10;
@@ -219,7 +219,7 @@ async fn a_request_without_an_answer_is_sent_again_and_counts_once() {
     let (states, guard) = (States::new(), guard());
     let (client, _, _) = client(connect_breaking(&guard, states.id()));
     let first = states.first(Some(states.ledger(1)));
-    let started = timeout(PATIENCE, client.start_watching_ledger_channel(Ct::new(), first)).await;
+    let started = timeout(TIMEOUT, client.start_watching_ledger_channel(Ct::new(), first)).await;
     let (publish, _events) = started.expect("there is a second connection").unwrap();
     publish.publish(Ct::new(), states.ledger(2)).await.unwrap();
     let again = client
@@ -282,7 +282,7 @@ async fn a_call_lasts_while_the_guard_is_away_and_ends_with_its_caller() {
         tokio::task::yield_now().await;
         ct.cancel();
     };
-    let (started, ()) = timeout(PATIENCE, async { tokio::join!(start, end) })
+    let (started, ()) = timeout(TIMEOUT, async { tokio::join!(start, end) })
         .await
         .unwrap();
     assert_eq!(started.err(), Some(WatchError::Cancelled));
@@ -299,13 +299,13 @@ async fn events_come_from_the_clients_own_copy_and_go_on_where_it_stopped_readin
         events.push(&states.id(), &states.id(), version, registered());
     }
     for version in [1, 2] {
-        let event = timeout(PATIENCE, told.event_stream().next()).await.unwrap();
+        let event = timeout(TIMEOUT, told.event_stream().next()).await.unwrap();
         assert_eq!(event.unwrap().version, version);
     }
     let again = Watcher::new("guard", store, events, connect(&guard));
     let (_publish, mut told) = again.resume(Ct::new(), states.id()).await.unwrap();
     for version in [2, 3] {
-        let event = timeout(PATIENCE, told.event_stream().next()).await.unwrap();
+        let event = timeout(TIMEOUT, told.event_stream().next()).await.unwrap();
         assert_eq!(
             event.unwrap().version,
             version,
@@ -333,14 +333,14 @@ async fn garbage_is_answered_and_harms_nobody() {
         (add.encode_to_vec().into(), Problem::NotComplete),
     ] {
         stream.send(request).await.unwrap();
-        let frame = timeout(PATIENCE, stream.next()).await.unwrap();
+        let frame = timeout(TIMEOUT, stream.next()).await.unwrap();
         let answer = Answer::decode(frame.unwrap().unwrap()).unwrap();
         assert_eq!(answer.refusal.unwrap().problem(), expected);
     }
     // A length that nobody may ask for ends the connection.
     let mut stream = stream.into_inner();
     stream.write_all(&u32::MAX.to_be_bytes()).await.unwrap();
-    let end = timeout(PATIENCE, stream.read(&mut [0; 8])).await.unwrap();
+    let end = timeout(TIMEOUT, stream.read(&mut [0; 8])).await.unwrap();
     assert_eq!(end.unwrap(), 0);
     assert_eq!(guard.count(), 0);
 }

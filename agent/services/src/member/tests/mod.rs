@@ -26,8 +26,8 @@ const DEPOSIT: u64 = 2000;
 const CUTS_MAX: u64 = 25;
 /// Stories that are played side by side.
 const TOGETHER_MAX: usize = 8;
-const PATIENCE: Duration = Duration::from_mins(1);
-const LOOK_INTERVAL: Duration = Duration::from_millis(2);
+const TIMEOUT: Duration = Duration::from_mins(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 struct Agent {
     settings: MemberSettings,
@@ -123,7 +123,7 @@ async fn agents(orderer: SocketAddr) -> [Agent; 2] {
 async fn open_between([alice, bob]: &[Agent; 2]) -> Bytes {
     for agent in [alice, bob] {
         while agent.balance(&agent.settings.key) < DEPOSIT {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
     let opening = Opening {
@@ -135,7 +135,7 @@ async fn open_between([alice, bob]: &[Agent; 2]) -> Bytes {
     };
     loop {
         match alice.payments.open(opening.clone()).await {
-            Err(PaymentError::NoPartner { .. }) => sleep(LOOK_INTERVAL).await, // not connected yet
+            Err(PaymentError::NoPartner { .. }) => sleep(POLL_INTERVAL).await, // not connected yet
             opened => return opened.unwrap(),
         }
     }
@@ -160,18 +160,18 @@ async fn a_payment_channel_that_the_ordering_channel_refuses_is_gone_on_both_sid
         window,
     };
     while alice.balance(&alice.settings.key) < DEPOSIT {
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
     let too_long = || alice.payments.open(opening(1, Duration::from_hours(100_000)));
     let refusal = loop {
         match too_long().await.unwrap_err() {
-            PaymentError::NoPartner { .. } => sleep(LOOK_INTERVAL).await, // not connected yet
+            PaymentError::NoPartner { .. } => sleep(POLL_INTERVAL).await, // not connected yet
             refusal => break refusal.to_string(),
         }
     };
     assert!(refusal.contains("and the channel allows"), "{refusal}");
     let [open, refused] = [(); 2].map(|()| alice.payments.open(opening(DEPOSIT, Duration::from_secs(10))));
-    let outcomes: [_; 2] = timeout(PATIENCE, async { tokio::join!(open, refused) })
+    let outcomes: [_; 2] = timeout(TIMEOUT, async { tokio::join!(open, refused) })
         .await
         .unwrap()
         .into();
@@ -182,7 +182,7 @@ async fn a_payment_channel_that_the_ordering_channel_refuses_is_gone_on_both_sid
     );
     for agent in &agents {
         while agent.payments.ids().len() != 1 {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
     for agent in [alice, bob] {
@@ -204,7 +204,7 @@ async fn a_payment_channel_counts_as_closed_when_that_stands_in_a_block() {
     let [before, partner] = agents;
     before.life.end().await;
     let agent = Agent::start(before.settings, address, before.disk.survivor(0)).await;
-    let closed = timeout(PATIENCE, agent.payments.close(&id)).await;
+    let closed = timeout(TIMEOUT, agent.payments.close(&id)).await;
     closed.expect("it comes to an end").unwrap();
     let channel = agent.replica.read(|state| payment_channel(state, &id));
     let channel = channel.unwrap().expect("its window is open");
@@ -219,7 +219,7 @@ async fn pay(agents: &[Agent; 2], id: &Bytes, number: usize) -> bool {
     let payer = &agents[number % 2].payments;
     let power_goes = async {
         while !agents.iter().any(|agent| agent.disk.is_off()) {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
@@ -257,7 +257,7 @@ async fn play(cut: Option<(usize, u64)>) -> [u64; 2] {
         for agent in &mut agents {
             agent.recover(steps[0]).await;
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
     check(agents[0].balance(&alice()), agents[0].balance(&bob()), made);
     for agent in &agents {
@@ -282,10 +282,10 @@ fn check(alice: u64, bob: u64, made: [bool; PAYMENTS]) {
 
 #[tokio::test]
 async fn a_payment_that_was_reported_counts_once_whichever_write_is_cut_off() {
-    let steps = timeout(PATIENCE, play(None)).await.expect("it comes to an end");
+    let steps = timeout(TIMEOUT, play(None)).await.expect("it comes to an end");
     let all = [0, 1].map(|who| cuts(steps[who], CUTS_MAX).map(move |cut| (who, cut)));
     let stories = all.into_iter().flatten().map(|cut| async move {
-        let played = timeout(PATIENCE, play(Some(cut))).await;
+        let played = timeout(TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "{cut:?}: it does not come to an end");
     });
     let stories = stream::iter(stories).buffer_unordered(TOGETHER_MAX);

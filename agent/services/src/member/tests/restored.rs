@@ -18,11 +18,11 @@ async fn first_shown(agent: &Agent, id: &Bytes) -> u64 {
         loop {
             match find() {
                 Some(version) => return version,
-                None => sleep(LOOK_INTERVAL).await,
+                None => sleep(POLL_INTERVAL).await,
             }
         }
     };
-    timeout(PATIENCE, looking).await.expect("it is closed")
+    timeout(TIMEOUT, looking).await.expect("it is closed")
 }
 
 fn blocks() -> Vec<SealedBlock> {

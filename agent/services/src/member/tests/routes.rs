@@ -101,7 +101,7 @@ impl Route {
 /// Once the first one knows of its money and of the other one.
 async fn open(one: &Agent, other: &Agent) -> Bytes {
     while one.balance(&one.settings.key) < DEPOSIT {
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
     let opening = Opening {
         partner: other.settings.key.account().to_string(),
@@ -112,7 +112,7 @@ async fn open(one: &Agent, other: &Agent) -> Bytes {
     };
     loop {
         match one.payments.open(opening.clone()).await {
-            Err(PaymentError::NoPartner { .. }) => sleep(LOOK_INTERVAL).await, // not connected yet
+            Err(PaymentError::NoPartner { .. }) => sleep(POLL_INTERVAL).await, // not connected yet
             opened => return opened.unwrap(),
         }
     }
@@ -127,10 +127,10 @@ async fn an_invoice_is_paid_once_over_somebody_else() {
     let text = invoice.to_string();
     let read = route.agents[0].payments.read_invoice(&text).unwrap();
     for _ in 0..2 {
-        let paid = timeout(PATIENCE, route.pay(&read)).await;
+        let paid = timeout(TIMEOUT, route.pay(&read)).await;
         paid.expect("it comes to an end").unwrap();
     }
-    let money = timeout(PATIENCE, received.recv()).await.unwrap().unwrap();
+    let money = timeout(TIMEOUT, received.recv()).await.unwrap().unwrap();
     assert_eq!((money.amount, &money.id), (AMOUNT, &route.ids[1]));
     assert_eq!(money.reference, hex::encode(invoice.hash));
     assert_eq!(route.balances(), [DEPOSIT - AMOUNT; 2]);
@@ -142,15 +142,15 @@ async fn an_invoice_is_paid_once_over_somebody_else() {
 async fn a_payment_is_forgotten_in_the_end_by_all_but_its_payer() {
     let mut route = Route::new().await;
     let invoice = route.agents[2].payments.request(EURO, AMOUNT).await.unwrap();
-    let paid = timeout(PATIENCE, route.pay(&invoice)).await;
+    let paid = timeout(TIMEOUT, route.pay(&invoice)).await;
     paid.expect("it comes to an end").unwrap();
     let settled = async {
         let has_lock = |agent: &Agent| agent.payments.has_incoming(&invoice.hash);
         while route.agents.iter().any(has_lock) {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    timeout(PATIENCE, settled).await.expect("all locks are settled");
+    timeout(TIMEOUT, settled).await.expect("all locks are settled");
     route.forget_until(KEPT - 1).await;
     assert_eq!(route.knows(&invoice), [true; 3]);
     for agent in &mut route.agents {
@@ -163,18 +163,18 @@ async fn a_payment_is_forgotten_in_the_end_by_all_but_its_payer() {
     route.forget_until(KEPT).await;
     assert_eq!(route.knows(&invoice), [true, false, false]);
 
-    let paid = timeout(PATIENCE, route.pay(&invoice)).await;
+    let paid = timeout(TIMEOUT, route.pay(&invoice)).await;
     paid.expect("it has the receipt").unwrap();
     let bank = &route.agents[1].payments;
     let pays_too = async {
         loop {
             match bank.send_over(&[], &invoice).await {
-                Err(PaymentError::NoPartner { .. }) => sleep(LOOK_INTERVAL).await, // not connected yet
+                Err(PaymentError::NoPartner { .. }) => sleep(POLL_INTERVAL).await, // not connected yet
                 paid => break paid,
             }
         }
     };
-    let paid = timeout(PATIENCE, pays_too).await.expect("it comes to an end");
+    let paid = timeout(TIMEOUT, pays_too).await.expect("it comes to an end");
     let error = paid.unwrap_err().to_string();
     assert!(error.contains("no such invoice"), "{error}");
     assert_eq!(route.balances(), [DEPOSIT - AMOUNT; 2]);
@@ -192,7 +192,7 @@ async fn money_that_cannot_get_to_its_receiver_comes_back_with_the_reason() {
         (too_much, "passes on 500 eur at most"),
         (too_little, "not what the invoice asks for"),
     ] {
-        let paid = timeout(PATIENCE, route.pay(&invoice)).await;
+        let paid = timeout(TIMEOUT, route.pay(&invoice)).await;
         let error = paid.expect("it comes to an end").unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
         assert_eq!(route.balances(), [DEPOSIT; 2]);
@@ -238,7 +238,7 @@ async fn play(cut: Option<(usize, u64)>) -> [u64; 3] {
     loop {
         let power_goes = async {
             while !route.agents.iter().any(|agent| agent.disk.is_off()) {
-                sleep(LOOK_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         let is_paid = tokio::select! {
@@ -251,7 +251,7 @@ async fn play(cut: Option<(usize, u64)>) -> [u64; 3] {
         if is_paid && route.balances() == [DEPOSIT - AMOUNT; 2] {
             break;
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
     let steps = [0, 1, 2].map(|who| route.agents[who].disk.steps().saturating_sub(begin[who]));
     route.end().await;
@@ -260,10 +260,10 @@ async fn play(cut: Option<(usize, u64)>) -> [u64; 3] {
 
 #[tokio::test]
 async fn a_payment_over_somebody_else_arrives_once_whichever_write_is_cut_off() {
-    let steps = timeout(PATIENCE, play(None)).await.expect("it comes to an end");
+    let steps = timeout(TIMEOUT, play(None)).await.expect("it comes to an end");
     let all = [0, 1, 2].map(|who| cuts(steps[who], CUTS_MAX).map(move |cut| (who, cut)));
     let stories = all.into_iter().flatten().map(|cut| async move {
-        let played = timeout(PATIENCE, play(Some(cut))).await;
+        let played = timeout(TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "{cut:?}: it does not come to an end");
     });
     let stories = stream::iter(stories).buffer_unordered(TOGETHER_MAX);

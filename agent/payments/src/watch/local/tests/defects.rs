@@ -13,9 +13,9 @@ async fn a_stop_waits_for_no_registration() {
     let _ends = case.start(5).await;
     case.registerer.be_silent(true);
     case.registered(&case.id(), 1);
-    let asked = timeout(PATIENCE, case.registerer.wait_until_asked(1)).await;
+    let asked = timeout(TIMEOUT, case.registerer.wait_until_asked(1)).await;
     asked.expect("it is to be registered");
-    let stopped = timeout(PATIENCE, case.stop(case.id())).await;
+    let stopped = timeout(TIMEOUT, case.stop(case.id())).await;
     assert_eq!(stopped.expect("it does not wait"), Ok(()));
 }
 
@@ -49,7 +49,7 @@ async fn a_client_that_stops_reading_holds_up_nobody() {
         states.publish(Ct::new(), case.ledger(6)).await.unwrap();
         sub_states.publish(Ct::new(), case.sub_state(6)).await.unwrap();
     };
-    timeout(PATIENCE, both).await.expect("nothing is in the way");
+    timeout(TIMEOUT, both).await.expect("nothing is in the way");
 }
 
 #[tokio::test]
@@ -81,7 +81,7 @@ async fn a_failed_registration_is_repeated_and_its_event_told_at_once() {
     case.registerer.fail(usize::MAX);
     case.registered(&case.id(), 1);
     assert_eq!(versions(&mut events).await, [1]);
-    let asked = timeout(PATIENCE, case.registerer.wait_until_asked(2)).await;
+    let asked = timeout(TIMEOUT, case.registerer.wait_until_asked(2)).await;
     asked.expect("it is repeated");
     states.publish(Ct::new(), case.ledger(6)).await.unwrap();
     case.registerer.fail(0);
@@ -163,7 +163,7 @@ async fn a_publish_ends_with_its_caller_however_long_the_disk_takes() {
         ct.cancel();
     };
     let publish = states.publish(ct.clone(), case.ledger(2));
-    let (published, ()) = timeout(PATIENCE, async { tokio::join!(publish, end) })
+    let (published, ()) = timeout(TIMEOUT, async { tokio::join!(publish, end) })
         .await
         .unwrap();
     assert_eq!(published, Err(PublishError::Cancelled));

@@ -20,7 +20,7 @@ use crate::watch::{Watcher as _, mocks};
 use state::wire::settlement::Signed;
 
 /// Within this time everything that is to happen has happened.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// States of a payment channel and its sub-channel, with a watcher over doubles.
 struct Case {
@@ -86,7 +86,7 @@ impl Case {
 
     /// What was shown to the channel, once there were so many calls.
     async fn shown(&self, calls: usize) -> Vec<Vec<Option<Signed>>> {
-        let shown = timeout(PATIENCE, self.registerer.wait_for(calls)).await;
+        let shown = timeout(TIMEOUT, self.registerer.wait_for(calls)).await;
         let states = |family: Vec<SignedState>| family.into_iter().map(|shown| shown.state).collect();
         shown.expect("it is registered").into_iter().map(states).collect()
     }
@@ -94,7 +94,7 @@ impl Case {
 
 /// The next event that a client is told; none after the end.
 async fn next(events: &mut AdjudicatorSub) -> Option<AdjudicatorEvent> {
-    let next = timeout(PATIENCE, events.event_stream().next()).await;
+    let next = timeout(TIMEOUT, events.event_stream().next()).await;
     next.expect("an event, or the end")
 }
 
