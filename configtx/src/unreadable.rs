@@ -5,7 +5,7 @@
 
 use crate::Bundle;
 use crate::consensus_metadata::{Consenters, consenters_of};
-use crate::identity::go_reader::Part;
+use crate::identity::go_reader::DerObject;
 use crate::identity::{Certificate, GoFault, Msp};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,11 +33,11 @@ pub(crate) fn new_ones(bundle: &Bundle, current: Option<&Bundle>) -> Vec<Unreada
         return Vec::new();
     }
     let consenters = current.map_or_else(Vec::new, self::consenters);
-    let known: Vec<Part<'_>> = current
+    let known: Vec<DerObject<'_>> = current
         .into_iter()
         .flat_map(|current| parts(current, &consenters).map(|(_, part)| part))
         .collect();
-    let is_new = |(_, part, _): &(String, Part<'_>, GoFault)| !known.contains(part);
+    let is_new = |(_, part, _): &(String, DerObject<'_>, GoFault)| !known.contains(part);
     let unreadable = faults
         .into_iter()
         .filter(is_new)
@@ -52,10 +52,10 @@ pub(crate) fn new_ones(bundle: &Bundle, current: Option<&Bundle>) -> Vec<Unreada
 fn parts<'a>(
     bundle: &'a Bundle,
     consenters: &'a [(String, Certificate)],
-) -> impl Iterator<Item = (String, Part<'a>)> {
+) -> impl Iterator<Item = (String, DerObject<'a>)> {
     let of_org = |(path, msp): (&'a str, &'a Msp)| msp.parts().map(move |part| (path.to_owned(), part));
     let of_consenter = |(address, certificate): &'a (String, Certificate)| {
-        (address.clone(), Part::Certificate(certificate.der()))
+        (address.clone(), DerObject::Certificate(certificate.der()))
     };
     let orgs = bundle.msps().orgs().flat_map(of_org);
     orgs.chain(consenters.iter().map(of_consenter))

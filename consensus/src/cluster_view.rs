@@ -7,10 +7,10 @@ use crate::consenter::Members;
 use crate::meter::ChainLoad;
 
 #[derive(Debug, Default)]
-pub(crate) struct ClusterView(Mutex<Published>);
+pub(crate) struct ClusterView(Mutex<ViewState>);
 
 #[derive(Debug, Default)]
-struct Published {
+struct ViewState {
     cluster: Option<ClusterStatus>,
     members: Members,
     load: ChainLoad,
@@ -45,7 +45,7 @@ impl ClusterView {
         self.lock().ended.clone()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Published> {
+    fn lock(&self) -> MutexGuard<'_, ViewState> {
         // A panic cannot leave it inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -26,11 +26,11 @@ pub(crate) struct Stopwatch {
     /// Writes to the log that are not durable.
     writes: VecDeque<(u64, Instant)>,
     /// Blocks in the log that are not agreed on.
-    proposed: VecDeque<Proposed>,
+    proposed: VecDeque<ProposedBlock>,
 }
 
 /// A block that was handed to the log.
-struct Proposed {
+struct ProposedBlock {
     number: u64,
     at: Instant,
     /// How long it was filled, and its oldest envelope waited, where it was cut here.
@@ -130,7 +130,7 @@ impl Stopwatch {
                 self.proposed.pop_back();
             }
             let cut = cut_here.then(|| self.take_cut(at));
-            self.proposed.push_back(Proposed { number, at, cut });
+            self.proposed.push_back(ProposedBlock { number, at, cut });
         }
     }
 

@@ -15,12 +15,12 @@ use settings::likely::nearest;
 pub(crate) struct SettingsError(pub(crate) Vec<String>);
 
 /// The settings of one listener, by names in lower case.
-pub(crate) struct Texts<'a> {
+pub(crate) struct RawSettings<'a> {
     texts: BTreeMap<String, &'a str>,
     problems: Vec<String>,
 }
 
-impl<'a> Texts<'a> {
+impl<'a> RawSettings<'a> {
     /// `known`: the names of the listener's settings, which are case-insensitive.
     pub(crate) fn new(settings: &'a BTreeMap<String, String>, known: &[&'static str]) -> Self {
         let is_known = |name: &str| known.iter().any(|known| known.eq_ignore_ascii_case(name));
@@ -132,7 +132,7 @@ mod tests {
             ("RATE", " 7 "),
             ("Types", "[price, 'rate']"),
         ]);
-        let mut texts = Texts::new(&settings, &["Interval", "Rate", "Types", "Other"]);
+        let mut texts = RawSettings::new(&settings, &["Interval", "Rate", "Types", "Other"]);
         assert_eq!(
             texts.duration("Interval", Duration::ZERO),
             Duration::from_secs(90)
@@ -149,7 +149,7 @@ mod tests {
         beside(Path::new("/etc/my agent"), &["Keys", "Other"], &mut settings);
         assert_eq!(settings["keys"], "/etc/my agent/new.key, /old/old.key");
         assert_eq!((&settings["Asset"][..], &settings["other"][..]), ("eth", ""));
-        let texts = Texts::new(&settings, &["Keys", "Asset", "Other"]);
+        let texts = RawSettings::new(&settings, &["Keys", "Asset", "Other"]);
         let expected = ["/etc/my agent/new.key", "/old/old.key"].map(PathBuf::from);
         assert_eq!(texts.paths("Keys"), expected);
     }
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn all_that_is_wrong_is_said_at_once() {
         let settings = settings(&[("Intervall", "1s"), ("Rate", "many"), ("Pause", "0s")]);
-        let mut texts = Texts::new(&settings, &["Interval", "Rate", "Pause"]);
+        let mut texts = RawSettings::new(&settings, &["Interval", "Rate", "Pause"]);
         texts.number("Rate", 1);
         texts.duration("Pause", Duration::ZERO);
         let error = texts.finish(()).unwrap_err().to_string();

@@ -52,12 +52,12 @@ impl fmt::Display for Distrust {
 
 /// A point in time by both clocks of the machine: the steady one stops while it sleeps, and the other one can be set.
 #[derive(Clone, Copy, Debug)]
-struct Moment {
+struct DualInstant {
     steady: Instant,
     wall: SystemTime,
 }
 
-impl Moment {
+impl DualInstant {
     fn now() -> Self {
         Self {
             steady: Instant::now(),
@@ -74,22 +74,22 @@ impl Moment {
 
 /// What has been seen of the ordering channel, and when.
 #[derive(Clone, Copy, Debug)]
-struct Seen {
+struct ChannelProgress {
     height: u64,
-    block_at: Moment,
+    block_at: DualInstant,
     /// None before the first look.
     beat: Option<u64>,
-    beat_at: Moment,
+    beat_at: DualInstant,
     /// How far the channel's clock was ahead of this agent's at `beat_at`.
     ahead: Duration,
     /// How far it was behind. Counts for the beats that come soon after `late_at`: what was missed is seen in several steps.
     late: Duration,
-    late_at: Moment,
+    late_at: DualInstant,
     interval: Duration,
 }
 
-impl Seen {
-    fn new(now: Moment) -> Self {
+impl ChannelProgress {
+    fn new(now: DualInstant) -> Self {
         Self {
             height: 0,
             block_at: now,
@@ -102,7 +102,7 @@ impl Seen {
         }
     }
 
-    fn note(&mut self, (height, beat): (u64, u64), is_behind: bool, now: Moment) {
+    fn note(&mut self, (height, beat): (u64, u64), is_behind: bool, now: DualInstant) {
         if height > self.height && !is_behind {
             self.height = height;
             self.block_at = now;
@@ -128,7 +128,7 @@ impl Seen {
     }
 
     /// `window`: the dispute window in beats.
-    fn distrust(&self, window: u64, now: Moment) -> Option<Distrust> {
+    fn distrust(&self, window: u64, now: DualInstant) -> Option<Distrust> {
         let ahead = self.ahead.saturating_sub(now.since(&self.beat_at));
         if ahead > delay_time(self.interval) {
             return Some(Distrust::FastClock);
@@ -147,7 +147,7 @@ impl Seen {
 }
 
 pub(super) struct Freshness {
-    seen: Mutex<Seen>,
+    seen: Mutex<ChannelProgress>,
     /// Messages of partners were passed over.
     has_ignored: AtomicBool,
 }
@@ -155,7 +155,7 @@ pub(super) struct Freshness {
 impl Default for Freshness {
     fn default() -> Self {
         Self {
-            seen: Mutex::new(Seen::new(Moment::now())),
+            seen: Mutex::new(ChannelProgress::new(DualInstant::now())),
             has_ignored: AtomicBool::new(false),
         }
     }
@@ -184,7 +184,7 @@ impl Payments {
         if position.is_stuck {
             return Some(Distrust::Stuck);
         }
-        self.0.freshness.seen.lock().distrust(window, Moment::now())
+        self.0.freshness.seen.lock().distrust(window, DualInstant::now())
     }
 
     fn shortest_window(&self) -> u64 {
@@ -222,7 +222,7 @@ impl Payments {
         seen.note(
             (position.height, position.beat),
             position.is_behind,
-            Moment::now(),
+            DualInstant::now(),
         );
     }
 
@@ -241,7 +241,7 @@ impl Payments {
             self.0.links.hang_up();
         }
         let seen = *self.0.freshness.seen.lock();
-        let is_old = Moment::now().since(&seen.block_at) > seen.age_max(window) / 2;
+        let is_old = DualInstant::now().since(&seen.block_at) > seen.age_max(window) / 2;
         let is_asking = self
             .0
             .submitter
@@ -270,16 +270,16 @@ mod tests {
     const INTERVAL: Duration = Duration::from_secs(10);
     const DAY: u64 = 24 * 360;
 
-    fn after(start: Moment, time: Duration) -> Moment {
-        Moment {
+    fn after(start: DualInstant, time: Duration) -> DualInstant {
+        DualInstant {
             steady: start.steady + time,
             wall: start.wall + time,
         }
     }
 
     /// Begins with beat 100.
-    fn seen(start: Moment) -> Seen {
-        let mut seen = Seen::new(start);
+    fn seen(start: DualInstant) -> ChannelProgress {
+        let mut seen = ChannelProgress::new(start);
         seen.interval = INTERVAL;
         seen.note((7, 100), false, start);
         seen
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_block_is_too_old_when_less_than_four_delays_of_the_window_are_left() {
-        let start = Moment::now();
+        let start = DualInstant::now();
         let mut seen = seen(start);
         let at = |minutes| after(start, Duration::from_mins(minutes));
         assert_eq!(seen.distrust(DAY, at(24 * 60 - 4)), None);
@@ -306,7 +306,7 @@ mod tests {
         seen.note((9, 100), false, at(56));
         assert_eq!(seen.distrust(360, at(57)), None);
         // The machine has slept: one of its clocks stood still.
-        let woken = Moment {
+        let woken = DualInstant {
             steady: start.steady,
             ..at(24 * 60)
         };
@@ -316,7 +316,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_runs_too_fast_is_noticed_and_one_that_was_not_seen_for_a_while_is_not() {
-        let start = Moment::now();
+        let start = DualInstant::now();
         let mut late = seen(start);
         // Nothing came for an hour, and then all of it.
         late.note((8, 460), false, after(start, Duration::from_hours(1)));
@@ -345,7 +345,7 @@ mod tests {
     /// After each night of a machine that sleeps it would accept nothing for as long.
     #[test]
     fn an_agent_that_catches_up_in_many_steps_does_not_take_the_clock_for_a_fast_one() {
-        let start = Moment::now();
+        let start = DualInstant::now();
         let mut seen = seen(start);
         let at = |second| after(start, Duration::from_hours(1) + Duration::from_secs(second));
         for step in 1..=36 {

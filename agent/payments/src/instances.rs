@@ -26,7 +26,7 @@ pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 /// partner.
 pub(super) const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 /// How long a partner's word holds. An agent that was refused hears it again with each connection.
-const WORD_TIME: Duration = Duration::from_secs(30);
+const NOTICE_LIFETIME: Duration = Duration::from_secs(30);
 const INSTANCE_BYTES: usize = 16;
 
 /// Another agent with the key of this account.
@@ -92,8 +92,9 @@ impl Instances {
     fn note(&self, partner: Account, other: &OtherInstance) {
         let now = Instant::now();
         let known = self.others.lock().insert(partner, (now, other.clone()));
-        if known.is_some_and(|(at, known)| at.elapsed() <= WORD_TIME && known.is_refused == other.is_refused)
-        {
+        if known.is_some_and(|(at, known)| {
+            at.elapsed() <= NOTICE_LIFETIME && known.is_refused == other.is_refused
+        }) {
             return;
         }
         let outcome = if other.is_refused {
@@ -120,14 +121,14 @@ impl Instances {
     pub(crate) fn refused_by(&self, partner: Account) -> Option<String> {
         let others = self.others.lock();
         let (at, other) = others.get(&partner)?;
-        (other.is_refused && at.elapsed() <= WORD_TIME).then(|| other.address.clone())
+        (other.is_refused && at.elapsed() <= NOTICE_LIFETIME).then(|| other.address.clone())
     }
 
     pub(crate) fn is_refused(&self) -> bool {
         let others = self.others.lock();
         others
             .values()
-            .any(|(at, other)| other.is_refused && at.elapsed() <= WORD_TIME)
+            .any(|(at, other)| other.is_refused && at.elapsed() <= NOTICE_LIFETIME)
     }
 }
 
@@ -148,7 +149,7 @@ impl Payments {
         let others = self.0.links.instances().others.lock().clone();
         let others = others
             .into_iter()
-            .filter(|(_, (at, _))| at.elapsed() <= WORD_TIME);
+            .filter(|(_, (at, _))| at.elapsed() <= NOTICE_LIFETIME);
         let others = others.map(|(partner, (_, other))| OtherAgent {
             partner: self.name_of(partner),
             address: other.address,

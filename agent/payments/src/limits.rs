@@ -24,14 +24,14 @@ const WINDOW_BEATS_MIN: u64 = 8;
 
 /// What some members have from this one.
 #[derive(Default)]
-struct Taken {
+struct Usage {
     channels: usize,
     unopened: usize,
     /// By asset.
     deposits: BTreeMap<String, u64>,
 }
 
-impl Taken {
+impl Usage {
     fn add(&mut self, params: &Params, is_open: bool) {
         self.channels += 1;
         self.unopened += usize::from(!is_open);
@@ -95,8 +95,8 @@ impl Payments {
     }
 
     /// What a member has together with its organisation, and what all have.
-    fn taken(&self, from: Account, organisation: &str) -> [Taken; 2] {
-        let [mut of_one, mut of_all] = [Taken::default(), Taken::default()];
+    fn taken(&self, from: Account, organisation: &str) -> [Usage; 2] {
+        let [mut of_one, mut of_all] = [Usage::default(), Usage::default()];
         let mut add = |account: Account, of: &str, params: &Params, is_open: bool| {
             of_all.add(params, is_open);
             if account == from || of == organisation {

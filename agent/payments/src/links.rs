@@ -28,7 +28,7 @@ use state::account::{Account, AccountKey, ChannelTag};
 use state::life::TaskGroup;
 
 /// Time limit of the handshake.
-const MEET_TIME_MAX: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Pauses after failed attempts.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
@@ -191,7 +191,7 @@ impl Links {
         guarded: &ServeGuardedAccount,
     ) -> Result<(), http_server::tls::TlsError> {
         let server_tls = self.0.tls.as_ref().map(MemberTls::server);
-        let acceptor = Acceptor::for_grpc(server_tls.as_ref(), MEET_TIME_MAX)?;
+        let acceptor = Acceptor::for_grpc(server_tls.as_ref(), HANDSHAKE_TIMEOUT)?;
         let mut config = self.0.config.clone();
         acceptor.set_channel_roots(roots(&config.borrow_and_update()));
         let renewed = acceptor.clone();
@@ -296,7 +296,7 @@ impl Links {
             ..
         } = &*self.0;
         let meeting = meet_as(&instances.own, stream, key, channel, asks_for_guard);
-        timeout(MEET_TIME_MAX, meeting)
+        timeout(HANDSHAKE_TIMEOUT, meeting)
             .await
             .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
     }

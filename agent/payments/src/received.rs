@@ -36,14 +36,14 @@ pub(super) struct ReceivedLog(Arc<Shared>);
 
 struct Shared {
     store: Store,
-    numbers: Mutex<Numbers>,
+    numbers: Mutex<Sequence>,
     /// Number of the first payment that is not readable yet.
     readable: watch::Sender<u64>,
     kept: u64,
 }
 
 #[derive(Default)]
-struct Numbers {
+struct Sequence {
     next: u64,
     /// First numbers of writes under way.
     writing: BTreeSet<u64>,
@@ -51,12 +51,12 @@ struct Numbers {
 }
 
 /// Payments that are being written. They become readable when this is dropped: after a failed write their numbers stay empty.
-pub(super) struct Writing {
+pub(super) struct WriteGuard {
     log: ReceivedLog,
     first: u64,
 }
 
-impl Drop for Writing {
+impl Drop for WriteGuard {
     fn drop(&mut self) {
         let mut numbers = self.log.0.numbers.lock();
         numbers.writing.remove(&self.first);
@@ -72,10 +72,10 @@ impl ReceivedLog {
 
     fn keeping(kept: u64, store: Store) -> Result<Self, StoreError> {
         let next = next_number(&store, &store.view()?)?;
-        let numbers = Numbers {
+        let numbers = Sequence {
             next,
             remove_at: next,
-            ..Numbers::default()
+            ..Sequence::default()
         };
         Ok(Self(Arc::new(Shared {
             store,
@@ -86,7 +86,7 @@ impl ReceivedLog {
     }
 
     /// Numbers payments of one payment channel, and adds their record to `writes`.
-    pub(super) fn begin(&self, id: &Id, payments: &[ReceivedPayment], writes: &mut Writes) -> Writing {
+    pub(super) fn begin(&self, id: &Id, payments: &[ReceivedPayment], writes: &mut Writes) -> WriteGuard {
         let (first, next, must_remove) = {
             let mut numbers = self.0.numbers.lock();
             let first = numbers.next;
@@ -98,7 +98,7 @@ impl ReceivedLog {
             }
             (first, numbers.next, must_remove)
         };
-        let writing = Writing {
+        let writing = WriteGuard {
             log: self.clone(),
             first,
         };

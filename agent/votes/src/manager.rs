@@ -37,13 +37,13 @@ use state::submit::Submitter;
 
 /// How often the replica is compared with the height of the orderers, and how long it may take to reach that.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
-const LATE_MAX: Duration = Duration::from_secs(10);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shortest and longest pause before a failed listener is restarted.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_mins(5);
 const BACKOFF: Backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
 /// Time limit for a cancelled listener.
-const ENDING_TIME_MAX: Duration = Duration::from_secs(10);
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The listeners of a member on one channel, and its votes. Cheap to clone.
 #[derive(Clone)]
@@ -304,7 +304,7 @@ impl Listeners {
             ended = &mut run => ended,
             () = until_over(is_ready) => {
                 ct.cancel();
-                if timeout(ENDING_TIME_MAX, run).await.is_err() {
+                if timeout(CANCEL_TIMEOUT, run).await.is_err() {
                     tracing::warn!("listener {name} was cancelled, and did not end by itself");
                 }
                 return None;
@@ -337,7 +337,7 @@ async fn compare_heights(client: Client, replica: Replica, caught_up: watch::Sen
             continue;
         };
         let is_there = position.wait_for(|position| position.height >= height);
-        let has_caught_up = timeout(LATE_MAX, is_there).await.is_ok();
+        let has_caught_up = timeout(CATCH_UP_TIMEOUT, is_there).await.is_ok();
         caught_up.send_replace(has_caught_up);
         if has_caught_up {
             sleep(POLL_INTERVAL).await;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::Identity;
-use super::recent::Recent;
+use super::generation_cache::GenerationCache;
 
 /// Identities in one generation, where nothing else is said.
 const GENERATION_MAX: usize = 2048;
@@ -14,13 +14,13 @@ const GENERATION_MAX: usize = 2048;
 const IDENTITY_BYTES_MAX: usize = 4 << 10;
 
 /// Recently used identities by their serialized bytes.
-pub struct IdentityCache(Recent<Arc<Identity>>);
+pub struct IdentityCache(GenerationCache<Arc<Identity>>);
 
 impl IdentityCache {
     /// An empty cache. It keeps at least the last `generation_max` identities, and at most twice as many, about 5 KiB
     /// each. Unusually long ones are never kept.
     pub fn new(generation_max: usize) -> Self {
-        Self(Recent::new(generation_max))
+        Self(GenerationCache::new(generation_max))
     }
 
     /// The identity with these bytes, if it was used recently.

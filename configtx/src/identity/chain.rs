@@ -86,12 +86,12 @@ fn hint(fault: Option<LinkFault>) -> String {
 /// A moment against the whole seconds of certificates: the second it lies in, and the first one that has not
 /// begun before it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct ValidationTime {
     started: i64,
     ended: i64,
 }
 
-impl Moment {
+impl ValidationTime {
     /// The beginning of a Unix second.
     pub(crate) fn seconds(unix: i64) -> Self {
         Self {
@@ -101,7 +101,7 @@ impl Moment {
     }
 }
 
-impl From<SystemTime> for Moment {
+impl From<SystemTime> for ValidationTime {
     fn from(time: SystemTime) -> Self {
         let whole = |distance: Duration| i64::try_from(distance.as_secs()).unwrap_or(i64::MAX);
         let part = |distance: Duration| i64::from(distance.subsec_nanos() > 0);
@@ -166,7 +166,7 @@ impl Pool {
     /// The only chain of `leaf`, verified one second after the begin of its validity: so its own dates do not matter,
     /// but its authorities must be valid at that moment.
     pub(crate) fn unique_chain(&self, leaf: &Arc<Certificate>) -> Result<Chain, ChainError> {
-        let at = Moment::seconds(leaf.validity().0.saturating_add(1));
+        let at = ValidationTime::seconds(leaf.validity().0.saturating_add(1));
         let mut chains = self.chains(leaf, at, &[Usage::ServerAuth])?;
         let subject = || leaf.subject().to_owned();
         let count = chains.len();
@@ -185,7 +185,7 @@ impl Pool {
     pub(crate) fn chains(
         &self,
         leaf: &Arc<Certificate>,
-        at: Moment,
+        at: ValidationTime,
         usages: &[Usage],
     ) -> Result<Vec<Chain>, ChainError> {
         let subject = || leaf.subject().to_owned();
@@ -209,7 +209,7 @@ impl Pool {
         }
     }
 
-    fn search(&self, leaf: &Arc<Certificate>, at: Moment) -> Result<Vec<Chain>, ChainError> {
+    fn search(&self, leaf: &Arc<Certificate>, at: ValidationTime) -> Result<Vec<Chain>, ChainError> {
         if self.roots.contains(leaf) {
             return Ok(vec![vec![leaf.clone()]]);
         }
@@ -240,7 +240,7 @@ fn add(list: &mut Vec<Arc<Certificate>>, certificate: Arc<Certificate>) {
 
 struct Search<'a> {
     pool: &'a Pool,
-    at: Moment,
+    at: ValidationTime,
     checks: usize,
     found: Vec<Chain>,
     fault: Option<LinkFault>,
@@ -295,7 +295,7 @@ fn is_in_chain(candidate: &Certificate, chain: &Chain) -> bool {
 }
 
 /// What is wrong with a certificate regardless of its place.
-fn self_fault(certificate: &Certificate, at: Moment) -> Option<LinkFault> {
+fn self_fault(certificate: &Certificate, at: ValidationTime) -> Option<LinkFault> {
     let (not_before, not_after) = certificate.validity();
     if certificate.extensions().has_unhandled_critical {
         Some(LinkFault::UnhandledCritical)

@@ -13,7 +13,7 @@
 //! | [`chain`] | chains up to a root, judged as the reference judges them |
 //! | [`msp`] | [`Msp`]: one organisation's roots and rules; which identity is valid |
 //! | [`manager`] | [`MspManager`]: all MSPs of a channel |
-//! | `cache`, `recent` | [`IdentityCache`]: identities that were read already |
+//! | `cache`, `generation_cache` | [`IdentityCache`]: identities that were read already |
 //! | [`go_reader`] | detects certificates that peers and other orderers cannot read |
 //! | [`principal`] | [`Principal`]: the signers that a policy allows |
 //! | [`tls`] | [`TlsAuthorities`]: do TLS certificates of consenters chain |
@@ -34,6 +34,7 @@ pub mod chain;
 mod ecdsa;
 mod extensions;
 mod external_key;
+mod generation_cache;
 pub mod go_reader;
 pub mod key;
 pub mod manager;
@@ -42,7 +43,6 @@ mod name_constraints;
 mod pem;
 mod policy_rules;
 pub mod principal;
-mod recent;
 mod revocation;
 mod signature_algorithm;
 mod signing;

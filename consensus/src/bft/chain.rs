@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use super::core::{Action, BftCore, Start};
 use super::driver::{Driver, DriverParts};
 use super::inbox::Inbox;
-use super::opening::Opened;
+use super::opening::InitialState;
 use super::ordered::{ALREADY_PROCESSED, OrderedRequests};
 use super::request::{CreatorCache, RequestId};
 use crate::chain::{Chain, ChainFailure, ChainStatus, Ended, EnqueueError, Phase, ReceiveError, Submission};
@@ -53,7 +53,7 @@ impl BftChain {
     /// Ledger and log are not usable.
     pub(super) fn new(
         support: Arc<dyn ConsenterSupport>,
-        opened: Opened,
+        opened: InitialState,
         log: ChannelLog,
         serving: watch::Receiver<bool>,
     ) -> Result<Self, HandleChainError> {

@@ -32,14 +32,14 @@ const MESSAGES_TAKEN_MAX: usize = 32;
 /// Shared by the chain, which puts messages in, and the driver, which takes them out.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PeerQueues>,
     arrived: Notify,
     /// There may be room for envelopes again.
     emptied: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct PeerQueues {
     /// Without those of whom nothing waits.
     messages: BTreeMap<ConsenterId, Queue<Bytes>>,
     envelopes: BTreeMap<ConsenterId, Queue<Envelope>>,
@@ -115,14 +115,14 @@ impl Inbox {
 
     /// Drops what waits: its senders keep what matters.
     pub(super) fn close(&self) {
-        *self.lock() = Waiting {
+        *self.lock() = PeerQueues {
             is_closed: true,
-            ..Waiting::default()
+            ..PeerQueues::default()
         };
         self.emptied.notify_waiters();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, PeerQueues> {
         // Counts could only be off after a panic in here, where nothing panics.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -138,7 +138,7 @@ fn check(payload: &Bytes) -> Result<(), ReceiveError> {
     Err(ReceiveError::Bad { reason })
 }
 
-impl Waiting {
+impl PeerQueues {
     fn put(&mut self, from: ConsenterId, message: ClusterMessage) -> Result<(), ReceiveError> {
         if self.is_closed {
             return Err(ReceiveError::Stopped);

@@ -17,7 +17,7 @@ use crate::stopped::{Fit, LedgerEnd, StoppedLog};
 
 /// What is known of the votes of a member.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Kept {
+pub enum VoteHistory {
     /// All of them, oldest first.
     Records(Vec<Record>),
     /// There are none: the log is that of a raft channel, which this one was.
@@ -32,7 +32,7 @@ pub enum Kept {
 /// reach. The log's engine cannot tell damage at the end of its files from a crash in the middle of a write, and cuts there.
 pub fn is_truncated(log: &LogState, own: ConsenterId, newest: &[Block]) -> bool {
     let is_own = log.identity.as_ref().is_some_and(|identity| identity.id == own);
-    let Kept::Records(records) = kept(log) else {
+    let VoteHistory::Records(records) = kept(log) else {
         return false;
     };
     let signed = newest.iter().rev().find_map(|block| signed_at(block, own));
@@ -64,20 +64,20 @@ fn signed_at(block: &Block, own: ConsenterId) -> Option<(u64, u64)> {
 }
 
 /// Reads a log.
-pub fn kept(log: &LogState) -> Kept {
+pub fn kept(log: &LogState) -> VoteHistory {
     match &log.identity {
-        None => return Kept::Nothing,
-        Some(identity) if identity.is_copied() => return Kept::Copy,
-        Some(identity) if identity.lost.is_some() || log.retired.is_some() => return Kept::Nothing,
+        None => return VoteHistory::Nothing,
+        Some(identity) if identity.is_copied() => return VoteHistory::Copy,
+        Some(identity) if identity.lost.is_some() || log.retired.is_some() => return VoteHistory::Nothing,
         Some(_) => {}
     }
     if log.checkpoint.is_some() || log.entries.iter().any(is_of_raft) {
-        return Kept::OtherType;
+        return VoteHistory::OtherType;
     }
     let records = log.entries.iter().map(|entry| Record::decode(&entry.data));
     records
         .collect::<Result<_, _>>()
-        .map_or(Kept::Nothing, Kept::Records)
+        .map_or(VoteHistory::Nothing, VoteHistory::Records)
 }
 
 /// A raft log has blocks, changes of members, and empty entries.
@@ -125,24 +125,24 @@ impl StoppedLog for StoppedBft {
         let is_new = end.number() == BlockNumber::GENESIS || end.own.is_none();
         let (newest, others) = (std::slice::from_ref(end.newest), end.members.len() > 1);
         match kept(&log) {
-            Kept::Nothing if is_new => Fit::Good,
-            Kept::Nothing => Fit::Note(
+            VoteHistory::Nothing if is_new => Fit::Good,
+            VoteHistory::Nothing => Fit::Note(
                 "this node is a consenter without a log of its votes: it votes again once the others have decided another \
                  block"
                     .to_owned(),
             ),
-            Kept::Copy => Fit::Loss(
+            VoteHistory::Copy => Fit::Loss(
                 "the log of its votes is a copy: it votes again once the others have decided another block; if all \
                  members were moved or restored, use `orderer ledger accept-copy`"
                     .to_owned(),
             ),
-            Kept::OtherType => Fit::Good,
-            Kept::Records(_) if others && end.own.is_some_and(|own| is_truncated(&log, own.id, newest)) => Fit::Loss(
+            VoteHistory::OtherType => Fit::Good,
+            VoteHistory::Records(_) if others && end.own.is_some_and(|own| is_truncated(&log, own.id, newest)) => Fit::Loss(
                 "the newest records are missing in the log of its votes: it votes again once the others have decided \
                  another block"
                     .to_owned(),
             ),
-            Kept::Records(records) => judge_records(&records, end),
+            VoteHistory::Records(records) => judge_records(&records, end),
         }
     }
 
@@ -254,17 +254,17 @@ mod tests {
 
     #[test]
     fn votes_count_unless_they_are_a_copy_or_from_before_a_removal() {
-        assert_eq!(kept(&LogState::default()), Kept::Nothing);
+        assert_eq!(kept(&LogState::default()), VoteHistory::Nothing);
         let log = written([votes()]);
-        assert_eq!(kept(&log), Kept::Records(vec![commit(7)]));
+        assert_eq!(kept(&log), VoteHistory::Records(vec![commit(7)]));
         let mut copy = log.clone();
         copy.identity = copy.identity.and_then(Identity::copied);
-        assert_eq!(kept(&copy), Kept::Copy);
+        assert_eq!(kept(&copy), VoteHistory::Copy);
         copy.identity = copy.identity.and_then(Identity::accepted);
         assert_eq!(copy, log);
         let mut damaged = log;
         damaged.identity = Some(Identity::unreadable(OWN, "damage"));
-        assert_eq!(kept(&damaged), Kept::Nothing);
+        assert_eq!(kept(&damaged), VoteHistory::Nothing);
     }
 
     #[test]
@@ -310,10 +310,13 @@ mod tests {
             entries: vec![entry(1, Bytes::new()), entry(2, block.encode_to_vec().into())],
             ..new_log(OWN)
         };
-        assert_eq!(kept(&written([raft.clone()])), Kept::OtherType);
+        assert_eq!(kept(&written([raft.clone()])), VoteHistory::OtherType);
         let mut first = votes();
         first.entries[0].index = 3;
-        assert_eq!(kept(&written([raft, first])), Kept::Records(vec![commit(7)]));
+        assert_eq!(
+            kept(&written([raft, first])),
+            VoteHistory::Records(vec![commit(7)])
+        );
     }
 
     #[test]
@@ -331,11 +334,11 @@ mod tests {
         log.remove(&channel).unwrap();
         let left = log.load(&channel).unwrap();
         assert_eq!(left.entries, votes().entries);
-        assert_eq!(kept(&left), Kept::Nothing);
+        assert_eq!(kept(&left), VoteHistory::Nothing);
         let mut first = votes();
         first.entries[0].index = 2;
         log.write(&[(channel.clone(), first)]).unwrap();
         let anew = log.load(&channel).unwrap();
-        assert_eq!(kept(&anew), Kept::Records(vec![commit(7)]));
+        assert_eq!(kept(&anew), VoteHistory::Records(vec![commit(7)]));
     }
 }

@@ -12,9 +12,9 @@ use protos::block::{header_hash, is_config_block, last_config};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
-use super::core::remembered::{REMEMBERED_BYTES, data_bytes};
+use super::core::history::{HISTORY_BYTES, data_bytes};
 use super::core::{Start, Tip};
-use super::ledger_only::{self, Kept, is_truncated, kept, next_record};
+use super::ledger_only::{self, VoteHistory, is_truncated, kept, next_record};
 use super::members::members;
 use super::options::BftConfig;
 use super::proposal::Decision;
@@ -29,7 +29,7 @@ use crate::support::{ConsenterSupport, read_block};
 const HALT_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// All that a chain begins with.
-pub(super) struct Opened {
+pub(super) struct InitialState {
     pub(super) start: Start,
     /// Goes with the first record, if the log is not yet one of this member.
     pub(super) new_log: Option<LogWrite>,
@@ -40,7 +40,7 @@ pub(super) fn open(
     support: &dyn ConsenterSupport,
     log: &dyn RaftLog,
     seed: u64,
-) -> Result<Opened, HandleChainError> {
+) -> Result<InitialState, HandleChainError> {
     let unusable = |reason: String| HandleChainError::Unusable { reason };
     let newest = newest_block(support).map_err(unusable)?;
     let config = config_in_force(support).map_err(|error| unusable(error.to_string()))?;
@@ -51,20 +51,20 @@ pub(super) fn open(
     let newest_blocks = newest_blocks(support).map_err(unusable)?;
     let kept = kept(&found);
     let may_have_forgotten = match kept {
-        Kept::Records(_) => config.members.len() > 1 && is_truncated(&found, id, &newest_blocks),
-        Kept::OtherType => false,
+        VoteHistory::Records(_) => config.members.len() > 1 && is_truncated(&found, id, &newest_blocks),
+        VoteHistory::OtherType => false,
         // A copy is evidence that there was more. Alone, this member has promised nothing to anybody.
-        Kept::Copy => true,
-        Kept::Nothing if config.members.len() == 1 => false,
+        VoteHistory::Copy => true,
+        VoteHistory::Nothing if config.members.len() == 1 => false,
         // A log that cannot be read is evidence of votes, whatever blocks there are.
-        Kept::Nothing if found.identity.as_ref().is_some_and(|own| own.lost.is_some()) => true,
-        Kept::Nothing => was_member_before(support, &newest).map_err(unusable)?,
+        VoteHistory::Nothing if found.identity.as_ref().is_some_and(|own| own.lost.is_some()) => true,
+        VoteHistory::Nothing => was_member_before(support, &newest).map_err(unusable)?,
     };
     let new_log = new_log(&found, &kept, id);
     let start = Start {
         tip,
         records: match kept {
-            Kept::Records(records) if !may_have_forgotten => records,
+            VoteHistory::Records(records) if !may_have_forgotten => records,
             _ => Vec::new(),
         },
         next_record: next_record(&found),
@@ -75,14 +75,15 @@ pub(super) fn open(
         seed,
         config,
     };
-    Ok(Opened { start, new_log })
+    Ok(InitialState { start, new_log })
 }
 
 /// What the first record adds, so that the next start knows the log for its own.
-fn new_log(found: &LogState, kept: &Kept, id: ConsenterId) -> Option<LogWrite> {
-    let is_own = matches!(kept, Kept::Records(_)) && found.identity.as_ref().is_some_and(|own| own.id == id);
+fn new_log(found: &LogState, kept: &VoteHistory, id: ConsenterId) -> Option<LogWrite> {
+    let is_own =
+        matches!(kept, VoteHistory::Records(_)) && found.identity.as_ref().is_some_and(|own| own.id == id);
     (!is_own).then(|| LogWrite {
-        resets: !matches!(kept, Kept::Records(_)),
+        resets: !matches!(kept, VoteHistory::Records(_)),
         ..ledger_only::new_log(id)
     })
 }
@@ -115,7 +116,7 @@ fn newest_blocks(support: &dyn ConsenterSupport) -> Result<Vec<Block>, String> {
             break; // it is pruned
         };
         bytes += data_bytes(&block);
-        if bytes > REMEMBERED_BYTES && !blocks.is_empty() {
+        if bytes > HISTORY_BYTES && !blocks.is_empty() {
             break;
         }
         blocks.push(block);

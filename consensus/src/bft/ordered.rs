@@ -12,10 +12,10 @@ pub(super) const ALREADY_PROCESSED: &str = "failed to submit request: request al
 const REMEMBERED_MAX: usize = 16_384;
 
 #[derive(Debug, Default)]
-pub(super) struct OrderedRequests(Mutex<Remembered>);
+pub(super) struct OrderedRequests(Mutex<RecentRequests>);
 
 #[derive(Debug, Default)]
-struct Remembered {
+struct RecentRequests {
     known: BTreeSet<RequestId>,
     /// The oldest first.
     order: VecDeque<RequestId>,
@@ -39,7 +39,7 @@ impl OrderedRequests {
         self.lock().known.contains(request)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Remembered> {
+    fn lock(&self) -> MutexGuard<'_, RecentRequests> {
         // It is whole between any two of its changes.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

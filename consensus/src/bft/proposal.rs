@@ -33,7 +33,7 @@ const SLOTS_MAX: usize = 64;
 
 /// What a proposal for the next block must agree with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Expected {
+pub struct ExpectedBlock {
     pub number: BlockNumber,
     /// Hash of the header of the block before.
     pub previous_hash: Hash,
@@ -49,7 +49,7 @@ pub struct Expected {
 
 /// A proposal that agrees with what was expected.
 #[derive(Clone, Debug)]
-pub struct Checked {
+pub struct CheckedProposal {
     /// Those of the entries, in their order.
     pub requests: Vec<RequestId>,
     pub entries: Vec<Bytes>,
@@ -107,7 +107,7 @@ pub enum BadProposal {
 }
 
 /// The proposal of a block with these entries, of which there must be at least one.
-pub fn build(expected: &Expected, entries: Vec<Bytes>) -> Proposal {
+pub fn build(expected: &ExpectedBlock, entries: Vec<Bytes>) -> Proposal {
     let data = BlockData { data: entries };
     let header = BlockHeader {
         number: expected.number.0,
@@ -125,10 +125,10 @@ pub fn build(expected: &Expected, entries: Vec<Bytes>) -> Proposal {
 }
 
 /// Checks everything about a proposal that needs no identities. What is left is whether the channel takes each entry.
-pub fn check(proposal: &Proposal, expected: &Expected) -> Result<Checked, BadProposal> {
+pub fn check(proposal: &Proposal, expected: &ExpectedBlock) -> Result<CheckedProposal, BadProposal> {
     let data = check_block(proposal, expected)?;
     let is_config = block::is_config_data(&data);
-    Ok(Checked {
+    Ok(CheckedProposal {
         requests: check_requests(&data.data, is_config, expected)?,
         entries: data.data,
         is_config,
@@ -136,7 +136,7 @@ pub fn check(proposal: &Proposal, expected: &Expected) -> Result<Checked, BadPro
 }
 
 /// Checks that it is the next block, in its canonical encoding, whatever its requests are. Returns the data.
-pub(super) fn check_block(proposal: &Proposal, expected: &Expected) -> Result<BlockData, BadProposal> {
+pub(super) fn check_block(proposal: &Proposal, expected: &ExpectedBlock) -> Result<BlockData, BadProposal> {
     let Parts {
         header,
         data,
@@ -165,7 +165,7 @@ pub(super) fn check_block(proposal: &Proposal, expected: &Expected) -> Result<Bl
     Ok(data)
 }
 
-fn check_header(header: &BlockHeader, expected: &Expected) -> Result<(), BadProposal> {
+fn check_header(header: &BlockHeader, expected: &ExpectedBlock) -> Result<(), BadProposal> {
     let found = BlockNumber(header.number);
     if found != expected.number {
         let expected = expected.number;
@@ -180,7 +180,7 @@ fn check_header(header: &BlockHeader, expected: &Expected) -> Result<(), BadProp
 fn check_requests(
     entries: &[Bytes],
     is_config: bool,
-    expected: &Expected,
+    expected: &ExpectedBlock,
 ) -> Result<Vec<RequestId>, BadProposal> {
     let (found, max) = (entries.len(), expected.count_max);
     if found > max {
@@ -372,7 +372,7 @@ fn encode_payload(data: &BlockData, metadata: &BlockMetadata) -> Bytes {
 const ENTRY_FIELD: u32 = 1;
 
 /// The metadata of the next block, without signatures.
-fn next_metadata(expected: &Expected, is_config: bool, view_metadata: &Bytes) -> BlockMetadata {
+fn next_metadata(expected: &ExpectedBlock, is_config: bool, view_metadata: &Bytes) -> BlockMetadata {
     let last_config = if is_config {
         expected.number
     } else {

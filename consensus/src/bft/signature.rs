@@ -28,7 +28,7 @@ pub fn sign_block(
         identifier: u32::try_from(own.0).unwrap_or(u32::MAX),
         nonce: Bytes::copy_from_slice(&nonce),
     };
-    let signed = Signed {
+    let signed = SignedMessage {
         identifier_header: header.encode_to_vec().into(),
         block_header: proposal.header.clone(),
         orderer_metadata: proposal::signed_value(proposal).unwrap_or_default(),
@@ -55,7 +55,8 @@ pub fn check_block_signature(
     if signer != sender.0 {
         return Err(format!("block signature is of consenter {signer}"));
     }
-    let covered = Signed::read(&signature.msg).ok_or("signed parts of the block signature do not decode")?;
+    let covered =
+        SignedMessage::read(&signature.msg).ok_or("signed parts of the block signature do not decode")?;
     if covered.identifier() != Some(signer) {
         return Err("block signature names another signer".to_owned());
     }
@@ -69,7 +70,7 @@ pub fn check_block_signature(
 
 /// The view that a block signature was made for, if it says so.
 pub(super) fn made_for(signature: &Signature) -> Option<u64> {
-    let header = Signed::read(&signature.msg)?.identifier_header;
+    let header = SignedMessage::read(&signature.msg)?.identifier_header;
     bft::made_for(&IdentifierHeader::decode(header).ok()?.nonce)
 }
 
@@ -145,7 +146,7 @@ pub(super) fn to_stored(signature: &Signature) -> Option<MetadataSignature> {
     Some(MetadataSignature {
         signature_header: Bytes::new(),
         signature: signature.value.clone(),
-        identifier_header: Signed::read(&signature.msg)?.identifier_header,
+        identifier_header: SignedMessage::read(&signature.msg)?.identifier_header,
     })
 }
 
@@ -155,7 +156,7 @@ pub(super) fn from_stored(
     block_header: &Bytes,
     orderer_metadata: &Bytes,
 ) -> Option<Signature> {
-    let signed = Signed {
+    let signed = SignedMessage {
         identifier_header: stored.identifier_header,
         block_header: block_header.clone(),
         orderer_metadata: orderer_metadata.clone(),
@@ -168,14 +169,14 @@ pub(super) fn from_stored(
 }
 
 /// What a block signature covers: `Signature.msg`.
-struct Signed {
+struct SignedMessage {
     identifier_header: Bytes,
     /// In DER.
     block_header: Bytes,
     orderer_metadata: Bytes,
 }
 
-impl Signed {
+impl SignedMessage {
     fn read(encoded: &Bytes) -> Option<Self> {
         let mut whole = Reader::new(encoded);
         let mut fields = whole.sequence()?;

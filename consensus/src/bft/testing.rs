@@ -9,7 +9,7 @@ use protos::wire::smartbftprotos::{Proposal, Signature, ViewMetadata};
 use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope, block};
 
 use crate::bft::options::BftConfig;
-use crate::bft::proposal::{self, Decision, Expected};
+use crate::bft::proposal::{self, Decision, ExpectedBlock};
 use crate::bft::signature::sign_block;
 use crate::consenter::Members;
 use crate::member::{Member, MemberIdentity};
@@ -136,10 +136,10 @@ pub(super) fn entry(kind: HeaderType, name: &'static str) -> Bytes {
 }
 
 /// What the block after `last` must agree with. `last` is from view 0.
-pub(super) fn next(last: &Proposal) -> Expected {
+pub(super) fn next(last: &Proposal) -> ExpectedBlock {
     let header = block::read_header_bytes(&last.header).unwrap();
     let sequence = proposal::view_metadata(last).latest_sequence + 1;
-    Expected {
+    ExpectedBlock {
         number: BlockNumber(header.number).next(),
         previous_hash: block::header_hash(&header),
         last_config: BlockNumber(0),

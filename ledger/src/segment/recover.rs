@@ -176,7 +176,7 @@ pub(crate) fn links(previous: Option<&Hash>, block: &SealedBlock) -> bool {
 
 /// The files as they stand after recovery; all of it is durable.
 #[derive(Debug)]
-pub(crate) struct Recovered {
+pub(crate) struct RecoveredFiles {
     /// Behind the last good record.
     pub(crate) end: ScanPosition,
     /// The last file, if there is one.
@@ -197,7 +197,7 @@ pub(crate) fn recover(
     from: ScanPosition,
     known_durable: Height,
     found: &mut dyn FnMut(RecordLocation),
-) -> Result<Recovered, RecoverError> {
+) -> Result<RecoveredFiles, RecoverError> {
     let mut scan = RecoveryScan {
         folder,
         at: from,
@@ -227,8 +227,8 @@ pub(super) struct RecoveryScan<'a> {
 }
 
 impl RecoveryScan<'_> {
-    fn finish(self, last: Option<Arc<dyn File>>, torn: Option<TornTail>) -> Recovered {
-        Recovered {
+    fn finish(self, last: Option<Arc<dyn File>>, torn: Option<TornTail>) -> RecoveredFiles {
+        RecoveredFiles {
             end: self.at,
             last,
             torn,
@@ -255,7 +255,7 @@ impl RecoveryScan<'_> {
         mut self,
         first: BlockNumber,
         found: &mut dyn FnMut(RecordLocation),
-    ) -> Result<Recovered, RecoverError> {
+    ) -> Result<RecoveredFiles, RecoverError> {
         let (file, len) = self.enter(first, found)?;
         let first_read = self.at.number;
         let mut locations = Vec::new();

@@ -16,7 +16,7 @@ use crate::index::Index;
 use crate::locator::RecordLocator;
 use crate::reader::{BlockReader, Shared};
 use crate::segment::record::{BLOCK_BYTES_MAX, Head, RecordFault};
-use crate::segment::recover::{Damage, Recovered, TornTail, links, recover};
+use crate::segment::recover::{Damage, RecoveredFiles, TornTail, links, recover};
 use crate::segment::{self, Listing, RecordLocation, SegmentWriter, WriteFault};
 use crate::{kept, spare};
 use recovery_start::RecoveryStart;
@@ -111,7 +111,7 @@ impl BlockStore {
         folder: Arc<dyn Directory>,
         index: Arc<dyn Index>,
         limits: StoreLimits,
-        found: Recovered,
+        found: RecoveredFiles,
         last: Option<BlockNumber>,
     ) -> Self {
         let height = Height(found.end.number.0);

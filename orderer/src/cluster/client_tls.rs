@@ -55,7 +55,7 @@ impl ClientTls {
     pub(super) fn expecting(
         &self,
         server: &ServerCheck,
-    ) -> Result<(Arc<ClientConfig>, Arc<Presented>), Error> {
+    ) -> Result<(Arc<ClientConfig>, Arc<PinnedKeyVerifier>), Error> {
         let (key, authorities) = match server {
             ServerCheck::Key(key) => (Some(key.clone()), self.authorities.clone()),
             ServerCheck::Authorities(pem) => {
@@ -63,7 +63,7 @@ impl ClientTls {
                 (None, Authorities::new(&trusted))
             }
         };
-        let presented = Arc::new(Presented {
+        let presented = Arc::new(PinnedKeyVerifier {
             key,
             certificate: Mutex::new(None),
         });
@@ -84,13 +84,13 @@ impl ClientTls {
 
 /// Keeps the certificate that a server shows, and demands the public key that is expected there.
 #[derive(Debug)]
-pub(super) struct Presented {
+pub(super) struct PinnedKeyVerifier {
     /// None: any that the authorities vouch for.
     key: Option<TlsKey>,
     certificate: Mutex<Option<CertificateDer<'static>>>,
 }
 
-impl Presented {
+impl PinnedKeyVerifier {
     /// What the server showed, in DER; none before it did.
     pub(super) fn certificate(&self) -> Option<CertificateDer<'static>> {
         self.certificate.lock().clone()
@@ -117,7 +117,7 @@ impl Presented {
     }
 }
 
-impl ServerInspector for Presented {
+impl ServerInspector for PinnedKeyVerifier {
     fn inspect(&self, certificate: &CertificateDer<'_>, verdict: Result<(), Error>) -> Result<(), Error> {
         *self.certificate.lock() = Some(certificate.clone().into_owned());
         verdict?;

@@ -12,7 +12,7 @@ use sdk::tls::{TlsConnection, TlsSession, server_name};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
-use super::client_tls::{ClientTls, Presented, ServerCheck};
+use super::client_tls::{ClientTls, PinnedKeyVerifier, ServerCheck};
 use super::tls_key::TlsKey;
 
 /// Streams that may be opened before the peer's HTTP/2 settings are known. This node accepts 1024 on a connection.
@@ -151,7 +151,7 @@ fn prepare(stream: &TcpStream, bounds: Bounds) -> io::Result<()> {
     )
 }
 
-fn tls_error(target: &Target, shown: &Presented, source: io::Error) -> DialError {
+fn tls_error(target: &Target, shown: &PinnedKeyVerifier, source: io::Error) -> DialError {
     let target = target.clone();
     let presented = shown.describe();
     match shown.missed_key().cloned() {

@@ -14,7 +14,7 @@ use super::link::Link;
 use super::tls_key::TlsKey;
 
 /// A peer that opens streams for hundreds of channels counts as alive once within this time.
-const HEARD_PAUSE: Duration = Duration::from_millis(50);
+const LIVENESS_DEBOUNCE: Duration = Duration::from_millis(50);
 
 /// The peers of all channels, by the keys that prove who they are.
 #[derive(Debug, Default)]
@@ -167,9 +167,9 @@ impl Directory {
     fn is_due(&self, key: &CallerKey, now: Instant) -> bool {
         let mut heard = self.heard.lock();
         let last = heard.get(key).copied();
-        let due = last.is_none_or(|last| now.saturating_duration_since(last) >= HEARD_PAUSE);
+        let due = last.is_none_or(|last| now.saturating_duration_since(last) >= LIVENESS_DEBOUNCE);
         if due {
-            heard.retain(|_, last| now.saturating_duration_since(*last) < HEARD_PAUSE);
+            heard.retain(|_, last| now.saturating_duration_since(*last) < LIVENESS_DEBOUNCE);
             heard.insert(key.clone(), now);
         }
         due

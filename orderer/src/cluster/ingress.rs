@@ -35,7 +35,7 @@ const BATCH_COUNT_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Shortest time between two log lines with the same refusal. Tools may wait for the text after each start of a removed
 /// node, so not much longer (`docs/spec/dropin.md` §2).
-const SAID_TIME: Duration = Duration::from_secs(1);
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a stream checks its caller's certificate.
 const CERTIFICATE_PAUSE: Duration = Duration::from_mins(5);
 
@@ -214,7 +214,10 @@ impl Step {
         let known = Some(channel).filter(|channel| self.cluster.directory.has(channel));
         let kind = format!("{:?} {} {known:?}", refusal.reason, address.ip());
         let messages = self.cluster.messages();
-        if messages.admit_within(SAID_TIME, kind, Instant::now()).is_some() {
+        if messages
+            .admit_within(REFUSAL_LOG_INTERVAL, kind, Instant::now())
+            .is_some()
+        {
             tracing::info!(target: LOGGER, "{text} {tail}");
         } else {
             tracing::debug!(target: LOGGER, "{text} {tail}");

@@ -48,7 +48,7 @@ const QUIET_TIME: Duration = Duration::from_secs(1);
 /// restart of the peer, which then calls, can help; and each attempt writes a line to its log.
 const OTHER_KEY_PAUSE: Duration = Duration::from_secs(10);
 /// How long a connection that accepts no streams may take to say why.
-const LAST_WORDS_TIME: Duration = Duration::from_millis(20);
+const CLOSE_REASON_TIMEOUT: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LinkSettings {
@@ -352,7 +352,7 @@ impl LinkTask {
             }
         }
         // The connection reports its own fault in a moment.
-        match tokio::time::timeout(LAST_WORDS_TIME, connection.as_mut()).await {
+        match tokio::time::timeout(CLOSE_REASON_TIMEOUT, connection.as_mut()).await {
             Ok(ended @ Err(_)) => closed(ended),
             _ => "it takes no more streams".to_owned(),
         }

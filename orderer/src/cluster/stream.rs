@@ -30,9 +30,9 @@ pub(super) struct NoStreams;
 const RECENT: Duration = Duration::from_secs(2);
 
 /// A stream that lasts for this time was not refused.
-const LASTING: Duration = Duration::from_secs(1);
+const STABLE_STREAM_AGE: Duration = Duration::from_secs(1);
 
-enum Ended {
+enum CloseReason {
     Closed,
     Connection,
     ByPeer(Status),
@@ -58,13 +58,13 @@ pub(super) async fn serve(
         let began = Instant::now();
         let ended = carry(&lane, requests.clone(), &session, &link).await;
         let reason = match ended {
-            Ended::Closed => return Ok(()),
-            Ended::Connection => return Err(NoStreams),
-            Ended::ByPeer(status) => {
+            CloseReason::Closed => return Ok(()),
+            CloseReason::Connection => return Err(NoStreams),
+            CloseReason::ByPeer(status) => {
                 link.set_refused(lane.channel(), true);
                 format!("{} ({})", status.message(), status.code())
             }
-            Ended::Stalled => {
+            CloseReason::Stalled => {
                 link.counters.count_stalled();
                 format!("nothing was taken from it for {:?}", link.settings.rpc_timeout)
             }
@@ -105,16 +105,21 @@ fn tell(lane: &Lane, link: &Shared, reason: &str) {
     }
 }
 
-async fn carry(lane: &Lane, requests: SendRequest<Bytes>, session: &TlsSession, link: &Shared) -> Ended {
+async fn carry(
+    lane: &Lane,
+    requests: SendRequest<Bytes>,
+    session: &TlsSession,
+    link: &Shared,
+) -> CloseReason {
     let Ok(mut requests) = requests.ready().await else {
-        return Ended::Connection;
+        return CloseReason::Connection;
     };
     let Some(opening) = lane.protocol().opening(lane.to(), lane.channel(), session) else {
-        return Ended::Connection;
+        return CloseReason::Connection;
     };
     let request = request(&link.authority, lane.protocol().path());
     let Ok((response, mut body)) = requests.send_request(request, false) else {
-        return Ended::Connection;
+        return CloseReason::Connection;
     };
     lane.opened();
     let _open = lane.stream_opened();
@@ -124,10 +129,10 @@ async fn carry(lane: &Lane, requests: SendRequest<Bytes>, session: &TlsSession, 
         ended = last(lane, link) => ended,
         ended = write(lane, opening, &mut body, stall_max(lane, link)) => {
             match ended {
-                Ended::Stalled => body.send_reset(Reason::CANCEL),
+                CloseReason::Stalled => body.send_reset(Reason::CANCEL),
                 // Fails if the stream has ended.
-                Ended::Closed => drop(body.send_data(Bytes::new(), true)),
-                Ended::Connection | Ended::ByPeer(_) => {}
+                CloseReason::Closed => drop(body.send_data(Bytes::new(), true)),
+                CloseReason::Connection | CloseReason::ByPeer(_) => {}
             }
             ended
         }
@@ -135,8 +140,8 @@ async fn carry(lane: &Lane, requests: SendRequest<Bytes>, session: &TlsSession, 
 }
 
 /// Never ready; notes when the stream has lasted.
-async fn last(lane: &Lane, link: &Shared) -> Ended {
-    tokio::time::sleep(LASTING).await;
+async fn last(lane: &Lane, link: &Shared) -> CloseReason {
+    tokio::time::sleep(STABLE_STREAM_AGE).await;
     link.set_refused(lane.channel(), false);
     std::future::pending().await
 }
@@ -169,11 +174,11 @@ fn request(authority: &Uri, path: &'static str) -> Request<()> {
 }
 
 /// Ready when the peer ends the stream; it sends nothing else on it.
-async fn answer(response: ResponseFuture) -> Ended {
+async fn answer(response: ResponseFuture) -> CloseReason {
     match read_answer(response).await {
-        Ok(status) => Ended::ByPeer(status),
-        Err(error) if error.is_io() || error.is_go_away() => Ended::Connection,
-        Err(error) => Ended::ByPeer(Status::cancelled(error.to_string())),
+        Ok(status) => CloseReason::ByPeer(status),
+        Err(error) if error.is_io() || error.is_go_away() => CloseReason::Connection,
+        Err(error) => CloseReason::ByPeer(Status::cancelled(error.to_string())),
     }
 }
 
@@ -199,14 +204,14 @@ fn status_in(headers: &HeaderMap) -> Option<Status> {
 }
 
 /// Sends the messages of the lane behind `opening`.
-async fn write(lane: &Lane, opening: Bytes, body: &mut SendStream<Bytes>, time_max: Duration) -> Ended {
+async fn write(lane: &Lane, opening: Bytes, body: &mut SendStream<Bytes>, time_max: Duration) -> CloseReason {
     if let Err(ended) = send(body, opening, time_max).await {
         return ended;
     }
     let mut outgoing = Outgoing::default();
     loop {
         if !lane.take(&mut outgoing).await {
-            return Ended::Closed;
+            return CloseReason::Closed;
         }
         let (count, began) = (outgoing.count(), Instant::now());
         for piece in outgoing.take() {
@@ -219,7 +224,7 @@ async fn write(lane: &Lane, opening: Bytes, body: &mut SendStream<Bytes>, time_m
 }
 
 /// Gives `piece` to HTTP/2 as the peer reads it. `time_max` bounds each step, not the whole.
-async fn send(body: &mut SendStream<Bytes>, mut piece: Bytes, time_max: Duration) -> Result<(), Ended> {
+async fn send(body: &mut SendStream<Bytes>, mut piece: Bytes, time_max: Duration) -> Result<(), CloseReason> {
     while !piece.is_empty() {
         body.reserve_capacity(piece.len().min(SLICE_BYTES));
         if body.capacity() == 0 {
@@ -228,7 +233,7 @@ async fn send(body: &mut SendStream<Bytes>, mut piece: Bytes, time_max: Duration
                 Ok(Some(Ok(_))) => continue,
                 // The response, which is awaited at the same time, says why.
                 Ok(Some(Err(_)) | None) => std::future::pending().await,
-                Err(_) => return Err(Ended::Stalled),
+                Err(_) => return Err(CloseReason::Stalled),
             }
         }
         let slice = piece.split_to(body.capacity().min(piece.len()));

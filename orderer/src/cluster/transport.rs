@@ -23,7 +23,7 @@ const KINDS: [MessageKind; 3] = [MessageKind::Heartbeat, MessageKind::Append, Me
 
 /// A removed peer still gets its queued entries, since the last of them tells it of the removal. The last one has this
 /// time to be sent; after a few such pauses the route ends in any case.
-const PARTING_PAUSE: Duration = Duration::from_secs(1);
+const LINGER_PAUSE: Duration = Duration::from_secs(1);
 const PARTING_PAUSES_MAX: u32 = 10;
 
 /// The transport of one channel. When it is dropped, its streams end and calls for the channel are refused.
@@ -84,7 +84,7 @@ impl ChannelTransport {
         parting.spawn(async move {
             for _ in 0..PARTING_PAUSES_MAX {
                 let is_empty = route.lanes[1].is_empty();
-                tokio::time::sleep(PARTING_PAUSE).await;
+                tokio::time::sleep(LINGER_PAUSE).await;
                 if is_empty {
                     return;
                 }

@@ -78,7 +78,7 @@ impl ReceiveBudget {
 
     /// Waits for memory for a message of `bytes` bytes, at most the whole budget.
     pub async fn take(&self, bytes: usize) -> Result<MemoryPermit, Status> {
-        let _waiting = Waiting::of(&self.waiting);
+        let _waiting = WaitGuard::of(&self.waiting);
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes);
         let permit = Arc::clone(&self.room).acquire_many_owned(bytes).await;
         // It is never closed.
@@ -94,16 +94,16 @@ impl ReceiveBudget {
 }
 
 /// Counts a waiting message until it is dropped.
-struct Waiting<'a>(&'a AtomicUsize);
+struct WaitGuard<'a>(&'a AtomicUsize);
 
-impl<'a> Waiting<'a> {
+impl<'a> WaitGuard<'a> {
     fn of(waiting: &'a AtomicUsize) -> Self {
         waiting.fetch_add(1, Ordering::Relaxed);
         Self(waiting)
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use protos::{ChannelId, ConsenterId};
 
 use crate::cluster::catchup::Appender;
-use crate::cluster::catchup::holder::Wanted;
+use crate::cluster::catchup::holder::BlockRange;
 use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::onboarding::recent::RecentBlocks;
 use crate::cluster::onboarding::{FollowerEnd, FollowerState, FollowerStatus, Gap, Host, JoinBlock};
@@ -55,7 +55,7 @@ pub trait ClusterServices: Send + Sync {
     }
 
     /// The address of another orderer that serves these blocks.
-    fn find_holder(&self, _wanted: Wanted) -> BoxFuture<'static, Option<String>> {
+    fn find_holder(&self, _wanted: BlockRange) -> BoxFuture<'static, Option<String>> {
         async { None }.boxed()
     }
 

@@ -10,7 +10,7 @@ use crate::multichannel::Manager;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Until leadership is offered again. Nodes that share one HSM fail together, and would pass it round without a break.
-const STEP_ASIDE_INTERVAL: Duration = Duration::from_secs(5);
+const STEP_DOWN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Watches the HSM, if there is one, until the channels are dropped.
 pub(super) fn start(manager: &Arc<Manager>) {
@@ -31,5 +31,5 @@ fn check(manager: &Manager) -> Duration {
         return CHECK_INTERVAL;
     }
     manager.transfer_leadership();
-    STEP_ASIDE_INTERVAL
+    STEP_DOWN_INTERVAL
 }

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use protos::{ChannelId, ConsenterId};
 
 use crate::cluster::Cluster;
-use crate::cluster::catchup::holder::{self, Wanted};
+use crate::cluster::catchup::holder::{self, BlockRange};
 use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::catchup::{Appender, ChannelSource, Puller};
 use crate::cluster::onboarding::recent::{self, RecentBlocks};
@@ -60,7 +60,7 @@ impl ClusterServices for PeerNetwork {
         gap::fetch(Arc::clone(&self.puller), gap).boxed()
     }
 
-    fn find_holder(&self, wanted: Wanted) -> BoxFuture<'static, Option<String>> {
+    fn find_holder(&self, wanted: BlockRange) -> BoxFuture<'static, Option<String>> {
         holder::find(Arc::clone(&self.puller), wanted).boxed()
     }
 

@@ -34,7 +34,7 @@ const SEND_BUFFER_BYTES: usize = 1 << 20;
 /// Longest time for running calls after the listener was asked to stop.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
 /// Longest time to refuse a connection above the limit.
-const SURPLUS_TIME_MAX: Duration = Duration::from_secs(5);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Handles the calls of a listener.
 pub trait Serve: Clone + Send + Sync + 'static {
@@ -175,5 +175,5 @@ async fn refuse_connection(
         }
     };
     // A client that sends no call needs no answer.
-    let _ = tokio::time::timeout(SURPLUS_TIME_MAX, told).await;
+    let _ = tokio::time::timeout(REFUSAL_TIMEOUT, told).await;
 }

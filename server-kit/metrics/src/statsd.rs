@@ -22,7 +22,7 @@ use connection::Connection;
 use lines::SentValues;
 
 /// Longest time for the last values when the program stops.
-const LAST_TIME_MAX: Duration = Duration::from_secs(1);
+const FINAL_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Statsd {
@@ -66,7 +66,7 @@ pub async fn run(
         }
     }
     // After that time the last values are lost.
-    let _ = tokio::time::timeout(LAST_TIME_MAX, writer.write()).await;
+    let _ = tokio::time::timeout(FINAL_FLUSH_TIMEOUT, writer.write()).await;
 }
 
 /// Adds a dot, unless the prefix is empty.

@@ -12,7 +12,7 @@ use client::genesis::{BatchSpec, ConsensusKind};
 use client::load::{LoadReport, LoadSpec};
 use configtx::Bundle;
 use configtx::identity::BatchVerifier;
-use consensus::bft::proposal::{self, Expected};
+use consensus::bft::proposal::{self, ExpectedBlock};
 use orderer::processor::Rules;
 use protos::{BlockNumber, ConfigSeq};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
@@ -125,7 +125,7 @@ async fn checks_ms(cluster: &Cluster, entries: usize) -> f64 {
     let bundle = Bundle::from_block(cluster.genesis()).expect("a config");
     let rules = Rules::new(Arc::new(bundle), false).expect("batch limits");
     let (signer, signatures) = (cluster.signer(), BatchVerifier::default());
-    let expected = Expected {
+    let expected = ExpectedBlock {
         number: BlockNumber(1),
         previous_hash: [0; 32],
         last_config: BlockNumber::GENESIS,

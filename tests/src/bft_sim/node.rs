@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use consensus::Peer;
 use consensus::bft::core::{BftCore, Tip};
-use consensus::bft::proposal::{Decision, Expected};
+use consensus::bft::proposal::{Decision, ExpectedBlock};
 use consensus::raft::log::LogWrite;
 use consensus::ticket::TimerToken;
 use ledger::disk::SimDisk;
@@ -69,7 +69,7 @@ pub struct Member {
     pub writing: Option<BlockNumber>,
     pub timer: Option<TimerToken>,
     /// Proposals to be judged.
-    pub judging: BTreeMap<u64, (Proposal, Expected)>,
+    pub judging: BTreeMap<u64, (Proposal, ExpectedBlock)>,
 }
 
 impl Member {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::bft::core::{BftCore, Start};
-use consensus::bft::ledger_only::{Kept, is_truncated, kept};
+use consensus::bft::ledger_only::{VoteHistory, is_truncated, kept};
 use consensus::bft::options::BftConfig;
 use consensus::bft::request::Request;
 use consensus::raft::log::{EnvelopeState, LogState, LogWrite, SavedEnvelope};
@@ -76,8 +76,8 @@ impl World {
         let kept = kept(&state);
         let is_own = state.identity.as_ref().is_some_and(|own| own.id == id);
         let new_log = match &kept {
-            Kept::Records(_) if is_own => None,
-            kept => Some((id, !matches!(kept, Kept::Records(_)))),
+            VoteHistory::Records(_) if is_own => None,
+            kept => Some((id, !matches!(kept, VoteHistory::Records(_)))),
         };
         let start = self.start(node, config, &state, kept)?;
         self.say(node, || {
@@ -101,13 +101,13 @@ impl World {
         node: usize,
         config: BftConfig,
         state: &LogState,
-        kept: Kept,
+        kept: VoteHistory,
     ) -> Result<Start, String> {
         let may_have_forgotten = match kept {
-            Kept::Records(_) | Kept::OtherType => false,
-            Kept::Copy => true,
-            Kept::Nothing if state.identity.as_ref().is_some_and(|own| own.lost.is_some()) => true,
-            Kept::Nothing => self.was_member_before(node)?,
+            VoteHistory::Records(_) | VoteHistory::OtherType => false,
+            VoteHistory::Copy => true,
+            VoteHistory::Nothing if state.identity.as_ref().is_some_and(|own| own.lost.is_some()) => true,
+            VoteHistory::Nothing => self.was_member_before(node)?,
         };
         let ledger = &self.nodes[node].ledger;
         let rules = ledger.rules_after(BlockNumber(ledger.height().0 - 1))?;
@@ -133,7 +133,7 @@ impl World {
             tip: ledger.tip(&rules)?,
             next_record: state.entries.last().map_or(1, |entry| entry.index + 1),
             records: match kept {
-                Kept::Records(records) => records,
+                VoteHistory::Records(records) => records,
                 _ => Vec::new(),
             },
             may_have_forgotten: may_have_forgotten && self.plant != Plant::LostLogVotes,

@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
 use crate::app::App;
-use crate::source::Newest;
+use crate::source::NodeHeight;
 use crate::view::block::BlockLine;
 
 /// Time without a block after which the other nodes are asked.
@@ -119,7 +119,7 @@ async fn follow(app: &App) {
 }
 
 /// Receives new blocks until the stream ends. Returns whether there was any, or silence.
-async fn receive(app: &App, height: u64, newest: Newest) -> bool {
+async fn receive(app: &App, height: u64, newest: NodeHeight) -> bool {
     // Blocks that were missed meanwhile are left out: the page asks for them.
     let start = height.max(newest.height.saturating_sub(1));
     let seek = Seek {

@@ -258,7 +258,7 @@ struct FindParameters {
     text: String,
 }
 
-async fn find(State(app): State<Arc<App>>, query: Parameters<FindParameters>) -> Answer<blocks::Found> {
+async fn find(State(app): State<Arc<App>>, query: Parameters<FindParameters>) -> Answer<blocks::SearchHit> {
     Ok(Json(blocks::find(&app, &parameters(query)?.text).await?))
 }
 

@@ -55,7 +55,7 @@ struct Node {
 
 /// Height of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Newest {
+pub(crate) struct NodeHeight {
     /// It orders the channel, or is a peer. Others may lack blocks.
     pub(crate) is_fresh: bool,
     pub(crate) height: u64,
@@ -206,7 +206,7 @@ impl Source {
         })
     }
 
-    async fn newest_of(&self, place: usize) -> Result<Newest, String> {
+    async fn newest_of(&self, place: usize) -> Result<NodeHeight, String> {
         let reader = self.reader(place).await?;
         let mut seek = Seek {
             headers_only: true,
@@ -219,14 +219,14 @@ impl Source {
             answer = reader.one(seek, SURVEY_TIME_MAX).await;
         }
         let block = answer.map_err(|error| error.to_string())?;
-        Ok(Newest {
+        Ok(NodeHeight {
             is_fresh,
             height: block.height().0,
         })
     }
 
     /// Heights of all nodes, in their order.
-    pub(crate) async fn survey(&self) -> Vec<Result<Newest, String>> {
+    pub(crate) async fn survey(&self) -> Vec<Result<NodeHeight, String>> {
         let ask = |place| async move {
             let answer = timeout(SURVEY_TIME_MAX, self.newest_of(place)).await;
             answer.unwrap_or_else(|_| Err(format!("no answer within {} s", SURVEY_TIME_MAX.as_secs())))
@@ -235,11 +235,11 @@ impl Source {
     }
 
     /// Prefers the node with the most blocks of those that order the channel; at first the one that answers soonest.
-    pub(crate) async fn choose(&self, is_first: bool) -> Result<Newest, SourceError> {
+    pub(crate) async fn choose(&self, is_first: bool) -> Result<NodeHeight, SourceError> {
         let deadline = Instant::now() + SURVEY_TIME_MAX;
         let ask = |place| async move { (place, self.newest_of(place).await) };
         let mut asked: FuturesUnordered<_> = (0..self.nodes.len()).map(ask).collect();
-        let (mut best, mut errors) = (None::<(Newest, usize)>, Vec::new());
+        let (mut best, mut errors) = (None::<(NodeHeight, usize)>, Vec::new());
         while let Ok(Some((place, answer))) = timeout_at(deadline, asked.next()).await {
             match answer {
                 Ok(newest) => {

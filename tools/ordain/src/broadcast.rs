@@ -77,7 +77,7 @@ impl From<AcknowledgeArg> for Acknowledge {
 
 /// Printed for an acknowledged envelope.
 #[derive(Debug, Serialize)]
-struct Acknowledged {
+struct AckLine {
     /// Counted from 0.
     index: u64,
     #[serde(flatten)]
@@ -246,7 +246,7 @@ impl Receiver {
                 continue;
             };
             if json {
-                output::json(&Acknowledged { index, name })?;
+                output::json(&AckLine { index, name })?;
             } else {
                 output::line(name)?;
             }

@@ -13,7 +13,7 @@ use super::{Failure, output};
 
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 /// How long the node may take to name its newest block.
-const NEWEST_TIME_MAX: Duration = Duration::from_secs(20);
+const NEWEST_BLOCK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Find the block that a transaction is in.
 ///
@@ -45,7 +45,7 @@ fn id(text: &str) -> Result<[u8; 32], String> {
 }
 
 #[derive(Serialize)]
-struct Found {
+struct SearchHit {
     block: u64,
     /// Index in the block, from 0; none for the hash of a block.
     envelope: Option<u32>,
@@ -68,7 +68,7 @@ impl Args {
         };
         let Location { block, envelope } = place;
         if self.json {
-            return output::json(&Found { block, envelope });
+            return output::json(&SearchHit { block, envelope });
         }
         output::line(match envelope {
             Some(envelope) => format!("block {block}, envelope {envelope}"),
@@ -88,7 +88,7 @@ async fn search(
         best_effort: true,
         ..Seek::one(Position::Newest)
     };
-    let newest = reader.one(seek, NEWEST_TIME_MAX).await?.number().0;
+    let newest = reader.one(seek, NEWEST_BLOCK_TIMEOUT).await?.number().0;
     let bar = cli::progress::bar(newest + 1, BAR);
     loop {
         match fill(index, reader, Some(newest), |next| bar.set_position(next)).await {

@@ -43,7 +43,7 @@ pub(super) enum FieldView {
 }
 
 /// The message that a field holds.
-enum Held {
+enum NestedType {
     /// This one.
     Always(&'static str),
     /// The fields beside it say which.
@@ -55,70 +55,73 @@ enum Held {
 const KEPT: &str = "orderer.SubmitRequest.payload";
 
 /// All fields that hold a message, wherever their message stands.
-const HOLDING: &[(&str, Held)] = &[
-    ("common.Envelope.payload", Held::Always("common.Payload")),
-    ("common.Payload.data", Held::BySiblings(payload_data)),
+const HOLDING: &[(&str, NestedType)] = &[
+    ("common.Envelope.payload", NestedType::Always("common.Payload")),
+    ("common.Payload.data", NestedType::BySiblings(payload_data)),
     (
         "common.Header.channel_header",
-        Held::Always("common.ChannelHeader"),
+        NestedType::Always("common.ChannelHeader"),
     ),
     (
         "common.Header.signature_header",
-        Held::Always("common.SignatureHeader"),
+        NestedType::Always("common.SignatureHeader"),
     ),
-    ("common.ChannelHeader.extension", Held::BySiblings(extension)),
+    (
+        "common.ChannelHeader.extension",
+        NestedType::BySiblings(extension),
+    ),
     (
         "common.SignatureHeader.creator",
-        Held::Always("msp.SerializedIdentity"),
+        NestedType::Always("msp.SerializedIdentity"),
     ),
-    ("common.BlockData.data", Held::Always("common.Envelope")),
+    ("common.BlockData.data", NestedType::Always("common.Envelope")),
     (
         "common.ConfigUpdateEnvelope.config_update",
-        Held::Always("common.ConfigUpdate"),
+        NestedType::Always("common.ConfigUpdate"),
     ),
     (
         "common.ConfigSignature.signature_header",
-        Held::Always("common.SignatureHeader"),
+        NestedType::Always("common.SignatureHeader"),
     ),
-    ("common.Policy.value", Held::BySiblings(policy)),
-    ("common.MSPPrincipal.principal", Held::BySiblings(principal)),
-    ("msp.MSPConfig.config", Held::BySiblings(msp)),
+    ("common.Policy.value", NestedType::BySiblings(policy)),
+    ("common.MSPPrincipal.principal", NestedType::BySiblings(principal)),
+    ("msp.MSPConfig.config", NestedType::BySiblings(msp)),
     (
         "orderer.ConsensusType.metadata",
-        Held::BySiblings(consensus_metadata),
+        NestedType::BySiblings(consensus_metadata),
     ),
-    (KEPT, Held::Always("common.Envelope")),
+    (KEPT, NestedType::Always("common.Envelope")),
     (
         "protos.TransactionAction.header",
-        Held::Always("common.SignatureHeader"),
+        NestedType::Always("common.SignatureHeader"),
     ),
     (
         "protos.TransactionAction.payload",
-        Held::Always("protos.ChaincodeActionPayload"),
+        NestedType::Always("protos.ChaincodeActionPayload"),
     ),
     (
         "protos.ChaincodeActionPayload.chaincode_proposal_payload",
-        Held::Always("protos.ChaincodeProposalPayload"),
+        NestedType::Always("protos.ChaincodeProposalPayload"),
     ),
     (
         "protos.ChaincodeProposalPayload.input",
-        Held::Always("protos.ChaincodeInvocationSpec"),
+        NestedType::Always("protos.ChaincodeInvocationSpec"),
     ),
     (
         "protos.ChaincodeEndorsedAction.proposal_response_payload",
-        Held::Always("protos.ProposalResponsePayload"),
+        NestedType::Always("protos.ProposalResponsePayload"),
     ),
     (
         "protos.ProposalResponsePayload.extension",
-        Held::Always("protos.ChaincodeAction"),
+        NestedType::Always("protos.ChaincodeAction"),
     ),
     (
         "protos.ChaincodeAction.results",
-        Held::Always("rwset.TxReadWriteSet"),
+        NestedType::Always("rwset.TxReadWriteSet"),
     ),
     (
         "protos.ChaincodeAction.events",
-        Held::Always("protos.ChaincodeEvent"),
+        NestedType::Always("protos.ChaincodeEvent"),
     ),
 ];
 
@@ -170,8 +173,8 @@ impl View {
         }
         let mut known = HOLDING.iter();
         match known.find(|(name, _)| *name == field.full_name()) {
-            Some((_, Held::Always(name))) => Ok(name),
-            Some((_, Held::BySiblings(which))) => which(message),
+            Some((_, NestedType::Always(name))) => Ok(name),
+            Some((_, NestedType::BySiblings(which))) => which(message),
             None => Err(Reason::Unsupported),
         }
     }
@@ -281,7 +284,7 @@ mod tests {
             let (message, field) = name.rsplit_once('.').unwrap();
             let message = schema::find(message).unwrap();
             assert!(message.get_field_by_name(field).is_some(), "{name}");
-            if let Held::Always(held) = held {
+            if let NestedType::Always(held) = held {
                 schema::find(held).unwrap();
             }
         }

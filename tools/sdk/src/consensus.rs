@@ -17,9 +17,9 @@ use crate::channel::{Channel, NodeError, StaleReads};
 use crate::deliver::{Position, Seek};
 
 /// Lifetime of the cached config.
-const KNOWN_TIME: Duration = Duration::from_secs(10);
+const CONFIG_TTL: Duration = Duration::from_secs(10);
 /// One more orderer is asked when those before it have not answered for so long.
-const LATE_TIME: Duration = Duration::from_millis(500);
+const HEDGE_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Consensus {
@@ -70,7 +70,7 @@ impl Channel {
     /// The consensus by the newest config. None if no orderer tells, or too few do.
     pub(crate) async fn consensus(self: &Arc<Self>) -> Option<Consensus> {
         let known = self.known_consensus();
-        if let Some(known) = known.filter(|known| known.since.elapsed() < KNOWN_TIME) {
+        if let Some(known) = known.filter(|known| known.since.elapsed() < CONFIG_TTL) {
             return Some(known.reported.consensus);
         }
         let ask = |node| {
@@ -227,7 +227,7 @@ where
             None if asked.is_empty() => return None,
             None => {}
         }
-        let time_max = next.map_or(Duration::MAX, |_| LATE_TIME);
+        let time_max = next.map_or(Duration::MAX, |_| HEDGE_DELAY);
         let Ok(Some(Ok((node, Some(answer))))) = timeout(time_max, asked.join_next()).await else {
             continue;
         };

@@ -7,8 +7,8 @@ use services::listeners::Service;
 use services::modules::asset;
 use tokio::time::Instant;
 
-use super::numbers::Numbers;
 use super::providers::Providers;
+use super::range_set::RangeSet;
 use super::reader::health::NEXT;
 
 const CHECK_INTERVAL: Duration = Duration::from_mins(10);
@@ -38,7 +38,7 @@ impl FundsCheck {
     }
 
     /// `released`: the redemptions that the contract has paid up to this block.
-    pub(crate) async fn look(&mut self, block: u64, released: &Numbers) {
+    pub(crate) async fn look(&mut self, block: u64, released: &RangeSet) {
         if Instant::now() < self.next {
             return;
         }

@@ -17,13 +17,13 @@ pub(crate) struct Key {
 }
 
 /// A signature with its recovery id.
-pub(crate) struct Signed {
+pub(crate) struct RecoverableSignature {
     /// r and s, the lower one of two.
     pub(crate) r_and_s: [u8; 64],
     pub(crate) is_odd: bool,
 }
 
-impl Signed {
+impl RecoverableSignature {
     /// The bytes r, s and v, for contracts.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = self.r_and_s.to_vec();
@@ -59,9 +59,9 @@ impl Key {
     }
 
     /// Signs a hash. None: there is a chance of 1 in 2^127 that it cannot be signed.
-    pub(crate) fn sign(&self, hash: &B256) -> Option<Signed> {
+    pub(crate) fn sign(&self, hash: &B256) -> Option<RecoverableSignature> {
         let (signature, recovery) = self.secret.sign_prehash_recoverable(hash.as_slice()).ok()?;
-        Some(Signed {
+        Some(RecoverableSignature {
             r_and_s: signature.to_bytes().into(),
             is_odd: recovery.is_y_odd(),
         })

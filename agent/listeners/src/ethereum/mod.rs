@@ -16,7 +16,7 @@
 //! | `deposits` | what becomes durable, and when |
 //! | `redeemer` | signatures for redemptions, and their calls to the contract |
 //! | `funds` | whether the contract has what the channel owes |
-//! | `blocks`, `numbers` | what they speak of |
+//! | `blocks`, `range_set` | what they speak of |
 //!
 //! Source: `docs/spec/services.md` §3.6. For operators: `docs/services/ethereum.md`.
 
@@ -26,8 +26,8 @@ mod contract;
 mod deposits;
 mod funds;
 mod key;
-mod numbers;
 mod providers;
+mod range_set;
 mod reader;
 mod redeemer;
 mod rpc;

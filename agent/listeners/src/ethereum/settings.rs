@@ -7,7 +7,7 @@ use super::deposits::Start;
 use super::key::Key;
 use super::providers::Confirmations;
 use super::rpc::Provider;
-use crate::settings::{SettingsError, Texts};
+use crate::settings::{RawSettings, SettingsError};
 
 const NAMES: [&str; 10] = [
     "Asset",
@@ -54,7 +54,7 @@ pub(crate) struct EthereumSettings {
 
 impl EthereumSettings {
     pub(crate) fn read(settings: &BTreeMap<String, String>) -> Result<Self, SettingsError> {
-        let mut texts = Texts::new(settings, &NAMES);
+        let mut texts = RawSettings::new(settings, &NAMES);
         let asset = texts.text("Asset").to_owned();
         if asset.is_empty() {
             texts.problem("Asset is not set; name the asset whose contract holds the deposits");
@@ -98,7 +98,7 @@ fn confirmations(text: &str) -> Option<Confirmations> {
     text.parse().ok().map(Confirmations::Blocks)
 }
 
-fn providers(texts: &mut Texts<'_>) -> Vec<Provider> {
+fn providers(texts: &mut RawSettings<'_>) -> Vec<Provider> {
     let urls = texts.list("Providers");
     if !(1..=PROVIDERS_MAX).contains(&urls.len()) {
         texts.problem(format!(
@@ -122,7 +122,7 @@ fn providers(texts: &mut Texts<'_>) -> Vec<Provider> {
     providers
 }
 
-fn keys(texts: &mut Texts<'_>, name: &str) -> Vec<Key> {
+fn keys(texts: &mut RawSettings<'_>, name: &str) -> Vec<Key> {
     let mut keys = Vec::new();
     for path in texts.paths(name) {
         match Key::read(&path) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ::settings::{Listen, ServerTls};
 
-use crate::settings::{SettingsError, Texts};
+use crate::settings::{RawSettings, SettingsError};
 
 const NAMES: [&str; 6] = ["Listen", "Secret", "Types", "Rate", "Certificate", "PrivateKey"];
 /// Settings that are paths of files.
@@ -29,7 +29,7 @@ pub(super) struct WebhookSettings {
 
 impl WebhookSettings {
     pub(super) fn read(settings: &BTreeMap<String, String>) -> Result<Self, SettingsError> {
-        let mut texts = Texts::new(settings, &NAMES);
+        let mut texts = RawSettings::new(settings, &NAMES);
         let default = Listen {
             host: "127.0.0.1".to_owned(),
             port: 9053,
@@ -63,7 +63,7 @@ impl WebhookSettings {
     }
 }
 
-fn secret(texts: &mut Texts<'_>) -> Vec<u8> {
+fn secret(texts: &mut RawSettings<'_>) -> Vec<u8> {
     let path = texts.text("Secret");
     if path.is_empty() {
         texts.problem("Secret is not set; name a file with what senders sign with, such as `openssl rand -hex 32` makes");
@@ -81,7 +81,7 @@ fn secret(texts: &mut Texts<'_>) -> Vec<u8> {
     Vec::new()
 }
 
-fn tls(texts: &mut Texts<'_>) -> Option<ServerTls> {
+fn tls(texts: &mut RawSettings<'_>) -> Option<ServerTls> {
     let [certificate, private_key] = ["Certificate", "PrivateKey"].map(|name| texts.text(name));
     if certificate.is_empty() != private_key.is_empty() {
         texts.problem("Certificate and PrivateKey are only of use together");

@@ -8,7 +8,7 @@ use configtx::duration::GoDuration;
 use serde_json::{Value, json};
 use services::Account;
 
-use super::waiting::{Limit, Subject, Waiting};
+use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, AgentArgs, arguments, closed, contracts, orders, received, send, sub};
 use crate::api::v1::{
     ChannelRequest, OpenPaymentChannelRequest, PaymentChannel, PaymentChannelBalance, PaymentChannelRequest,
@@ -124,7 +124,7 @@ impl Args {
                 limit,
             } => {
                 let subject = Subject::Opening(partner.clone());
-                let mut waiting = Waiting::new(&api, &channel, subject, limit);
+                let mut waiting = CommandWaiter::new(&api, &channel, subject, limit);
                 let request = OpenPaymentChannelRequest {
                     channel,
                     partner,
@@ -153,7 +153,7 @@ impl Args {
             Action::Finish { with, limit } => {
                 let found = find(&mut api, &channel, &with).await?;
                 let subject = Subject::Channel(found.id.clone());
-                let mut waiting = Waiting::new(&api, &channel, subject, limit);
+                let mut waiting = CommandWaiter::new(&api, &channel, subject, limit);
                 waiting
                     .until_possible("the payment channel is not finished")
                     .await?;
@@ -175,7 +175,7 @@ impl Args {
                 limit,
             } => {
                 let id = find(&mut api, &channel, &with).await?.id;
-                let mut waiting = Waiting::new(&api, &channel, Subject::Block, limit);
+                let mut waiting = CommandWaiter::new(&api, &channel, Subject::Block, limit);
                 let request = PaymentChannelRequest {
                     channel: channel.clone(),
                     id: id.clone(),

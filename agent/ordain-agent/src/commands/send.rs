@@ -3,7 +3,7 @@
 use cli::{Failure, output};
 use futures::stream;
 
-use super::waiting::{Limit, Subject, Waiting};
+use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, arguments, payment, sub};
 use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment};
 
@@ -45,7 +45,7 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self, api: &mut Agent, channel: String) -> Result<(), Failure> {
         if let Some(invoice) = self.invoice {
-            let mut waiting = Waiting::new(api, &channel, Subject::Route, self.limit);
+            let mut waiting = CommandWaiter::new(api, &channel, Subject::Route, self.limit);
             let request = PayInvoiceRequest {
                 channel,
                 invoice,
@@ -57,7 +57,7 @@ impl Args {
             return output::line(format!("paid; receipt {}", paid.receipt));
         }
         let found = payment::find(api, &channel, &self.to.unwrap_or_default()).await?;
-        let mut waiting = Waiting::new(api, &channel, Subject::Channel(found.id.clone()), self.limit);
+        let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(found.id.clone()), self.limit);
         waiting.until_possible("nothing was paid").await?;
         let payment = Payment {
             asset: self.asset,

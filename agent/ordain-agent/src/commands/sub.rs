@@ -2,7 +2,7 @@
 
 use cli::{Failure, output};
 
-use super::waiting::{Limit, Subject, Waiting};
+use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, arguments, payment};
 use crate::api::v1::{OpenSubChannelRequest, PaymentChannel, SubChannelRequest};
 
@@ -62,7 +62,7 @@ impl Args {
                 limit,
             } => {
                 let id = payment::find(api, &channel, &with).await?.id;
-                let mut waiting = Waiting::new(api, &channel, Subject::Channel(id.clone()), limit);
+                let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(id.clone()), limit);
                 waiting.until_possible("the sub-channel is not opened").await?;
                 let request = OpenSubChannelRequest {
                     channel,
@@ -77,7 +77,8 @@ impl Args {
             }
             Action::Settle { with, sub, limit } => {
                 let found = payment::find(api, &channel, &with).await?;
-                let mut waiting = Waiting::new(api, &channel, Subject::Channel(found.id.clone()), limit);
+                let mut waiting =
+                    CommandWaiter::new(api, &channel, Subject::Channel(found.id.clone()), limit);
                 waiting.until_possible("the sub-channel is not settled").await?;
                 let request = SubChannelRequest {
                     channel,

@@ -36,7 +36,7 @@ pub(super) enum Subject {
 }
 
 /// A command that waits for its agent.
-pub(super) struct Waiting {
+pub(super) struct CommandWaiter {
     api: Agent,
     channel: String,
     subject: Subject,
@@ -45,7 +45,7 @@ pub(super) struct Waiting {
     told: String,
 }
 
-impl Waiting {
+impl CommandWaiter {
     pub(super) fn new(api: &Agent, channel: &str, subject: Subject, limit: Limit) -> Self {
         Self {
             api: api.clone(),

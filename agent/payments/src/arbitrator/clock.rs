@@ -30,18 +30,18 @@ const TOGETHER_MAX: usize = 1000;
 pub struct BeatStream(Arc<Shared>);
 
 struct Shared {
-    agenda: Mutex<Agenda>,
+    agenda: Mutex<WaitQueue>,
     preimages: Preimages,
 }
 
 /// Waiting tasks by what they wait for.
 #[derive(Default)]
-struct Agenda {
+struct WaitQueue {
     /// The last known beat.
     now: u64,
     /// Number of the last waiting task.
     last: u64,
-    waiting: BTreeMap<u64, Waiting>,
+    waiting: BTreeMap<u64, Waiter>,
     beats: BTreeSet<(u64, u64)>,
     channels: BTreeSet<(Id, u64)>,
     preimages: BTreeSet<(Hash, u64)>,
@@ -50,7 +50,7 @@ struct Agenda {
     woken: u64,
 }
 
-struct Waiting {
+struct Waiter {
     channel: Id,
     /// Only events of this lock matter. None: all events of the payment channel.
     lock: Option<Hash>,
@@ -181,11 +181,11 @@ impl Drop for Alarm {
     }
 }
 
-impl Agenda {
+impl WaitQueue {
     fn add(&mut self, channel: &Id, lock: Option<Hash>, bell: oneshot::Sender<()>) -> u64 {
         self.last += 1;
         self.channels.insert((channel.clone(), self.last));
-        let waiting = Waiting {
+        let waiting = Waiter {
             channel: channel.clone(),
             lock,
             beat: None,
@@ -208,7 +208,7 @@ impl Agenda {
         beat.is_some_and(|beat| beat <= self.now)
     }
 
-    fn remove(&mut self, number: u64) -> Option<Waiting> {
+    fn remove(&mut self, number: u64) -> Option<Waiter> {
         let waiting = self.waiting.remove(&number)?;
         self.channels.remove(&(waiting.channel.clone(), number));
         if let Some(beat) = waiting.beat {

@@ -78,7 +78,7 @@ pub(super) enum Action {
 }
 
 /// Where the money of a lock is.
-enum Money {
+enum FundsStatus {
     /// A newer state without this lock was registered. It has its own contracts.
     Released,
     /// In a lock of the registered state.
@@ -124,14 +124,14 @@ fn end(channel: &PaymentChannel) -> u64 {
     })
 }
 
-fn money(dispute: Option<&Dispute>, lock: &Lock) -> Money {
+fn funds_status(dispute: Option<&Dispute>, lock: &Lock) -> FundsStatus {
     let has = |locks: &[Lock]| locks.iter().any(|other| other.hash == lock.hash);
     match dispute {
-        None => Money::Paid,
-        Some(dispute) if dispute.paid && has(&dispute.undecided) => Money::Undecided,
-        Some(dispute) if dispute.paid => Money::Paid,
-        Some(dispute) if dispute.ledger.iter().any(|ledger| has(&ledger.locks)) => Money::Locked,
-        Some(_) => Money::Released,
+        None => FundsStatus::Paid,
+        Some(dispute) if dispute.paid && has(&dispute.undecided) => FundsStatus::Undecided,
+        Some(dispute) if dispute.paid => FundsStatus::Paid,
+        Some(dispute) if dispute.ledger.iter().any(|ledger| has(&ledger.locks)) => FundsStatus::Locked,
+        Some(_) => FundsStatus::Released,
     }
 }
 
@@ -196,21 +196,21 @@ impl Contract {
     }
 
     fn claim(&self, dispute: Option<&Dispute>, lock: &Lock, view: &View, known: &HashFacts) -> Action {
-        let money = money(dispute, lock);
+        let funds_status = funds_status(dispute, lock);
         let is_late = view.times.now >= lock.expiry && !is_in_time(lock, known.revealed);
-        match money {
-            Money::Released => return Action::Wait(None),
+        match funds_status {
+            FundsStatus::Released => return Action::Wait(None),
             _ if is_late => return Action::Lost(LATE_REVEAL),
-            Money::Paid => return Action::Done,
+            FundsStatus::Paid => return Action::Done,
             // Paid by Conclude, together with the balances.
-            Money::Locked if is_in_time(lock, known.revealed) => return Action::Wait(None),
-            Money::Undecided if is_in_time(lock, known.revealed) => return self.conclude(),
-            Money::Locked | Money::Undecided => {}
+            FundsStatus::Locked if is_in_time(lock, known.revealed) => return Action::Wait(None),
+            FundsStatus::Undecided if is_in_time(lock, known.revealed) => return self.conclude(),
+            FundsStatus::Locked | FundsStatus::Undecided => {}
         }
         // Not before the state is final: revealing the preimage may cost more than this lock is worth.
         let at = view.times.claim_at(lock.expiry);
         match known.preimage {
-            Some(preimage) if matches!(money, Money::Undecided) || view.times.now >= at => {
+            Some(preimage) if matches!(funds_status, FundsStatus::Undecided) || view.times.now >= at => {
                 let preimage = Bytes::copy_from_slice(&preimage);
                 Action::Submit(Kind::Reveal(Reveal { preimage }))
             }
@@ -220,20 +220,20 @@ impl Contract {
     }
 
     fn take_back(&self, dispute: Option<&Dispute>, lock: &Lock, view: &View) -> Action {
-        match money(dispute, lock) {
-            Money::Paid => Action::Credited,
-            Money::Undecided if view.times.now >= lock.expiry => self.conclude(),
-            Money::Undecided => Action::Wait(Some(lock.expiry)),
-            Money::Locked | Money::Released => Action::Wait(None),
+        match funds_status(dispute, lock) {
+            FundsStatus::Paid => Action::Credited,
+            FundsStatus::Undecided if view.times.now >= lock.expiry => self.conclude(),
+            FundsStatus::Undecided => Action::Wait(Some(lock.expiry)),
+            FundsStatus::Locked | FundsStatus::Released => Action::Wait(None),
         }
     }
 }
 
 fn contest(dispute: Option<&Dispute>, lock: &Lock, view: &View, known: &HashFacts) -> Action {
     let is_over = view.times.now >= lock.expiry;
-    match money(dispute, lock) {
-        Money::Paid => Action::Done,
-        Money::Released => Action::Wait(None),
+    match funds_status(dispute, lock) {
+        FundsStatus::Paid => Action::Done,
+        FundsStatus::Released => Action::Wait(None),
         _ if is_in_time(lock, known.revealed) => Action::Become(ContractKind::IncomingSuccess),
         _ if is_over => Action::Done,
         _ if known.preimage.is_some() => Action::Become(ContractKind::IncomingSuccess),
@@ -242,10 +242,10 @@ fn contest(dispute: Option<&Dispute>, lock: &Lock, view: &View, known: &HashFact
 }
 
 fn wait_for_claim(dispute: Option<&Dispute>, lock: &Lock, view: &View, known: &HashFacts) -> Action {
-    match money(dispute, lock) {
-        Money::Released => Action::Wait(None),
+    match funds_status(dispute, lock) {
+        FundsStatus::Released => Action::Wait(None),
         _ if is_in_time(lock, known.revealed) => Action::Upstream,
-        Money::Paid => Action::Become(ContractKind::OutgoingTimeout),
+        FundsStatus::Paid => Action::Become(ContractKind::OutgoingTimeout),
         _ if view.times.now >= lock.expiry => Action::Become(ContractKind::OutgoingTimeout),
         _ => Action::Wait(Some(lock.expiry)),
     }

@@ -153,7 +153,7 @@ impl ChainWatcher {
 
     /// Reads all events of the payment channel.
     fn read_events(&self) -> Result<Findings, StoreError> {
-        let mut told = Told::default();
+        let mut told = EventSummary::default();
         let mut first = 0;
         loop {
             let events = self.state.0.events_about(&self.id, first, TOGETHER_MAX)?;
@@ -193,7 +193,7 @@ impl ChainWatcher {
 
 /// Summary of a payment channel's events.
 #[derive(Default)]
-struct Told {
+struct EventSummary {
     params: Option<Params>,
     /// The newest state, registered or after a forced move.
     ledger: Option<LedgerState>,
@@ -203,7 +203,7 @@ struct Told {
     paid: Option<(u64, Balances)>,
 }
 
-impl Told {
+impl EventSummary {
     fn add(&mut self, version: u64, kind: Option<Kind>) {
         match kind {
             Some(Kind::Opened(opened)) => self.params = opened.params,

@@ -22,7 +22,7 @@ use state::store::StoreError;
 const UNUSED: &[u8] = b"forget/";
 /// How long they are kept after that beat: longer than any lock lasts, even one that was signed while the preimage was
 /// written.
-const KEPT: Duration = LOCK_TIME_MAX.saturating_add(Duration::from_hours(24));
+const RETENTION: Duration = LOCK_TIME_MAX.saturating_add(Duration::from_hours(24));
 /// Hashes removed in one write.
 const TOGETHER_MAX: usize = 1000;
 
@@ -64,7 +64,10 @@ impl Payments {
 
     /// Removes entries that are old enough at beat `now`, except for those with a lock.
     pub async fn forget_until(&self, now: u64) -> Result<(), StoreError> {
-        let kept = self.0.replica.read(|state| beats(&setup::current(state), KEPT))?;
+        let kept = self
+            .0
+            .replica
+            .read(|state| beats(&setup::current(state), RETENTION))?;
         let Some(last) = now.checked_sub(kept) else {
             return Ok(());
         };

@@ -190,9 +190,9 @@ impl Swaps {
         entry.ok_or_else(|| SwapError::Unknown { id: hex::encode(id) })
     }
 
-    fn news(&self) -> News {
+    fn wakeups(&self) -> Wakeups {
         let ledgers = self.0.ledgers.iter();
-        News {
+        Wakeups {
             positions: ledgers
                 .map(|ledger| ledger.payments.0.replica.position())
                 .collect(),
@@ -216,12 +216,12 @@ impl Entry {
 }
 
 /// What makes a loop look again.
-struct News {
+struct Wakeups {
     positions: Vec<watch::Receiver<Position>>,
     changed: watch::Receiver<()>,
 }
 
-impl News {
+impl Wakeups {
     /// Returns after a block of any ledger, a change of any swap channel, or [`POLL_INTERVAL`].
     async fn next(&mut self) {
         let blocks = self

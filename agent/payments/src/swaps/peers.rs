@@ -138,7 +138,7 @@ impl Swaps {
 
     /// Signs what is due in this member's swap channels, and tells partners and guards.
     pub(super) async fn negotiate(self) {
-        let mut news = self.news();
+        let mut wakeups = self.wakeups();
         let mut sent = BTreeSet::new();
         let mut repeat_at = Instant::now();
         loop {
@@ -154,7 +154,7 @@ impl Swaps {
                 self.change_or_log(id, |entry| self.advance(entry)).await;
             }
             sent = self.send_all(&sent);
-            news.next().await;
+            wakeups.next().await;
         }
     }
 

@@ -24,7 +24,7 @@ const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(30);
 
 impl Swaps {
     pub(super) async fn watch(self) {
-        let mut news = self.news();
+        let mut wakeups = self.wakeups();
         let mut under_way = BTreeSet::new();
         let mut submissions = JoinSet::new();
         loop {
@@ -44,7 +44,7 @@ impl Swaps {
                     }
                 }
             }
-            news.next().await;
+            wakeups.next().await;
         }
     }
 

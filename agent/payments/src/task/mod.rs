@@ -33,7 +33,7 @@ use state::wire::settlement::Part;
 /// Commands that are handled together.
 const TOGETHER_MAX: usize = 512;
 /// Pause between a refusal and the next proposal.
-const REST: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Payments that may arrive before this replica has the block that opens the payment channel.
 const EARLY_MAX: usize = 10_000;
 
@@ -185,7 +185,7 @@ impl ChannelTask {
                 Command::PeerMessage(message) => {
                     let PeerMessage { sub, kind } = *message;
                     if matches!(&kind, Kind::Refuse(refuse) if refuse.refused.is_empty()) {
-                        self.rests_until = Some(Instant::now() + REST);
+                        self.rests_until = Some(Instant::now() + RETRY_PAUSE);
                     }
                     effects.steps.add(self.pair.received(sub.as_ref(), kind, context));
                 }

@@ -8,7 +8,7 @@ use crate::ReceivedPayment;
 use crate::pair::LockStatus;
 use crate::pair::changes::hash_of;
 use crate::preimages::Hash;
-use crate::received::{Writing, early_key, encode};
+use crate::received::{WriteGuard, early_key, encode};
 use crate::wire::payments::Request;
 use crate::wire::payments::request::Change;
 use state::fold::Writes;
@@ -16,7 +16,7 @@ use state::fold::Writes;
 impl ChannelTask {
     /// Adds the new payments to `writes`, and to those that subscribers are told of. In a payment channel that is not open they are worth
     /// nothing yet, and wait.
-    pub(super) fn note_received(&mut self, effects: &mut Effects, writes: &mut Writes) -> Option<Writing> {
+    pub(super) fn note_received(&mut self, effects: &mut Effects, writes: &mut Writes) -> Option<WriteGuard> {
         let steps = &effects.steps;
         let decided = steps.subs.values().flat_map(|step| &step.decided);
         let decided = steps.ledger.decided.iter().chain(decided);

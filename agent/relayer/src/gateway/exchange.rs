@@ -65,7 +65,7 @@ impl fmt::Display for Failure {
 }
 
 /// What a response is checked against.
-pub(super) struct Expected {
+pub(super) struct ResponseCheck {
     shared: Arc<Shared>,
     lane: Arc<SessionSupplier>,
     request_hash: Hash,
@@ -75,7 +75,7 @@ pub(super) struct Expected {
     has_more: Arc<AtomicBool>,
 }
 
-impl Expected {
+impl ResponseCheck {
     pub(super) fn new(shared: &Arc<Shared>, lane: &Arc<SessionSupplier>, exchange: &Exchange<'_>) -> Self {
         Self {
             shared: Arc::clone(shared),
@@ -199,7 +199,7 @@ impl Shared {
             return Err(refused(exchange.response, (session, lane), number, beat).await);
         }
         lane.accept();
-        let expected = Expected::new(self, lane, &exchange);
+        let expected = ResponseCheck::new(self, lane, &exchange);
         let has_more = expected.has_more();
         let response = self.check(exchange.response, expected, &exchange.pending).await?;
         let Some(piece) = lane.piece.filter(|_| !response.body().is_end_stream()) else {
@@ -274,7 +274,7 @@ impl Shared {
     async fn check(
         &self,
         response: Response<Incoming>,
-        expected: Expected,
+        expected: ResponseCheck,
         pending: &PendingRequest<'_>,
     ) -> Result<Response<Body>, Failure> {
         let mut payload = PayloadHash::of_response(response.status());

@@ -15,7 +15,7 @@ use services::{Account, Code};
 use smst::Root;
 use tokio::time::{Instant, sleep_until};
 
-use super::numbers::{self, Numbers};
+use super::numbers::{self, RequestSequence};
 use super::session::{Session, SessionSupplier};
 use super::supplier::Supplier;
 use super::{OpenFailure, Shared};
@@ -121,7 +121,7 @@ impl Shared {
             .filter_map(|bytes| Account::from_bytes(bytes).ok())
         {
             self.find(account)?;
-            let numbers = Numbers::open(&self.records, &header.id, account, header.proof_end)?;
+            let numbers = RequestSequence::open(&self.records, &header.id, account, header.proof_end)?;
             let numbers = numbers.resumed(header.start < self.first_beat);
             let offer = self.channel.offer_of(&header.service, account)?;
             let piece = offer.as_deref().and_then(Piece::of_offer);

@@ -228,7 +228,7 @@ impl Relays {
 
     /// Serves any HTTP client, until it is stopped. Returns where.
     pub async fn serve(&self, listener: &ListenerSettings) -> Result<SocketAddr, RelayError> {
-        let front = Front {
+        let front = Frontend {
             relays: self.clone(),
             scheme: if listener.tls.is_some() { "https" } else { "http" },
         };
@@ -271,9 +271,9 @@ impl Relays {
 }
 
 /// Counts a request that waits for a session.
-struct Waiting<'a>(&'a AtomicUsize);
+struct WaitGuard<'a>(&'a AtomicUsize);
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -308,7 +308,7 @@ impl Shared {
                 return Err(self.no_session()); // there were no others a moment ago
             }
             self.waiting.fetch_add(1, Ordering::Relaxed);
-            let _waiting = Waiting(&self.waiting);
+            let _waiting = WaitGuard(&self.waiting);
             self.wanted.notify_one();
             let is_there = tokio::select! {
                 _ = changes.changed() => true,
@@ -333,12 +333,12 @@ impl Shared {
 
 /// A listener of the gateway.
 #[derive(Clone)]
-struct Front {
+struct Frontend {
     relays: Relays,
     scheme: &'static str,
 }
 
-impl Front {
+impl Frontend {
     /// Tells the server behind the service where its client has asked, unless a proxy before the gateway has done so.
     fn add_client_address(&self, headers: &mut HeaderMap) {
         if let Some(host) = headers.get(HOST).cloned() {
@@ -349,7 +349,7 @@ impl Front {
     }
 }
 
-impl Answer for Front {
+impl Answer for Frontend {
     async fn answer(&self, request: Request<Incoming>, _out: &FlushCallback) -> Response<Body> {
         let settings = &self.relays.0.settings;
         if let Some(why) = origin::refusal(request.headers(), &settings.hosts) {

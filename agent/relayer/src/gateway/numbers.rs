@@ -26,7 +26,7 @@ const RANGE_MIN: u64 = 64;
 const SKIPPED_MIN: u64 = 1 << 32;
 
 /// Numbers for one supplier in one session.
-pub(super) struct Numbers {
+pub(super) struct RequestSequence {
     records: Store,
     /// Of the session and the supplier.
     part: Vec<u8>,
@@ -42,7 +42,7 @@ pub(super) struct Numbers {
     may_skip: AtomicBool,
 }
 
-impl Numbers {
+impl RequestSequence {
     /// Continues after the last reserved range.
     pub(super) fn open(
         records: &Store,
@@ -178,8 +178,8 @@ mod tests {
 
     use super::*;
 
-    fn open(records: &Store) -> Numbers {
-        Numbers::open(records, &[1; 32], Account([2; 32]), 100).unwrap()
+    fn open(records: &Store) -> RequestSequence {
+        RequestSequence::open(records, &[1; 32], Account([2; 32]), 100).unwrap()
     }
 
     #[tokio::test]

@@ -13,7 +13,7 @@ use hyper::body::Frame;
 use tokio::time::Instant;
 
 use super::Shared;
-use super::exchange::{Exchange, Expected};
+use super::exchange::{Exchange, ResponseCheck};
 use super::session::SessionSupplier;
 use crate::piece::Piece;
 use crate::relay::{PIECE, PayloadHash, REFUSED};
@@ -122,7 +122,7 @@ impl Pieces {
             self.lane.supplier.refused();
             return Err(format!("the next piece has status {status}").into());
         }
-        let expected = Expected::new(&self.shared, &self.lane, &exchange);
+        let expected = ResponseCheck::new(&self.shared, &self.lane, &exchange);
         let Exchange {
             number,
             response,

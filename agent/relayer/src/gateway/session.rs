@@ -11,7 +11,7 @@ use services::Account;
 use services::wire::relay::SessionHeader;
 use tokio::time::Instant;
 
-use super::numbers::Numbers;
+use super::numbers::RequestSequence;
 use super::supplier::{Supplier, choose};
 use crate::piece::Piece;
 
@@ -20,7 +20,7 @@ const LEFT: u64 = 10;
 /// At least this many beats before the end.
 const BEATS_LEFT_MIN: u64 = 2;
 /// Pause after a supplier has refused a request in a session.
-const REST: Duration = if cfg!(test) {
+const REFUSAL_BACKOFF: Duration = if cfg!(test) {
     Duration::from_millis(200)
 } else {
     Duration::from_mins(1)
@@ -29,7 +29,7 @@ const REST: Duration = if cfg!(test) {
 /// One supplier in one session.
 pub(super) struct SessionSupplier {
     pub(super) supplier: Arc<Supplier>,
-    pub(super) numbers: Numbers,
+    pub(super) numbers: RequestSequence,
     /// In which its answers are paid. None: as a whole.
     pub(super) piece: Option<Piece>,
     /// It gets no more requests in this session.
@@ -49,7 +49,7 @@ pub(super) struct Session {
 pub(super) type Tried = BTreeSet<(Bytes, Account)>;
 
 impl SessionSupplier {
-    pub(super) fn new(supplier: Arc<Supplier>, numbers: Numbers, piece: Option<Piece>) -> Self {
+    pub(super) fn new(supplier: Arc<Supplier>, numbers: RequestSequence, piece: Option<Piece>) -> Self {
         Self {
             supplier,
             numbers,
@@ -82,7 +82,10 @@ impl SessionSupplier {
     }
 
     fn is_in(&self) -> bool {
-        let rests = self.declined.lock().is_some_and(|since| since.elapsed() < REST);
+        let rests = self
+            .declined
+            .lock()
+            .is_some_and(|since| since.elapsed() < REFUSAL_BACKOFF);
         let is_there = self.supplier.base().is_some() && !self.supplier.is_lost() && !self.supplier.is_left();
         is_there && !rests && !self.is_out.load(Ordering::Relaxed)
     }

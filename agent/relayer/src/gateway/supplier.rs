@@ -49,13 +49,13 @@ struct Health {
     /// Failures since the last valid answer.
     failures: u32,
     rests_until: Option<Instant>,
-    reach: Reach,
+    reach: Reachability,
     allowance: SigningAllowance,
 }
 
 /// Whether a supplier can be reached.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Reach {
+enum Reachability {
     /// Reachable, as far as known.
     Good,
     /// Unreachable. It is probed and gets no requests.
@@ -80,7 +80,7 @@ impl Supplier {
                 answer_time: ANSWER_TIME,
                 failures: 0,
                 rests_until: None,
-                reach: Reach::Good,
+                reach: Reachability::Good,
                 allowance: SigningAllowance::default(),
             }),
             created: Instant::now(),
@@ -192,35 +192,35 @@ impl Supplier {
     /// Marks it as unreachable. Returns the interval for probes, unless it is being probed.
     pub(super) fn lose(&self) -> Option<Duration> {
         let mut health = self.health.lock();
-        match std::mem::replace(&mut health.reach, Reach::Lost) {
-            Reach::Good => Some(PROBE_INTERVAL),
-            Reach::Found => Some(PROBE_INTERVAL_MAX),
-            Reach::Lost => None,
+        match std::mem::replace(&mut health.reach, Reachability::Lost) {
+            Reachability::Good => Some(PROBE_INTERVAL),
+            Reachability::Found => Some(PROBE_INTERVAL_MAX),
+            Reachability::Lost => None,
         }
     }
 
     /// Marks it as found by a probe.
     pub(super) fn find(&self) {
         let mut health = self.health.lock();
-        (health.reach, health.rests_until) = (Reach::Found, None);
+        (health.reach, health.rests_until) = (Reachability::Found, None);
     }
 
     /// Marks it as reachable after an accepted request. Ignored while it is unreachable: that request was sent before.
     pub(super) fn accept(&self) {
         let mut health = self.health.lock();
-        if health.reach == Reach::Found {
-            health.reach = Reach::Good;
+        if health.reach == Reachability::Found {
+            health.reach = Reachability::Good;
             tracing::info!("supplier {} serves requests again", self.account);
         }
     }
 
     pub(super) fn is_lost(&self) -> bool {
-        self.health.lock().reach == Reach::Lost
+        self.health.lock().reach == Reachability::Lost
     }
 
     /// Whether it has accepted no request since it was unreachable.
     pub(super) fn was_lost(&self) -> bool {
-        self.health.lock().reach != Reach::Good
+        self.health.lock().reach != Reachability::Good
     }
 }
 

@@ -13,7 +13,7 @@ use services::wire::relay::{Relay, SessionHeader};
 use services::{Account, AccountKey};
 use tokio::sync::mpsc::{self, OwnedPermit};
 
-use super::pieces::{Rest, Rests};
+use super::pieces::{PausedResponse, PausedResponses};
 use super::{RelayCounts, WAITING_MAX};
 use crate::channel::Channel;
 use crate::contracts::{RelayerProxy, RelaysObservable, StartStop};
@@ -35,7 +35,7 @@ pub struct Admission {
     /// The current stream of served relays.
     served: ArcSwapOption<mpsc::Sender<Arc<Relay>>>,
     pub(super) counts: RelayCounts,
-    pub(super) rests: Rests,
+    pub(super) paused: PausedResponses,
 }
 
 /// A request that is being served. If it is dropped, nothing is claimed for it, and it can be sent again.
@@ -76,8 +76,8 @@ impl AdmittedRequest {
     }
 
     /// Keeps what follows this piece of an answer until it is asked for.
-    pub(super) fn keep(&self, rest: Rest) -> Result<(), Fault> {
-        self.admission.rests.keep(&self.request.request, rest)
+    pub(super) fn keep(&self, rest: PausedResponse) -> Result<(), Fault> {
+        self.admission.paused.keep(&self.request.request, rest)
     }
 
     fn claim(&mut self, response: &RelayResponse) {
@@ -117,7 +117,7 @@ impl Admission {
             waiting_max: WAITING_MAX,
             served: ArcSwapOption::empty(),
             counts: RelayCounts::default(),
-            rests: Rests::default(),
+            paused: PausedResponses::default(),
         }
     }
 

@@ -23,7 +23,7 @@ const RESTS_MAX: usize = 1024;
 pub(super) type Later = (Bytes, Incoming);
 
 /// An answer whose next piece was not asked for yet.
-pub(super) struct Rest {
+pub(super) struct PausedResponse {
     pub(super) status: StatusCode,
     pub(super) later: Later,
     pub(super) idle_time: Duration,
@@ -31,29 +31,29 @@ pub(super) struct Rest {
 
 /// By session, and number of the request for the last piece.
 #[derive(Default)]
-pub(super) struct Rests(Arc<Mutex<HashMap<(Bytes, u64), Rest>>>);
+pub(super) struct PausedResponses(Arc<Mutex<HashMap<(Bytes, u64), PausedResponse>>>);
 
-impl Rests {
+impl PausedResponses {
     /// Keeps it for as long as an answer may pause.
-    pub(super) fn keep(&self, request: &Request, rest: Rest) -> Result<(), Fault> {
+    pub(super) fn keep(&self, request: &Request, rest: PausedResponse) -> Result<(), Fault> {
         let key = (request.session.clone(), request.number);
         let idle_time = rest.idle_time;
         {
-            let mut rests = self.0.lock();
-            if rests.len() >= RESTS_MAX {
+            let mut paused = self.0.lock();
+            if paused.len() >= RESTS_MAX {
                 return Err("too many answers wait for their applications".into());
             }
-            rests.insert(key.clone(), rest);
+            paused.insert(key.clone(), rest);
         }
-        let rests = Arc::clone(&self.0);
+        let paused = Arc::clone(&self.0);
         tokio::spawn(async move {
             sleep(idle_time).await;
-            rests.lock().remove(&key);
+            paused.lock().remove(&key);
         });
         Ok(())
     }
 
-    pub(super) fn take(&self, session: &Bytes, number: u64) -> Option<Rest> {
+    pub(super) fn take(&self, session: &Bytes, number: u64) -> Option<PausedResponse> {
         self.0.lock().remove(&(session.clone(), number))
     }
 }

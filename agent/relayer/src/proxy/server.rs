@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::admission::{Admission, AdmittedRequest};
 use super::back_end::{BackEnd, Body as Asked};
-use super::pieces::{Later, PieceBody, Rest};
+use super::pieces::{Later, PausedResponse, PieceBody};
 use crate::contracts::{RelayServer, StartStop};
 use crate::error::RelayError;
 use crate::relay::{self, DOWN, Hash, PIECE, PayloadHash, REFUSED, RELAY, RelayRequest};
@@ -29,14 +29,14 @@ use crate::web::listener::{Answer, Listener, ListenerSettings};
 use crate::web::{Body, FlushCallback, drop_connection_headers, has_body, text};
 
 /// How long a back end may take to read the rest of a request after its response.
-const REST_TIME_MAX: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
 
 /// By service.
 pub(super) type BackEnds = BTreeMap<String, BackEnd>;
 
 /// A listener with all services of its proxy.
 pub(super) struct HttpServer {
-    relaying: Relaying,
+    relaying: RelayHandler,
     settings: ListenerSettings,
     stop: Ct,
     address: OnceLock<SocketAddr>,
@@ -50,7 +50,7 @@ impl HttpServer {
         settings: ListenerSettings,
     ) -> Self {
         Self {
-            relaying: Relaying { admission, back_ends },
+            relaying: RelayHandler { admission, back_ends },
             settings,
             stop: Ct::new(),
             address: OnceLock::new(),
@@ -90,12 +90,12 @@ impl StartStop for HttpServer {
 impl RelayServer for HttpServer {}
 
 #[derive(Clone)]
-struct Relaying {
+struct RelayHandler {
     admission: Arc<Admission>,
     back_ends: Arc<BackEnds>,
 }
 
-impl Answer for Relaying {
+impl Answer for RelayHandler {
     async fn answer(&self, request: Request<Incoming>, out: &FlushCallback) -> Response<Body> {
         let answered = self.relay(request, out).await;
         answered.unwrap_or_else(|refusal| self.refuse(&refusal))
@@ -103,12 +103,12 @@ impl Answer for Relaying {
 }
 
 /// Context of a request that is being served.
-struct Serving {
+struct RequestContext {
     admitted: AdmittedRequest,
     out: FlushCallback,
 }
 
-impl Relaying {
+impl RelayHandler {
     async fn relay(
         &self,
         request: Request<Incoming>,
@@ -143,7 +143,7 @@ impl Relaying {
         if response.status().is_server_error() || !is_read(response.status(), &is_sent).await {
             return Ok(not_counted(response));
         }
-        let serving = Serving {
+        let serving = RequestContext {
             admitted,
             out: out.clone(),
         };
@@ -175,11 +175,11 @@ impl Relaying {
         if request.payload_hash != PayloadHash::of_next_piece(before).end()[..] {
             return Err(OTHER_PAYLOAD);
         }
-        let rest = self.admission.rests.take(&request.session, before);
+        let rest = self.admission.paused.take(&request.session, before);
         let rest = rest.ok_or(NO_REST)?;
         let mut response = Response::new(rest.later);
         *response.status_mut() = rest.status;
-        let serving = Serving {
+        let serving = RequestContext {
             admitted,
             out: out.clone(),
         };
@@ -273,7 +273,7 @@ async fn is_read(status: StatusCode, is_sent: &Ct) -> bool {
     if is_sent.is_cancelled() {
         return true;
     }
-    !status.is_client_error() && timeout(REST_TIME_MAX, is_sent.cancelled()).await.is_ok()
+    !status.is_client_error() && timeout(DRAIN_TIMEOUT, is_sent.cancelled()).await.is_ok()
 }
 
 /// Forwards an error of the back end without a signature, which tells the application that it is not counted.
@@ -310,7 +310,7 @@ fn charged_from_first_piece(body: Body, has_begun: Arc<AtomicBool>, out: FlushCa
     body.boxed_unsync()
 }
 
-impl Serving {
+impl RequestContext {
     /// Streams the response, or a piece of it, and signs that at its end.
     fn respond(self, response: Response<Later>, idle_time: Duration) -> Response<Body> {
         let (mut head, answer) = response.into_parts();
@@ -333,7 +333,7 @@ impl Serving {
             let Some(later) = later.lock().take() else {
                 return Ok(HeaderMap::from_iter([(RELAY.clone(), self.end(&hash))]));
             };
-            let rest = Rest {
+            let rest = PausedResponse {
                 status,
                 later,
                 idle_time,

@@ -57,7 +57,7 @@ pub(crate) async fn begin_until(
     idle_time: Duration,
     until: Option<Instant>,
 ) -> Result<PartialBody, Fault> {
-    let (mut read, mut trailers) = (Read::default(), HeaderMap::new());
+    let (mut read, mut trailers) = (BodyBuffer::default(), HeaderMap::new());
     while !body.is_end_stream() {
         let next = timeout(idle_time, body.frame());
         let next = match until {
@@ -86,12 +86,12 @@ pub(crate) async fn begin_until(
 
 /// Joins pieces. A single one is not copied.
 #[derive(Default)]
-struct Read {
+struct BodyBuffer {
     first: Bytes,
     all: BytesMut,
 }
 
-impl Read {
+impl BodyBuffer {
     fn add(&mut self, piece: Bytes) {
         if self.length() == 0 {
             self.first = piece;

@@ -17,7 +17,7 @@ use crate::modules::RulesVersion;
 /// The data of a message that names its channel. Fabric's peers read it as a transaction, which has no field of this number, and so
 /// their event streams go on.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Wrapped {
+struct WrappedMessage {
     #[prost(bytes = "bytes", tag = "1000")]
     message: Bytes,
 }
@@ -51,7 +51,7 @@ fn addressed(channel: &ChannelTag, rules: RulesVersion, module: &str, data: Byte
     if rules == RulesVersion::V1 {
         return (module.to_owned(), data);
     }
-    let wrapped = Wrapped { message: data }.encode_to_vec();
+    let wrapped = WrappedMessage { message: data }.encode_to_vec();
     (format!("{module} {}", hex::encode(channel.0)), wrapped.into())
 }
 
@@ -90,7 +90,7 @@ impl Message {
             return None;
         }
         let data = match channel {
-            Some(_) => Wrapped::decode(opened.data.clone()).ok()?.message,
+            Some(_) => WrappedMessage::decode(opened.data.clone()).ok()?.message,
             None => opened.data.clone(),
         };
         Some(Self {

@@ -30,7 +30,7 @@ use crate::wire::setup::Setup;
 pub(crate) use message::try_sign;
 pub use message::{Message, sign};
 pub use module::{BlockCtx, Code, Module, beats};
-use state::{Done, due_until, module_of, read_due, scan};
+use state::{MessageEffects, due_until, module_of, read_due, scan};
 pub use state::{Source, SourceError, StateTx, Writes, key, record_key};
 
 /// Due entries that run at the end of one block; the rest follow in the next ones.
@@ -283,7 +283,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn keep(&mut self, place: Option<usize>, done: Done) {
+    fn keep(&mut self, place: Option<usize>, done: MessageEffects) {
         self.folded.writes.extend(done.writes);
         let events = done.events.into_iter().map(|event| (place, event));
         self.folded.events.extend(events);

@@ -70,18 +70,18 @@ pub struct StateTx<'a> {
 
 /// What a message has done, to be kept or dropped as a whole.
 #[derive(Debug, Default)]
-pub(super) struct Done {
+pub(super) struct MessageEffects {
     pub(super) writes: Writes,
     pub(super) events: Vec<Event>,
 }
 
 /// What lies below the writes of a message, for what is tried within it.
-struct Below<'a> {
+struct BaseLayer<'a> {
     source: &'a dyn Source,
     block: &'a Writes,
 }
 
-impl Source for Below<'_> {
+impl Source for BaseLayer<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError> {
         match self.block.get(key) {
             Some(value) => Ok(value.clone()),
@@ -111,8 +111,8 @@ impl<'a> StateTx<'a> {
         }
     }
 
-    pub(super) fn done(self) -> Done {
-        Done {
+    pub(super) fn done(self) -> MessageEffects {
+        MessageEffects {
             writes: self.writes,
             events: self.events,
         }
@@ -222,7 +222,7 @@ impl<'a> StateTx<'a> {
         module: &str,
         act: impl FnOnce(&mut StateTx<'_>) -> Result<T, E>,
     ) -> Option<Result<T, E>> {
-        let below = Below {
+        let below = BaseLayer {
             source: self.source,
             block: self.block,
         };

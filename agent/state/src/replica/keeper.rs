@@ -60,7 +60,7 @@ fn subject(event: &Event) -> Option<Bytes> {
         return None;
     }
     match event.kind.as_str() {
-        "AdjudicatorEvent" => Some(About::decode(event.data.clone()).ok()?.id),
+        "AdjudicatorEvent" => Some(EventPrefix::decode(event.data.clone()).ok()?.id),
         settlement::REVEALED => {
             let revealed = Revealed::decode(event.data.clone()).ok()?;
             Some(Bytes::copy_from_slice(&Sha256::digest(&revealed.preimage)))
@@ -71,7 +71,7 @@ fn subject(event: &Event) -> Option<Bytes> {
 
 /// The beginning of an `AdjudicatorEvent`: the rest is not looked at here.
 #[derive(Clone, PartialEq, prost::Message)]
-struct About {
+struct EventPrefix {
     #[prost(bytes = "bytes", tag = "1")]
     id: Bytes,
 }
@@ -81,14 +81,14 @@ struct About {
 pub struct BlockApplier {
     store: Store,
     rules: Arc<Fold>,
-    at: Place,
+    at: FoldPosition,
     /// Who this agent is: it keeps the outcome of its own messages.
     own: Bytes,
 }
 
 /// How far blocks were folded.
 #[derive(Clone)]
-struct Place {
+struct FoldPosition {
     tip: Tip,
     config: Arc<Bundle>,
     /// By which the next block goes.
@@ -100,7 +100,7 @@ struct Place {
 /// What some blocks come to.
 struct Step {
     writes: Arc<Writes>,
-    at: Place,
+    at: FoldPosition,
     /// Why not all of them were folded.
     stopped: Option<ReplicaError>,
 }
@@ -138,13 +138,13 @@ impl Batch<'_> {
     }
 }
 
-struct Read {
+struct DecodedBlock {
     content: BlockIn,
     /// The config that it brings.
     config: Option<Arc<Bundle>>,
 }
 
-impl Read {
+impl DecodedBlock {
     fn new(block: &SealedBlock) -> Result<Self, ReplicaError> {
         let number = block.number().0;
         let decoded = block.decode().map_err(|error| unreadable(number, &error))?;
@@ -187,7 +187,7 @@ impl BlockApplier {
             None => genesis.clone(),
         };
         let rules = Arc::new(Fold::new(ChannelTag(*genesis.hash()), rules));
-        let mut at = Place {
+        let mut at = FoldPosition {
             config: Arc::new(read_config(&config)?),
             rules: RulesVersion::default(),
             lacks: None,
@@ -203,7 +203,7 @@ impl BlockApplier {
     }
 
     pub(super) fn position(&self) -> Position {
-        let Place {
+        let FoldPosition {
             tip,
             config,
             rules,
@@ -278,7 +278,7 @@ impl BlockApplier {
         let mut read = Vec::with_capacity(blocks.len());
         let mut unreadable = None;
         for block in blocks {
-            match Read::new(block) {
+            match DecodedBlock::new(block) {
                 Ok(block) => read.push(block),
                 Err(error) => {
                     unreadable = Some(error);
@@ -305,11 +305,11 @@ impl BlockApplier {
     fn fold_one(
         &self,
         block: &SealedBlock,
-        read: Read,
+        read: DecodedBlock,
         batch: &mut Batch<'_>,
-        at: &mut Place,
+        at: &mut FoldPosition,
     ) -> Result<(), ReplicaError> {
-        let Read { content, config } = read;
+        let DecodedBlock { content, config } = read;
         let (number, tip) = (content.number, &mut at.tip);
         let follows = tip.height == 0 || *block.previous_hash() == tip.hash[..];
         if number != tip.height || !follows {
@@ -374,7 +374,7 @@ impl BlockApplier {
     }
 }
 
-impl Place {
+impl FoldPosition {
     /// Finds out what the setups in `state` say of the next blocks.
     fn read_setup(&mut self, rules: &Fold, state: &dyn Source) {
         // A disk that fails here fails the fold too, which tells.

@@ -33,7 +33,7 @@ use crate::wire::replica::Submission;
 
 const BEGINNING: &[u8] = b"out/";
 /// How long it may take until a message that was taken back is off the disk.
-const TAKE_BACK_TIME_MAX: Duration = Duration::from_secs(3);
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Submits the messages of an agent to one channel. Cheap to clone.
 #[derive(Clone)]
@@ -45,12 +45,12 @@ struct Shared {
     replica: Replica,
     store: Store,
     /// Those under way, by key.
-    open: Mutex<BTreeMap<Vec<u8>, Open>>,
+    open: Mutex<BTreeMap<Vec<u8>, PendingMessage>>,
 }
 
 /// A message under way.
 #[derive(Clone)]
-struct Open {
+struct PendingMessage {
     progress: Arc<Progress>,
     end: watch::Receiver<Option<End>>,
     /// Asks its task to take it back.
@@ -168,7 +168,7 @@ impl Submitter {
         };
         let (answer, is_taken) = oneshot::channel();
         let taking = async { open.take_back.send(answer).await.is_ok() && is_taken.await.unwrap_or(false) };
-        timeout(TAKE_BACK_TIME_MAX, taking).await.unwrap_or(false)
+        timeout(WITHDRAW_TIMEOUT, taking).await.unwrap_or(false)
     }
 
     /// Waits until nothing is open whose key begins with `prefix`.
@@ -279,7 +279,7 @@ impl Submitter {
             was_sent: AtomicBool::new(was_sent),
             refusal: Mutex::default(),
         });
-        let entry = Open {
+        let entry = PendingMessage {
             progress: Arc::clone(&progress),
             end: end.clone(),
             take_back,

@@ -20,7 +20,7 @@ const PAUSE: Duration = if cfg!(test) {
     Duration::from_secs(5)
 };
 /// Until a message is sent again while the replica is behind, and could not see it if it were in a block.
-const PAUSE_BEHIND: Duration = Duration::from_mins(1);
+const RESEND_PAUSE_WHILE_BEHIND: Duration = Duration::from_mins(1);
 /// Between two looks at an HSM that fails.
 const HSM_PAUSE: Duration = Duration::from_millis(250);
 /// Most copies with other signatures that are looked for. After that the last one is sent again as long as it can count.
@@ -167,7 +167,11 @@ impl Submitter {
             millis => Duration::from_millis(millis),
         };
         let is_behind = self.0.replica.position().borrow().is_behind;
-        let least = if is_behind { PAUSE_BEHIND } else { Duration::ZERO };
+        let least = if is_behind {
+            RESEND_PAUSE_WHILE_BEHIND
+        } else {
+            Duration::ZERO
+        };
         least.max(2 * interval)
     }
 }

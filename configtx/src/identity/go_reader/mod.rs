@@ -48,13 +48,13 @@ pub enum GoFault {
 
 /// Data in DER that others must be able to read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Part<'a> {
+pub(crate) enum DerObject<'a> {
     Certificate(&'a [u8]),
     /// The part that is signed.
     RevocationList(&'a [u8]),
 }
 
-impl Part<'_> {
+impl DerObject<'_> {
     /// Finds what Go refuses in it.
     pub(crate) fn check(self) -> Result<(), GoFault> {
         match self {
@@ -64,7 +64,7 @@ impl Part<'_> {
     }
 }
 
-impl fmt::Display for Part<'_> {
+impl fmt::Display for DerObject<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Certificate(der) => match Certificate::from_der(der) {

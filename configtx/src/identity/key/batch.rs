@@ -15,7 +15,7 @@ use ed25519_dalek::Signature;
 use super::ed25519_batch;
 use super::p256_table::{self, Table};
 use super::{Curve, Kind, Pair, SignatureCheck};
-use crate::identity::recent::Recent;
+use crate::identity::generation_cache::GenerationCache;
 
 /// At least this number of recent keys keep their tables, and at most twice as many: 90 MB.
 const KEYS_MAX: usize = 512;
@@ -29,7 +29,7 @@ const SIGNATURES_BEFORE_TABLE: u32 = 24;
 /// agree on needs [`verify_each`](Self::verify_each).
 pub struct BatchVerifier {
     /// ECDSA keys on P-256, by their points.
-    keys: Recent<Arc<Key>>,
+    keys: GenerationCache<Arc<Key>>,
 }
 
 #[derive(Default)]
@@ -94,7 +94,7 @@ impl BatchVerifier {
 impl Default for BatchVerifier {
     fn default() -> Self {
         Self {
-            keys: Recent::new(KEYS_MAX),
+            keys: GenerationCache::new(KEYS_MAX),
         }
     }
 }

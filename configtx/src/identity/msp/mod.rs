@@ -22,7 +22,7 @@ use protos::wire::msp::{MspConfig, SerializedIdentity};
 use super::Identity;
 use super::certificate::Certificate;
 use super::chain::{Chain, ChainError, Pool};
-use super::go_reader::Part;
+use super::go_reader::DerObject;
 use super::key::HashFamily;
 use super::revocation::RevocationList;
 use units::{NodeOus, UnitIdentifiers};
@@ -113,7 +113,7 @@ impl Msp {
     }
 
     /// Its parts that others must be able to read.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = Part<'_>> {
+    pub(crate) fn parts(&self) -> impl Iterator<Item = DerObject<'_>> {
         let Inner { authorities, .. } = &*self.0;
         let lists = [
             authorities.roots(),
@@ -124,12 +124,12 @@ impl Msp {
         let authorities = lists.into_iter().flatten().map(|certificate| certificate.der());
         let certificates = authorities
             .chain(&self.0.admins)
-            .map(|der| Part::Certificate(der));
+            .map(|der| DerObject::Certificate(der));
         let revoked = self
             .0
             .revocation_lists
             .iter()
-            .map(|list| Part::RevocationList(list.signed()));
+            .map(|list| DerObject::RevocationList(list.signed()));
         certificates.chain(revoked)
     }
 

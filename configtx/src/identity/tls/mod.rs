@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use super::certificate::{Certificate, CertificateError};
-use super::chain::{ChainError, Moment, Pool};
+use super::chain::{ChainError, Pool, ValidationTime};
 use super::extensions::Usage;
 use super::msp::Msp;
 
@@ -58,7 +58,7 @@ impl TlsAuthorities {
         let certificate = Arc::new(Certificate::from_pem(pem)?);
         let found = self.0.chains(
             &certificate,
-            Moment::from(now),
+            ValidationTime::from(now),
             &[Usage::ClientAuth, Usage::ServerAuth],
         );
         match found {

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use super::{TlsAuthorities, TlsCertificateError};
 use crate::identity::certificate::Certificate;
-use crate::identity::chain::{Moment, Pool};
+use crate::identity::chain::{Pool, ValidationTime};
 use crate::identity::extensions::Usage;
 
 impl TlsAuthorities {
@@ -35,7 +35,7 @@ impl TlsAuthorities {
         for issuer in issuers.filter(|issuer| issuer.is_authority()) {
             pool.add_intermediate(issuer);
         }
-        pool.chains(&certificate, Moment::from(now), &[usage])
+        pool.chains(&certificate, ValidationTime::from(now), &[usage])
             .map(drop)
             .map_err(TlsCertificateError::Chain)
     }

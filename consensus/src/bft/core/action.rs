@@ -6,7 +6,7 @@ use protos::wire::common::Block;
 use protos::wire::smartbftprotos::Proposal;
 use protos::{BlockNumber, ConsenterId};
 
-use crate::bft::proposal::Expected;
+use crate::bft::proposal::ExpectedBlock;
 use crate::bft::request::RequestInfo;
 use crate::chain::Ended;
 use crate::raft::log::LogWrite;
@@ -39,7 +39,7 @@ pub enum Action {
     Judge {
         token: u64,
         proposal: Proposal,
-        expected: Expected,
+        expected: ExpectedBlock,
     },
     /// Append this decided block; report [`Event::Written`](super::Event::Written),
     /// [`Event::ConfigApplied`](super::Event::ConfigApplied), [`Event::TypeChanged`](super::Event::TypeChanged) or

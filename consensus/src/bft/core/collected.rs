@@ -9,7 +9,7 @@ use protos::wire::smartbftprotos::{NewView, SignedViewData, ViewData};
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
     /// For views that this member leads: the newest of each sender.
-    pub(super) view_data: BTreeMap<ConsenterId, Received>,
+    pub(super) view_data: BTreeMap<ConsenterId, ReceivedViewData>,
     /// The newest one of each leader.
     pub(super) new_views: BTreeMap<ConsenterId, ReceivedNewView>,
     pub(super) has_sent_data: bool,
@@ -21,7 +21,7 @@ pub(super) struct Evidence {
 }
 
 #[derive(Debug)]
-pub(super) struct Received {
+pub(super) struct ReceivedViewData {
     pub(super) next_view: u64,
     pub(super) signed: SignedViewData,
     pub(super) verdict: Verdict,

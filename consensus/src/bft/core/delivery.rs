@@ -6,7 +6,7 @@ use protos::block::{header_hash, is_config_block};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
-use super::remembered::OrderedRequests;
+use super::history::OrderedRequests;
 use super::{Action, BftCore, Notice, StepContext, Tip};
 use crate::bft::proposal::{Decision, into_block};
 use crate::bft::request::RequestId;
@@ -14,7 +14,7 @@ use crate::ticket::TicketId;
 
 /// A decided block that is not durable yet.
 #[derive(Debug)]
-pub(super) struct Writing {
+pub(super) struct PendingBlock {
     tip: Tip,
     pub(super) requests: OrderedRequests,
 }
@@ -56,7 +56,7 @@ impl BftCore {
             metadata_bytes: metadata_bytes(&block),
             signers: signers(&decision),
         });
-        self.writing = Some(Writing {
+        self.writing = Some(PendingBlock {
             tip: Tip {
                 number,
                 hash,
@@ -99,7 +99,7 @@ impl BftCore {
         if !removed.is_empty() {
             ctx.notice(Notice::RequestsRemoved(removed));
         }
-        self.remembered.add(requests);
+        self.history.add(requests);
     }
 
     /// The ledger has a new last block. What was kept for its sequence or an earlier one is of no use now.
@@ -107,7 +107,7 @@ impl BftCore {
         self.last = tip.decision.metadata();
         self.tip = tip;
         let decided = self.last.latest_sequence;
-        let is_decided = |accepted: &mut super::view::Accepted| accepted.at.sequence <= decided;
+        let is_decided = |accepted: &mut super::view::AcceptedProposal| accepted.at.sequence <= decided;
         if let Some(accepted) = self.accepted.take_if(is_decided) {
             self.voted = Some(accepted.into_voted());
         }

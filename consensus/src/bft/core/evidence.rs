@@ -11,7 +11,7 @@ use protos::{BlockNumber, ConsenterId, block};
 
 use super::in_flight::{InFlight, in_flight};
 use crate::bft::options::BftConfig;
-use crate::bft::proposal::{self, Decision, Expected, view_metadata};
+use crate::bft::proposal::{self, Decision, ExpectedBlock, view_metadata};
 use crate::bft::signature::{check_view_data, distinct_valid, read_view_data};
 use crate::support::Keys;
 
@@ -107,12 +107,12 @@ struct Entry<'a> {
     signed: &'a SignedViewData,
     data: ViewData,
     last: Proposal,
-    place: Place,
+    place: RelativePosition,
 }
 
 /// Where a member's last decision is, seen from the own one.
 #[derive(Clone, Copy, PartialEq)]
-enum Place {
+enum RelativePosition {
     Behind,
     Same,
     Next,
@@ -146,10 +146,10 @@ impl<'a> Entry<'a> {
         }
         let (sequence, own) = (metadata.latest_sequence, own.sequence());
         let place = match sequence.checked_sub(own) {
-            None => Place::Behind,
-            Some(0) => Place::Same,
-            Some(1) => Place::Next,
-            Some(_) => Place::Ahead,
+            None => RelativePosition::Behind,
+            Some(0) => RelativePosition::Same,
+            Some(1) => RelativePosition::Next,
+            Some(_) => RelativePosition::Ahead,
         };
         Ok(Self {
             signed,
@@ -166,17 +166,17 @@ impl<'a> Entry<'a> {
         keys: &dyn Keys,
     ) -> Result<ViewDataVerdict, String> {
         match self.place {
-            Place::Behind | Place::Ahead => {
+            RelativePosition::Behind | RelativePosition::Ahead => {
                 let sequence = view_metadata(&self.last).latest_sequence;
                 let own = own.sequence();
                 Err(format!(
                     "last decision in view data is {sequence}, here it is {own}"
                 ))
             }
-            Place::Next => Ok(ViewDataVerdict::BringsDecision(
+            RelativePosition::Next => Ok(ViewDataVerdict::BringsDecision(
                 self.next_decision(own, config, keys)?,
             )),
-            Place::Same => {
+            RelativePosition::Same => {
                 self.check_in_flight(own)?;
                 Ok(ViewDataVerdict::Counts(self.same_decision(own, config, keys)?))
             }
@@ -191,13 +191,13 @@ impl<'a> Entry<'a> {
         keys: &dyn Keys,
     ) -> Result<EntryVerdict, String> {
         Ok(match self.place {
-            Place::Ahead => EntryVerdict::Decides(NewViewVerdict::Sync),
-            Place::Next => {
+            RelativePosition::Ahead => EntryVerdict::Decides(NewViewVerdict::Sync),
+            RelativePosition::Next => {
                 let decision = self.next_decision(own, config, keys)?;
                 EntryVerdict::Decides(NewViewVerdict::BringsDecision(decision))
             }
-            Place::Same => EntryVerdict::Counts(self.same_decision(own, config, keys)?),
-            Place::Behind => {
+            RelativePosition::Same => EntryVerdict::Counts(self.same_decision(own, config, keys)?),
+            RelativePosition::Behind => {
                 let configs = iter::once(config).chain(former);
                 let mut checks = configs.map(|config| check_view_data(self.signed, config, keys));
                 if !checks.any(|check| check.is_ok()) {
@@ -261,9 +261,9 @@ fn next_sequence(own: &Decision) -> u64 {
 }
 
 /// What the block after the own last one must agree with. Its view metadata is what the signatures prove.
-fn next_block(decision: &Decision, own: &Decision, config: &BftConfig) -> Option<Expected> {
+fn next_block(decision: &Decision, own: &Decision, config: &BftConfig) -> Option<ExpectedBlock> {
     let header = block::read_header_bytes(&own.proposal.header)?;
-    Some(Expected {
+    Some(ExpectedBlock {
         number: BlockNumber(header.number).next(),
         previous_hash: block::header_hash(&header),
         last_config: config.last_config,

@@ -6,7 +6,7 @@
 use protos::ConsenterId;
 use protos::wire::smartbftprotos::Proposal;
 
-use super::remembered::OrderedRequests;
+use super::history::OrderedRequests;
 use super::{Action, BftCore, Notice, StepContext, ticks_of};
 use crate::bft::proposal::into_block;
 use crate::bft::request::{Request, RequestId, RequestInfo};
@@ -36,7 +36,7 @@ impl Intake {
 impl BftCore {
     pub(super) fn submitted(&mut self, ticket: TicketId, request: Request, ctx: &mut StepContext<'_>) {
         let id = request.id;
-        if let Some(number) = self.remembered.block_of(&id) {
+        if let Some(number) = self.history.block_of(&id) {
             ctx.resolve(vec![ticket], Ok(number));
             return;
         }
@@ -58,7 +58,7 @@ impl BftCore {
 
     /// Whether a request waits here, or is in one of the newest blocks. If another member forwards it, nothing follows.
     pub fn knows(&self, id: &RequestId) -> bool {
-        self.pool.contains(id) || self.remembered.block_of(id).is_some()
+        self.pool.contains(id) || self.history.block_of(id).is_some()
     }
 
     /// Adds a request to the pool, unless it is there.
@@ -293,7 +293,7 @@ impl BftCore {
         let mut refused = Vec::new();
         for request in restored {
             let id = request.id;
-            if self.remembered.block_of(&id).is_none()
+            if self.history.block_of(&id).is_none()
                 && let Err(reason) = self.admit(request, self.own, ctx)
             {
                 refused.push((id, reason));

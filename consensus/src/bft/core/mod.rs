@@ -16,7 +16,7 @@
 //! | [`action`] | output: actions and notices |
 //! | `open` | startup, from the last block and the log |
 //! | `pool`, `intake` | requests until they are in a block; forwarding and their timeouts |
-//! | [`remembered`] | requests of the newest blocks |
+//! | [`history`] | requests of the newest blocks |
 //! | `propose` | the leader: when a block is proposed |
 //! | `view`, `votes` | the normal case: from a proposal to a decision |
 //! | `repeat` | votes that are sent again |
@@ -47,6 +47,7 @@ mod delivery;
 pub mod event;
 pub mod evidence;
 mod halt;
+pub mod history;
 pub mod in_flight;
 mod intake;
 mod limits;
@@ -58,7 +59,6 @@ mod open;
 mod pool;
 mod propose;
 mod receive;
-pub mod remembered;
 mod repeat;
 mod send;
 mod silence;
@@ -78,19 +78,19 @@ use crate::bft::options::BftConfig;
 use crate::meter::BftCounts;
 use crate::support::Keys;
 use crate::ticket::{Outcome, TicketId};
-use delivery::Writing;
+use delivery::PendingBlock;
 use halt::RunState;
+use history::RequestHistory;
 use intake::Intake;
 use log::Log;
 use monitor::Monitor;
 use nonces::Nonces;
 use pool::Pool;
-use propose::Batching;
-use remembered::Remembered;
-use repeat::Voted;
+use propose::BatchState;
+use repeat::LastVotes;
 use silence::Silence;
 use sync::SyncState;
-use view::{Accepted, View};
+use view::{AcceptedProposal, View};
 use view_change::ViewChange;
 use votes::Votes;
 
@@ -110,16 +110,16 @@ pub struct BftCore {
     tip: Tip,
     /// Its place in the protocol.
     last: ViewMetadata,
-    writing: Option<Writing>,
+    writing: Option<PendingBlock>,
     log: Log,
     nonces: Nonces,
     pool: Pool,
-    remembered: Remembered,
+    history: RequestHistory,
     intake: Intake,
-    batching: Batching,
+    batching: BatchState,
     view: View,
-    accepted: Option<Accepted>,
-    voted: Option<Voted>,
+    accepted: Option<AcceptedProposal>,
+    voted: Option<LastVotes>,
     votes: Votes,
     change: ViewChange,
     monitor: Monitor,

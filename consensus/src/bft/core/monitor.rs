@@ -17,7 +17,7 @@ const STUCK_TICKS: u64 = 2;
 /// The same where the others have only sent their Commits for the present sequence.
 const UNDECIDED_TICKS: u64 = 20;
 /// Ticks between two notices of refused messages of a member.
-const REFUSALS_EVERY: u64 = 40;
+const REFUSAL_NOTICE_TICKS: u64 = 40;
 
 /// Answers to one member in a tick that repeat what was sent before.
 const REPEATS_MAX: usize = 8;
@@ -181,7 +181,7 @@ impl BftCore {
 
     pub(super) fn refuse(&mut self, from: ConsenterId, reason: String, ctx: &mut StepContext<'_>) {
         let last = self.monitor.refused_at.get(&from);
-        if last.is_none_or(|last| self.now >= last + REFUSALS_EVERY) {
+        if last.is_none_or(|last| self.now >= last + REFUSAL_NOTICE_TICKS) {
             self.monitor.refused_at.insert(from, self.now);
             ctx.notice(Notice::Refused { from, reason });
         }

@@ -14,15 +14,15 @@ use protos::ConsenterId;
 use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{NewView, Proposal, SignedViewData, ViewData};
 
-use super::collected::{Received, ReceivedNewView, Verdict};
+use super::collected::{ReceivedNewView, ReceivedViewData, Verdict};
 use super::evidence::{NewViewVerdict, ViewDataVerdict, judge_new_view, judge_view_data};
 use super::in_flight::InFlight;
 use super::send::send;
 use super::undecided::decisive;
-use super::view::{Accepted, Stage, proposed};
+use super::view::{AcceptedProposal, Stage, proposed};
 use super::votes::Position;
 use super::{BftCore, Notice, StepContext};
-use crate::bft::proposal::{self, Decision, Expected, view_metadata};
+use crate::bft::proposal::{self, Decision, ExpectedBlock, view_metadata};
 use crate::bft::records::Record;
 use crate::bft::signature::{read_view_data, sign_view_data};
 
@@ -91,7 +91,7 @@ impl BftCore {
         self.compare_last_decision(from, &data, ctx);
         let kept = self.change.evidence.view_data.get(&from);
         if kept.is_none_or(|kept| next_view >= kept.next_view && kept.signed != signed) {
-            let received = Received {
+            let received = ReceivedViewData {
                 next_view,
                 signed,
                 verdict: Verdict::Open,
@@ -284,7 +284,7 @@ impl BftCore {
             view: metadata.view_id,
             sequence: metadata.latest_sequence,
         };
-        let expected = Expected {
+        let expected = ExpectedBlock {
             metadata,
             ..self.expected()
         };
@@ -292,7 +292,7 @@ impl BftCore {
             self.refuse(leader, reason.to_string(), ctx);
             return true;
         }
-        let mut accepted = Accepted {
+        let mut accepted = AcceptedProposal {
             at,
             digest: proposal::digest(&proposal),
             proposal,

@@ -4,16 +4,16 @@ use protos::ConsenterId;
 use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, ViewMetadata};
 
 use super::halt::RunState;
+use super::history::{OrderedRequests, RequestHistory};
 use super::intake::Intake;
 use super::log::Log;
 use super::monitor::Monitor;
 use super::nonces::Nonces;
 use super::pool::Pool;
-use super::propose::Batching;
-use super::remembered::{OrderedRequests, Remembered};
+use super::propose::BatchState;
 use super::silence::Silence;
 use super::sync::SyncState;
-use super::view::{Accepted, Stage, View};
+use super::view::{AcceptedProposal, Stage, View};
 use super::view_change::ViewChange;
 use super::votes::{Position, Votes};
 use super::{Action, BftCore, Start, StepContext};
@@ -31,7 +31,7 @@ struct Bound {
     running: u64,
     /// The view that it has committed itself to.
     view: u64,
-    accepted: Option<Accepted>,
+    accepted: Option<AcceptedProposal>,
 }
 
 impl Bound {
@@ -65,7 +65,7 @@ impl Bound {
 
     fn accept(&mut self, message: PrePrepare, prepare: Prepare) {
         self.enter(message.view);
-        self.accepted = message.proposal.map(|proposal| Accepted {
+        self.accepted = message.proposal.map(|proposal| AcceptedProposal {
             at: Position {
                 view: message.view,
                 sequence: message.seq,
@@ -108,9 +108,9 @@ impl BftCore {
             log: Log::new(start.next_record, start.may_have_forgotten),
             nonces: Nonces::new(start.seed),
             pool: Pool::default(),
-            remembered: Remembered::default(),
+            history: RequestHistory::default(),
             intake: Intake::default(),
-            batching: Batching::default(),
+            batching: BatchState::default(),
             view: View::new(bound.running),
             accepted: bound.accepted,
             voted: None,
@@ -131,7 +131,7 @@ impl BftCore {
             actions: &mut actions,
         };
         for block in &start.newest_blocks {
-            core.remembered.add(OrderedRequests::of(block));
+            core.history.add(OrderedRequests::of(block));
         }
         if is_member {
             core.intake.restored = start.waiting;

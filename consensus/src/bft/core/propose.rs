@@ -9,7 +9,7 @@ use crate::bft::proposal::build;
 use crate::ticket::TimerToken;
 
 #[derive(Debug, Default)]
-pub(super) struct Batching {
+pub(super) struct BatchState {
     token: u64,
     /// The last proposal was made less than a batch interval ago.
     waits: bool,

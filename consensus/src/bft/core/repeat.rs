@@ -5,7 +5,7 @@ use protos::wire::smartbftprotos::Commit;
 use protos::wire::smartbftprotos::message::Content;
 
 use super::send::send;
-use super::view::{Accepted, Stage, pre_prepare, prepare};
+use super::view::{AcceptedProposal, Stage, pre_prepare, prepare};
 use super::votes::Position;
 use super::{BftCore, StepContext, ticks_of};
 
@@ -14,7 +14,7 @@ type SentVotes = [Option<Content>; 2];
 
 /// This member's votes for the last decided sequence. Laggards ask for them.
 #[derive(Debug)]
-pub(super) struct Voted {
+pub(super) struct LastVotes {
     at: Position,
     digest: String,
     has_prepared: bool,
@@ -22,9 +22,9 @@ pub(super) struct Voted {
     has_committed: bool,
 }
 
-impl Accepted {
-    pub(super) fn into_voted(self) -> Voted {
-        Voted {
+impl AcceptedProposal {
+    pub(super) fn into_voted(self) -> LastVotes {
+        LastVotes {
             at: self.at,
             digest: self.digest,
             has_prepared: self.has_prepared,
@@ -66,7 +66,7 @@ impl BftCore {
         }
     }
 
-    fn decided_votes(&self, voted: &Voted) -> SentVotes {
+    fn decided_votes(&self, voted: &LastVotes) -> SentVotes {
         // After a restart it is not known which were sent. None may follow in a view that was left.
         let is_running = voted.at.view == self.change.view && self.silence.is_none();
         let has_prepared = voted.has_prepared || is_running;
@@ -94,7 +94,7 @@ impl BftCore {
         let is_finishing = self.change.is_finishing;
         let is_running = is_finishing || self.is_in_view();
         let position = self.position();
-        let is_due = |accepted: &&Accepted| {
+        let is_due = |accepted: &&AcceptedProposal| {
             let is_voting = matches!(accepted.stage, Stage::Preparing | Stage::Committing);
             is_voting && (is_finishing || accepted.at == position) && self.now >= accepted.sent_at + every
         };

@@ -10,14 +10,14 @@ use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{StateTransferRequest, StateTransferResponse, ViewMetadata};
 use protos::{BlockNumber, ConsenterId};
 
-use super::remembered::OrderedRequests;
+use super::history::OrderedRequests;
 use super::send::send;
 use super::{Action, BftCore, Notice, StepContext, Tip, ticks_of};
 use crate::bft::options::BftConfig;
 use crate::bft::records::Record;
 
 /// Ticks between two requests for states.
-const ASK_EVERY: u64 = 4;
+const STATE_REQUEST_TICKS: u64 = 4;
 /// Ticks for which an answer counts at least.
 const ANSWER_TICKS: u64 = 12;
 /// Ticks before the next sync: at first, and at most. It doubles with each one that finds nothing.
@@ -123,7 +123,11 @@ impl BftCore {
 
     /// Asks all members where they are.
     pub(super) fn ask_for_states(&mut self, ctx: &mut StepContext<'_>) {
-        if self.sync.asked_at.is_some_and(|at| self.now < at + ASK_EVERY) {
+        if self
+            .sync
+            .asked_at
+            .is_some_and(|at| self.now < at + STATE_REQUEST_TICKS)
+        {
             return;
         }
         self.sync.asked_at = Some(self.now);

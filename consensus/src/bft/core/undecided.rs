@@ -11,7 +11,7 @@ use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{NewView, Proposal, SignedViewData, ViewData};
 
 use super::in_flight::{InFlight, in_flight};
-use super::view::Accepted;
+use super::view::AcceptedProposal;
 use super::{BftCore, StepContext};
 use crate::bft::options::BftConfig;
 use crate::bft::proposal::view_metadata;
@@ -46,7 +46,8 @@ impl BftCore {
     /// `data` is that of a quorum, and does not say what is in flight.
     pub(super) fn withdraw_if_superseded(&mut self, data: &[ViewData]) {
         let (next, faulty_max) = (self.sequence(), self.config.faulty_max());
-        let withdraws = |own: &mut Accepted| own.at.sequence == next && is_superseded(own, data, faulty_max);
+        let withdraws =
+            |own: &mut AcceptedProposal| own.at.sequence == next && is_superseded(own, data, faulty_max);
         if self.accepted.take_if(withdraws).is_some() {
             self.change.evidence.resend();
         }
@@ -75,7 +76,7 @@ pub(super) fn decisive(
     })
 }
 
-fn is_superseded(own: &Accepted, data: &[ViewData], faulty_max: usize) -> bool {
+fn is_superseded(own: &AcceptedProposal, data: &[ViewData], faulty_max: usize) -> bool {
     let reports = data.iter().filter_map(|one| {
         let proposal = one.in_flight_proposal.as_ref()?;
         let metadata = view_metadata(proposal);
@@ -138,7 +139,7 @@ mod tests {
         let report_of_own = report(own);
         let proposal = report_of_own.in_flight_proposal.clone().unwrap();
         let view = view_metadata(&proposal).view_id;
-        let accepted = Accepted {
+        let accepted = AcceptedProposal {
             at: Position { view, sequence: 5 },
             proposal,
             requests: Vec::new(),

@@ -11,7 +11,7 @@ use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Proposal, Signat
 use super::nonces::Nonces;
 use super::votes::Position;
 use super::{Action, BftCore, Notice, StepContext, ticks_of};
-use crate::bft::proposal::{self, Decision, Expected};
+use crate::bft::proposal::{self, Decision, ExpectedBlock};
 use crate::bft::records::Record;
 use crate::bft::request::RequestId;
 use crate::bft::signature::{check_block_signature, sign_block};
@@ -30,7 +30,7 @@ pub(super) struct View {
     pub(super) number: u64,
     /// A block was decided since this view was started on this node.
     pub(super) has_decided: bool,
-    pub(super) judging: Option<Judging>,
+    pub(super) judging: Option<ProposalCheck>,
     judges: usize,
     last_token: u64,
     /// Requests in the proposal that was accepted last.
@@ -39,14 +39,14 @@ pub(super) struct View {
 
 /// A proposal that is being judged.
 #[derive(Debug)]
-pub(super) struct Judging {
+pub(super) struct ProposalCheck {
     token: u64,
     proposal: Proposal,
 }
 
 /// The proposal that this member has accepted last, and is bound to.
 #[derive(Debug)]
-pub(super) struct Accepted {
+pub(super) struct AcceptedProposal {
     pub(super) at: Position,
     pub(super) proposal: Proposal,
     /// Those in it; none if it was not judged in this run.
@@ -89,7 +89,7 @@ impl View {
     }
 }
 
-impl Accepted {
+impl AcceptedProposal {
     pub(super) fn sign_commit(
         &self,
         own: ConsenterId,
@@ -146,8 +146,8 @@ impl BftCore {
         }
     }
 
-    pub(super) fn expected(&self) -> Expected {
-        Expected {
+    pub(super) fn expected(&self) -> ExpectedBlock {
+        ExpectedBlock {
             number: self.tip.number.next(),
             previous_hash: self.tip.hash,
             last_config: self.config.last_config,
@@ -197,7 +197,7 @@ impl BftCore {
             proposal: proposal.clone(),
             expected: self.expected(),
         });
-        self.view.judging = Some(Judging { token, proposal });
+        self.view.judging = Some(ProposalCheck { token, proposal });
     }
 
     /// A proposal was judged. What it was judged for may have passed.
@@ -242,7 +242,7 @@ impl BftCore {
         let digest = proposal::digest(&proposal);
         let record = proposed(at, &proposal, &digest);
         let write = self.record(&[record], true, ctx);
-        self.accepted = Some(Accepted {
+        self.accepted = Some(AcceptedProposal {
             at,
             proposal,
             requests,

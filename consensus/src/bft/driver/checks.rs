@@ -9,7 +9,7 @@ use protos::wire::smartbftprotos::Proposal;
 use tokio::task::spawn_blocking;
 
 use crate::bft::core::Event;
-use crate::bft::proposal::{self, Expected};
+use crate::bft::proposal::{self, ExpectedBlock};
 use crate::bft::request::{Request, RequestId};
 use crate::consenter::Members;
 use crate::support::ConsenterSupport;
@@ -33,7 +33,7 @@ impl Checks {
         }
     }
 
-    pub(super) fn judge(&self, token: u64, proposal: Proposal, expected: Expected, members: Members) {
+    pub(super) fn judge(&self, token: u64, proposal: Proposal, expected: ExpectedBlock, members: Members) {
         let result = judge(Arc::clone(&self.support), proposal, expected, members);
         let event = result.map(move |result| Event::Judged { token, result });
         self.proposals.push(event.boxed());
@@ -64,7 +64,7 @@ impl Checks {
 async fn judge(
     support: Arc<dyn ConsenterSupport>,
     proposal: Proposal,
-    expected: Expected,
+    expected: ExpectedBlock,
     members: Members,
 ) -> Result<Vec<RequestId>, String> {
     let checked = spawn_blocking(move || proposal::check(&proposal, &expected)).await;

@@ -13,7 +13,7 @@ use crate::raft::log::LogWrite;
 use crate::ticket::TicketError;
 
 /// Time to send the last messages before connections are closed.
-const PARTING_TIME: Duration = Duration::from_millis(200);
+const LINGER_TIME: Duration = Duration::from_millis(200);
 
 impl Driver {
     pub(super) async fn end(mut self, exit: DriverExit) -> DriverExit {
@@ -29,7 +29,7 @@ impl Driver {
         }
         self.shared.inbox.close();
         if self.core.members().ids.len() > 1 {
-            sleep(PARTING_TIME).await;
+            sleep(LINGER_TIME).await;
         }
         self.transport.set_peers(Vec::new());
         self.notices.stopped();

@@ -3,13 +3,13 @@ use crate::bft::testing::{decide, entry, genesis, next, sign};
 
 const NORMAL: HeaderType = HeaderType::EndorserTransaction;
 
-fn refusal(proposal: &Proposal, expected: &Expected) -> String {
+fn refusal(proposal: &Proposal, expected: &ExpectedBlock) -> String {
     check(proposal, expected).unwrap_err().to_string()
 }
 
 #[test]
 fn a_proposal_for_another_place_is_refused_with_the_difference() {
-    type Change = fn(&mut Expected);
+    type Change = fn(&mut ExpectedBlock);
     let cases: [(Change, &str); 7] = [
         (|e| e.number.0 = 2, "it is for block 1, expected 2"),
         (

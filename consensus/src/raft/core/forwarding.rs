@@ -20,7 +20,7 @@ const SENT_BYTES_MAX: usize = 32 << 20;
 
 /// Envelopes forwarded in one term.
 #[derive(Debug, Default)]
-pub(super) struct Forwarding {
+pub(super) struct ForwardQueue {
     /// Unique for each run of the chain.
     pub(super) incarnation: u64,
     /// Number of the write that removes the saved envelopes of the previous run from the log. None once a leader was
@@ -31,7 +31,7 @@ pub(super) struct Forwarding {
     next: Arrival,
     numbers: u64,
     /// From the first one that was not seen in a block.
-    sent: VecDeque<Sent>,
+    sent: VecDeque<ForwardedEnvelope>,
     sent_bytes: usize,
     /// Number of envelopes in `sent` that were seen in a block.
     seen: usize,
@@ -43,7 +43,7 @@ pub(super) struct Forwarding {
 }
 
 #[derive(Debug)]
-pub(super) struct Sent {
+pub(super) struct ForwardedEnvelope {
     pub(super) number: u64,
     pub(super) place: Arrival,
     pub(super) envelope: Envelope,
@@ -53,7 +53,7 @@ pub(super) struct Sent {
     pub(super) is_unsent: bool,
 }
 
-impl Forwarding {
+impl ForwardQueue {
     pub(super) fn new(incarnation: u64) -> Self {
         Self {
             incarnation,
@@ -79,7 +79,7 @@ impl Forwarding {
     }
 
     /// Envelopes that may need retransmission, by number.
-    pub(super) fn sent(&self) -> impl Iterator<Item = &Sent> {
+    pub(super) fn sent(&self) -> impl Iterator<Item = &ForwardedEnvelope> {
         self.sent.iter()
     }
 
@@ -88,7 +88,7 @@ impl Forwarding {
         (self.term, self.numbers, self.next)
     }
 
-    pub(super) fn push(&mut self, sent: Sent) {
+    pub(super) fn push(&mut self, sent: ForwardedEnvelope) {
         self.seen += usize::from(sent.is_seen);
         self.sent_bytes += sent.envelope.entry().len();
         self.sent.push_back(sent);
@@ -111,7 +111,7 @@ impl Forwarding {
     }
 
     /// The message that forwards an envelope.
-    fn submit(&self, own: ConsenterId, leader: ConsenterId, sent: &Sent) -> Action {
+    fn submit(&self, own: ConsenterId, leader: ConsenterId, sent: &ForwardedEnvelope) -> Action {
         let mark = ForwardMark {
             term: self.term,
             incarnation: self.incarnation,
@@ -155,7 +155,7 @@ impl Forwarding {
     fn skip_seen(&self, own: ConsenterId, leader: ConsenterId) -> Option<Action> {
         let first = self.sent.front()?;
         let number = first.number.checked_sub(1).filter(|number| *number > 0)?;
-        let skipped = Sent {
+        let skipped = ForwardedEnvelope {
             number,
             place: 0,
             envelope: Envelope::from_received(Bytes::new()).ok()?,
@@ -169,8 +169,9 @@ impl Forwarding {
     /// Drops envelopes that the leader must have received: those seen in a block, and, since it accepts them in order,
     /// expired ones before these. Others keep their number, since a gap would block all that follow.
     fn forget_seen(&mut self, pending: &PendingQueue, resend_ticks: u64) {
-        let is_given_up =
-            |all: &Self, sent: &Sent| pending.get(sent.place).is_none() || all.sent_bytes >= SENT_BYTES_MAX;
+        let is_given_up = |all: &Self, sent: &ForwardedEnvelope| {
+            pending.get(sent.place).is_none() || all.sent_bytes >= SENT_BYTES_MAX
+        };
         while let Some(sent) = self.sent.front()
             && (sent.is_seen || (self.seen > 0 && is_given_up(self, sent)))
         {
@@ -251,7 +252,7 @@ impl RaftCore {
         ctx: &mut StepContext<'_>,
     ) {
         self.forwarding.numbers += 1;
-        let sent = Sent {
+        let sent = ForwardedEnvelope {
             number: self.forwarding.numbers,
             place,
             envelope,

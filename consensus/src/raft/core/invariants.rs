@@ -17,7 +17,7 @@ pub(super) struct Invariants {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Observed {
+pub(super) struct ObservedState {
     pub(super) hard_state: HardState,
     pub(super) leader: Option<ConsenterId>,
     /// Index of the last entry.
@@ -28,7 +28,7 @@ pub(super) struct Observed {
 
 impl Invariants {
     /// Compares with the last check.
-    pub(super) fn check(&mut self, now: Observed) -> Result<(), String> {
+    pub(super) fn check(&mut self, now: ObservedState) -> Result<(), String> {
         let (before, state) = (self.hard_state, now.hard_state);
         let term = state.term;
         if term < before.term {
@@ -51,7 +51,7 @@ impl Invariants {
             return Err(format!("entry {was} was committed, now only {is} is"));
         }
         if state.commit > now.last || now.applied > state.commit {
-            let Observed { last, applied, .. } = now;
+            let ObservedState { last, applied, .. } = now;
             return Err(format!(
                 "entry {applied} is applied, {} committed, and {last} the last one",
                 state.commit
@@ -65,7 +65,7 @@ impl Invariants {
 impl RaftCore {
     /// Ends the chain if an invariant is violated.
     pub(super) fn check_invariants(&mut self, ctx: &mut StepContext<'_>) {
-        let observed = Observed {
+        let observed = ObservedState {
             hard_state: self.node.hard_state(),
             leader: self.node.leader(),
             last: self.node.last_index(),

@@ -78,7 +78,7 @@ use crate::raft::node::{Node, Settings, TickResult};
 use crate::support::Revalidate;
 use crate::ticket::{Outcome, TicketError, TicketId};
 use apply::ApplyState;
-use forwarding::Forwarding;
+use forwarding::ForwardQueue;
 use invariants::Invariants;
 use lead::Leadership;
 use member::Membership;
@@ -86,7 +86,7 @@ use peer_tracker::PeerTracker;
 use pending::PendingQueue;
 use persist::LogWrites;
 use shutdown::{RunState, Shutdown};
-use voting::{Voting, VotingStatus};
+use voting::{VotingState, VotingStatus};
 
 /// A member of one raft channel.
 #[derive(Debug)]
@@ -94,7 +94,7 @@ pub struct RaftCore {
     setup: Setup,
     clock: Clock,
     shutdown: Shutdown,
-    voting: Voting,
+    voting: VotingState,
     node: Node,
     log: LogWrites,
     apply: ApplyState,
@@ -103,7 +103,7 @@ pub struct RaftCore {
     members: Membership,
     tracker: PeerTracker,
     pending: PendingQueue,
-    forwarding: Forwarding,
+    forwarding: ForwardQueue,
     leadership: Leadership,
     invariants: Invariants,
 }

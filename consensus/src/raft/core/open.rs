@@ -17,7 +17,7 @@ use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
 use super::apply::{ApplyItem, ApplyState};
 use super::event::Start;
 use super::eviction::Eviction;
-use super::forwarding::Forwarding;
+use super::forwarding::ForwardQueue;
 use super::halt::HaltProgress;
 use super::invariants::Invariants;
 use super::lead::Leadership;
@@ -29,7 +29,7 @@ use super::rejoin::{LogMatch, kept_hard_state, match_log};
 use super::resume::resume;
 use super::seen_members::SeenMembers;
 use super::shutdown::{RunState, Shutdown};
-use super::voting::{Voting, VotingStatus};
+use super::voting::{VotingState, VotingStatus};
 use super::{Action, Clock, RaftCore, Setup, StepContext};
 use crate::consenter::Members;
 use crate::raft::log::{EntryKind, HardState, Identity, LogEntry, LogState, LogWrite, MembersAt};
@@ -155,7 +155,7 @@ impl RaftCore {
         // Envelopes saved in an old copy of the log were ordered since.
         let is_copied = start.log.identity.as_ref().is_some_and(Identity::is_copied);
         let (is_other_id, is_lost) = (initial.is_foreign, is_copied || initial.lost.is_some());
-        let voting = Voting {
+        let voting = VotingState {
             status: initial.status,
             identity: initial.identity,
             rejoin: (initial.status == VotingStatus::CheckingIfRemoved).then(|| Box::new(start.clone())),
@@ -191,7 +191,7 @@ impl RaftCore {
             members,
             tracker: PeerTracker::default(),
             pending: PendingQueue::new(start.seed),
-            forwarding: Forwarding::new(start.incarnation),
+            forwarding: ForwardQueue::new(start.incarnation),
             leadership: Leadership::default(),
             invariants: Invariants::default(),
         };

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::apply::ApplyItem;
-use super::voting::Voting;
+use super::voting::VotingState;
 use super::{Action, RaftCore, RunState, StepContext};
 use crate::chain::Ended;
 use crate::raft::log::{Checkpoint, HardState, LogWrite, MembersAt};
@@ -76,7 +76,7 @@ impl LogWrites {
     }
 
     /// Numbers a write and adds the newest hard state. The first write also replaces the log of a former id.
-    fn issue(&mut self, mut write: LogWrite, voting: &mut Voting) -> (u64, LogWrite) {
+    fn issue(&mut self, mut write: LogWrite, voting: &mut VotingState) -> (u64, LogWrite) {
         if std::mem::take(&mut self.is_foreign) {
             write.resets = true;
             write.identity.get_or_insert_with(|| voting.identity.clone());

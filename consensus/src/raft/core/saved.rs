@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use super::forwarding::Sent;
+use super::forwarding::ForwardedEnvelope;
 use super::pending::Arrival;
 use super::{Notice, RaftCore, StepContext};
 use crate::chain::{Submission, SubmissionKind};
@@ -113,7 +113,7 @@ impl RaftCore {
     fn restore_one(&mut self, one: SavedEnvelope) {
         let place = self.pending.end();
         if let Some(number) = one.number {
-            self.forwarding.push(Sent {
+            self.forwarding.push(ForwardedEnvelope {
                 number,
                 place,
                 envelope: one.envelope.clone(),
@@ -156,7 +156,7 @@ fn never_submitted(submission: Submission) -> SavedEnvelope {
 }
 
 /// Keeps the number of a resolved envelope, so that there is no gap.
-fn resolved_envelope(sent: &Sent) -> SavedEnvelope {
+fn resolved_envelope(sent: &ForwardedEnvelope) -> SavedEnvelope {
     SavedEnvelope {
         envelope: sent.envelope.clone(),
         kind: SubmissionKind::Normal,

@@ -44,7 +44,7 @@ impl VotingStatus {
 }
 
 #[derive(Debug)]
-pub(super) struct Voting {
+pub(super) struct VotingState {
     pub(super) status: VotingStatus,
     /// As written to the log.
     pub(super) identity: Identity,
@@ -58,7 +58,7 @@ pub(super) struct Voting {
     pub(super) refused_vote: Option<ConsenterId>,
 }
 
-impl Voting {
+impl VotingState {
     /// Whether the identity is in the log.
     pub(super) fn is_persisted(&self) -> bool {
         !matches!(

@@ -20,8 +20,8 @@ use crate::raft::opening::{NoConfig, config_in_force, tip};
 use crate::support::{ConsenterSupport, WriteError};
 
 /// Pause between rounds of the channel query: it doubles from the first to the last.
-const ASK_AGAIN_FIRST: Duration = Duration::from_millis(50);
-const ASK_AGAIN_MAX: Duration = Duration::from_secs(4);
+const QUERY_BACKOFF_MIN: Duration = Duration::from_millis(50);
+const QUERY_BACKOFF_MAX: Duration = Duration::from_secs(4);
 
 /// Height of a ledger with only the genesis block.
 const NEW: Height = Height(1);
@@ -72,19 +72,19 @@ impl PeerQueries {
     pub(super) fn query_channel(&mut self, question: ChannelQuery, notices: Notices) {
         let (source, waits_for) = (Arc::clone(&self.source), Arc::clone(&self.waits_for));
         let asks = async move {
-            let mut pause = ASK_AGAIN_FIRST;
+            let mut pause = QUERY_BACKOFF_MIN;
             loop {
                 let heights = source.heights(question.others.clone()).await;
                 if let Some(answer) = question.evaluate(&heights, &*source).await {
                     return answer;
                 }
                 let text = question.waits_for(&heights);
-                if pause == ASK_AGAIN_MAX {
+                if pause == QUERY_BACKOFF_MAX {
                     notices.channel_unknown(&text);
                 }
                 *lock(&waits_for) = Some(text);
                 sleep(pause).await;
-                pause = (2 * pause).min(ASK_AGAIN_MAX);
+                pause = (2 * pause).min(QUERY_BACKOFF_MAX);
             }
         };
         self.channel = Some(asks.boxed());

@@ -16,7 +16,7 @@ use crate::ticket::TicketError;
 use crate::transport::ClusterMessage;
 
 /// Time to send the last messages before connections are closed.
-const PARTING_TIME: Duration = Duration::from_millis(200);
+const LINGER_TIME: Duration = Duration::from_millis(200);
 
 /// When the saved envelopes of a removed member are ordered.
 const BACK: &str = "when this node is a consenter again";
@@ -39,7 +39,7 @@ impl Driver {
             self.notices.notice(&Notice::GivenUp { count, reason });
         }
         if exit != DriverExit::Ended(Ended::Halted) || self.core.status().members.len() > 1 {
-            sleep(PARTING_TIME).await;
+            sleep(LINGER_TIME).await;
         }
         self.transport.set_peers(Vec::new());
         self.notices.stopped();

@@ -34,7 +34,7 @@ pub(in crate::raft) struct Window {
     slots: VecDeque<Slot>,
     bytes: usize,
     initial: RaftState,
-    applied: Checkpointed,
+    applied: SnapshotContent,
 }
 
 #[derive(Debug)]
@@ -45,7 +45,7 @@ struct Slot {
 
 /// Content of snapshots for other members.
 #[derive(Debug, Default)]
-struct Checkpointed {
+struct SnapshotContent {
     index: u64,
     term: u64,
     voters: Vec<u64>,

@@ -58,9 +58,9 @@ impl Change {
 
 /// A generator of numbers from a seed (splitmix64).
 #[derive(Clone, Debug)]
-struct Chance(u64);
+struct SplitMix64(u64);
 
-impl Chance {
+impl SplitMix64 {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -82,7 +82,7 @@ pub(super) struct State {
     files: BTreeMap<Inode, FileState>,
     folders: BTreeMap<Inode, FolderState>,
     locks: BTreeSet<(Inode, String)>,
-    chance: Chance,
+    chance: SplitMix64,
     next_inode: u64,
     /// Number of power losses; handles from before the last one do not work.
     boot: u64,
@@ -99,7 +99,7 @@ impl State {
             files: BTreeMap::new(),
             folders: BTreeMap::from([(Self::ROOT, FolderState::default())]),
             locks: BTreeSet::new(),
-            chance: Chance(seed),
+            chance: SplitMix64(seed),
             next_inode: 1,
             boot: 0,
             capacity: None,
@@ -407,7 +407,7 @@ impl State {
 }
 
 /// What is left of a file after a power loss.
-fn survivor(file: &FileState, chance: &mut Chance) -> Vec<u8> {
+fn survivor(file: &FileState, chance: &mut SplitMix64) -> Vec<u8> {
     match chance.up_to(3) {
         0 => file.durable.clone(),
         1 => file.content.clone(),
@@ -423,7 +423,7 @@ fn survivor(file: &FileState, chance: &mut Chance) -> Vec<u8> {
 }
 
 /// Some sectors new, some as they were, some zero; some length between.
-fn torn(file: &FileState, chance: &mut Chance) -> Vec<u8> {
+fn torn(file: &FileState, chance: &mut SplitMix64) -> Vec<u8> {
     let (old, new) = (file.durable.len(), file.content.len());
     let len = old.min(new) + chance.up_to(old.abs_diff(new));
     let mut left = vec![0; len];

@@ -16,7 +16,7 @@ use crate::cluster::NEXT;
 use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::onboarding::FollowerState;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
-use crate::multichannel::manager::Joined;
+use crate::multichannel::manager::JoinedChannel;
 use crate::multichannel::membership::ConfiguredRole;
 use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest, Pruning};
 use crate::multichannel::{ChainSupport, ChannelRole, Health, Manager};
@@ -191,7 +191,7 @@ fn with_key_hint(trouble: String, channel: &ChainSupport) -> String {
 }
 
 /// The answer to a join: a follower that has just begun is always onboarding.
-fn joined(joined: &Joined) -> ChannelInfo {
+fn joined(joined: &JoinedChannel) -> ChannelInfo {
     let info = info(&joined.channel);
     if !joined.follows_first {
         return info;

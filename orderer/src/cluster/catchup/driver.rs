@@ -108,7 +108,7 @@ struct Slot {
 }
 
 /// A verified block that is being written.
-struct Written {
+struct WrittenBlock {
     number: BlockNumber,
     bytes: usize,
     config: Option<Arc<Bundle>>,
@@ -126,7 +126,7 @@ struct Driver {
     /// Taken while it verifies.
     verifier: Option<Verifier>,
     verifying: Option<JoinHandle<(Verifier, Verdict)>>,
-    writes: FuturesOrdered<BoxFuture<'static, Written>>,
+    writes: FuturesOrdered<BoxFuture<'static, WrittenBlock>>,
     /// A verdict that ends with a config block; reported to the plan once that config is in force.
     held: Option<(usize, Option<String>)>,
     /// Whether a source has another history.
@@ -331,7 +331,7 @@ impl Driver {
             let appended = self.job.appender.append(block, config.clone());
             self.writes.push_back(
                 appended
-                    .map(move |result| Written {
+                    .map(move |result| WrittenBlock {
                         number,
                         bytes,
                         config,
@@ -349,7 +349,7 @@ impl Driver {
     }
 
     /// Handles a durable block. False if the watcher ends the fetch.
-    fn written(&mut self, written: Written, watcher: &mut dyn Watcher) -> Result<bool, WriteError> {
+    fn written(&mut self, written: WrittenBlock, watcher: &mut dyn Watcher) -> Result<bool, WriteError> {
         written.result?;
         self.plan.durable(written.bytes);
         let Some(config) = written.config else {

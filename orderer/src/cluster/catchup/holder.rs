@@ -12,7 +12,7 @@ use super::puller::Puller;
 
 /// Blocks in a row.
 #[derive(Debug)]
-pub struct Wanted {
+pub struct BlockRange {
     /// Names the channel and its orderers.
     pub config: Arc<Bundle>,
     pub first: BlockNumber,
@@ -21,7 +21,7 @@ pub struct Wanted {
 }
 
 /// The address of the first orderer that sends all their headers. It is asked for each: one that has pruned them still has some.
-pub async fn find(puller: Arc<Puller>, wanted: Wanted) -> Option<String> {
+pub async fn find(puller: Arc<Puller>, wanted: BlockRange) -> Option<String> {
     for endpoint in puller.sources(&wanted.config) {
         let link = Link::new(Arc::clone(&puller), endpoint, wanted.config.channel_id().clone());
         if serves(&link, &wanted).await == Ok(true) {
@@ -31,7 +31,7 @@ pub async fn find(puller: Arc<Puller>, wanted: Wanted) -> Option<String> {
     None
 }
 
-async fn serves(link: &Link, wanted: &Wanted) -> Result<bool, SourceError> {
+async fn serves(link: &Link, wanted: &BlockRange) -> Result<bool, SourceError> {
     let ((last, hash), time) = (wanted.last, link.pull_timeout());
     let mut headers = within(time, link.headers(wanted.first, last)).await?;
     let mut previous: Option<Hash> = None;

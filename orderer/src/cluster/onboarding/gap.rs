@@ -15,7 +15,7 @@ use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::catchup::{Appender, Puller};
 
 /// How long all sources may be in trouble before the fetch ends.
-const TROUBLE_TIME_MAX: Duration = Duration::from_secs(5);
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long no block may come although sources answer.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -111,7 +111,7 @@ async fn lasting_trouble(appender: &dyn Appender, trouble: watch::Receiver<Optio
             Duration::ZERO
         };
         match reason {
-            Some(reason) if in_trouble >= TROUBLE_TIME_MAX => return reason,
+            Some(reason) if in_trouble >= STALL_TIMEOUT => return reason,
             _ if idle >= IDLE_TIME_MAX => return format!("no orderer has sent block {}", tip.next()),
             _ => {}
         }

@@ -22,7 +22,7 @@ use crate::multichannel::membership::ConfiguredRole;
 
 /// A channel that was joined just now.
 #[derive(Debug)]
-pub struct Joined {
+pub struct JoinedChannel {
     pub channel: Arc<ChainSupport>,
     /// This node's role by the join block.
     pub role: ConfiguredRole,
@@ -32,14 +32,18 @@ pub struct Joined {
 
 impl Manager {
     /// Joins the channel of `join`. Ready when that survives a crash and chain or follower has started.
-    pub async fn join(self: &Arc<Self>, join: Block) -> Result<Joined, JoinError> {
+    pub async fn join(self: &Arc<Self>, join: Block) -> Result<JoinedChannel, JoinError> {
         let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
         self.join_checked(join, None).await
     }
 
     /// The same with a ledger that begins at block `at`, or else at the newest one. Nothing is stored before that block is proven,
     /// and then everything in one step: a crash leaves the whole join or nothing.
-    pub async fn join_recent(self: &Arc<Self>, join: Block, at: Option<Anchor>) -> Result<Joined, JoinError> {
+    pub async fn join_recent(
+        self: &Arc<Self>,
+        join: Block,
+        at: Option<Anchor>,
+    ) -> Result<JoinedChannel, JoinError> {
         let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
         self.check_joinable(&join.channel)?;
         let block =
@@ -68,7 +72,7 @@ impl Manager {
         self: &Arc<Self>,
         join: CheckedJoin,
         recent: Option<RecentBlocks>,
-    ) -> Result<Joined, JoinError> {
+    ) -> Result<JoinedChannel, JoinError> {
         // Before the lock as well, which a removal holds to its end.
         self.check_joinable(&join.channel)?;
         let _one_at_a_time = self.changing.lock().await;
@@ -88,7 +92,7 @@ impl Manager {
             .map_err(|error| JoinError::Internal(error.to_string()))?
     }
 
-    fn join_blocking(&self, join: &CheckedJoin) -> Result<Joined, JoinError> {
+    fn join_blocking(&self, join: &CheckedJoin) -> Result<JoinedChannel, JoinError> {
         let name = &join.channel;
         // A ledger that was copied there while the node runs must not be removed.
         let existed = self.ledgers.channels().contains(name);
@@ -96,7 +100,7 @@ impl Manager {
         self.joins
             .save(name, &bytes)
             .map_err(|error| JoinError::Internal(error.to_string()))?;
-        Ok(Joined {
+        Ok(JoinedChannel {
             channel: self.open_joined(name, existed, || self.join_ledger(name, join))?,
             role: join.role,
             follows_first: !join.orders_at_once(),
@@ -104,7 +108,7 @@ impl Manager {
     }
 
     /// Needs no join file: the ledger has a config from its first moment.
-    fn join_at_tip(&self, name: &ChannelId, recent: &RecentBlocks) -> Result<Joined, JoinError> {
+    fn join_at_tip(&self, name: &ChannelId, recent: &RecentBlocks) -> Result<JoinedChannel, JoinError> {
         let internal = |error: &dyn std::fmt::Display| JoinError::Internal(error.to_string());
         let role = self.node.role(&recent.config).map_err(JoinError::Refused)?;
         if role == ConfiguredRole::Alone {
@@ -121,7 +125,7 @@ impl Manager {
                 .map_err(|error| internal(&error))?;
             Ok(ChainSupport::open(name.clone(), store, None, &self.node))
         };
-        Ok(Joined {
+        Ok(JoinedChannel {
             channel: self.open_joined(name, false, open)?,
             role,
             follows_first: false,

@@ -35,7 +35,7 @@ use super::node_context::NodeContext;
 use crate::cluster::Receivers;
 use crate::processor::verify_pool::panic_text;
 
-pub use join::Joined;
+pub use join::JoinedChannel;
 pub use start::OpenError;
 pub(crate) use start::retry_while_locked;
 

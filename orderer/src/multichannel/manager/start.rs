@@ -42,12 +42,12 @@ pub enum OpenError {
 }
 
 /// A channel to be opened at the start.
-enum ToOpen {
+enum StoredChannel {
     Join(JoinFile),
     Ledger(ChannelId),
 }
 
-impl ToOpen {
+impl StoredChannel {
     fn channel(&self) -> &ChannelId {
         match self {
             Self::Join(file) => &file.channel,
@@ -57,7 +57,7 @@ impl ToOpen {
 }
 
 /// A function, so that the lock is released before the channel is opened.
-fn pop(to_open: &SyncMutex<VecDeque<ToOpen>>) -> Option<ToOpen> {
+fn pop(to_open: &SyncMutex<VecDeque<StoredChannel>>) -> Option<StoredChannel> {
     to_open.lock().pop_front()
 }
 
@@ -90,13 +90,13 @@ impl Manager {
 
     /// Opens all channels, several at a time: each waits for the disk most of the time.
     fn open_all(&self, join_files: Vec<JoinFile>) {
-        let mut to_open: VecDeque<_> = join_files.into_iter().map(ToOpen::Join).collect();
+        let mut to_open: VecDeque<_> = join_files.into_iter().map(StoredChannel::Join).collect();
         let joined: HashSet<_> = to_open.iter().map(|one| one.channel().clone()).collect();
         self.report_lost(&joined);
         let lost = self.lost.lock().clone();
         let ledgers = self.ledgers.channels().into_iter();
         let ledgers = ledgers.filter(|channel| !joined.contains(channel) && !lost.contains(channel));
-        to_open.extend(ledgers.map(ToOpen::Ledger));
+        to_open.extend(ledgers.map(StoredChannel::Ledger));
         let threads = OPENERS_MAX.min(to_open.len());
         let to_open = SyncMutex::new(to_open);
         let opened = SyncMutex::new(Vec::new());
@@ -121,11 +121,11 @@ impl Manager {
     }
 
     /// Opens one channel; none if its ledger is empty.
-    fn open_one(&self, one: ToOpen) -> Option<Arc<ChainSupport>> {
+    fn open_one(&self, one: StoredChannel) -> Option<Arc<ChainSupport>> {
         let channel = one.channel().clone();
         let opened = catch_panic(|| match one {
-            ToOpen::Join(file) => Some(self.join_or_open(file)),
-            ToOpen::Ledger(channel) => self.open_ledger(&channel),
+            StoredChannel::Join(file) => Some(self.join_or_open(file)),
+            StoredChannel::Ledger(channel) => self.open_ledger(&channel),
         });
         opened.unwrap_or_else(|panic| Some(ChainSupport::quarantined(channel, &self.node, &panic)))
     }

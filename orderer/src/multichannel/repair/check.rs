@@ -31,11 +31,11 @@ pub(super) struct BlockCheck {
     next_round: Instant,
     /// Channels that are still to be read in this round.
     channels: VecDeque<ChannelId>,
-    current: Option<Rest>,
+    current: Option<ScanCursor>,
 }
 
 /// What is left to read of a channel.
-struct Rest {
+struct ScanCursor {
     channel: ChannelId,
     next: BlockNumber,
     /// How many blocks.
@@ -75,7 +75,7 @@ impl BlockCheck {
     }
 
     /// What to read now. Holds no channel, since that may be removed meanwhile.
-    fn next(&mut self, manager: &Manager, now: Instant) -> Option<(Rest, Arc<View>)> {
+    fn next(&mut self, manager: &Manager, now: Instant) -> Option<(ScanCursor, Arc<View>)> {
         if self.current.is_none() && self.channels.is_empty() {
             if now < self.next_round {
                 self.due = self.next_round;
@@ -102,11 +102,11 @@ impl BlockCheck {
         let in_segments = reader.height().0.saturating_sub(first);
         let next = BlockNumber(first + rand::random_range(0..in_segments.max(1)));
         let left = in_segments + kept;
-        Some((Rest { channel, next, left }, view))
+        Some((ScanCursor { channel, next, left }, view))
     }
 }
 
-impl Rest {
+impl ScanCursor {
     /// Reads until a step is full; how many bytes.
     fn read(&mut self, reader: &BlockReader) -> u64 {
         let (height, mut bytes) = (reader.height().next_number(), 0);
@@ -155,7 +155,7 @@ mod tests {
         }
         store.sync().unwrap();
         for first in [0, 7, 19] {
-            let mut rest = Rest {
+            let mut rest = ScanCursor {
                 channel: channel.clone(),
                 next: BlockNumber(first),
                 left: 20,

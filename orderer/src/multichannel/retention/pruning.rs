@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use super::ChannelRetention;
 use super::plan::{self, Consenter, SegmentFile};
 use crate::cluster::NEXT;
-use crate::cluster::catchup::holder::Wanted;
+use crate::cluster::catchup::holder::BlockRange;
 use crate::config::Window;
 use crate::multichannel::cluster_services::ClusterServices;
 use crate::multichannel::membership::ConfiguredRole;
@@ -271,7 +271,7 @@ impl Pruning {
         let last = last
             .map_err(ledger::PruneError::from)?
             .ok_or(PruneError::Stopped)?;
-        self.wait_for(others.find_holder(Wanted {
+        self.wait_for(others.find_holder(BlockRange {
             config: Arc::clone(self.view.rules().bundle()),
             first: first_leaving(segment),
             last: (last.number(), *last.hash()),

@@ -30,7 +30,7 @@ use crate::multichannel::disk_space::DiskSpace;
 use guard::{DataFolder, Guard, GuardStep};
 
 /// How often a leader without space offers its leadership again.
-const STEP_ASIDE_INTERVAL: Duration = Duration::from_secs(10);
+const STEP_DOWN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Bytes that this user may still write on the file system of `folder`.
 pub fn free_bytes(folder: &Path) -> std::io::Result<u64> {
@@ -128,7 +128,7 @@ impl GuardTask {
     fn step_aside(&mut self, now: Instant) {
         let recently = self
             .stepped_aside
-            .is_some_and(|then| now.duration_since(then) < STEP_ASIDE_INTERVAL);
+            .is_some_and(|then| now.duration_since(then) < STEP_DOWN_INTERVAL);
         if recently {
             return;
         }

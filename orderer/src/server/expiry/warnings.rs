@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use super::certificate::ExpiringCertificate;
 
 /// Shortest time between two warnings of the same certificate.
-const AGAIN_AFTER: Duration = Duration::from_hours(24);
+const REPEAT_INTERVAL: Duration = Duration::from_hours(24);
 const DAY_SECONDS: u64 = 86_400;
 
 /// When each certificate was warned of.
@@ -49,7 +49,7 @@ impl ExpiryWarnings {
             .warned
             .get(certificate)
             .map(|warned| now.duration_since(*warned));
-        warned.is_none_or(|since| since.is_ok_and(|since| since >= AGAIN_AFTER))
+        warned.is_none_or(|since| since.is_ok_and(|since| since >= REPEAT_INTERVAL))
     }
 
     fn warning(&self, certificate: &ExpiringCertificate, now: SystemTime) -> Option<String> {

@@ -13,8 +13,8 @@ use protos::{BlockNumber, ChannelId, SealedBlock, block_file};
 use serde::Serialize;
 
 use super::archived::ArchivedBlocks;
+use super::durable_reader::DurableReader;
 use super::folder::{FolderArguments, speed};
-use super::reading::Reading;
 use super::{damaged, progress, say};
 
 pub(super) const TEACHING: &str = "\
@@ -59,7 +59,7 @@ pub(super) struct Arguments {
 }
 
 #[derive(Debug, Serialize)]
-struct Exported {
+struct ExportReport {
     channel: String,
     first: u64,
     last: u64,
@@ -74,7 +74,7 @@ struct Exported {
 /// Where the blocks come from, in this order.
 struct Blocks {
     archived: Option<ArchivedBlocks>,
-    disk: Reading,
+    disk: DurableReader,
 }
 
 impl Blocks {
@@ -117,7 +117,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
             &inspection,
             BlockNumber(arguments.from),
         )?,
-        disk: Reading::new(inspection, usage.is_running()),
+        disk: DurableReader::new(inspection, usage.is_running()),
     };
     let began = Instant::now();
     let to_stdout = arguments.output.as_os_str() == "-";
@@ -154,7 +154,7 @@ fn into_file(
     arguments: &Arguments,
     reading: Blocks,
     bar: &indicatif::ProgressBar,
-) -> Result<Exported, Failure> {
+) -> Result<ExportReport, Failure> {
     let path = &arguments.output;
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}.part", std::process::id()));
@@ -186,11 +186,11 @@ fn copy<W: Write>(
     mut reading: Blocks,
     output: W,
     bar: &indicatif::ProgressBar,
-) -> Result<(Exported, W), Failure> {
+) -> Result<(ExportReport, W), Failure> {
     let mut output = BufWriter::with_capacity(WRITE_BYTES, output);
     let mut hasher = Sha256::default();
     let mut previous: Option<SealedBlock> = None;
-    let mut exported = Exported {
+    let mut exported = ExportReport {
         channel: arguments.channel.to_string(),
         first: arguments.from,
         last: arguments.from,

@@ -36,14 +36,14 @@ pub(super) struct Folder {
 
 /// Whether a node uses the folder.
 #[derive(Debug)]
-pub(super) enum Use {
+pub(super) enum FolderLock {
     /// None does, and none can start while this is held.
     Free { _held: Option<File> },
     /// A node runs on it.
     Running,
 }
 
-impl Use {
+impl FolderLock {
     pub(super) fn is_running(&self) -> bool {
         matches!(self, Self::Running)
     }
@@ -113,18 +113,18 @@ impl Folder {
     }
 
     /// Checks whether a node runs on it, and keeps one from starting meanwhile. Writes nothing.
-    pub(super) fn look(&self) -> Result<Use, Failure> {
+    pub(super) fn look(&self) -> Result<FolderLock, Failure> {
         let path = self.location.join(LOCK_FILE);
         let file = match File::open(&path) {
             Ok(file) => file,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                return Ok(Use::Free { _held: None });
+                return Ok(FolderLock::Free { _held: None });
             }
             Err(error) => return Err(Failure::new(format!("cannot open {}: {error}", path.display()))),
         };
         match file.try_lock_shared() {
-            Ok(()) => Ok(Use::Free { _held: Some(file) }),
-            Err(TryLockError::WouldBlock) => Ok(Use::Running),
+            Ok(()) => Ok(FolderLock::Free { _held: Some(file) }),
+            Err(TryLockError::WouldBlock) => Ok(FolderLock::Running),
             Err(TryLockError::Error(error)) => {
                 Err(Failure::new(format!("cannot lock {}: {error}", path.display())))
             }

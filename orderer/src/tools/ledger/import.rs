@@ -13,7 +13,7 @@ use super::folder::{FolderArguments, speed};
 use super::members::{MemberArguments, OwnKey, describe};
 use super::records::{Records, RecordsError};
 use super::reference::{self, ReferenceArguments};
-use super::taking::{Imported, refused, take, tell};
+use super::staging::{ImportReport, refused, take, tell};
 use super::{damaged, progress};
 
 pub(super) const TEACHING: &str = "\
@@ -90,7 +90,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let factory = folder.open()?;
     let logs = members.open_logs(&folder)?;
     let taken = take(&factory, None, &mut next)?;
-    let imported = Imported {
+    let imported = ImportReport {
         channel: taken.channel.to_string(),
         height: taken.height().0,
         newest_hash: hex::encode(taken.newest.hash()),

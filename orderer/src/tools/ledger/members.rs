@@ -16,7 +16,7 @@ use protos::{BlockNumber, ChannelId, SealedBlock};
 
 use super::folder::Folder;
 use super::sequence::{Job, Sequence};
-use super::taking::Taken;
+use super::staging::StagedChain;
 use super::{damaged, pipeline, say};
 use crate::cluster::TlsKey;
 use crate::config::{Config, General};
@@ -208,7 +208,7 @@ impl<'a> Logs<'a> {
     }
 
     /// Starts the log of a channel, if this node is to have one; returns its first index.
-    pub(super) fn begin(&self, taken: &Taken<'_>) -> Result<Option<u64>, Failure> {
+    pub(super) fn begin(&self, taken: &StagedChain<'_>) -> Result<Option<u64>, Failure> {
         let channel = &taken.channel;
         let Some(bundle) = taken.sequence.bundle() else {
             return Ok(None);
@@ -239,7 +239,7 @@ impl<'a> Logs<'a> {
     }
 
     /// Whether the operator has confirmed that all members are stopped at this block.
-    fn is_told(&self, taken: &Taken<'_>) -> Result<bool, Failure> {
+    fn is_told(&self, taken: &StagedChain<'_>) -> Result<bool, Failure> {
         let channel = &taken.channel;
         let here = StoppedAt::of(channel, &taken.newest);
         let mut said = self.arguments.all_stopped_at.iter();

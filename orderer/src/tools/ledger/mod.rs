@@ -10,14 +10,14 @@
 //! | module | holds |
 //! |---|---|
 //! | `folder` | which data folder, and whether a node uses it |
-//! | `reading` | what a channel's folder holds; while a node writes to it, only what is durable |
+//! | `durable_reader` | what a channel's folder holds; while a node writes to it, only what is durable |
 //! | `sequence` | a chain as it is read: what is checked in order, and against which config |
 //! | `pipeline` | the checks that need no order, on all processors |
 //! | `verify`, `witnesses` | `orderer ledger verify`; what the index and the raft log say of a chain |
 //! | `problem` | what was found, in words and as JSON |
 //! | `records` | a portable copy as it is read |
 //! | `export`, `import` | the commands of these names |
-//! | `taking` | a chain on its way into a folder |
+//! | `staging` | a chain on its way into a folder |
 //! | `members` | this node among a channel's members, and the raft log it begins with |
 //! | `reference` | `import --fabric`: channels of a reference orderer |
 //! | `accept_copy` | accepts a data folder that was moved or restored |
@@ -27,17 +27,17 @@
 
 mod accept_copy;
 mod archived;
+mod durable_reader;
 mod export;
 mod folder;
 mod import;
 mod members;
 mod pipeline;
 mod problem;
-mod reading;
 mod records;
 mod reference;
 mod sequence;
-mod taking;
+mod staging;
 mod verify;
 mod witnesses;
 

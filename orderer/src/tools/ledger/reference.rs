@@ -20,7 +20,7 @@ use protos::{ChannelId, SealedBlock};
 
 use super::folder::{self, Folder};
 use super::members::{Logs, MemberArguments, OwnKey, describe};
-use super::taking::{Imported, refused, take, tell};
+use super::staging::{ImportReport, refused, take, tell};
 use super::{damaged, progress, say};
 
 const CHAINS: &str = "chains";
@@ -202,11 +202,11 @@ impl Source {
         channel: &ChannelId,
         factory: &LedgerFactory,
         logs: &Logs<'_>,
-    ) -> Result<Imported, Failure> {
+    ) -> Result<ImportReport, Failure> {
         let (mut blocks, bar) = self.blocks(channel)?;
         let taken = take(factory, Some(channel.clone()), &mut || next(&mut blocks, &bar))?;
         bar.finish_and_clear();
-        let imported = Imported {
+        let imported = ImportReport {
             channel: channel.to_string(),
             height: taken.height().0,
             newest_hash: hex::encode(taken.newest.hash()),

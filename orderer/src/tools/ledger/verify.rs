@@ -13,10 +13,10 @@ use ledger::disk::Directory;
 use ledger::{DamagedPart, FolderFault, Inspected, Inspection};
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
+use super::durable_reader::DurableReader;
 use super::folder::{Folder, FolderArguments, names, speed};
 use super::pipeline;
 use super::problem::{ChannelReport, Problem, Report};
-use super::reading::Reading;
 use super::sequence::{Job, Sequence};
 use super::witnesses::{self, Witnesses};
 use super::{DAMAGED, progress, say};
@@ -193,7 +193,7 @@ struct Check<'a> {
     channel: &'a ChannelId,
     witnesses: &'a Witnesses,
     in_use: bool,
-    reading: Reading,
+    reading: DurableReader,
     report: ChannelReport,
     sequence: Sequence,
     /// The single blocks of a pruned chain that are still to be read.
@@ -224,7 +224,7 @@ impl<'a> Check<'a> {
             channel,
             witnesses,
             in_use,
-            reading: Reading::new(inspection, in_use),
+            reading: DurableReader::new(inspection, in_use),
             report: ChannelReport {
                 channel: channel.to_string(),
                 bytes,

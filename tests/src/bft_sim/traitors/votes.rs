@@ -1,7 +1,7 @@
 //! Two proposals for one sequence, and votes for both.
 
 use bytes::Bytes;
-use consensus::bft::proposal::{self, Expected};
+use consensus::bft::proposal::{self, ExpectedBlock};
 use consensus::bft::signature::sign_block;
 use prost::Message as _;
 use protos::block::{is_config_block, last_config};
@@ -140,7 +140,7 @@ impl Fork {
             return None;
         }
         let header = block.header.as_ref()?;
-        let expected = Expected {
+        let expected = ExpectedBlock {
             number: BlockNumber(header.number),
             previous_hash: header.previous_hash[..].try_into().ok()?,
             last_config: last_config(&block).ok()?,

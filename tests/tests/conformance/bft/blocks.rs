@@ -1,6 +1,6 @@
 //! Blocks of a channel from the proposal to the ledger and back.
 
-use consensus::bft::proposal::{self, Checked, Decision, Expected};
+use consensus::bft::proposal::{self, CheckedProposal, Decision, ExpectedBlock};
 use consensus::bft::signature::{check_block_signature, distinct_valid, sign_block};
 use prost::Message;
 use protos::block::{header_hash, read_header_bytes};
@@ -75,10 +75,10 @@ pub(super) fn check(cases: &Value, findings: &mut Findings) -> Result<(), String
 }
 
 impl Step {
-    fn expected(&self) -> Result<Expected, String> {
+    fn expected(&self) -> Result<ExpectedBlock, String> {
         let previous = read_header_bytes(&self.previous_header.0).ok_or("previous header does not read")?;
         let metadata = ViewMetadata::decode(self.proposal.metadata.0.clone());
-        Ok(Expected {
+        Ok(ExpectedBlock {
             number: BlockNumber(previous.number).next(),
             previous_hash: header_hash(&previous),
             last_config: BlockNumber(self.last_config),
@@ -97,7 +97,7 @@ impl Step {
         findings.equal("digest", &self.digest, &proposal::digest(&proposal));
 
         let checked = proposal::check(&proposal, &expected).map_err(|error| error.to_string())?;
-        let Checked {
+        let CheckedProposal {
             requests,
             entries,
             is_config,

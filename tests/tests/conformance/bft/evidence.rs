@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use consensus::bft::core::evidence::{NewViewVerdict, ViewDataVerdict, judge_new_view, judge_view_data};
 use consensus::bft::core::in_flight::{self, InFlight};
-use consensus::bft::proposal::{self, Decision, Expected, view_metadata};
+use consensus::bft::proposal::{self, Decision, ExpectedBlock, view_metadata};
 use consensus::bft::signature::sign_block;
 use prost::Message;
 use protos::block::{header_hash, read_header_bytes};
@@ -227,9 +227,9 @@ fn block_for(stated: &Proposal) -> Proposal {
     proposal::build(&expected(Some(&before), metadata), vec![entry(content)])
 }
 
-fn expected(before: Option<&Proposal>, metadata: ViewMetadata) -> Expected {
+fn expected(before: Option<&Proposal>, metadata: ViewMetadata) -> ExpectedBlock {
     let before = before.and_then(|before| read_header_bytes(&before.header));
-    Expected {
+    ExpectedBlock {
         number: before
             .as_ref()
             .map_or(BlockNumber(0), |header| BlockNumber(header.number).next()),

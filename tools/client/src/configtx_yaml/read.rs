@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ::yaml::typo::nearest;
 use configtx::duration::GoDuration;
 
-use super::setting::{At, Fault, Setting};
+use super::setting::{Fault, Setting, ValuePosition};
 
 /// What the value of a key can be. A key that is missing or null is the type's default, and never read.
 pub(super) trait Read: Default {
@@ -16,7 +16,7 @@ pub(super) trait Read: Default {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Text {
     pub(super) text: String,
-    pub(super) at: At,
+    pub(super) at: ValuePosition,
 }
 
 /// A map whose keys are names, of any spelling.
@@ -28,7 +28,7 @@ pub(super) type Gone = Option<Ignored>;
 /// Something that is not looked at.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ignored {
-    pub(super) at: At,
+    pub(super) at: ValuePosition,
 }
 
 /// Keys of type [`Gone`]: nobody is advised to use them.
@@ -234,7 +234,7 @@ macro_rules! section {
         #[derive(Clone, Debug, Default)]
         pub(super) struct $name {
             #[allow(dead_code, reason = "not every section has something to be said about as a whole")]
-            pub(super) at: $crate::configtx_yaml::setting::At,
+            pub(super) at: $crate::configtx_yaml::setting::ValuePosition,
             $($(#[$field_about])* pub(super) $field: $kind,)*
         }
 

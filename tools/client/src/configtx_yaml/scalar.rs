@@ -15,7 +15,7 @@ pub(super) struct Scalar<'a> {
 
 /// The type that a scalar looks like.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Look {
+enum InferredScalar {
     Bool(bool),
     Integer(i128),
     Float(f64),
@@ -23,32 +23,35 @@ enum Look {
 }
 
 impl Scalar<'_> {
-    fn look(&self) -> Look {
+    fn look(&self) -> InferredScalar {
         if self.quoted {
-            return Look::Text;
+            return InferredScalar::Text;
         }
         match self.text {
-            "true" | "True" | "TRUE" => return Look::Bool(true),
-            "false" | "False" | "FALSE" => return Look::Bool(false),
+            "true" | "True" | "TRUE" => return InferredScalar::Bool(true),
+            "false" | "False" | "FALSE" => return InferredScalar::Bool(false),
             _ => {}
         }
         let begins_number = |c: char| c.is_ascii_digit() || matches!(c, '+' | '-' | '.');
         if !self.text.starts_with(begins_number) {
-            return Look::Text;
+            return InferredScalar::Text;
         }
         let digits = self.text.replace('_', "");
         let float = || digits.parse().ok().filter(|_| is_decimal_float(&digits));
-        integer(&digits).map_or_else(|| float().map_or(Look::Text, Look::Float), Look::Integer)
+        integer(&digits).map_or_else(
+            || float().map_or(InferredScalar::Text, InferredScalar::Float),
+            InferredScalar::Integer,
+        )
     }
 
     /// As an integer: fractions are cut off, true is 1, an empty string is 0.
     pub(super) fn whole(&self) -> Option<i128> {
         match self.look() {
-            Look::Bool(value) => Some(value.into()),
-            Look::Integer(value) => Some(value),
-            Look::Float(value) => cut_off(value),
-            Look::Text if self.text.is_empty() => Some(0),
-            Look::Text => underscores_separate(self.text)
+            InferredScalar::Bool(value) => Some(value.into()),
+            InferredScalar::Integer(value) => Some(value),
+            InferredScalar::Float(value) => cut_off(value),
+            InferredScalar::Text if self.text.is_empty() => Some(0),
+            InferredScalar::Text => underscores_separate(self.text)
                 .then(|| integer(&self.text.replace('_', "")))
                 .flatten(),
         }
@@ -57,7 +60,7 @@ impl Scalar<'_> {
     /// As an integer, or a size such as `512kb` or `99 MB`.
     pub(super) fn size(&self) -> Option<i128> {
         match self.look() {
-            Look::Text => self.whole().or_else(|| size(self.text)),
+            InferredScalar::Text => self.whole().or_else(|| size(self.text)),
             _ => self.whole(),
         }
     }
@@ -65,10 +68,10 @@ impl Scalar<'_> {
     /// As a bool; also a number, where 0 is false, or `t`, `f` and similar. Not `yes`, `no`, `on`, `off`.
     pub(super) fn bool(&self) -> Option<bool> {
         match self.look() {
-            Look::Bool(value) => Some(value),
-            Look::Integer(value) => Some(value != 0),
-            Look::Float(value) => Some(value != 0.0),
-            Look::Text => match self.text {
+            InferredScalar::Bool(value) => Some(value),
+            InferredScalar::Integer(value) => Some(value != 0),
+            InferredScalar::Float(value) => Some(value != 0.0),
+            InferredScalar::Text => match self.text {
                 "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
                 "0" | "f" | "F" | "false" | "False" | "FALSE" | "" => Some(false),
                 _ => None,
@@ -79,7 +82,7 @@ impl Scalar<'_> {
     /// As a duration: `1m30s`, or a number of nanoseconds.
     pub(super) fn duration(&self) -> Option<GoDuration> {
         match self.look() {
-            Look::Text => self.text.parse().ok(),
+            InferredScalar::Text => self.text.parse().ok(),
             _ => i64::try_from(self.whole()?).ok().map(GoDuration::from_nanos),
         }
     }
@@ -87,10 +90,10 @@ impl Scalar<'_> {
     /// As a string. Plain numbers are normalised: `0x10` becomes `16`.
     pub(super) fn text(&self) -> String {
         match self.look() {
-            Look::Bool(value) => u8::from(value).to_string(),
-            Look::Integer(value) => value.to_string(),
-            Look::Float(value) => value.to_string(),
-            Look::Text => self.text.to_owned(),
+            InferredScalar::Bool(value) => u8::from(value).to_string(),
+            InferredScalar::Integer(value) => value.to_string(),
+            InferredScalar::Float(value) => value.to_string(),
+            InferredScalar::Text => self.text.to_owned(),
         }
     }
 }

@@ -8,7 +8,7 @@ pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The position of a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct At {
+pub(super) struct ValuePosition {
     /// Path of the key, such as `Profiles.Raft.Orderer.BatchTimeout`.
     pub(super) path: String,
     /// Line number, from 1.
@@ -20,11 +20,11 @@ pub(super) struct At {
 /// An error at a position.
 #[derive(Debug)]
 pub(super) struct Fault {
-    pub(super) at: At,
+    pub(super) at: ValuePosition,
     pub(super) what: String,
 }
 
-impl At {
+impl ValuePosition {
     pub(super) fn wrong(&self, what: impl Into<String>) -> Fault {
         Fault {
             at: self.clone(),
@@ -55,15 +55,15 @@ impl Fault {
 /// A value with its position.
 #[derive(Clone)]
 pub(super) struct Setting<'a> {
-    pub(super) at: At,
-    given: Given<'a>,
+    pub(super) at: ValuePosition,
+    given: ValueSource<'a>,
     /// The variable that could override it; none inside lists.
     variable_name: Option<String>,
     variables: Variables<'a>,
 }
 
 #[derive(Clone)]
-enum Given<'a> {
+enum ValueSource<'a> {
     File(&'a Node),
     Environment(String),
 }
@@ -71,24 +71,24 @@ enum Given<'a> {
 impl<'a> Setting<'a> {
     pub(super) fn root(node: &'a Node, variables: Variables<'a>) -> Self {
         Self {
-            at: At {
+            at: ValuePosition {
                 line: node.line,
-                ..At::default()
+                ..ValuePosition::default()
             },
-            given: Given::File(node),
+            given: ValueSource::File(node),
             variable_name: Some("CONFIGTX".to_owned()),
             variables,
         }
     }
 
     pub(super) fn is_null(&self) -> bool {
-        matches!(self.given, Given::File(node) if node.is_null())
+        matches!(self.given, ValueSource::File(node) if node.is_null())
     }
 
     pub(super) fn scalar(&self) -> Option<Scalar<'_>> {
         match &self.given {
-            Given::Environment(text) => Some(Scalar { text, quoted: true }),
-            Given::File(node) => match &node.value {
+            ValueSource::Environment(text) => Some(Scalar { text, quoted: true }),
+            ValueSource::File(node) => match &node.value {
                 Value::Scalar(scalar) => Some(Scalar {
                     text: &scalar.text,
                     quoted: scalar.quoted,
@@ -101,7 +101,7 @@ impl<'a> Setting<'a> {
     /// All keys with their values, including nulls.
     pub(super) fn entries(&self) -> Option<Vec<(&'a str, Self)>> {
         match self.given {
-            Given::File(Node {
+            ValueSource::File(Node {
                 value: Value::Map(map),
                 ..
             }) => {
@@ -116,7 +116,7 @@ impl<'a> Setting<'a> {
     }
 
     pub(super) fn elements(&self) -> Option<Vec<Self>> {
-        let Given::File(Node {
+        let ValueSource::File(Node {
             value: Value::List(nodes),
             ..
         }) = self.given
@@ -124,12 +124,12 @@ impl<'a> Setting<'a> {
             return None;
         };
         let element = |(index, node): (usize, &'a Node)| Self {
-            at: At {
+            at: ValuePosition {
                 path: format!("{}[{index}]", self.at.path),
                 line: node.line,
                 variable: None,
             },
-            given: Given::File(node),
+            given: ValueSource::File(node),
             variable_name: None,
             variables: self.variables,
         };
@@ -148,7 +148,7 @@ impl<'a> Setting<'a> {
         at.variable = variable_name.clone().filter(|_| variable.is_some());
         Self {
             at,
-            given: variable.map_or(Given::File(&entry.value), Given::Environment),
+            given: variable.map_or(ValueSource::File(&entry.value), ValueSource::Environment),
             variable_name,
             variables: self.variables,
         }
@@ -157,9 +157,9 @@ impl<'a> Setting<'a> {
     /// An error that names the expected value.
     pub(super) fn expected(&self, expected: &str) -> Fault {
         let found = match &self.given {
-            Given::Environment(text) => format!("{text:?}"),
-            Given::File(node) if node.is_null() => "nothing".to_owned(),
-            Given::File(node) => match &node.value {
+            ValueSource::Environment(text) => format!("{text:?}"),
+            ValueSource::File(node) if node.is_null() => "nothing".to_owned(),
+            ValueSource::File(node) => match &node.value {
                 Value::Scalar(scalar) => format!("{:?}", scalar.text),
                 Value::List(_) => "a list".to_owned(),
                 Value::Map(_) => "a map of keys".to_owned(),

@@ -264,19 +264,19 @@ impl OrgSpec {
 /// # Errors
 /// [`CryptoError::Exists`] if the folder of an organisation exists; see the other variants.
 pub fn make(root: &Path, orgs: &[OrgSpec], now: SystemTime) -> Result<Vec<OrgPaths>, CryptoError> {
-    make_beside(root, orgs, Existing::Refuse, now)
+    make_beside(root, orgs, OverwritePolicy::Refuse, now)
 }
 
 /// Like [`make`], but first renames an existing organisation's folder to `DOMAIN.old` (`.old2` and so on).
 ///
 /// After an error it has its old name again.
 pub fn make_anew(root: &Path, orgs: &[OrgSpec], now: SystemTime) -> Result<Vec<OrgPaths>, CryptoError> {
-    make_beside(root, orgs, Existing::SetAside, now)
+    make_beside(root, orgs, OverwritePolicy::SetAside, now)
 }
 
 /// How to treat existing organisations.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Existing {
+enum OverwritePolicy {
     Refuse,
     SetAside,
 }
@@ -284,7 +284,7 @@ enum Existing {
 fn make_beside(
     root: &Path,
     orgs: &[OrgSpec],
-    existing: Existing,
+    existing: OverwritePolicy,
     now: SystemTime,
 ) -> Result<Vec<OrgPaths>, CryptoError> {
     check_distinct(orgs)?;
@@ -294,7 +294,7 @@ fn make_beside(
         .map(OrgPaths::root)
         .filter(|folder| folder.exists())
         .collect();
-    if let (Existing::Refuse, Some(path)) = (existing, there.first()) {
+    if let (OverwritePolicy::Refuse, Some(path)) = (existing, there.first()) {
         let path = PathBuf::from(path);
         return Err(CryptoError::Exists { path });
     }

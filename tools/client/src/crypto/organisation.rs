@@ -19,7 +19,7 @@ pub(super) fn make(org: &OrgSpec, now: SystemTime) -> Result<FileTree, CryptoErr
     );
     let role = org.node_ous.then_some("admin");
     let admin = authorities.0.enrol(&org.admin_name(), role, org.admin_key)?;
-    let mut maker = Maker::new(org, authorities, admin.certificate.clone());
+    let mut maker = OrgGenerator::new(org, authorities, admin.certificate.clone());
     maker.authorities();
     maker.verifying_msp();
     maker.admin(&admin)?;
@@ -49,7 +49,7 @@ pub(super) fn extend(org: &OrgSpec, root: &Path, now: SystemTime) -> Result<File
             .join(format!("{name}-cert.pem"));
         admin_certificate = fs::read_to_string(&file).map_err(|source| CryptoError::read(&file, source))?;
     }
-    let mut maker = Maker::new(org, authorities, admin_certificate);
+    let mut maker = OrgGenerator::new(org, authorities, admin_certificate);
     maker.existing = Some(root);
     maker.rules = rules;
     maker.members()?;
@@ -61,7 +61,7 @@ fn tls_name(org: &OrgSpec) -> String {
     format!("tls{}", org.ca.common_name)
 }
 
-struct Maker<'a> {
+struct OrgGenerator<'a> {
     org: &'a OrgSpec,
     /// Relative to the root folder.
     paths: OrgPaths,
@@ -76,7 +76,7 @@ struct Maker<'a> {
     tree: FileTree,
 }
 
-impl<'a> Maker<'a> {
+impl<'a> OrgGenerator<'a> {
     fn new(org: &'a OrgSpec, (ca, tls_ca): (Authority, Authority), admin_certificate: String) -> Self {
         Self {
             org,

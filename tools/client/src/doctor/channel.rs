@@ -105,7 +105,7 @@ fn of_quorum(place: String, good: usize, quorum: usize, members: usize) -> Findi
     Finding::ok(place, what)
 }
 
-struct Looked {
+struct ConsenterReport {
     place: String,
     address: String,
     is_good: bool,
@@ -114,7 +114,7 @@ struct Looked {
     findings: Vec<Finding>,
 }
 
-impl Looked {
+impl ConsenterReport {
     /// The advice for a different key depends on whether the channel can order a config update.
     fn findings(self, can_order: bool) -> Vec<Finding> {
         let mut findings = self.findings;
@@ -147,11 +147,11 @@ async fn look_at(
     authorities: &[Vec<u8>],
     told: &[&NodeCertificate],
     now: SystemTime,
-) -> Looked {
+) -> ConsenterReport {
     let text = host_port(&consenter.host, consenter.port);
     let place = format!("consenter {text} of {channel}");
     let has_pinned_key = identified_by == IdentifiedBy::TlsKey;
-    let mut looked = Looked {
+    let mut looked = ConsenterReport {
         findings: if has_pinned_key {
             in_config(&place, &text, consenter, told, now)
         } else {

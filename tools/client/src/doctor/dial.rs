@@ -69,7 +69,7 @@ async fn shake_hands(
     tls: &ClientTls,
     authorities: &[Vec<u8>],
     protocol: &str,
-) -> Result<(Seen, Result<TlsConnection, String>), DialError> {
+) -> Result<(ServerCertificate, Result<TlsConnection, String>), DialError> {
     let no_tls = |error: &dyn std::fmt::Display| DialError::Tls(error.to_string());
     let connecting = TcpStream::connect((address.host(), address.port()));
     let tcp = match tokio::time::timeout(STEP_TIME_MAX, connecting).await {
@@ -109,17 +109,17 @@ async fn taken(mut stream: TlsConnection) -> Result<(), String> {
 
 /// Lets every certificate pass, and remembers it with what the authorities say.
 #[derive(Debug, Default)]
-struct Witness(Mutex<Option<Seen>>);
+struct Witness(Mutex<Option<ServerCertificate>>);
 
 #[derive(Debug)]
-struct Seen {
+struct ServerCertificate {
     certificate: Vec<u8>,
     verdict: Result<(), String>,
 }
 
 impl ServerInspector for Witness {
     fn inspect(&self, certificate: &CertificateDer<'_>, verdict: Result<(), Error>) -> Result<(), Error> {
-        *self.0.lock() = Some(Seen {
+        *self.0.lock() = Some(ServerCertificate {
             certificate: certificate.to_vec(),
             verdict: verdict.map_err(|error| certificate_fault(&error)),
         });

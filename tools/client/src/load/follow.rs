@@ -18,15 +18,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Statistics of one chain, or of all.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct ChainStats {
     pub(super) blocks: u64,
     /// Entries of other clients.
     pub(super) foreign: u64,
     newest: Option<BlockNumber>,
 }
 
-pub(super) struct Followed {
-    pub(super) seen: Seen,
+pub(super) struct FollowReport {
+    pub(super) seen: ChainStats,
     /// Whether everything was read up to the newest block at the time of the last answer.
     pub(super) whole: bool,
     pub(super) failures: Vec<String>,
@@ -76,14 +76,14 @@ impl Followers {
         };
         matches!(
             first.wait(patience, move |_, seen| reached(seen, tip)).await,
-            Waited::Done
+            WaitOutcome::Done
         )
     }
 
     /// Follows each channel to its end.
-    pub(super) async fn finish(self, patience: Duration) -> Followed {
-        let mut all = Followed {
-            seen: Seen::default(),
+    pub(super) async fn finish(self, patience: Duration) -> FollowReport {
+        let mut all = FollowReport {
+            seen: ChainStats::default(),
             whole: true,
             failures: Vec::new(),
         };
@@ -101,7 +101,7 @@ struct Follower {
     orderers: Orderers,
     channel: usize,
     tally: Arc<Tally>,
-    latest: watch::Receiver<Seen>,
+    latest: watch::Receiver<ChainStats>,
     task: JoinHandle<FollowError>,
 }
 
@@ -124,7 +124,7 @@ impl Follower {
             verifier,
         } = start_at;
         let source = Source::new(orderers.clone(), first, patience);
-        let (updates, latest) = watch::channel(Seen::default());
+        let (updates, latest) = watch::channel(ChainStats::default());
         let notes = Notes {
             channel,
             tally: tally.clone(),
@@ -141,11 +141,11 @@ impl Follower {
 
     /// Waits for missing envelopes while blocks keep coming, then reads up to the newest block of that moment, since
     /// an envelope may be repeated after its first copy.
-    async fn finish(mut self, patience: Duration) -> Followed {
+    async fn finish(mut self, patience: Duration) -> FollowReport {
         let failure = self.read_to_end(patience).await;
         self.task.abort();
         let channel = self.orderers.signer.channel();
-        Followed {
+        FollowReport {
             seen: *self.latest.borrow(),
             whole: failure.is_none(),
             failures: failure
@@ -158,8 +158,8 @@ impl Follower {
     /// Returns the error, if there was one.
     async fn read_to_end(&mut self, patience: Duration) -> Option<String> {
         let channel = self.channel;
-        let complete = move |tally: &Tally, _: &Seen| tally.is_complete(channel);
-        if let Waited::Ended(error) = self.wait(patience, complete).await {
+        let complete = move |tally: &Tally, _: &ChainStats| tally.is_complete(channel);
+        if let WaitOutcome::Ended(error) = self.wait(patience, complete).await {
             return Some(error);
         }
         let tip = match tokio::time::timeout(patience, self.orderers.newest()).await {
@@ -168,26 +168,26 @@ impl Follower {
             Err(_) => return Some(format!("no newest block within {patience:?}")),
         };
         match self.wait(patience, move |_, seen| reached(seen, tip)).await {
-            Waited::Done => None,
-            Waited::Idle => Some(format!("no further block within {patience:?}")),
-            Waited::Ended(error) => Some(error),
+            WaitOutcome::Done => None,
+            WaitOutcome::Idle => Some(format!("no further block within {patience:?}")),
+            WaitOutcome::Ended(error) => Some(error),
         }
     }
 
     /// Waits until `done`, until no block has come for `patience`, or until the stream ends.
-    async fn wait(&mut self, patience: Duration, done: impl Fn(&Tally, &Seen) -> bool) -> Waited {
+    async fn wait(&mut self, patience: Duration, done: impl Fn(&Tally, &ChainStats) -> bool) -> WaitOutcome {
         let mut idle = Duration::ZERO;
         loop {
             let seen = *self.latest.borrow_and_update();
             if done(&self.tally, &seen) {
-                return Waited::Done;
+                return WaitOutcome::Done;
             }
             if idle >= patience {
-                return Waited::Idle;
+                return WaitOutcome::Idle;
             }
             tokio::select! {
                 ended = &mut self.task => {
-                    return Waited::Ended(ended.map_or_else(|e| e.to_string(), |e| e.to_string()));
+                    return WaitOutcome::Ended(ended.map_or_else(|e| e.to_string(), |e| e.to_string()));
                 }
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
@@ -201,14 +201,14 @@ impl Follower {
     }
 }
 
-enum Waited {
+enum WaitOutcome {
     Done,
     Idle,
     Ended(String),
 }
 
 /// True without reading if following began after `tip`.
-fn reached(seen: &Seen, tip: BlockNumber) -> bool {
+fn reached(seen: &ChainStats, tip: BlockNumber) -> bool {
     seen.newest.is_none_or(|newest| newest >= tip)
 }
 
@@ -216,7 +216,7 @@ fn reached(seen: &Seen, tip: BlockNumber) -> bool {
 struct Notes {
     channel: usize,
     tally: Arc<Tally>,
-    updates: watch::Sender<Seen>,
+    updates: watch::Sender<ChainStats>,
 }
 
 async fn follow(mut source: Source, mut verifier: Option<ChainVerifier>, notes: Notes) -> FollowError {

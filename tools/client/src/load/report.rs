@@ -7,7 +7,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use super::LoadSpec;
-use super::follow::Followed;
+use super::follow::FollowReport;
 use super::send::{Loss, Outcome};
 use super::tally::Tally;
 use crate::broadcast::Acknowledge;
@@ -131,7 +131,7 @@ pub(super) struct Run {
     pub(super) signing_time: Duration,
     pub(super) outcome: Outcome,
     pub(super) resent: u64,
-    pub(super) followed: Followed,
+    pub(super) followed: FollowReport,
 }
 
 pub(super) fn judge(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadReport {
@@ -144,7 +144,7 @@ pub(super) fn judge(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadReport {
     } = run;
     failures.extend(followed.failures);
     let fates: Vec<_> = tally.fates().collect();
-    let count = |test: &dyn Fn(&super::tally::Fate) -> bool| {
+    let count = |test: &dyn Fn(&super::tally::EnvelopeOutcome) -> bool| {
         fates
             .iter()
             .filter(|fate| test(fate))

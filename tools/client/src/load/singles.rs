@@ -25,7 +25,7 @@ pub(super) struct Singles {
 
 /// The next envelope, shared by all lanes.
 #[derive(Default)]
-struct Place {
+struct SharedCursor {
     next: AtomicUsize,
     has_failed: AtomicBool,
 }
@@ -33,13 +33,13 @@ struct Place {
 impl Singles {
     /// Returns the first error, if any.
     pub(super) async fn run(&self, connection: &Connection) -> Option<String> {
-        let place = Place::default();
+        let place = SharedCursor::default();
         let lanes = (0..self.options.in_flight_max.max(1)).map(|_| self.lane(connection, &place));
         join_all(lanes).await.into_iter().flatten().next()
     }
 
     /// Sends one envelope after the other. Returns the error, if any.
-    async fn lane(&self, connection: &Connection, place: &Place) -> Option<String> {
+    async fn lane(&self, connection: &Connection, place: &SharedCursor) -> Option<String> {
         while !place.has_failed.load(Ordering::Relaxed) && !self.work.tally.progress().is_stopped() {
             let index = self.work.at(place.next.fetch_add(1, Ordering::Relaxed))?;
             if let Err(error) = self.send(connection, index).await {

@@ -38,7 +38,7 @@ fn tail(entry: &[u8]) -> Tail {
 }
 
 /// The final state of an envelope.
-pub(super) struct Fate {
+pub(super) struct EnvelopeOutcome {
     pub(super) acknowledged: Option<Duration>,
     pub(super) delivered: Option<Duration>,
     pub(super) deliveries: u8,
@@ -149,7 +149,7 @@ impl Tally {
     }
 
     /// All sent envelopes with their latencies.
-    pub(super) fn fates(&self) -> impl Iterator<Item = Fate> {
+    pub(super) fn fates(&self) -> impl Iterator<Item = EnvelopeOutcome> {
         let sent = |mark: &&Mark| mark.sent.load(Ordering::Acquire) > 0;
         self.marks.iter().filter(sent).map(|mark| {
             let since_sent = |time: &AtomicU64| match time.load(Ordering::Acquire) {
@@ -158,7 +158,7 @@ impl Tally {
                     at.saturating_sub(mark.sent.load(Ordering::Relaxed)),
                 )),
             };
-            Fate {
+            EnvelopeOutcome {
                 acknowledged: since_sent(&mark.acknowledged),
                 delivered: since_sent(&mark.delivered),
                 deliveries: mark.deliveries.load(Ordering::Acquire),

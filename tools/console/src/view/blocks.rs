@@ -31,7 +31,7 @@ pub(crate) struct BlockPage {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Found {
+pub(crate) struct SearchHit {
     pub(crate) block: u64,
     pub(crate) envelope: Option<u32>,
 }
@@ -107,7 +107,7 @@ async fn fetch(app: &App, before: u64, count: usize) -> Result<Selection, Refusa
 /// Of hashes and transaction ids. Some have leading zeros and read like a number.
 const ID_DIGITS: usize = 64;
 
-pub(crate) async fn find(app: &App, text: &str) -> Result<Found, Refusal> {
+pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
     let text = text.trim().trim_start_matches('#');
     let is_id = text.len() == ID_DIGITS;
     if let (Ok(number), false) = (text.parse::<u64>(), is_id) {
@@ -124,7 +124,7 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<Found, Refusal> {
         None => None,
     };
     place
-        .map(|place| Found {
+        .map(|place| SearchHit {
             block: place.block,
             envelope: place.envelope,
         })
@@ -147,7 +147,7 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<Found, Refusal> {
         })
 }
 
-async fn find_number(app: &App, number: u64) -> Result<Found, Refusal> {
+async fn find_number(app: &App, number: u64) -> Result<SearchHit, Refusal> {
     let height = app.live().await?.height;
     if number >= height {
         let newest = height.saturating_sub(1);
@@ -157,7 +157,7 @@ async fn find_number(app: &App, number: u64) -> Result<Found, Refusal> {
             next,
         ));
     }
-    Ok(Found {
+    Ok(SearchHit {
         block: number,
         envelope: None,
     })

@@ -16,10 +16,10 @@ use tokio::time::timeout;
 use super::name;
 use crate::app::App;
 use crate::refusal::Refusal;
-use crate::source::Newest;
+use crate::source::NodeHeight;
 
 /// Lifetime of cached findings, which need a connection to each consenter.
-const FINDINGS_TIME: Duration = Duration::from_secs(30);
+const FINDINGS_TTL: Duration = Duration::from_secs(30);
 /// The page waits for it.
 const PROGRAM_TIME_MAX: Duration = Duration::from_millis(500);
 
@@ -112,7 +112,7 @@ fn view(finding: &Finding) -> Option<FindingView> {
 /// Calls all consenters, at most once in some seconds.
 async fn config_findings(app: &App) -> Vec<FindingView> {
     let mut known = app.findings.lock().await;
-    if let Some(Findings { found, .. }) = known.as_ref().filter(|known| known.at.elapsed() < FINDINGS_TIME) {
+    if let Some(Findings { found, .. }) = known.as_ref().filter(|known| known.at.elapsed() < FINDINGS_TTL) {
         return found.clone();
     }
     let found = match examine(app).await {
@@ -150,7 +150,7 @@ fn of_channel<'a>(node: &'a NodeStatus, channel: &str) -> Option<&'a ChannelStat
 
 fn node_views(
     addresses: &[String],
-    answers: &[Result<Newest, String>],
+    answers: &[Result<NodeHeight, String>],
     status: &ClusterStatus,
     channel: &str,
 ) -> Vec<NodeView> {
@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn heights_and_lags_are_known_without_any_listener() {
         let addresses = ["a:1", "b:1", "c:1"].map(str::to_owned);
-        let newest = |is_fresh, height| Ok(Newest { is_fresh, height });
+        let newest = |is_fresh, height| Ok(NodeHeight { is_fresh, height });
         let answers = [newest(true, 7), newest(false, 5), Err("refused".to_owned())];
         let status = ClusterStatus {
             verdict: Verdict::Well,

@@ -14,7 +14,7 @@ use super::Wait;
 use crate::Failure;
 
 /// How long an orderer may take to name its newest block.
-const NEWEST_TIME_MAX: Duration = Duration::from_secs(5);
+const NEWEST_BLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 /// `SERVICE_UNAVAILABLE`: the orderer does not order the channel at the moment.
 const UNAVAILABLE: i32 = 503;
 
@@ -60,7 +60,7 @@ pub(crate) async fn connect_to_read(
     let names: Vec<String> = targets.iter().map(|target| target.address.to_string()).collect();
     let what = format!("an answer from {}", names.join(" or "));
     let found = Wait::default().until(what, survey(targets, signer)).await?;
-    let Found {
+    let ChosenOrderer {
         place,
         connection,
         newest,
@@ -70,7 +70,7 @@ pub(crate) async fn connect_to_read(
     if !skipped.is_empty() {
         eprintln!("cannot reach {}; using {address}", skipped.join(", "));
     }
-    if let Newest::Stale(number) = newest {
+    if let TipStatus::Stale(number) = newest {
         eprintln!(
             "no node orders {channel} at the moment; {address} has the blocks up to {number}, and there may be newer ones"
         );
@@ -79,22 +79,22 @@ pub(crate) async fn connect_to_read(
         place,
         address: address.clone(),
         connection,
-        is_stale: matches!(newest, Newest::Stale(_)),
+        is_stale: matches!(newest, TipStatus::Stale(_)),
     })
 }
 
 /// An orderer to read from.
-struct Found {
+struct ChosenOrderer {
     place: usize,
     connection: Connection,
-    newest: Newest,
+    newest: TipStatus,
     /// The orderers that could not be reached.
     skipped: Vec<String>,
 }
 
 /// What an orderer says of its newest block, the least useful first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Newest {
+enum TipStatus {
     /// It does not say. The request that follows will tell why.
     Refused,
     /// It does not order the channel.
@@ -102,7 +102,7 @@ enum Newest {
     Fresh,
 }
 
-async fn survey(targets: &[Target], signer: &EnvelopeSigner) -> Result<Found, Vec<ConnectError>> {
+async fn survey(targets: &[Target], signer: &EnvelopeSigner) -> Result<ChosenOrderer, Vec<ConnectError>> {
     let (mut best, mut errors, mut skipped) = (None, Vec::new(), Vec::new());
     for (place, target) in targets.iter().enumerate() {
         let connection = match target.connect().await {
@@ -118,14 +118,14 @@ async fn survey(targets: &[Target], signer: &EnvelopeSigner) -> Result<Found, Ve
         if best.as_ref().is_none_or(|(before, _)| rank > *before) {
             best = Some((rank, connection));
         }
-        if newest == Newest::Fresh {
+        if newest == TipStatus::Fresh {
             break;
         }
     }
     let Some(((newest, Reverse(place)), connection)) = best else {
         return Err(errors);
     };
-    Ok(Found {
+    Ok(ChosenOrderer {
         place,
         connection,
         newest,
@@ -133,14 +133,14 @@ async fn survey(targets: &[Target], signer: &EnvelopeSigner) -> Result<Found, Ve
     })
 }
 
-async fn newest(connection: &Connection, signer: &EnvelopeSigner) -> Newest {
+async fn newest(connection: &Connection, signer: &EnvelopeSigner) -> TipStatus {
     match newest_block(connection, signer, false).await {
-        Ok(_) => Newest::Fresh,
+        Ok(_) => TipStatus::Fresh,
         Err(Some(DeliverError::Refused { status: UNAVAILABLE })) => {
             let stale = newest_block(connection, signer, true).await;
-            stale.map_or(Newest::Refused, Newest::Stale)
+            stale.map_or(TipStatus::Refused, TipStatus::Stale)
         }
-        Err(_) => Newest::Refused,
+        Err(_) => TipStatus::Refused,
     }
 }
 
@@ -156,7 +156,7 @@ async fn newest_block(
         ..Seek::one(Position::Newest)
     };
     let mut stream = DeliverStream::new(connection, signer.clone(), seek, Resume::NEVER);
-    let Ok(answer) = timeout(NEWEST_TIME_MAX, stream.next()).await else {
+    let Ok(answer) = timeout(NEWEST_BLOCK_TIMEOUT, stream.next()).await else {
         return Err(None);
     };
     answer?.map(|block| block.number()).ok_or(None)

@@ -181,7 +181,7 @@ async fn other_source(channel: &Arc<Channel>, own: usize, next: BlockNumber) -> 
     }
 }
 
-enum Received {
+enum StreamEvent {
     Block(SealedBlock),
     /// Nothing: it is time to look at the other orderers.
     Silence,
@@ -211,9 +211,9 @@ impl Reader {
     async fn run(mut self, blocks: mpsc::Sender<Result<SealedBlock, Error>>) {
         loop {
             let next = match self.receive().await {
-                Ok(Received::Block(block)) => Ok(block),
-                Ok(Received::OtherSource) => continue,
-                Ok(Received::Silence) => {
+                Ok(StreamEvent::Block(block)) => Ok(block),
+                Ok(StreamEvent::OtherSource) => continue,
+                Ok(StreamEvent::Silence) => {
                     self.look_elsewhere().await;
                     match self.overdue() {
                         Some(error) => Err(error),
@@ -239,7 +239,7 @@ impl Reader {
         }
     }
 
-    async fn receive(&mut self) -> Result<Received, NodeError> {
+    async fn receive(&mut self) -> Result<StreamEvent, NodeError> {
         let mut wait_max = self.channel.options.silence;
         if self.stream.is_none() {
             self.open_stream().await?;
@@ -248,7 +248,7 @@ impl Reader {
             wait_max = wait_max.saturating_sub(self.looked.elapsed());
         }
         let Some(stream) = &mut self.stream else {
-            return Ok(Received::Silence);
+            return Ok(StreamEvent::Silence);
         };
         let answer = tokio::select! {
             biased;
@@ -256,7 +256,7 @@ impl Reader {
             node = other_source(&self.channel, self.rotation.node(), self.next) => {
                 self.leave();
                 self.rotation.switch_to(node, false);
-                return Ok(Received::OtherSource);
+                return Ok(StreamEvent::OtherSource);
             }
         };
         let ended = || NodeError::Temporary("the orderer ended delivery".to_owned());
@@ -267,7 +267,7 @@ impl Reader {
             .transpose()?;
         self.set_stale(self.rotation.best_effort());
         let Some(block) = block else {
-            return Ok(Received::Silence);
+            return Ok(StreamEvent::Silence);
         };
         let channel = self.channel.signer.channel();
         if self
@@ -287,7 +287,7 @@ impl Reader {
         self.place = None;
         self.next = block.number().next();
         self.rotation.succeeded(&self.channel);
-        Ok(Received::Block(block))
+        Ok(StreamEvent::Block(block))
     }
 
     async fn open_stream(&mut self) -> Result<(), NodeError> {

@@ -121,7 +121,7 @@ pub struct DeliverStream {
     service: DeliverService,
     seek: Seek,
     resume: Resume,
-    stream: Option<Open>,
+    stream: Option<OpenStream>,
     /// The next number, after the first block.
     next: Option<BlockNumber>,
     tries: u32,
@@ -129,7 +129,7 @@ pub struct DeliverStream {
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenStream {
     blocks: Streaming<Bytes>,
     /// Ends the request when dropped. Otherwise an abandoned call would stay open on both sides until its connection ends.
     _request: oneshot::Sender<()>,
@@ -251,7 +251,7 @@ impl DeliverStream {
     }
 
     /// Sends the request; after the first block it starts with the next number.
-    async fn request(&self) -> Result<Open, Status> {
+    async fn request(&self) -> Result<OpenStream, Status> {
         let seek = Seek {
             start: self.next.map_or(self.seek.start, Position::Number),
             ..self.seek
@@ -266,7 +266,7 @@ impl DeliverStream {
         let (request, given_up) = oneshot::channel::<()>();
         let end = stream::once(given_up).filter_map(|_| std::future::ready(None));
         let messages = stream::iter([envelope.bytes]).chain(end);
-        Ok(Open {
+        Ok(OpenStream {
             blocks: self
                 .connection
                 .stream(self.service.path(), Request::new(messages))

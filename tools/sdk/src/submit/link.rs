@@ -125,12 +125,12 @@ pub(super) struct Link {
 /// Unanswered envelopes, in the order of sending.
 #[derive(Debug, Default)]
 struct Queue {
-    unanswered: VecDeque<Unanswered>,
+    unanswered: VecDeque<PendingAnswer>,
     has_ended: bool,
 }
 
 #[derive(Debug)]
-struct Unanswered {
+struct PendingAnswer {
     sent: Instant,
     answer: oneshot::Sender<Answer>,
 }
@@ -180,7 +180,7 @@ impl Link {
             }
             is_sent.store(true, Ordering::Relaxed);
             let (sender, answer) = oneshot::channel();
-            queue.unanswered.push_back(Unanswered {
+            queue.unanswered.push_back(PendingAnswer {
                 sent: Instant::now(),
                 answer: sender,
             });

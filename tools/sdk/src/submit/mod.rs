@@ -27,7 +27,7 @@ use crate::channel::Channel;
 use crate::envelope::{Nonce, SignedEnvelope};
 use link::{Answer, Links};
 use process::Process;
-use watch::{Expected, Watch};
+use watch::{Watch, WatchGuard};
 
 /// Longest time until the other orderers have ordered or dropped what an orderer had forwarded before its process ended: an
 /// election and a block, with the usual settings.
@@ -264,7 +264,7 @@ impl Submissions {
 /// Looks for an envelope until blocks were followed for `settle` without interruption. None: it was not committed.
 async fn settled(
     watch: &Watch,
-    expected: &mut Expected<'_>,
+    expected: &mut WatchGuard<'_>,
     settle: Duration,
 ) -> Option<Result<Receipt, Error>> {
     let lost = Instant::now();

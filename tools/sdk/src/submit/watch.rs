@@ -16,10 +16,10 @@ use crate::channel::{Channel, StaleReads};
 use crate::envelope::SignedEnvelope;
 
 /// Who waits for which envelope. A block holds an envelope as the bytes that were sent.
-type Waiting = Arc<Mutex<HashMap<Bytes, oneshot::Sender<Found>>>>;
+type Waiting = Arc<Mutex<HashMap<Bytes, oneshot::Sender<TxLocation>>>>;
 
 #[derive(Clone, Copy, Debug)]
-struct Found {
+struct TxLocation {
     block: u64,
     index: usize,
 }
@@ -47,11 +47,11 @@ impl Watch {
     }
 
     /// Looks for an envelope in all blocks from now on.
-    pub(super) fn expect(&self, signed: &SignedEnvelope) -> Expected<'_> {
+    pub(super) fn expect(&self, signed: &SignedEnvelope) -> WatchGuard<'_> {
         let (sender, found) = oneshot::channel();
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.insert(signed.bytes.clone(), sender);
-        Expected {
+        WatchGuard {
             watch: self,
             envelope: signed.bytes.clone(),
             tx_id: signed.tx_id,
@@ -66,19 +66,19 @@ impl Watch {
 }
 
 /// An envelope that is looked for until this is dropped.
-pub(super) struct Expected<'a> {
+pub(super) struct WatchGuard<'a> {
     watch: &'a Watch,
     envelope: Bytes,
     tx_id: TxId,
-    found: oneshot::Receiver<Found>,
+    found: oneshot::Receiver<TxLocation>,
 }
 
-impl Expected<'_> {
+impl WatchGuard<'_> {
     /// Where it stands, once it is in a block.
     pub(super) async fn found(&mut self) -> Result<Receipt, Error> {
         let tx_id = self.tx_id;
         match (&mut self.found).await {
-            Ok(Found { block, index }) => Ok(Receipt { tx_id, block, index }),
+            Ok(TxLocation { block, index }) => Ok(Receipt { tx_id, block, index }),
             Err(_) => Err(Error::Unknown {
                 tx_id,
                 reason: "the runtime is shutting down".to_owned(),
@@ -87,7 +87,7 @@ impl Expected<'_> {
     }
 }
 
-impl Drop for Expected<'_> {
+impl Drop for WatchGuard<'_> {
     fn drop(&mut self) {
         let mut waiting = self.watch.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.remove(&self.envelope);
@@ -113,7 +113,7 @@ fn tell(block: &SealedBlock, waiting: &Waiting) {
     for (index, entry) in entries.unwrap_or_default().data.iter().enumerate() {
         if let Some(sender) = waiting.remove(entry) {
             let block = block.number().0;
-            let _ = sender.send(Found { block, index }); // whoever asked may have stopped waiting
+            let _ = sender.send(TxLocation { block, index }); // whoever asked may have stopped waiting
         }
     }
 }

@@ -7,9 +7,9 @@
 //!
 //! | key | record of this listener |
 //! |---|---|
-//! | `trail` | [`Trail`](super::reader::Trail): the cursor |
+//! | `trail` | the [`Cursor`](super::reader::Cursor) |
 //! | `blocks/{first}` | [`StoredEvents`]: what has happened in a group of blocks, written before anything of it is broadcast |
-//! | `released` | [`Released`]: redemptions that are done with |
+//! | `released` | [`ReleasedRanges`]: redemptions that are done with |
 //! | `again` | from which block on it was told last to read again |
 
 mod start;
@@ -28,7 +28,7 @@ use services::wire::resolution::{CreditAccount, Deposit as Source};
 use tokio::sync::watch;
 
 use super::blocks::{Blocks, ChainEvent, Deposit};
-use super::numbers::Numbers;
+use super::range_set::RangeSet;
 use super::reader::agreement::{is_current, majority, reached};
 use super::reader::health::{NEXT, ProvidersHealth, ReportedFaults};
 use super::reader::{Reader, Verdict};
@@ -36,7 +36,7 @@ use super::rpc::ProviderError;
 
 pub(crate) use start::Start;
 
-const TRAIL: &[u8] = b"trail";
+const CURSOR: &[u8] = b"trail";
 const RELEASED: &[u8] = b"released";
 /// Events that are reported at a time, to share writes.
 const TOGETHER_MAX: usize = 256;
@@ -62,9 +62,9 @@ pub(crate) struct Escrow {
 
 /// The known state of the contract.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct ContractState {
     /// Paid redemptions.
-    pub(crate) released: Numbers,
+    pub(crate) released: RangeSet,
     /// Whether all final blocks were read.
     pub(crate) is_current: bool,
 }
@@ -95,7 +95,7 @@ struct KeptDeposit {
 
 /// A half-open range.
 #[derive(Clone, PartialEq, Message)]
-struct Released {
+struct ReleasedRanges {
     #[prost(uint64, repeated, tag = "1")]
     bounds: Vec<u64>,
 }
@@ -109,7 +109,7 @@ pub(crate) struct Deposits<C> {
     health: ProvidersHealth,
     /// Events of removed blocks, or of a group that was not completed before a restart.
     doubtful: StoredEvents,
-    seen: watch::Sender<Seen>,
+    seen: watch::Sender<ContractState>,
     progress: Progress,
     first_block: u64,
     /// Whether deposits are delayed by providers.
@@ -175,20 +175,20 @@ impl<C: Chain> Deposits<C> {
         progress: Progress,
     ) -> Result<Self, EventError> {
         progress.note(false);
-        let trail = start.trail(&*store).await?;
+        let cursor = start.cursor(&*store).await?;
         let mut doubtful = StoredEvents::default();
-        for first in trail.taken_back.iter().chain([&trail.next]) {
+        for first in cursor.taken_back.iter().chain([&cursor.next]) {
             if let Some(kept) = read::<StoredEvents>(&*store, &blocks_key(*first)).await? {
                 doubtful.add(kept);
             }
         }
-        let mut reader = Reader::new(trail);
+        let mut reader = Reader::new(cursor);
         // Events that are not found again are retracted.
         reader.reach(doubtful.last);
-        let released: Released = read(&*store, RELEASED).await?.unwrap_or_default();
+        let released: ReleasedRanges = read(&*store, RELEASED).await?.unwrap_or_default();
         let ranges = released.bounds.chunks_exact(2).map(|range| (range[0], range[1]));
-        let seen = Seen {
-            released: Numbers::of(ranges),
+        let seen = ContractState {
+            released: RangeSet::of(ranges),
             is_current: false,
         };
         Ok(Self {
@@ -206,7 +206,7 @@ impl<C: Chain> Deposits<C> {
     }
 
     /// Subscribes to the state of the contract.
-    pub(crate) fn seen(&self) -> watch::Receiver<Seen> {
+    pub(crate) fn seen(&self) -> watch::Receiver<ContractState> {
         self.seen.subscribe()
     }
 
@@ -269,7 +269,7 @@ impl<C: Chain> Deposits<C> {
             return Ok(());
         };
         tracing::warn!("the chain was reorganised; its blocks are read again from {first} on");
-        if self.reader.trail().groups.is_empty() && first > self.first_block {
+        if self.reader.cursor().groups.is_empty() && first > self.first_block {
             tracing::error!(
                 "the reorganisation goes back behind block {first}, further than this agent can follow: compare the \
                  contract's balance with what is in circulation"
@@ -317,15 +317,15 @@ impl<C: Chain> Deposits<C> {
             released.insert(*number);
         }
         let bounds = released.ranges().flat_map(|(from, to)| [from, to]).collect();
-        let record = Released { bounds }.encode_to_vec();
+        let record = ReleasedRanges { bounds }.encode_to_vec();
         self.store.set(RELEASED, &record).await?;
         self.seen.send_modify(|seen| seen.released = released);
         Ok(())
     }
 
     async fn keep_trail(&self) -> Result<(), EventError> {
-        let record = self.reader.trail().encode_to_vec();
-        self.store.set(TRAIL, &record).await
+        let record = self.reader.cursor().encode_to_vec();
+        self.store.set(CURSOR, &record).await
     }
 
     /// What the voters have to write in the same way.

@@ -3,8 +3,8 @@
 use prost::Message as _;
 use services::listeners::{EventError, EventStore};
 
-use super::{TRAIL, blocks_key, read};
-use crate::ethereum::reader::Trail;
+use super::{CURSOR, blocks_key, read};
+use crate::ethereum::reader::Cursor;
 
 /// The value of `again_from` that was obeyed last.
 const AGAIN: &[u8] = b"again";
@@ -20,39 +20,39 @@ pub(crate) struct Start {
 
 impl Start {
     /// The cursor from the store, moved if the settings say so.
-    pub(super) async fn trail(&self, store: &dyn EventStore) -> Result<Trail, EventError> {
-        let mut trail: Trail = read(store, TRAIL).await?.unwrap_or_default();
-        if trail.next < self.first_block {
-            trail = move_to(self.first_block, trail, store).await?;
+    pub(super) async fn cursor(&self, store: &dyn EventStore) -> Result<Cursor, EventError> {
+        let mut cursor: Cursor = read(store, CURSOR).await?.unwrap_or_default();
+        if cursor.next < self.first_block {
+            cursor = move_to(self.first_block, cursor, store).await?;
         }
         let Some(from) = self.again_from else {
-            return Ok(trail);
+            return Ok(cursor);
         };
         let obeyed = store.get(AGAIN).await?;
         if obeyed.as_deref() == Some(&from.to_be_bytes()) {
-            return Ok(trail);
+            return Ok(cursor);
         }
-        if from < trail.next {
+        if from < cursor.next {
             tracing::info!(
                 "the blocks from {from} on are read again; what was credited stays so, and counts once"
             );
-            trail = move_to(from, trail, store).await?;
+            cursor = move_to(from, cursor, store).await?;
         }
         store.set(AGAIN, &from.to_be_bytes()).await?;
-        Ok(trail)
+        Ok(cursor)
     }
 }
 
 /// Events of the blocks that are left behind stay: they count once, and are not looked for among others.
-async fn move_to(next: u64, old: Trail, store: &dyn EventStore) -> Result<Trail, EventError> {
-    let trail = Trail {
+async fn move_to(next: u64, old: Cursor, store: &dyn EventStore) -> Result<Cursor, EventError> {
+    let cursor = Cursor {
         next,
-        ..Trail::default()
+        ..Cursor::default()
     };
-    store.set(TRAIL, &trail.encode_to_vec()).await?;
+    store.set(CURSOR, &cursor.encode_to_vec()).await?;
     let groups = old.groups.iter().map(|group| group.first);
     for first in groups.chain(old.taken_back).chain([old.next]) {
         store.delete(&blocks_key(first)).await?;
     }
-    Ok(trail)
+    Ok(cursor)
 }

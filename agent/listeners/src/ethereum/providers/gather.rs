@@ -3,7 +3,7 @@
 //! ```text
 //! question ─────────── settled ──────────────────────── end: who is missing does not count
 //!     │                   └─ as long again, at least GRACE; no time for those who were late before
-//!     └─ not settled: everybody is waited for, up to QUESTION_TIME_MAX
+//!     └─ not settled: everybody is waited for, up to QUERY_TIMEOUT
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ use crate::ethereum::rpc::ProviderError;
 /// How long to wait for the remaining answers after the result is settled, to detect providers that differ.
 const GRACE: Duration = Duration::from_secs(5);
 /// Time limit of a query with all its calls. After that it is split.
-const QUESTION_TIME_MAX: Duration = Duration::from_mins(5);
+const QUERY_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Providers without an answer, by index, with the reason.
 pub(super) type Late = BTreeMap<usize, ProviderError>;
@@ -50,7 +50,7 @@ pub(super) async fn gather<T, F: Future<Output = Result<T, ProviderError>>>(
     let asked = questions.into_iter().enumerate();
     let asked = asked.map(|(place, question)| async move { (place, question.await) });
     let mut asked: FuturesUnordered<_> = asked.collect();
-    let mut end = begin + QUESTION_TIME_MAX;
+    let mut end = begin + QUERY_TIMEOUT;
     while let Ok(Some((place, answer))) = timeout_at(end, asked.next()).await {
         answers[place] = answer;
         missing.remove(&place);
@@ -138,7 +138,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn no_question_takes_for_ever_and_one_alone_does_not_decide() {
         let (answers, time) = ask(&[(1, 7), (9999, 7), (9999, 7)], &Late::new()).await;
-        assert!(seconds(QUESTION_TIME_MAX.as_secs()).contains(&time), "{time:?}");
+        assert!(seconds(QUERY_TIMEOUT.as_secs()).contains(&time), "{time:?}");
         assert_eq!((majority(&answers), late(&answers).len()), (None, 2));
     }
 }

@@ -24,7 +24,7 @@ use super::rpc::{Provider, ProviderError};
 use gather::{Late, gather, late};
 
 /// How long a late provider is not waited for.
-const LATE_TIME: Duration = Duration::from_mins(5);
+const SLOW_PROVIDER_PENALTY: Duration = Duration::from_mins(5);
 
 /// What the channel counts in, in wei: `UNIT` of the contract.
 const UNIT: u64 = 1_000_000_000;
@@ -94,7 +94,7 @@ impl Providers {
     /// Providers that were late recently.
     fn lately(&self) -> Late {
         let mut late = self.late.lock();
-        if late.0.elapsed() >= LATE_TIME {
+        if late.0.elapsed() >= SLOW_PROVIDER_PENALTY {
             *late = (Instant::now(), Late::new());
         }
         late.1.clone()

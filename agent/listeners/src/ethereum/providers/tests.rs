@@ -273,7 +273,7 @@ async fn a_provider_that_was_late_once_gets_time_again_while_many_blocks_are_rea
     let silent = ProviderError::Silent("off".to_owned());
     providers.late.lock().1.insert(0, silent);
     assert_eq!(providers.lately().len(), 1);
-    advance(LATE_TIME).await;
+    advance(SLOW_PROVIDER_PENALTY).await;
     assert!(providers.lately().is_empty());
 }
 

@@ -9,16 +9,16 @@
 //! ```
 
 pub(crate) mod agreement;
+mod cursor;
 pub(crate) mod health;
 #[cfg(test)]
 mod tests;
-mod trail;
 
 use super::blocks::Blocks;
 use super::rpc::ProviderError;
 use agreement::majority;
 
-pub(crate) use trail::Trail;
+pub(crate) use cursor::Cursor;
 
 /// Initial and largest number of blocks in a query.
 const SPAN_FIRST: u64 = 1000;
@@ -29,7 +29,7 @@ const EVENTS_MAX: usize = 5000;
 /// Reads the chain from a cursor on.
 #[derive(Debug)]
 pub(crate) struct Reader {
-    trail: Trail,
+    cursor: Cursor,
     /// Number of blocks in the next query.
     span: u64,
 }
@@ -47,26 +47,26 @@ pub(crate) enum Verdict {
 }
 
 impl Reader {
-    pub(crate) fn new(trail: Trail) -> Self {
+    pub(crate) fn new(cursor: Cursor) -> Self {
         Self {
-            trail,
+            cursor,
             span: SPAN_FIRST,
         }
     }
 
     /// Extends the next query up to this block, within the limit.
     pub(crate) fn reach(&mut self, last: u64) {
-        let span = last.saturating_add(1).saturating_sub(self.trail.next);
+        let span = last.saturating_add(1).saturating_sub(self.cursor.next);
         self.span = span.clamp(SPAN_FIRST, SPAN_MAX);
     }
 
-    pub(crate) fn trail(&self) -> &Trail {
-        &self.trail
+    pub(crate) fn cursor(&self) -> &Cursor {
+        &self.cursor
     }
 
     /// The first and the last block of the next query, if there are new ones up to `reached`.
     pub(crate) fn next(&self, reached: u64) -> Option<(u64, u64)> {
-        let first = self.trail.next;
+        let first = self.cursor.next;
         (first <= reached).then(|| (first, reached.min(first + self.span - 1)))
     }
 
@@ -98,7 +98,7 @@ impl Reader {
         };
         // Grows slowly, since a query that is too large costs its whole timeout.
         self.span = (self.span + self.span / 32 + 1).min(SPAN_MAX);
-        if self.trail.is_followed_by(&blocks.before) {
+        if self.cursor.is_followed_by(&blocks.before) {
             Verdict::Read(blocks.clone())
         } else {
             Verdict::TakeBack
@@ -107,11 +107,11 @@ impl Reader {
 
     /// Advances after these blocks. Returns the first blocks of groups that are no longer needed.
     pub(crate) fn add(&mut self, blocks: &Blocks) -> Vec<u64> {
-        self.trail.add(blocks)
+        self.cursor.add(blocks)
     }
 
     /// Goes back by one group, and returns its first block.
     pub(crate) fn take_back(&mut self) -> Option<u64> {
-        self.trail.take_back()
+        self.cursor.take_back()
     }
 }

@@ -4,9 +4,9 @@ use super::*;
 use crate::ethereum::blocks::ChainEvent;
 
 fn reader(next: u64) -> Reader {
-    Reader::new(Trail {
+    Reader::new(Cursor {
         next,
-        ..Trail::default()
+        ..Cursor::default()
     })
 }
 

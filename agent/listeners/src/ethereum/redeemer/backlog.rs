@@ -12,19 +12,19 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::ethereum::numbers::Numbers;
+use crate::ethereum::range_set::RangeSet;
 
 /// Those that are known by amount. If there are more, the smallest are looked for again later.
 const KNOWN_MAX: usize = 10_000;
 /// How often all are taken again. The contract may have forgotten a payment with its block, and the channel a signature.
-const AGAIN: Duration = Duration::from_hours(1);
+const RESCAN_INTERVAL: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// The first one that was not taken.
     next: u64,
     /// Those that were paid when it was asked last.
-    released: Numbers,
+    released: RangeSet,
     /// Amount and number; of equal amounts the oldest one is last.
     known: BTreeSet<(u64, Reverse<u64>)>,
     has_dropped: bool,
@@ -34,7 +34,7 @@ pub(super) struct Backlog {
 
 impl Backlog {
     /// The next redemptions to be signed, of those below `end`.
-    pub(super) fn take(&mut self, released: &Numbers, end: u64, max: usize) -> Vec<u64> {
+    pub(super) fn take(&mut self, released: &RangeSet, end: u64, max: usize) -> Vec<u64> {
         if self.released != *released {
             self.known.retain(|(_, Reverse(number))| !released.has(*number));
             // A reorganisation has undone its payment.
@@ -53,8 +53,8 @@ impl Backlog {
 
     /// Has all taken again from time to time.
     pub(super) fn look_again(&mut self, now: Instant) {
-        if *self.again_at.get_or_insert(now + AGAIN) <= now {
-            self.again_at = Some(now + AGAIN);
+        if *self.again_at.get_or_insert(now + RESCAN_INTERVAL) <= now {
+            self.again_at = Some(now + RESCAN_INTERVAL);
             self.restart();
         }
     }
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     /// Takes all, where each has the amount that `amount` says.
-    fn fill(backlog: &mut Backlog, released: &Numbers, end: u64, amount: fn(u64) -> u64) -> Vec<u64> {
+    fn fill(backlog: &mut Backlog, released: &RangeSet, end: u64, amount: fn(u64) -> u64) -> Vec<u64> {
         let mut taken = Vec::new();
         loop {
             let some = backlog.take(released, end, 256);
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn a_redemption_behind_many_small_ones_is_signed_and_paid_first() {
-        let (mut backlog, released) = (Backlog::default(), Numbers::default());
+        let (mut backlog, released) = (Backlog::default(), RangeSet::default());
         let amount = |number| if number == 50_000 { 9 } else { 1 };
         let taken = fill(&mut backlog, &released, 50_001, amount);
         assert_eq!(taken, (0..=50_000).collect::<Vec<_>>());
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn small_ones_that_were_dropped_come_once_others_are_paid() {
-        let (mut backlog, mut released) = (Backlog::default(), Numbers::default());
+        let (mut backlog, mut released) = (Backlog::default(), RangeSet::default());
         let (mut paid, end) = (0, 25_000);
         while paid < end {
             fill(&mut backlog, &released, end, |number| number % 7 + 1);
@@ -135,13 +135,13 @@ mod tests {
     /// Its payment was in a block that the chain has dropped before it was final.
     #[test]
     fn a_redemption_that_was_only_said_to_be_paid_comes_again() {
-        let (mut backlog, released, now) = (Backlog::default(), Numbers::default(), Instant::now());
+        let (mut backlog, released, now) = (Backlog::default(), RangeSet::default(), Instant::now());
         backlog.look_again(now);
         fill(&mut backlog, &released, 3, |_| 1);
         backlog.remove(1);
-        backlog.look_again(now + AGAIN / 2);
+        backlog.look_again(now + RESCAN_INTERVAL / 2);
         assert!(backlog.take(&released, 3, 256).is_empty());
-        backlog.look_again(now + AGAIN);
+        backlog.look_again(now + RESCAN_INTERVAL);
         fill(&mut backlog, &released, 3, |_| 1);
         assert_eq!(backlog.largest(0, 9), [0, 1, 2]);
     }
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn a_payment_that_a_reorganisation_has_undone_is_signed_again() {
         let mut backlog = Backlog::default();
-        let mut released = Numbers::of([(0, 5)]);
+        let mut released = RangeSet::of([(0, 5)]);
         assert_eq!(backlog.take(&released, 7, 256), [5, 6]);
         released.remove(3);
         assert_eq!(backlog.take(&released, 7, 256), [3, 5, 6]);

@@ -13,7 +13,7 @@ pub(super) struct Fees {
 
 /// Transactions that were sent and may be pending. Kept on disk, since those that replace them must pay more.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct Sent {
+pub(super) struct PendingTransactions {
     #[prost(bytes = "vec", tag = "1")]
     pub(super) sender: Vec<u8>,
     /// The sender's nonce after those that pay this.
@@ -69,7 +69,7 @@ impl Fees {
     }
 }
 
-impl Sent {
+impl PendingTransactions {
     pub(super) fn fees(&self) -> Fees {
         Fees {
             tip: self.tip,
@@ -122,7 +122,7 @@ mod tests {
     /// It lies on the disk of agents.
     #[test]
     fn its_bytes_stay_as_they_are() {
-        let sent = Sent {
+        let sent = PendingTransactions {
             sender: vec![1],
             next: 2,
             tip: 3,

@@ -10,7 +10,7 @@
 //! | [`lists`] | signatures for lists of voters, also of organisations that vote no more |
 //! | `backlog` | which ones are signed next, and paid first |
 //! | `complete` | whether the contract would accept a set of signatures |
-//! | `turns` | who takes it there |
+//! | `schedule` | who takes it there |
 //! | `payer`, `fees`, `transaction` | how |
 
 mod backlog;
@@ -18,8 +18,8 @@ mod complete;
 mod fees;
 pub(crate) mod lists;
 mod payer;
+mod schedule;
 mod transaction;
-mod turns;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,15 +39,15 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
 use super::contract::abi;
-use super::deposits::{Escrow, Seen};
+use super::deposits::{ContractState, Escrow};
 use super::key::Key;
-use super::numbers::Numbers;
 use super::providers::Providers;
+use super::range_set::RangeSet;
 use super::rpc::ProviderError;
 use backlog::Backlog;
 use complete::complete;
 use payer::{Outcome, PayError, TOGETHER_MAX};
-use turns::{Job, Turns};
+use schedule::{Job, Schedule};
 
 pub(crate) use payer::Payer;
 
@@ -59,7 +59,7 @@ const SUBMITTED_MAX: usize = 64;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An unpaid redemption.
-struct Open {
+struct UnpaidRedemption {
     number: u64,
     to: Address,
     amount: u64,
@@ -83,7 +83,7 @@ pub(crate) struct Redeemer {
     providers: Arc<Providers>,
     keys: Vec<Key>,
     payer: Option<Payer>,
-    turns: Turns,
+    schedule: Schedule,
     interval: Duration,
     backlog: Backlog,
     /// How many of the largest redemptions are passed over, since none of them can be paid now.
@@ -108,7 +108,7 @@ impl Redeemer {
             providers,
             keys,
             payer,
-            turns: Turns::new(turn),
+            schedule: Schedule::new(turn),
             interval,
             backlog: Backlog::default(),
             skipped: 0,
@@ -118,7 +118,7 @@ impl Redeemer {
     }
 
     /// Runs while the replica does.
-    pub(crate) async fn run(mut self, mut seen: watch::Receiver<Seen>) -> Result<(), ListenError> {
+    pub(crate) async fn run(mut self, mut seen: watch::Receiver<ContractState>) -> Result<(), ListenError> {
         let mut position = self.service.replica.position();
         let mut next_payment = Instant::now();
         loop {
@@ -155,13 +155,13 @@ impl Redeemer {
     }
 
     /// Redemptions with their signatures.
-    fn read(&self, numbers: Vec<u64>) -> Result<Vec<Open>, StoreError> {
+    fn read(&self, numbers: Vec<u64>) -> Result<Vec<UnpaidRedemption>, StoreError> {
         let Escrow { asset, contract } = &self.escrow;
         self.service.replica.read(|state| {
             let open = numbers.into_iter().filter_map(|number| {
                 let redeemed = asset::redeemed(state, asset, number)?;
                 let to = release::address(&redeemed.to)?;
-                Some(Open {
+                Some(UnpaidRedemption {
                     number,
                     to,
                     amount: redeemed.amount,
@@ -183,7 +183,7 @@ impl Redeemer {
     }
 
     /// Signs the next redemptions. Returns whether there are more.
-    async fn sign(&mut self, released: &Numbers) -> Result<bool, ListenError> {
+    async fn sign(&mut self, released: &RangeSet) -> Result<bool, ListenError> {
         let own = self.own_key().map_err(failed)?;
         let address = own.as_ref().map(|key| key.address().0.0);
         if address != self.signed_by {
@@ -207,8 +207,9 @@ impl Redeemer {
             return Ok(has_more);
         };
         let (organisation, address) = (&self.service.organisation, own.address().0.0);
-        let is_missing =
-            |open: &&Open| !release::has_signed(&open.signatures, &open.digest, organisation, &address);
+        let is_missing = |open: &&UnpaidRedemption| {
+            !release::has_signed(&open.signatures, &open.digest, organisation, &address)
+        };
         let missing: Vec<_> = open.iter().filter(is_missing).collect();
         for some in missing.chunks(SUBMITTED_MAX) {
             try_join_all(some.iter().map(|open| self.submit(open, &own))).await?;
@@ -217,7 +218,7 @@ impl Redeemer {
     }
 
     /// Submits a signature. Returns when it is in a block.
-    async fn submit(&self, open: &Open, own: &Key) -> Result<(), ListenError> {
+    async fn submit(&self, open: &UnpaidRedemption, own: &Key) -> Result<(), ListenError> {
         let Some(signed) = own.sign(&open.digest.into()) else {
             return Ok(());
         };
@@ -257,7 +258,7 @@ impl Redeemer {
     }
 
     /// Sends complete calls to the contract if it is this agent's turn.
-    async fn pay(&mut self, released: &Numbers) -> Result<(), PayError> {
+    async fn pay(&mut self, released: &RangeSet) -> Result<(), PayError> {
         let Some(payer) = &mut self.payer else {
             return Ok(());
         };
@@ -289,7 +290,7 @@ impl Redeemer {
     }
 
     /// Complete calls whose turn has come. They are marked as tried.
-    fn due(&mut self, released: &Numbers, contract: &Contract) -> Result<Vec<Call>, StoreError> {
+    fn due(&mut self, released: &RangeSet, contract: &Contract) -> Result<Vec<Call>, StoreError> {
         // A new list changes which signatures are valid, so it is sent alone.
         let calls: Vec<Call> = if let Some(call) = self.new_voters(contract) {
             vec![call]
@@ -298,7 +299,7 @@ impl Redeemer {
             let open = self.read(largest)?.into_iter();
             open.filter_map(|open| release_call(&open, contract)).collect()
         };
-        self.turns.keep(|job| match job {
+        self.schedule.keep(|job| match job {
             Job::Release(number) => !released.has(number),
             Job::Voters(number) => number > contract.number,
         });
@@ -310,8 +311,8 @@ impl Redeemer {
         let (count, now) = (contract.voters.len(), Instant::now());
         let mut due = Vec::new();
         for (job, data) in calls {
-            if due.len() < TOGETHER_MAX && self.turns.has_come(job, place, count, now) {
-                self.turns.tried(job, now);
+            if due.len() < TOGETHER_MAX && self.schedule.has_come(job, place, count, now) {
+                self.schedule.tried(job, now);
                 due.push((job, data));
             }
         }
@@ -361,7 +362,7 @@ fn failed(error: StoreError) -> ListenError {
 }
 
 /// None if there are not enough signatures by the contract's list of voters.
-fn release_call(open: &Open, contract: &Contract) -> Option<Call> {
+fn release_call(open: &UnpaidRedemption, contract: &Contract) -> Option<Call> {
     let signatures = complete(&open.digest, &open.signatures, &contract.voters)?;
     let call = abi::releaseCall {
         number: U256::from(open.number),

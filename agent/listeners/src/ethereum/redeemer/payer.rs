@@ -13,7 +13,7 @@ use services::listeners::{EventError, EventStore};
 use services::store::StoreError;
 use tokio::time::Instant;
 
-use super::fees::{Fees, Sent};
+use super::fees::{Fees, PendingTransactions};
 use super::transaction::Transaction;
 use crate::ethereum::key::Key;
 use crate::ethereum::providers::Providers;
@@ -23,7 +23,7 @@ use crate::ethereum::rpc::ProviderError;
 pub(super) const TOGETHER_MAX: usize = 32;
 /// Most gas that Ethereum allows a transaction (EIP-7825).
 const GAS_MAX: u64 = 1 << 24;
-/// Key of [`Sent`] among the values of the listener.
+/// Key of [`PendingTransactions`] among the values of the listener.
 const SENT: &[u8] = b"payer";
 /// What nodes say of a transaction that they have.
 const KNOWN: [&str; 3] = ["already known", "already imported", "known transaction"];
@@ -41,7 +41,7 @@ pub(crate) struct Payer {
     wait_max: Duration,
     /// In wei per gas.
     fee_max: u64,
-    sent: Option<Sent>,
+    sent: Option<PendingTransactions>,
     /// When pending transactions may be replaced.
     replaces_from: Instant,
     /// Which provider is asked first.
@@ -81,7 +81,7 @@ impl Payer {
     ) -> Result<Self, EventError> {
         let wait_max = TURNS_IN_BLOCK * turn;
         let record = store.get(SENT).await?;
-        let sent = record.and_then(|record| Sent::decode(&record[..]).ok());
+        let sent = record.and_then(|record| PendingTransactions::decode(&record[..]).ok());
         Ok(Self {
             sent: sent.filter(|sent| sent.sender == key.address().as_slice()),
             replaces_from: Instant::now() + wait_max,
@@ -133,7 +133,7 @@ impl Payer {
                 continue;
             };
             nonce += 1;
-            let sent = Sent {
+            let sent = PendingTransactions {
                 sender: self.key.address().to_vec(),
                 next: nonce,
                 tip: fees.tip,
@@ -146,7 +146,12 @@ impl Payer {
         Ok(outcomes)
     }
 
-    async fn submit(&mut self, providers: &Providers, signed: Vec<u8>, sent: Sent) -> Result<(), PayError> {
+    async fn submit(
+        &mut self,
+        providers: &Providers,
+        signed: Vec<u8>,
+        sent: PendingTransactions,
+    ) -> Result<(), PayError> {
         let (before, fees) = (self.sent.clone(), sent.fees());
         // Written first, so that no fee is forgotten.
         self.keep(Some(sent)).await?;
@@ -171,9 +176,12 @@ impl Payer {
         }
     }
 
-    async fn keep(&mut self, sent: Option<Sent>) -> Result<(), EventError> {
+    async fn keep(&mut self, sent: Option<PendingTransactions>) -> Result<(), EventError> {
         if self.sent != sent {
-            let record = sent.as_ref().map(Sent::encode_to_vec).unwrap_or_default();
+            let record = sent
+                .as_ref()
+                .map(PendingTransactions::encode_to_vec)
+                .unwrap_or_default();
             self.store.set(SENT, &record).await?;
             self.sent = sent;
         }
@@ -190,7 +198,7 @@ impl Payer {
     async fn fees(
         &self,
         providers: &Providers,
-        sent: Option<&Sent>,
+        sent: Option<&PendingTransactions>,
         first: u64,
     ) -> Result<Fees, ProviderError> {
         let price = providers.agreed_number("eth_gasPrice", json!([])).await?;

@@ -33,7 +33,7 @@ const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// Timeout of a call, including a new connection.
 const CALL_TIME_MAX: Duration = Duration::from_secs(20);
 /// Shortest pause after a rate limit.
-const REST_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// Longest quoted error text of a provider.
 const WORDS_MAX: usize = 160;
 /// Statuses with which providers refuse a request that is too large for them.
@@ -244,7 +244,7 @@ fn rest_after(error: &TransportError) -> Option<Duration> {
         _ => false,
     };
     let wanted = RateLimitRetryPolicy::default().backoff_hint(error);
-    is_asked_too_often.then(|| wanted.unwrap_or_default().max(REST_MIN))
+    is_asked_too_often.then(|| wanted.unwrap_or_default().max(BACKOFF_MIN))
 }
 
 /// Whether the text of an error is about too many requests, and not about one that is too large.

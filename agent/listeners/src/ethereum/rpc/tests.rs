@@ -63,7 +63,7 @@ async fn an_answer_is_read_and_errors_are_told_apart() {
     assert_eq!(ask(200, refusal).await, refused);
     assert_eq!(ask(400, refusal).await, refused);
     let status = |status| format!("HTTP status {status}");
-    assert_eq!(ask(429, refusal).await, Err(ProviderError::Busy(REST_MIN)));
+    assert_eq!(ask(429, refusal).await, Err(ProviderError::Busy(BACKOFF_MIN)));
     // The same code as that of the refusal above.
     for message in [
         "request rate exceeded",
@@ -71,7 +71,7 @@ async fn an_answer_is_read_and_errors_are_told_apart() {
         "Too Many Requests",
     ] {
         let limit = json!({"jsonrpc": "2.0", "id": 0, "error": {"code": -32005, "message": message}});
-        let busy = Err(ProviderError::Busy(REST_MIN));
+        let busy = Err(ProviderError::Busy(BACKOFF_MIN));
         assert_eq!(ask(200, &limit.to_string()).await, busy, "{message}");
     }
     let pruned = r#"{"jsonrpc":"2.0","id":0,"error":{"code":4444,"message":"pruned history unavailable"}}"#;

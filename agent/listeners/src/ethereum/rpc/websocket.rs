@@ -12,7 +12,7 @@ use super::ANSWER_BYTES_MAX;
 
 /// Longest time for opening it again. Whoever has asked may be gone by then, so nobody else gives that up: a provider that takes
 /// connections and stays silent would keep one of them each time.
-const AGAIN_TIME_MAX: Duration = Duration::from_secs(5);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The URL to connect to.
 pub(super) struct Websocket(WsConnect);
@@ -37,7 +37,7 @@ impl PubSubConnect for Websocket {
     }
 
     async fn try_reconnect(&self) -> TransportResult<ConnectionHandle> {
-        let opened = timeout(AGAIN_TIME_MAX, self.0.connect()).await;
+        let opened = timeout(RECONNECT_TIMEOUT, self.0.connect()).await;
         opened.unwrap_or_else(|_| Err(TransportErrorKind::backend_gone()))
     }
 }

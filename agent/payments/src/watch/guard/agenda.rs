@@ -12,11 +12,11 @@ pub(super) struct Agenda {
     /// Payment channels by the last beat that they need.
     clocks: BTreeSet<(u64, FamilyId)>,
     /// Their entries in both sets.
-    entries: BTreeMap<FamilyId, Due>,
+    entries: BTreeMap<FamilyId, DueBeats>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Due {
+struct DueBeats {
     look: Option<u64>,
     clock: Option<u64>,
 }
@@ -25,7 +25,7 @@ impl Agenda {
     pub(super) fn look_now(&mut self, family: FamilyId) {
         let clock = self.entries.get(&family).and_then(|entry| entry.clock);
         let look = Some(0);
-        self.set(family, Due { look, clock });
+        self.set(family, DueBeats { look, clock });
     }
 
     /// Those to check by beat `now`. They stay until [`note`](Self::note) is called.
@@ -36,7 +36,7 @@ impl Agenda {
 
     /// Schedules the next check after this one.
     pub(super) fn note(&mut self, family: FamilyId, duties: &Duties) {
-        let entry = Due {
+        let entry = DueBeats {
             look: duties.look_at,
             clock: duties.clock_until,
         };
@@ -48,7 +48,7 @@ impl Agenda {
         self.clocks.last().map(|(beat, _)| *beat)
     }
 
-    fn set(&mut self, family: FamilyId, entry: Due) {
+    fn set(&mut self, family: FamilyId, entry: DueBeats) {
         let old = self.entries.remove(&family).unwrap_or_default();
         for (beats, old, new) in [
             (&mut self.looks, old.look, entry.look),

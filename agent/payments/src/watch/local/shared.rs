@@ -9,7 +9,7 @@ use prost::Message as _;
 
 use super::family::Family;
 use super::follow::follow;
-use super::slots::{Entry, FamilyId, Running, Slots};
+use super::slots::{Entry, FamilyId, Slots, TaskTokens};
 use crate::watch::{AdjudicatorEvent, Ct, EventSubscriber, PaymentChannelId, Registerer, WatchError};
 use crate::wire::guard::Watched;
 use state::account::ChannelTag;
@@ -111,9 +111,9 @@ impl Shared {
     }
 
     /// Tokens that stop the tasks of a payment channel or sub-channel.
-    pub(super) fn running(&self) -> Running {
+    pub(super) fn running(&self) -> TaskTokens {
         let stopped = self.over.child_token();
-        Running {
+        TaskTokens {
             ends: stopped.child_token(),
             stopped,
         }
@@ -124,7 +124,7 @@ impl Shared {
         self: &Arc<Self>,
         at: &FamilyId,
         id: &PaymentChannelId,
-        running: &Running,
+        running: &TaskTokens,
         events: Option<BoxStream<'static, AdjudicatorEvent>>,
     ) {
         // Boxed, since the future would reserve its space three times.

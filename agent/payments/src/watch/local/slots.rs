@@ -25,12 +25,12 @@ pub(super) type SharedFamily = Arc<Mutex<Family>>;
 pub(super) struct Entry {
     pub(super) family: SharedFamily,
     /// Of the payment channel and each watched sub-channel.
-    pub(super) running: BTreeMap<PaymentChannelId, Running>,
+    pub(super) running: BTreeMap<PaymentChannelId, TaskTokens>,
 }
 
 /// Tokens of a payment channel's or sub-channel's tasks.
 #[derive(Clone)]
-pub(super) struct Running {
+pub(super) struct TaskTokens {
     /// Cancelled when watching stops.
     pub(super) stopped: Ct,
     /// Cancelled also when its client gets new handles.
@@ -42,13 +42,13 @@ type Slot = Arc<tokio::sync::Mutex<Option<Entry>>>;
 
 #[derive(Default)]
 pub(super) struct Slots {
-    open: Mutex<Open>,
-    /// Signals that `Open::changed` is not empty.
+    open: Mutex<SlotTable>,
+    /// Signals that `SlotTable::changed` is not empty.
     news: Notify,
 }
 
 #[derive(Default)]
-struct Open {
+struct SlotTable {
     slots: BTreeMap<FamilyId, Slot>,
     /// Of the slots that are not empty.
     families: BTreeMap<FamilyId, SharedFamily>,

@@ -51,11 +51,11 @@ pub struct LoggedTree {
     log: Log,
     path: PathBuf,
     root: Option<Root>,
-    built: Option<Built>,
+    built: Option<BuiltTree>,
 }
 
 /// The leaves in the order of their paths.
-struct Built {
+struct BuiltTree {
     tree: SumTree,
     /// Positions of the leaves in the log.
     places: Vec<u64>,
@@ -111,7 +111,7 @@ impl LoggedTree {
         }
         self.sync()?;
         let leaves = self.logged_leaves()?;
-        let built = Built::new(&leaves)?;
+        let built = BuiltTree::new(&leaves)?;
         self.keep_leaves(&leaves)?;
         let root = built.tree.root();
         (self.root, self.built) = (Some(root), Some(built));
@@ -148,15 +148,15 @@ impl LoggedTree {
         Ok(())
     }
 
-    fn build_again(&self, root: &Root) -> Result<Built, TreeError> {
+    fn build_again(&self, root: &Root) -> Result<BuiltTree, TreeError> {
         let mut leaves = self.kept_leaves()?;
-        let built = Built::new(&leaves)?;
+        let built = BuiltTree::new(&leaves)?;
         if built.tree.root() == *root {
             return Ok(built);
         }
         // Combines both files, which are rarely damaged at the same leaves.
         leaves.extend(self.logged_leaves()?);
-        let built = Built::new(&leaves)?;
+        let built = BuiltTree::new(&leaves)?;
         if built.tree.root() == *root {
             return Ok(built);
         }
@@ -202,7 +202,7 @@ impl LoggedTree {
     }
 
     /// A leaf with its value.
-    fn leaf(&self, built: &Built, number: u64) -> Result<(Vec<u8>, u64, Vec<u8>), TreeError> {
+    fn leaf(&self, built: &BuiltTree, number: u64) -> Result<(Vec<u8>, u64, Vec<u8>), TreeError> {
         let place = usize::try_from(number)
             .ok()
             .and_then(|number| built.places.get(number));
@@ -216,7 +216,7 @@ impl LoggedTree {
     }
 }
 
-impl Built {
+impl BuiltTree {
     fn new(leaves: &[(Leaf, u64)]) -> Result<Self, TreeError> {
         let tree = SumTree::build(leaves.iter().map(|(leaf, _)| *leaf).collect())?;
         let mut places = vec![0; usize::try_from(tree.root().count()).unwrap_or_default()];

@@ -19,7 +19,7 @@ struct Subtree {
 
 /// A leaf, and what is said to lie between it and the real ones before and after it.
 #[derive(Clone, Copy)]
-struct Placed {
+struct PlacedLeaf {
     leaf: Leaf,
     before: Root,
     after: Root,
@@ -37,7 +37,7 @@ impl Tree {
         let mut placed = Vec::new();
         let mut next = 0;
         for ((leaf, _), number) in leaves.iter().zip(numbers) {
-            placed.push(Placed {
+            placed.push(PlacedLeaf {
                 leaf: *leaf,
                 before: made_up(number - next, price),
                 after: EMPTY,
@@ -82,13 +82,13 @@ fn bit(path: &[u8; 32], depth: usize) -> bool {
     path[depth / 8] & (0x80 >> (depth % 8)) != 0
 }
 
-fn build(leaves: &[Placed], depth: usize) -> Subtree {
+fn build(leaves: &[PlacedLeaf], depth: usize) -> Subtree {
     if let [leaf] = leaves {
         return alone(*leaf, depth);
     }
     let middle = leaves.partition_point(|placed| !bit(&placed.leaf.path, depth));
     let (left, right) = leaves.split_at(middle);
-    let side = |leaves: &[Placed]| {
+    let side = |leaves: &[PlacedLeaf]| {
         if leaves.is_empty() {
             without_leaves(EMPTY)
         } else {
@@ -107,8 +107,8 @@ fn without_leaves(top: Root) -> Subtree {
 
 /// A leaf lies as deep as it takes to have what is said to be before it on its left, and what is said to be after it on its
 /// right.
-fn alone(placed: Placed, depth: usize) -> Subtree {
-    let Placed { leaf, before, after } = placed;
+fn alone(placed: PlacedLeaf, depth: usize) -> Subtree {
+    let PlacedLeaf { leaf, before, after } = placed;
     if before == EMPTY && after == EMPTY {
         return Subtree {
             top: root(&leaf.digest, leaf.weight, 1),
@@ -116,13 +116,13 @@ fn alone(placed: Placed, depth: usize) -> Subtree {
         };
     }
     if bit(&leaf.path, depth) {
-        let rest = Placed {
+        let rest = PlacedLeaf {
             before: EMPTY,
             ..placed
         };
         join(without_leaves(before), alone(rest, depth + 1))
     } else {
-        let rest = Placed {
+        let rest = PlacedLeaf {
             after: EMPTY,
             ..placed
         };

@@ -23,7 +23,7 @@ const CHALLENGERS_MAX: usize = 16;
 const APPLICATION: u8 = 0;
 const SUPPLIER: u8 = 1;
 /// How long it can be read what became of a session.
-const KEPT: Duration = Duration::from_hours(24);
+const RETENTION: Duration = Duration::from_hours(24);
 /// Sessions that are forgotten at the end of a block.
 const FORGOTTEN_MAX: usize = 100;
 
@@ -181,7 +181,7 @@ pub(super) fn end_if_settled(state: &mut StateTx<'_>, header: &SessionHeader, bl
     for beat in due_beats(header) {
         state.cancel_due(beat, &header.id);
     }
-    let until = header.proof_end + block.beats(KEPT);
+    let until = header.proof_end + block.beats(RETENTION);
     state.write(&key(&[b"until/", &until.to_be_bytes(), &header.id]), &0u64);
 }
 

@@ -19,7 +19,7 @@ const REASON_MAX: usize = 200;
 const WAITS: &[u8] = b"waits/";
 
 /// One with enough votes.
-struct Passed<'a> {
+struct PassedResolution<'a> {
     id: Vec<u8>,
     resolution: Resolution,
     kind: &'a Type,
@@ -88,7 +88,7 @@ fn count<'a>(
     id: Vec<u8>,
     voters: &Voters,
     block: &BlockCtx<'a>,
-) -> Option<Passed<'a>> {
+) -> Option<PassedResolution<'a>> {
     let mut attempt = attempt(state, &id);
     forget(state, &id, &mut attempt);
     attempts::keep(state, &id, &attempt);
@@ -109,12 +109,12 @@ fn count<'a>(
     });
     let power: u128 = power.sum();
     let has_passed = power >= kind.config.threshold.of(total);
-    has_passed.then_some(Passed { id, resolution, kind })
+    has_passed.then_some(PassedResolution { id, resolution, kind })
 }
 
 /// Runs its function. What that has done is undone if it fails.
-fn carry_out(state: &mut StateTx<'_>, passed: &Passed<'_>, block: &BlockCtx<'_>) {
-    let Passed { id, resolution, kind } = passed;
+fn carry_out(state: &mut StateTx<'_>, passed: &PassedResolution<'_>, block: &BlockCtx<'_>) {
+    let PassedResolution { id, resolution, kind } = passed;
     let ran = state.attempt(kind.module, |state| {
         (kind.config.resolve)(state, resolution, block)
     });

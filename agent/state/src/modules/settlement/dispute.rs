@@ -65,12 +65,12 @@ pub(super) fn pay(
 ) -> Result<(), Code> {
     let params = channel.params.clone().ok_or(Code::Unknown)?;
     let mut dispute = channel.dispute.take().ok_or(Code::Unknown)?;
-    let mut till = Till {
+    let mut remaining = RemainingFunds {
         params: &params,
         held: channel.held,
     };
     if !dispute.paid {
-        pay_balances(state, id, &mut till, &mut dispute)?;
+        pay_balances(state, id, &mut remaining, &mut dispute)?;
         // Nobody can keep the clock going for ever: who waits for one that ends later sends a Wake.
         let farthest = block.beat + block.beats(WAKE_MAX);
         for lock in dispute.undecided.iter().filter(|lock| lock.expiry <= farthest) {
@@ -84,7 +84,7 @@ pub(super) fn pay(
             continue;
         };
         state.cancel_due(lock.expiry, &key(&[id, &lock.hash]));
-        till.pay(state, to, lock.asset as usize, lock.amount)?;
+        remaining.pay(state, to, lock.asset as usize, lock.amount)?;
         let decided = LockDecided {
             hash: lock.hash,
             to: to.into(),
@@ -93,7 +93,7 @@ pub(super) fn pay(
     }
     if !undecided.is_empty() {
         dispute.undecided = undecided;
-        channel.held = till.held;
+        channel.held = remaining.held;
         channel.dispute = Some(dispute);
         keep(state, id, &channel);
         return Ok(());
@@ -110,7 +110,7 @@ pub(super) fn pay(
 fn pay_balances(
     state: &mut StateTx<'_>,
     id: &Bytes,
-    till: &mut Till<'_>,
+    remaining: &mut RemainingFunds<'_>,
     dispute: &mut Dispute,
 ) -> Result<(), Code> {
     let ledger = dispute.ledger.clone().unwrap_or_default();
@@ -123,7 +123,7 @@ fn pay_balances(
     }
     for part in [Part::Leader, Part::Follower] {
         for (asset, amount) in paid.of(part).iter().enumerate() {
-            till.pay(state, part, asset, *amount)?;
+            remaining.pay(state, part, asset, *amount)?;
         }
     }
     state.cancel_due(dispute.end + 1, id);
@@ -155,12 +155,12 @@ fn decide(state: &StateTx<'_>, lock: &Lock, block: &BlockCtx<'_>) -> Option<Part
 }
 
 /// The money that a payment channel still has.
-struct Till<'a> {
+struct RemainingFunds<'a> {
     params: &'a Params,
     held: Vec<u64>,
 }
 
-impl Till<'_> {
+impl RemainingFunds<'_> {
     fn pay(&mut self, state: &mut StateTx<'_>, to: Part, asset: usize, amount: u64) -> Result<(), Code> {
         let account = self.params.account(to).ok_or(Code::Bad)?;
         let (held, name) = (self.held.get_mut(asset), self.params.assets.get(asset));

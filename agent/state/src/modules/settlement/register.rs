@@ -12,12 +12,12 @@ use crate::wire::settlement::{
 use prost::Message as _;
 
 /// What a Register shows, decoded.
-struct Shown {
+struct SubmittedStates {
     ledger: Option<LedgerState>,
     subs: Vec<SubState>,
 }
 
-impl Shown {
+impl SubmittedStates {
     /// None if anything of it cannot be a state of this payment channel.
     fn read(register: &Register, channel: &PaymentChannel, params: &Params) -> Option<Self> {
         let ledger = match &register.ledger {
@@ -48,7 +48,7 @@ pub(super) fn register(
     if channel.dispute.as_ref().is_some_and(is_over) {
         return Err(Code::Late);
     }
-    let shown = Shown::read(register, &channel, &params).ok_or(Code::Bad)?;
+    let shown = SubmittedStates::read(register, &channel, &params).ok_or(Code::Bad)?;
     let is_new = channel.dispute.is_none();
     let ends = shown.ledger.as_ref().is_some_and(LedgerState::ends);
     if is_new && !ends && register.closer.is_none() {
@@ -109,7 +109,7 @@ fn dispute_version(channel: &PaymentChannel, id: &[u8]) -> u64 {
 }
 
 /// What a Register has brought.
-struct Changed {
+struct StateChanges {
     ledger: bool,
     /// Places in the message.
     subs: Vec<usize>,
@@ -117,7 +117,7 @@ struct Changed {
 
 /// Takes what is newer, and passes over the rest. A sub-channel that the newest ledger state does not lock is settled, and
 /// is never locked again.
-fn take_newer(dispute: &mut Dispute, shown: Shown, id: &[u8]) -> Changed {
+fn take_newer(dispute: &mut Dispute, shown: SubmittedStates, id: &[u8]) -> StateChanges {
     let kept = dispute.ledger.as_ref().map_or(0, |ledger| ledger.version);
     let newer = shown.ledger.filter(|ledger| ledger.version > kept);
     let is_newer = newer.is_some();
@@ -142,7 +142,7 @@ fn take_newer(dispute: &mut Dispute, shown: Shown, id: &[u8]) -> Changed {
         }
         changed.push(place);
     }
-    Changed {
+    StateChanges {
         ledger: is_newer,
         subs: changed,
     }

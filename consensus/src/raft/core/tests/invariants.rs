@@ -1,11 +1,11 @@
 //! Rules that a running member checks.
 
 use super::*;
-use crate::raft::core::invariants::{Invariants, Observed};
+use crate::raft::core::invariants::{Invariants, ObservedState};
 use crate::raft::log::HardState;
 
-fn observed(term: u64, vote: u64, commit: u64, leader: u64) -> Observed {
-    Observed {
+fn observed(term: u64, vote: u64, commit: u64, leader: u64) -> ObservedState {
+    ObservedState {
         hard_state: HardState { term, vote, commit },
         leader: Some(ConsenterId(leader)).filter(|id| id.0 != 0),
         last: 9,
@@ -49,7 +49,9 @@ fn a_member_that_breaks_a_rule_ends_before_it_says_anything_more() {
     let later = observed(1_000, 0, 0, 0);
     let core = world.nodes.get_mut(&leader).unwrap().core.as_mut().unwrap();
     core.invariants = Invariants::default();
-    core.invariants.check(Observed { applied: 0, ..later }).unwrap();
+    core.invariants
+        .check(ObservedState { applied: 0, ..later })
+        .unwrap();
     world.wire.clear();
     world.tick(1);
     let Some(Action::Broken { reason }) = &world.nodes[&leader].ended else {

@@ -50,7 +50,7 @@ pub(super) struct ThrottledClient {
 }
 
 /// From the reading stage.
-enum Read {
+enum ReaderOutput {
     Batch {
         check: PendingCheck<CheckedBatch>,
         permit: Arc<OwnedSemaphorePermit>,
@@ -135,11 +135,15 @@ impl Stream {
     }
 
     /// The second stage: enqueues each batch once it is checked.
-    async fn enqueue(&self, mut batches: mpsc::Receiver<Read>, answers: mpsc::UnboundedSender<Answer>) {
+    async fn enqueue(
+        &self,
+        mut batches: mpsc::Receiver<ReaderOutput>,
+        answers: mpsc::UnboundedSender<Answer>,
+    ) {
         while let Some(read) = batches.recv().await {
             // Sending fails when the client has disconnected.
             let last = match read {
-                Read::Batch { check, permit } => match check.result().await {
+                ReaderOutput::Batch { check, permit } => match check.result().await {
                     Ok(batch) => {
                         let report = |result| {
                             answers
@@ -153,7 +157,7 @@ impl Stream {
                     }
                     Err(error) => self.failed(&error),
                 },
-                Read::End(status) => Answer::End(status),
+                ReaderOutput::End(status) => Answer::End(status),
             };
             let _ = answers.send(last);
             return;

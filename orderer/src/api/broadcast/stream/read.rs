@@ -7,7 +7,7 @@ use hyper::body::Body;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tonic::Status;
 
-use super::{Read, Stream, ThrottledClient};
+use super::{ReaderOutput, Stream, ThrottledClient};
 use crate::api::broadcast::reply;
 use crate::api::throttle;
 use crate::codec::MessageStream;
@@ -30,7 +30,7 @@ const _: () =
 
 impl Stream {
     /// Reads until the client half-closes or the node stops.
-    pub(super) async fn read<B>(&self, mut messages: MessageStream<B>, next: mpsc::Sender<Read>)
+    pub(super) async fn read<B>(&self, mut messages: MessageStream<B>, next: mpsc::Sender<ReaderOutput>)
     where
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
@@ -60,7 +60,7 @@ impl Stream {
                 Err(status) => status,
             };
             // Fails when the stream is over already.
-            let _ = next.send(Read::End(end)).await;
+            let _ = next.send(ReaderOutput::End(end)).await;
             return;
         }
     }
@@ -89,13 +89,13 @@ impl Stream {
         &self,
         batch: Vec<Bytes>,
         mut permit: OwnedSemaphorePermit,
-        next: &mpsc::Sender<Read>,
+        next: &mpsc::Sender<ReaderOutput>,
     ) -> bool {
         self.keep(&batch);
         drop(permit.split(permit.num_permits().saturating_sub(units(&batch))));
         let check = self.service.intake.check(batch).await;
         let permit = Arc::new(permit);
-        next.send(Read::Batch { check, permit }).await.is_ok()
+        next.send(ReaderOutput::Batch { check, permit }).await.is_ok()
     }
 
     /// Writes a batch to files, if that is enabled.

@@ -96,7 +96,7 @@ pub enum Action {
 
 /// A block that waits to be verified.
 #[derive(Clone, Debug)]
-struct Received {
+struct UnverifiedBlock {
     block: SealedBlock,
     from: SourceId,
 }
@@ -111,9 +111,9 @@ pub struct Plan {
     next: BlockNumber,
     /// The lowest block that was not received.
     missing: BlockNumber,
-    received: BTreeMap<BlockNumber, Received>,
+    received: BTreeMap<BlockNumber, UnverifiedBlock>,
     /// From number `next` on.
-    verifying: Vec<Received>,
+    verifying: Vec<UnverifiedBlock>,
     /// Bytes of received blocks that are not durable.
     held_bytes: usize,
     /// Average size of recent blocks, to estimate the next ones.
@@ -224,7 +224,7 @@ impl Plan {
             self.actions.push(Action::Close(id));
         }
         self.sources[id.0].has_sent(got);
-        self.keep(Received { block, from: id });
+        self.keep(UnverifiedBlock { block, from: id });
     }
 
     /// Reports a failure: the source pauses, and its request ends.
@@ -311,7 +311,7 @@ impl Plan {
     }
 
     /// Keeps a received block, unless there is one already.
-    fn keep(&mut self, received: Received) {
+    fn keep(&mut self, received: UnverifiedBlock) {
         let number = received.block.number();
         let is_here = number < self.next
             || number.0 < self.next.0 + self.verifying.len() as u64

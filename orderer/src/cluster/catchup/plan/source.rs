@@ -6,9 +6,9 @@ use protos::{BlockNumber, Height};
 use sdk::Backoff;
 
 /// Pause after the first failure of a source; it doubles with each further one.
-const REST_FIRST: Duration = Duration::from_millis(50);
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Longest pause of a source that has lied.
-const REST_LIAR_MAX: Duration = Duration::from_mins(1);
+const BAD_SOURCE_BACKOFF_MAX: Duration = Duration::from_mins(1);
 /// Failures in a row after which a source counts as one without blocks, if the first may be that of an old connection.
 const VAIN_TRIES: u32 = 2;
 /// First pause before a source without new blocks is asked for its height again.
@@ -211,9 +211,9 @@ impl Source {
             return Duration::MAX;
         }
         let (first, max) = if trouble.is_lie() {
-            (retry_pause, REST_LIAR_MAX)
+            (retry_pause, BAD_SOURCE_BACKOFF_MAX)
         } else {
-            (REST_FIRST, retry_pause)
+            (BACKOFF_MIN, retry_pause)
         };
         Backoff::new(first, max).pause_after(self.strikes)
     }

@@ -24,7 +24,7 @@ use tempfile::TempDir;
 use super::folder::Folder;
 use super::problem::{Problem, Report};
 use super::records::Records;
-use super::taking::take;
+use super::staging::take;
 use super::{DAMAGED, verify};
 use crate::multichannel::seal;
 use crate::testing;

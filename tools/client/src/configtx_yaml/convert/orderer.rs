@@ -10,7 +10,7 @@ use protos::wire::orderer::{self, smartbft};
 use super::{Converter, capabilities, policies, texts};
 use crate::configtx_yaml::read::Text;
 use crate::configtx_yaml::sections::{BftConsenter, EtcdRaft, Orderer, RaftConsenter, RaftOptions, SmartBft};
-use crate::configtx_yaml::setting::{At, Fault};
+use crate::configtx_yaml::setting::{Fault, ValuePosition};
 
 /// A consensus type of earlier versions of Fabric.
 const KAFKA: &str = "kafka";
@@ -70,8 +70,8 @@ fn kind(section: &Orderer) -> Result<Kind<'_>, Fault> {
 
 impl RaftOptions {
     /// The position of the options, or where they would be.
-    fn at_or(&self, raft: &At) -> At {
-        if self.at == At::default() {
+    fn at_or(&self, raft: &ValuePosition) -> ValuePosition {
+        if self.at == ValuePosition::default() {
             raft.key("Options")
         } else {
             self.at.clone()
@@ -97,7 +97,7 @@ fn check_bft_member(member: &BftConsenter) -> Result<(), Fault> {
     check_member(&member.at, &member.host, member.port, &fields)
 }
 
-fn check_member(at: &At, host: &Text, port: u32, fields: &[(&str, &Text)]) -> Result<(), Fault> {
+fn check_member(at: &ValuePosition, host: &Text, port: u32, fields: &[(&str, &Text)]) -> Result<(), Fault> {
     let address = [("Host", host.text.is_empty()), ("Port", port == 0)];
     let fields = fields.iter().map(|(key, text)| (*key, text.text.is_empty()));
     match address.into_iter().chain(fields).find(|(_, missing)| *missing) {

@@ -6,9 +6,9 @@ use std::ops::Range;
 
 /// Stored as ranges, so its size depends on the number of gaps.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Numbers(BTreeMap<u64, u64>);
+pub(crate) struct RangeSet(BTreeMap<u64, u64>);
 
-impl Numbers {
+impl RangeSet {
     /// Creates it from half-open ranges.
     pub(crate) fn of(ranges: impl IntoIterator<Item = (u64, u64)>) -> Self {
         Self(ranges.into_iter().filter(|(from, to)| from < to).collect())
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn ranges_grow_together_and_split() {
-        let mut numbers = Numbers::default();
+        let mut numbers = RangeSet::default();
         for number in [0, 2, 5, 1, 4, 4, 9] {
             numbers.insert(number);
         }
@@ -96,7 +96,7 @@ mod tests {
             (Some(1), None)
         );
         assert!(numbers.has(5) && !numbers.has(1) && !numbers.has(6));
-        assert_eq!(Numbers::of(numbers.ranges()), numbers);
-        assert!(Numbers::default().missing(0..0, 9).is_empty());
+        assert_eq!(RangeSet::of(numbers.ranges()), numbers);
+        assert!(RangeSet::default().missing(0..0, 9).is_empty());
     }
 }

@@ -11,7 +11,7 @@ use foldhash::fast::RandomState;
 type Generation<T> = HashMap<Box<[u8]>, T, RandomState>;
 
 /// Keeps at least the last `generation_max` entries, and at most twice as many.
-pub(super) struct Recent<T> {
+pub(super) struct GenerationCache<T> {
     generation_max: usize,
     generations: RwLock<Generations<T>>,
 }
@@ -21,7 +21,7 @@ struct Generations<T> {
     old: Generation<T>,
 }
 
-impl<T: Clone> Recent<T> {
+impl<T: Clone> GenerationCache<T> {
     pub(super) fn new(generation_max: usize) -> Self {
         let (young, old) = Default::default();
         Self {

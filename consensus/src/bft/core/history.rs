@@ -11,7 +11,7 @@ use protos::wire::common::Block;
 use crate::bft::request::RequestId;
 
 /// Bytes of the newest blocks whose requests are remembered; at least those of one block.
-pub const REMEMBERED_BYTES: usize = 16 << 20;
+pub const HISTORY_BYTES: usize = 16 << 20;
 
 /// The requests of one block.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ impl OrderedRequests {
     }
 }
 
-/// What a block counts of [`REMEMBERED_BYTES`].
+/// What a block counts of [`HISTORY_BYTES`].
 pub fn data_bytes(block: &Block) -> usize {
     /// What is kept of a request, however small it is.
     const BYTES_MIN: usize = 512;
@@ -46,14 +46,14 @@ pub fn data_bytes(block: &Block) -> usize {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Remembered {
+pub(super) struct RequestHistory {
     newest: BTreeMap<RequestId, BlockNumber>,
     /// Oldest first.
     blocks: VecDeque<OrderedRequests>,
     bytes: usize,
 }
 
-impl Remembered {
+impl RequestHistory {
     /// The newest block that has the request.
     pub(super) fn block_of(&self, id: &RequestId) -> Option<BlockNumber> {
         self.newest.get(id).copied()
@@ -63,7 +63,7 @@ impl Remembered {
         self.newest.extend(block.ids.iter().map(|id| (*id, block.number)));
         self.bytes += block.bytes;
         self.blocks.push_back(block);
-        while self.bytes > REMEMBERED_BYTES && self.blocks.len() > 1 {
+        while self.bytes > HISTORY_BYTES && self.blocks.len() > 1 {
             self.forget_oldest();
         }
     }
@@ -100,12 +100,12 @@ mod tests {
 
     #[test]
     fn the_requests_of_old_blocks_are_forgotten_unless_they_came_again() {
-        let mut remembered = Remembered::default();
-        remembered.add(block(1, &[1, 2], REMEMBERED_BYTES / 2));
-        remembered.add(block(2, &[2, 3], REMEMBERED_BYTES / 2));
-        remembered.add(block(3, &[4], 1));
+        let mut history = RequestHistory::default();
+        history.add(block(1, &[1, 2], HISTORY_BYTES / 2));
+        history.add(block(2, &[2, 3], HISTORY_BYTES / 2));
+        history.add(block(3, &[4], 1));
         let of = |byte| {
-            remembered
+            history
                 .block_of(&block(0, &[byte], 0).ids[0])
                 .map(|number| number.0)
         };
@@ -114,10 +114,10 @@ mod tests {
 
     #[test]
     fn a_large_block_is_remembered_alone() {
-        let mut remembered = Remembered::default();
-        remembered.add(block(1, &[1], 1));
-        remembered.add(block(2, &[2], 2 * REMEMBERED_BYTES));
-        assert_eq!(remembered.blocks.len(), 1);
-        assert_eq!(remembered.newest.len(), 1);
+        let mut history = RequestHistory::default();
+        history.add(block(1, &[1], 1));
+        history.add(block(2, &[2], 2 * HISTORY_BYTES));
+        assert_eq!(history.blocks.len(), 1);
+        assert_eq!(history.newest.len(), 1);
     }
 }

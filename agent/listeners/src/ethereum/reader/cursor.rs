@@ -8,9 +8,9 @@ use crate::ethereum::blocks::Blocks;
 /// Deepest reorganisation that is handled. Ethereum finalizes after 64 to 96 blocks.
 pub(super) const DEPTH: u64 = 256;
 
-/// The listener's cursor.
+/// How far the listener has read.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Trail {
+pub(crate) struct Cursor {
     /// The first block that was not read.
     #[prost(uint64, tag = "1")]
     pub(crate) next: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Group {
     pub(crate) end: Vec<u8>,
 }
 
-impl Trail {
+impl Cursor {
     /// Whether blocks with this parent hash follow this group.
     pub(super) fn is_followed_by(&self, before: &B256) -> bool {
         self.groups
@@ -87,39 +87,39 @@ mod tests {
 
     #[test]
     fn only_what_can_still_be_taken_back_is_kept() {
-        let mut trail = Trail::default();
-        assert!(trail.add(&blocks(0, 999)).is_empty());
-        assert!(trail.add(&blocks(1000, 1000)).is_empty());
+        let mut cursor = Cursor::default();
+        assert!(cursor.add(&blocks(0, 999)).is_empty());
+        assert!(cursor.add(&blocks(1000, 1000)).is_empty());
         for number in 1001..1000 + DEPTH {
-            assert!(trail.add(&blocks(number, number)).is_empty(), "{number}");
+            assert!(cursor.add(&blocks(number, number)).is_empty(), "{number}");
         }
         let number = 1000 + DEPTH;
-        assert_eq!(trail.add(&blocks(number, number)), [0]);
-        assert_eq!(trail.groups.len() as u64, DEPTH + 1);
+        assert_eq!(cursor.add(&blocks(number, number)), [0]);
+        assert_eq!(cursor.groups.len() as u64, DEPTH + 1);
     }
 
     #[test]
     fn what_was_taken_back_matters_until_others_are_read_in_its_place() {
-        let mut trail = Trail::default();
+        let mut cursor = Cursor::default();
         for number in 0..4 {
-            trail.add(&blocks(number, number));
+            cursor.add(&blocks(number, number));
         }
-        assert_eq!((trail.take_back(), trail.take_back()), (Some(3), Some(2)));
-        assert_eq!((trail.next, &trail.taken_back[..]), (2, &[3, 2][..]));
-        assert_eq!(trail.add(&blocks(2, 5)), [3]);
-        assert_eq!((trail.next, trail.taken_back.len()), (6, 0));
+        assert_eq!((cursor.take_back(), cursor.take_back()), (Some(3), Some(2)));
+        assert_eq!((cursor.next, &cursor.taken_back[..]), (2, &[3, 2][..]));
+        assert_eq!(cursor.add(&blocks(2, 5)), [3]);
+        assert_eq!((cursor.next, cursor.taken_back.len()), (6, 0));
     }
 
     /// It lies on the disk of agents.
     #[test]
     fn its_bytes_stay_as_they_are() {
-        let mut trail = Trail::default();
-        trail.add(&blocks(5, 7));
+        let mut cursor = Cursor::default();
+        cursor.add(&blocks(5, 7));
         let hash = format!("{}01", "00".repeat(31));
         assert_eq!(
-            hex::encode(trail.encode_to_vec()),
+            hex::encode(cursor.encode_to_vec()),
             format!("0808122408051220{hash}")
         );
-        assert_eq!(Trail::decode(&trail.encode_to_vec()[..]), Ok(trail));
+        assert_eq!(Cursor::decode(&cursor.encode_to_vec()[..]), Ok(cursor));
     }
 }

@@ -26,12 +26,12 @@ impl Job {
 
 /// The schedule of this agent.
 #[derive(Debug)]
-pub(super) struct Turns {
+pub(super) struct Schedule {
     length: Duration,
     due: BTreeMap<Job, Instant>,
 }
 
-impl Turns {
+impl Schedule {
     pub(super) fn new(length: Duration) -> Self {
         Self {
             length,
@@ -76,24 +76,24 @@ mod tests {
     fn each_job_has_another_first_one_and_the_others_wait() {
         assert_eq!([0, 1, 2, 3].map(|place| before(4, place, 4)), [0, 1, 2, 3]);
         assert_eq!([0, 1, 2, 3].map(|place| before(7, place, 4)), [1, 2, 3, 0]);
-        let (mut turns, now) = (Turns::new(LENGTH), Instant::now());
-        assert!(turns.has_come(Job::Release(7), Some(3), 4, now));
-        assert!(!turns.has_come(Job::Release(8), Some(3), 4, now));
-        assert!(!turns.has_come(Job::Release(8), Some(3), 4, now + 2 * LENGTH));
-        assert!(turns.has_come(Job::Release(8), Some(3), 4, now + 3 * LENGTH));
-        assert!(!turns.has_come(Job::Release(0), None, 4, now + 3 * LENGTH));
-        assert!(turns.has_come(Job::Release(0), None, 4, now + 7 * LENGTH));
+        let (mut schedule, now) = (Schedule::new(LENGTH), Instant::now());
+        assert!(schedule.has_come(Job::Release(7), Some(3), 4, now));
+        assert!(!schedule.has_come(Job::Release(8), Some(3), 4, now));
+        assert!(!schedule.has_come(Job::Release(8), Some(3), 4, now + 2 * LENGTH));
+        assert!(schedule.has_come(Job::Release(8), Some(3), 4, now + 3 * LENGTH));
+        assert!(!schedule.has_come(Job::Release(0), None, 4, now + 3 * LENGTH));
+        assert!(schedule.has_come(Job::Release(0), None, 4, now + 7 * LENGTH));
     }
 
     #[test]
     fn what_was_tried_rests_and_what_is_done_is_forgotten() {
-        let (mut turns, now) = (Turns::new(LENGTH), Instant::now());
+        let (mut schedule, now) = (Schedule::new(LENGTH), Instant::now());
         let job = Job::Voters(4);
-        assert!(turns.has_come(job, Some(0), 4, now));
-        turns.tried(job, now);
-        assert!(!turns.has_come(job, Some(0), 4, now));
-        assert!(turns.has_come(job, Some(0), 4, now + LENGTH));
-        turns.keep(|job| job == Job::Release(4));
-        assert!(turns.due.is_empty());
+        assert!(schedule.has_come(job, Some(0), 4, now));
+        schedule.tried(job, now);
+        assert!(!schedule.has_come(job, Some(0), 4, now));
+        assert!(schedule.has_come(job, Some(0), 4, now + LENGTH));
+        schedule.keep(|job| job == Job::Release(4));
+        assert!(schedule.due.is_empty());
     }
 }

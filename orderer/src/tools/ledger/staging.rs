@@ -15,7 +15,7 @@ use super::{damaged, pipeline, say};
 const SYNC_BYTES: usize = 32 << 20;
 
 /// A verified chain that is not in use yet.
-pub(super) struct Taken<'a> {
+pub(super) struct StagedChain<'a> {
     pub(super) channel: ChannelId,
     pub(super) incoming: ChainImport<'a>,
     pub(super) newest: SealedBlock,
@@ -23,7 +23,7 @@ pub(super) struct Taken<'a> {
     pub(super) bytes: u64,
 }
 
-impl Taken<'_> {
+impl StagedChain<'_> {
     pub(super) fn height(&self) -> Height {
         self.newest.height()
     }
@@ -34,9 +34,9 @@ pub(super) fn take<'a>(
     factory: &'a LedgerFactory,
     channel: Option<ChannelId>,
     next: &mut dyn FnMut() -> Result<Option<SealedBlock>, Failure>,
-) -> Result<Taken<'a>, Failure> {
+) -> Result<StagedChain<'a>, Failure> {
     let sequence = RefCell::new(Sequence::of(channel));
-    let mut writing = Writing::new(factory);
+    let mut writing = ImportWriter::new(factory);
     pipeline::run(
         || {
             let Some(block) = next()? else { return Ok(None) };
@@ -66,7 +66,7 @@ pub(super) fn take<'a>(
         sequence.newest().cloned(),
         writing.incoming,
     ) {
-        (Some(channel), Some(newest), Some(incoming)) => Ok(Taken {
+        (Some(channel), Some(newest), Some(incoming)) => Ok(StagedChain {
             channel,
             incoming,
             newest,
@@ -77,14 +77,14 @@ pub(super) fn take<'a>(
     }
 }
 
-struct Writing<'a> {
+struct ImportWriter<'a> {
     factory: &'a LedgerFactory,
     incoming: Option<ChainImport<'a>>,
     unsynced: usize,
     bytes: u64,
 }
 
-impl<'a> Writing<'a> {
+impl<'a> ImportWriter<'a> {
     fn new(factory: &'a LedgerFactory) -> Self {
         Self {
             factory,
@@ -146,7 +146,7 @@ pub(super) fn refused(error: ImportError) -> Failure {
 
 /// The result of an import.
 #[derive(Debug, Serialize)]
-pub(super) struct Imported {
+pub(super) struct ImportReport {
     pub(super) channel: String,
     pub(super) height: u64,
     pub(super) newest_hash: String,
@@ -154,12 +154,12 @@ pub(super) struct Imported {
     pub(super) raft_log_begins_at: Option<u64>,
 }
 
-pub(super) fn tell(imported: &Imported, json: bool) -> Result<(), Failure> {
+pub(super) fn tell(imported: &ImportReport, json: bool) -> Result<(), Failure> {
     if json {
         say(serde_json::to_string(imported).map_err(Failure::new)?);
         return Ok(());
     }
-    let Imported {
+    let ImportReport {
         channel,
         height,
         newest_hash,

@@ -7,14 +7,14 @@ use ledger::{Damage, Inspected, Inspection, ReadError, RecordLocation};
 use protos::{Height, SealedBlock};
 
 /// An [`Inspection`] that keeps blocks back until they are known to be durable.
-pub(super) struct Reading {
+pub(super) struct DurableReader {
     inspection: Inspection,
     /// None: all blocks count.
     held: Option<VecDeque<Inspected>>,
     unfinished: Option<Damage>,
 }
 
-impl Reading {
+impl DurableReader {
     pub(super) fn new(inspection: Inspection, in_use: bool) -> Self {
         Self {
             inspection,
