@@ -211,7 +211,8 @@ class Orderer {
   async #hasEnded() {
     for (const pause of [10, 100, 200, 300, 500, 0]) {
       const code = await this.#connectingFails();
-      if (code) return code === 'ECONNREFUSED';
+      // A listener that closes resets the connections that nobody has accepted.
+      if (code && code !== 'ECONNRESET') return code === 'ECONNREFUSED';
       await sleep(pause);
     }
     return false;

@@ -139,6 +139,8 @@ class Orderer:
                 socket.create_connection((host.strip("[]"), int(port)), CONNECT).close()
             except ConnectionRefusedError:
                 return True
+            except ConnectionResetError:
+                pass  # a listener that closes resets the connections that nobody has accepted
             except OSError:
                 return False
             time.sleep(pause)

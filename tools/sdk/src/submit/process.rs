@@ -61,7 +61,10 @@ async fn nobody_listens(target: &Target, time_max: Duration) -> bool {
         let Ok(connected) = timeout(time_max, target.connect()).await else {
             return false;
         };
-        if let Err(ConnectError::Tcp { source, .. }) = connected {
+        // A listener that closes resets the connections that nobody has accepted.
+        if let Err(ConnectError::Tcp { source, .. }) = connected
+            && source.kind() != ErrorKind::ConnectionReset
+        {
             return source.kind() == ErrorKind::ConnectionRefused;
         }
         match pauses.next() {
@@ -73,6 +76,9 @@ async fn nobody_listens(target: &Target, time_max: Duration) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
     use tokio::net::TcpListener;
 
     use super::*;
@@ -90,6 +96,16 @@ mod tests {
         let (listener, target) = listen().await;
         tokio::spawn(async move { drop(listener.accept().await) });
         assert!(nobody_listens(&target, TIME_MAX).await);
+    }
+
+    #[tokio::test]
+    async fn a_process_that_resets_a_last_connection_has_ended() {
+        let (listener, target) = listen().await;
+        let mut has_ended = pin!(nobody_listens(&target, TIME_MAX));
+        // The system connects during the first poll, and the result is read in the next one.
+        assert_eq!(has_ended.as_mut().now_or_never(), None);
+        drop(listener);
+        assert!(has_ended.await);
     }
 
     #[tokio::test]
