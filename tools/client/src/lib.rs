@@ -30,7 +30,6 @@
 //! | [`retention`] | what a node has pruned and archived; requests to prune |
 //! | [`status`] | how the nodes of a cluster stand, side by side |
 //! | [`doctor`] | what is wrong with them, and what to do |
-//! | [`transaction_index`] | in which block a transaction is, in a local file |
 //!
 //! What applications need as well is the crate `sdk`; its modules are here under the same names.
 //!
@@ -55,7 +54,6 @@ pub mod msp_folder;
 pub mod operations;
 pub mod retention;
 pub mod status;
-pub mod transaction_index;
 pub mod yaml;
 
 pub use protojson as json;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use client::status::NodeAccess;
 use client::tls::ClientTls;
-use client::transaction_index::TransactionIndex;
 use configtx::Bundle;
 use parking_lot::{Mutex, RwLock};
 use protos::{SealedBlock, block};
 use tokio::sync::watch;
 use tokio::time::timeout;
+use transaction_index::TransactionIndex;
 
 use crate::guard::Guard;
 use crate::live::{LiveState, Rate};

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::transaction_index::{BlockSummary, FillError, TransactionIndex, fill, open_for};
 use protos::{BlockNumber, SealedBlock};
 use sdk::deliver::{Position, Resume, Seek};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
+use transaction_index::{BlockSummary, FillError, TransactionIndex, fill, open_for};
 
 use crate::app::App;
 use crate::source::NodeHeight;

@@ -17,11 +17,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use bytes::Bytes;
-use client::transaction_index::Filter;
 use futures::{StreamExt as _, stream};
 use sdk::deliver::DeliverService;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use transaction_index::Filter;
 
 use crate::app::App;
 use crate::live::{IndexProgress, LiveState};

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use client::connection_file::ConnectionFile;
 use client::deliver::DeliverService;
-use client::transaction_index;
 use ordain_console::{Console, Options};
 use settings::{Listen, ServerTls};
 use tokio::signal::unix::{SignalKind, signal};

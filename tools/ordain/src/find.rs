@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::deliver::{BlockReader, DeliverService, Position, Seek};
-use client::transaction_index::{self, FillError, Location, TransactionIndex, fill, open_for};
 use serde::Serialize;
+use transaction_index::{FillError, Location, TransactionIndex, fill, open_for};
 
 use super::connect::{ReadArgs, connect, connect_to_read};
 use super::{Failure, output};

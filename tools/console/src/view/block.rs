@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use client::transaction_index::BlockSummary;
 use configtx::Bundle;
 use configtx::block_verify::{verify_content, verify_link, verify_signatures};
 use prost::Message as _;
 use protos::block::{self, SLOT_SIGNATURES};
 use protos::wire::common::{Block, IdentifierHeader, MetadataSignature, SignatureHeader};
 use serde::Serialize;
+use transaction_index::BlockSummary;
 
 use super::envelope::{EnvelopeLine, Verdicts};
 use super::{Check, Signer, name, subject, time, visible};

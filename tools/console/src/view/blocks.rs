@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use client::transaction_index::{BlockSummary, Filter, IndexError, Selection, TransactionIndex};
 use futures::StreamExt as _;
 use futures::stream;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
+use transaction_index::{BlockSummary, Filter, IndexError, Selection, TransactionIndex};
 
 use super::block::BlockLine;
 use crate::app::App;

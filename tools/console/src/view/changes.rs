@@ -1,7 +1,6 @@
 //! What each config block has changed, the newest first.
 
 use client::config_change::{Change, ChangeKind, Detail, changes};
-use client::transaction_index::EnvelopeHead;
 use configtx::Bundle;
 use configtx::config_block::ConfigBlock;
 use configtx::tree::Kind;
@@ -10,6 +9,7 @@ use protos::SealedBlock;
 use protos::envelope::Opened;
 use protos::wire::common::{ConfigUpdateEnvelope, Envelope, SignatureHeader};
 use serde::Serialize;
+use transaction_index::EnvelopeHead;
 
 use super::{Signer, time, visible};
 use crate::app::App;

@@ -3,13 +3,13 @@
 use axum::http::StatusCode;
 use bytes::Bytes;
 use client::json;
-use client::transaction_index::EnvelopeHead;
 use configtx::Bundle;
 use protos::envelope::Opened;
 use protos::wire::common::{Block, BlockMetadataIndex, HeaderType};
 use sdk::deliver::DeliverService;
 use serde::Serialize;
 use serde_json::Value;
+use transaction_index::EnvelopeHead;
 
 use super::transaction::{self, FabricTransaction};
 use super::{Check, Signer, name, readable, time};

@@ -19,10 +19,10 @@ use client::json::JsonError;
 use client::load::{LoadError, ReadError};
 use client::msp_folder::{MspFolderError, PKCS11_FILE};
 use client::tls::TlsError;
-use client::transaction_index::FillError;
 use client::verify::VerifyError;
 use client::yaml::{YamlError, YamlFault};
 use devnet::network::NetworkError;
+use transaction_index::FillError;
 
 pub(crate) use self::refused::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max};
 use crate::connect::default_file;
@@ -30,6 +30,10 @@ use crate::connect::default_file;
 /// Advice for a block that does not verify.
 const DISTRUST: &str =
     "do not trust this node's answers: compare the block with another node's, and with your genesis block";
+
+/// Advice for a block that a node cannot read.
+const DAMAGED: &str =
+    "ordain doctor names the block; docs/operating/recover.md#damaged-blocks says how to replace it";
 
 const MSP_FOLDER: &str = "an MSP folder has the user's certificate in signcerts and the key in keystore";
 
@@ -161,6 +165,7 @@ fn deliver(error: &DeliverError) -> Failure {
             failure.hint("check the channel's name; ordain channel list shows what the node has")
         }
         DeliverError::Refused { status: 403 } => failure.hint("check --msp, --msp-id and the channel"),
+        DeliverError::Refused { status: 500 } => failure.hint(DAMAGED),
         DeliverError::Refused { status: 503 } => {
             failure.hint("ordain channel info shows the node's status in the channel")
         }
@@ -177,6 +182,9 @@ fn client_library(error: &sdk::Error) -> Failure {
         sdk::Error::File(error) => connection_file(error),
         sdk::Error::Unavailable { reason } => {
             Failure::new(reason).hint("is a node still running? --from continues from any block")
+        }
+        sdk::Error::Refused { status, .. } if status == "INTERNAL_SERVER_ERROR" => {
+            Failure::new(error).hint(DAMAGED)
         }
         sdk::Error::Refused { .. } => Failure::new(error).hint(
             "check --msp, --msp-id and the channel's name; ordain channel list shows what the node has",

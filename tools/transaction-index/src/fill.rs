@@ -10,7 +10,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::{BlockSummary, IndexError, IndexedBlock, TransactionIndex};
-use crate::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
+use sdk::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
 
 /// Version of the file's format. Files of other versions are left alone.
 const VERSION: u32 = 1;

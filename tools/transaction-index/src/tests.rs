@@ -1,14 +1,33 @@
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use client::crypto::{self, KeyType, OrgKind, OrgSpec};
+use client::msp_folder;
+use fakeorderer::{CHANNEL, FakeOrderer, Faults};
 use protos::wire::common::{ChannelHeader, Envelope, Header, HeaderType, Payload};
 use protos::wire::protos::{ChaincodeHeaderExtension, ChaincodeId};
-use protos::{BlockNumber, SealedBlock};
+use protos::{BlockNumber, ChannelId, SealedBlock};
+use sdk::connection::Target;
+use sdk::deliver::{BlockReader, DeliverService};
+use sdk::envelope::EnvelopeSigner;
 
 use super::*;
-use crate::deliver::{BlockReader, DeliverService};
-use crate::fake_orderer::{FakeOrderer, Faults, signer, target};
+
+/// Reads from a fake orderer as a new user.
+async fn connect(address: SocketAddr) -> BlockReader {
+    let folder = tempfile::tempdir().unwrap();
+    let org = OrgSpec::new(OrgKind::Peer, "org1.test", KeyType::Ed25519).with_users(1);
+    let made = crypto::make(folder.path(), &[org], SystemTime::now()).unwrap();
+    let identity = msp_folder::signing_identity(&made[0].user_msp("User1@org1.test"), "Org1MSP").unwrap();
+    let signer = EnvelopeSigner::new(Arc::new(identity), ChannelId::parse(CHANNEL).unwrap());
+    let target = Target {
+        address: address.to_string().parse().unwrap(),
+        tls: None,
+    };
+    BlockReader::new(target.connect().await.unwrap(), signer, DeliverService::Orderer)
+}
 
 /// What Fabric's orderers delivered.
 fn recorded() -> Vec<SealedBlock> {
@@ -118,8 +137,7 @@ async fn blocks_of_another_chain_replace_those_of_the_index_and_a_broken_chain_d
     let next = |number| SealedBlock::seal(&protos::block::next(BlockNumber(number), &[7; 32], vec![]));
     let broken = (0..3).map(|number| next(number).unwrap()).collect();
     let (_orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), "test", broken).await;
-    let connection = target(address).connect().await.unwrap();
-    let reader = BlockReader::new(connection, signer(), DeliverService::Orderer);
+    let reader = connect(address).await;
     let (_folder, index) = new_index();
     let index = Arc::new(index);
     for _ in 0..2 {
@@ -176,8 +194,7 @@ fn hostile_blocks_do_not_make_large_summaries() {
 
 async fn reader(faults: Faults, blocks: u64) -> BlockReader {
     let (_orderer, address) = FakeOrderer::start(faults, blocks, None).await;
-    let connection = target(address).connect().await.unwrap();
-    BlockReader::new(connection, signer(), DeliverService::Orderer)
+    connect(address).await
 }
 
 #[tokio::test]

@@ -12,6 +12,8 @@
 //! The file may be lost: it is made again from the blocks. Several processes can use it at once, such as a console and
 //! `ordain find`. It begins with the first block that the node has, and has no gaps.
 
+#![warn(missing_docs)]
+
 mod fill;
 mod summary;
 #[cfg(test)]
