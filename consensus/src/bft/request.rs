@@ -1,5 +1,6 @@
 //! Requests: envelopes on their way into a block, and what tells them apart (`docs/spec/bft.md` §1.6).
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -20,9 +21,9 @@ const CACHED_CREATOR_BYTES_MAX: usize = 4096;
 
 /// Identifies a request within this node. Two are equal exactly if the requests have the same [`RequestInfo`], whose
 /// transaction id would hash the creator's certificate again for every envelope.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestId {
-    /// SHA-256 of the nonce, or of the config update. It comes first, so that most comparisons end at once.
+    /// SHA-256 of the nonce, or of the config update.
     pub id: Hash,
     /// SHA-256 of the creator.
     pub client: Hash,
@@ -173,6 +174,21 @@ impl RequestId {
             return Some(Identity::of_update(entry.clone())?.id(creators));
         }
         Self::of_opened(&opened, creators)
+    }
+}
+
+impl Ord for RequestId {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // The first word nearly always decides, and needs no call of `memcmp`.
+        let word = |request: &Self| request.id.first_chunk().copied().map(u64::from_be_bytes);
+        let whole = || (&self.id, &self.client).cmp(&(&other.id, &other.client));
+        word(self).cmp(&word(other)).then_with(whole)
+    }
+}
+
+impl PartialOrd for RequestId {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

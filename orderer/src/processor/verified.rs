@@ -1,8 +1,8 @@
 //! Remembers the entries whose signatures were verified, so that what comes from a client and from other consenters is verified once.
 
-use std::collections::HashSet;
 use std::fmt;
 
+use foldhash::HashSet;
 use parking_lot::Mutex;
 use siphasher::sip128::SipHasher24;
 

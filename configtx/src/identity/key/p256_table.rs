@@ -20,6 +20,8 @@ const KEY_DIGIT_BITS: usize = 6;
 /// 832 KiB, once.
 const BASE_DIGIT_BITS: usize = 10;
 
+const _: () = assert!(SCALAR_BITS.div_ceil(KEY_DIGIT_BITS) <= 64, "a bit for each sign");
+
 static BASE: LazyLock<Table> = LazyLock::new(|| Table::of(Point::BASE, BASE_DIGIT_BITS));
 
 /// A point other than the identity.
@@ -63,15 +65,22 @@ impl Table {
         }
     }
 
-    /// The entries whose sum is the point times `scalar`.
-    fn terms(&self, scalar: Scalar) -> impl Iterator<Item = AffinePoint> {
+    /// Appends the entries whose sum is the point times `scalar`.
+    ///
+    /// All are read before one is used, so that their cache misses overlap. Signs are random, and a branch on them is slow.
+    fn append_terms(&self, scalar: Scalar, terms: &mut Vec<AffinePoint>) {
         let rows = self.multiples.chunks_exact(1 << (self.digit_bits - 1));
-        let digits = signed_digits(scalar, self.digit_bits);
-        rows.zip(digits).filter_map(|(row, digit)| {
-            let AffinePoint { x, y } = *row.get(digit.unsigned_abs().checked_sub(1)?)?;
-            let y = if digit < 0 { -y } else { y };
-            Some(AffinePoint { x, y })
-        })
+        let (first, mut negatives) = (terms.len(), 0_u64);
+        for (row, digit) in rows.zip(signed_digits(scalar, self.digit_bits)) {
+            if digit != 0 {
+                negatives |= u64::from(digit < 0) << (terms.len() - first);
+                terms.push(row[digit.unsigned_abs() - 1]);
+            }
+        }
+        while negatives != 0 {
+            terms[first + negatives.trailing_zeros() as usize].y.set_neg();
+            negatives &= negatives - 1;
+        }
     }
 }
 
@@ -107,8 +116,8 @@ pub(super) fn verify(claims: &[Claim<'_>]) -> Vec<bool> {
     Scalar::batch_invert(&mut inverses);
     let terms = |(claim, inverse): (&Claim<'_>, Scalar)| {
         let mut terms = Vec::with_capacity(SCALAR_BITS / BASE_DIGIT_BITS + SCALAR_BITS / KEY_DIGIT_BITS + 2);
-        terms.extend(BASE.terms(claim.digest * inverse));
-        terms.extend(claim.table.terms(claim.r * inverse));
+        BASE.append_terms(claim.digest * inverse, &mut terms);
+        claim.table.append_terms(claim.r * inverse, &mut terms);
         terms
     };
     let mut sums: Vec<_> = claims.iter().zip(inverses).map(terms).collect();
@@ -204,7 +213,8 @@ mod tests {
     }
 
     fn product(table: &Table, scalar: Scalar) -> Option<Point> {
-        let mut sums = [table.terms(scalar).collect::<Vec<_>>()];
+        let mut sums = [Vec::new()];
+        table.append_terms(scalar, &mut sums[0]);
         while sums[0].len() > 1 {
             add_pairs(&mut sums);
         }

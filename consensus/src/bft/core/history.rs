@@ -3,6 +3,7 @@
 //! All members remember those of the same blocks, also after a restart. Else one would wait for a request that its leader knows
 //! to be done.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 use protos::BlockNumber;
@@ -75,8 +76,10 @@ impl RequestHistory {
         self.bytes -= oldest.bytes;
         for id in oldest.ids {
             // A later block may have it as well.
-            if self.newest.get(&id) == Some(&oldest.number) {
-                self.newest.remove(&id);
+            if let Entry::Occupied(entry) = self.newest.entry(id)
+                && *entry.get() == oldest.number
+            {
+                entry.remove();
             }
         }
     }
