@@ -74,6 +74,9 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
              peers may not, and the role is an OU of the certificate in lower case: check --msp, --msp-id and the \
              channel",
         ),
+        BroadcastError::Refused { .. } if error.is_outcome_unknown() => {
+            failure.hint("it may still be ordered: look for it with ordain find before you send it again")
+        }
         BroadcastError::Refused { status: 503, .. } => {
             failure.hint("this node cannot order the channel at the moment: try another one, or this one again shortly")
         }

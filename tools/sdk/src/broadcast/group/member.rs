@@ -29,13 +29,19 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 /// Ends of refusals by BFT orderers that have the envelope: in their pool, or in a block (`docs/spec/bft.md` §3.2).
 const HAS_IT: [&str; 2] = ["request already exists", "request already processed"];
 
-/// An orderer's answer to the envelope with this index.
+/// What has become of the envelope with this index at an orderer.
 #[derive(Debug)]
 pub(super) struct Vote {
     pub(super) orderer: usize,
     pub(super) index: u64,
-    /// None: it has the envelope.
-    pub(super) objection: Option<Objection>,
+    pub(super) state: DeliveryState,
+}
+
+#[derive(Debug)]
+pub(super) enum DeliveryState {
+    Sent,
+    Accepted,
+    Failed(Objection),
 }
 
 pub(super) struct Member {
@@ -84,11 +90,11 @@ impl Member {
         taken
     }
 
-    async fn vote(&self, index: u64, objection: Option<Objection>) {
+    async fn vote(&self, index: u64, state: DeliveryState) {
         let vote = Vote {
             orderer: self.place,
             index,
-            objection,
+            state,
         };
         let _ = self.votes.send(vote).await; // the group may have ended
     }
@@ -96,7 +102,7 @@ impl Member {
     async fn pass_over(&mut self, reason: &str) {
         while let Some((index, _)) = self.take() {
             let objection = Objection::Unreachable(reason.to_owned());
-            self.vote(index, Some(objection)).await;
+            self.vote(index, DeliveryState::Failed(objection)).await;
         }
     }
 
@@ -112,7 +118,7 @@ impl Member {
                 answer = answers.next() => match answer {
                     Ok(Some(_)) => {
                         if let Some((index, _)) = unanswered.pop_front() {
-                            self.vote(index, None).await;
+                            self.vote(index, DeliveryState::Accepted).await;
                         }
                     }
                     Ok(None) => break None,
@@ -124,6 +130,7 @@ impl Member {
                     }
                     if let Some((index, envelope)) = self.take() {
                         unanswered.push_back((index, Instant::now()));
+                        self.vote(index, DeliveryState::Sent).await;
                         let _ = sender.send(envelope).await; // the answers tell why it has ended
                     }
                 }
@@ -140,7 +147,7 @@ impl Member {
                 let reason = end.map_or("the stream has ended".to_owned(), |end| end.to_string());
                 for (index, _) in unanswered {
                     let objection = Objection::Unanswered(reason.clone());
-                    self.vote(index, Some(objection)).await;
+                    self.vote(index, DeliveryState::Failed(objection)).await;
                 }
                 sleep(PAUSE).await;
             }
@@ -151,11 +158,12 @@ impl Member {
     async fn refused(&mut self, index: u64, status: i32, info: String) {
         self.next = index + 1;
         if HAS_IT.iter().any(|end| info.ends_with(end)) {
-            return self.vote(index, None).await;
+            return self.vote(index, DeliveryState::Accepted).await;
         }
         let is_passing = status == Status::ServiceUnavailable as i32;
         let answer = BroadcastResponse { status, info };
-        self.vote(index, Some(Objection::Refused(answer))).await;
+        self.vote(index, DeliveryState::Failed(Objection::Refused(answer)))
+            .await;
         if is_passing {
             sleep(PAUSE).await;
             self.next = index;

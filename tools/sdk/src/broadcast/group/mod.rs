@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 use super::{Answers, BroadcastAnswers, BroadcastOptions, BroadcastSender};
 use crate::connection::{ConnectError, Connection, Target};
 use backlog::Backlog;
-use member::{Member, Vote};
+use member::{DeliveryState, Member, Vote};
 use tally::Tally;
 
 /// Start of the refusal of an envelope that was sent to nobody.
@@ -167,9 +167,10 @@ async fn run(
 }
 
 fn count(tally: &mut Tally, vote: Vote) {
-    match vote.objection {
-        None => tally.accept(vote.orderer, vote.index),
-        Some(objection) => tally.object(vote.orderer, vote.index, objection),
+    match vote.state {
+        DeliveryState::Sent => tally.sent(vote.orderer, vote.index),
+        DeliveryState::Accepted => tally.accept(vote.orderer, vote.index),
+        DeliveryState::Failed(objection) => tally.object(vote.orderer, vote.index, objection),
     }
 }
 

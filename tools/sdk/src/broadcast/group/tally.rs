@@ -34,8 +34,19 @@ pub(super) struct Tally {
 #[derive(Debug, Default)]
 struct Votes {
     accepted: usize,
+    /// Orderers that were sent it.
+    sent_to: Vec<usize>,
     /// By orderer, each at most once.
     objections: Vec<(usize, Objection)>,
+}
+
+impl Votes {
+    /// One orderer that has it is enough: it keeps it until there is a quorum again.
+    fn may_be_ordered(&self) -> bool {
+        let broke_off = |(_, objection): &(usize, Objection)| matches!(objection, Objection::Unanswered(_));
+        let has_objected = |orderer: &usize| self.objections.iter().any(|(of, _)| of == orderer);
+        self.accepted > 0 || self.objections.iter().any(broke_off) || !self.sent_to.iter().all(has_objected)
+    }
 }
 
 impl Tally {
@@ -62,6 +73,15 @@ impl Tally {
     /// The next envelope is sent.
     pub(super) fn add(&mut self) {
         self.open.push_back(Votes::default());
+    }
+
+    pub(super) fn sent(&mut self, orderer: usize, index: u64) {
+        if let Some(votes) = self
+            .votes(index)
+            .filter(|votes| !votes.sent_to.contains(&orderer))
+        {
+            votes.sent_to.push(orderer);
+        }
     }
 
     /// An orderer has the envelope with this index. One that has objected may change its mind.
@@ -114,12 +134,13 @@ impl Tally {
         if refusals.clone().count() > spare {
             return refusals.next_back().cloned();
         }
-        Some(self.out_of_reach(votes))
+        // Whoever has neither got it nor objected is still connecting, and may be sent it in a moment.
+        let is_certain = votes.may_be_ordered() || votes.objections.len() == self.orderers;
+        is_certain.then(|| self.out_of_reach(votes))
     }
 
     /// Too many neither accept nor refuse it.
     fn out_of_reach(&self, votes: &Votes) -> BroadcastResponse {
-        let may_have_it = |(_, objection): &(usize, Objection)| matches!(objection, Objection::Unanswered(_));
         let reason = votes
             .objections
             .last()
@@ -128,7 +149,7 @@ impl Tally {
                 Objection::Unanswered(reason) | Objection::Unreachable(reason) => reason,
             });
         let Self { orderers, needed, .. } = self;
-        let info = if votes.accepted > 0 || votes.objections.iter().any(may_have_it) {
+        let info = if votes.may_be_ordered() {
             let accepted = votes.accepted;
             format!(
                 "{OUTCOME_UNKNOWN}: {accepted} of {orderers} orderers have accepted it, {needed} must: {reason}"
@@ -224,6 +245,13 @@ mod tests {
         let unreachable = || Objection::Unreachable("nobody listens".to_owned());
         let mut tally = of(4, 4);
         (0..2).for_each(|orderer| tally.object(orderer, 0, unreachable()));
+        assert_eq!(answer(&mut tally), None);
+        tally.sent(2, 0);
+        let (_, info) = answer(&mut tally).unwrap();
+        assert!(info.starts_with(OUTCOME_UNKNOWN), "{info}");
+
+        let mut tally = of(4, 4);
+        (0..4).for_each(|orderer| tally.object(orderer, 0, unreachable()));
         let (status, info) = answer(&mut tally).unwrap();
         assert_eq!(status, Status::ServiceUnavailable);
         assert!(
