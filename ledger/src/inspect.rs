@@ -118,6 +118,14 @@ impl Inspection {
         self.known_durable
     }
 
+    /// Makes durable what was read, for readers beside a running node. Older files were synced before the newest one began.
+    pub fn sync(&self) -> io::Result<()> {
+        match self.segments.last() {
+            Some(newest) => self.folder.open(&file_name(*newest))?.sync(),
+            None => Ok(()),
+        }
+    }
+
     /// The path of a segment file.
     pub fn file(&self, location: &RecordLocation) -> PathBuf {
         self.folder.path().join(file_name(location.segment))

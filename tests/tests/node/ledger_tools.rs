@@ -135,14 +135,15 @@ fn a_running_nodes_folder_is_checked_and_copied_beside_it() {
         (&Value::Bool(true), &Value::Bool(true))
     );
     let seen = checked["channels"][0]["height"].as_u64().expect("a number");
-    assert!(seen > 0);
+    assert_eq!(seen, runtime().block_on(height(&network)));
     let said = ended(&ledger(&folder, &["verify"]), 0);
     assert!(
         said.contains("a node runs on") && said.contains("everything is sound"),
         "{said}"
     );
     let copy = folder.join("copy");
-    ended(&ledger(&folder, &["export", CHANNEL, "-o", path(&copy)]), 0);
+    let said = ended(&ledger(&folder, &["export", CHANNEL, "-o", path(&copy)]), 0);
+    assert!(said.contains(&format!("blocks 0 to {} ", seen - 1)), "{said}");
     let said = ended(&ledger(&folder, &["import", path(&copy)]), 1);
     assert!(
         said.contains("in use") && said.contains("stop the node"),

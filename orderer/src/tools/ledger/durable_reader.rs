@@ -4,13 +4,14 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 
 use ledger::{Damage, Inspected, Inspection, ReadError, RecordLocation};
-use protos::{Height, SealedBlock};
+use protos::{BlockNumber, Height, SealedBlock};
 
 /// An [`Inspection`] that keeps blocks back until they are known to be durable.
 pub(super) struct DurableReader {
     inspection: Inspection,
     /// None: all blocks count.
     held: Option<VecDeque<Inspected>>,
+    is_synced: bool,
     unfinished: Option<Damage>,
 }
 
@@ -19,6 +20,7 @@ impl DurableReader {
         Self {
             inspection,
             held: in_use.then(VecDeque::new),
+            is_synced: false,
             unfinished: None,
         }
     }
@@ -36,10 +38,20 @@ impl DurableReader {
             if held.front().is_some_and(is_sure) {
                 return Ok(held.pop_front());
             }
-            match self.inspection.next().transpose()? {
-                Some(found) => held.push_back(found),
-                None => return Ok(None),
-            }
+            let Some(found) = self.inspection.next().transpose()? else {
+                // No record follows the newest blocks, and the node may not have synced them yet.
+                self.is_synced = self.is_synced || self.inspection.sync().is_ok();
+                return Ok(self.is_synced.then(|| held.pop_front()).flatten());
+            };
+            held.push_back(found);
+        }
+    }
+
+    /// After the last block: the first of those that were left out, since the file could not be synced.
+    pub(super) fn first_held_back(&self) -> Option<BlockNumber> {
+        match self.held.as_ref()?.front()? {
+            Inspected::Block { block, .. } => Some(block.number()),
+            Inspected::Damaged(_) | Inspected::Missing { .. } => None,
         }
     }
 

@@ -49,7 +49,7 @@ const NEXT_KEPT: &str = "start the node: it takes a damaged one from its archive
                          from this node and join it again";
 
 /// Prefixes of our files in a channel's folder.
-const PREFIXES: [&str; 2] = ["blocks-", "kept-"];
+const PREFIXES: [&str; 3] = ["blocks-", "kept-", "config."];
 
 /// What `orderer ledger verify` can be told.
 #[derive(Clone, Debug, clap::Args)]
@@ -435,7 +435,11 @@ impl<'a> Check<'a> {
                 "signatures from block {first} to {last} were not all checked: a config block before them is missing"
             ));
         }
-        if self.report.blocks == 0 && self.report.problems.is_empty() {
+        if let Some(first) = self.reading.first_held_back() {
+            self.report.notes.push(format!(
+                "from block {first} on it was not checked: the newest file cannot be synced"
+            ));
+        } else if self.report.blocks == 0 && self.report.problems.is_empty() {
             self.report
                 .notes
                 .push("it has no block; the next start removes it".to_owned());
