@@ -48,7 +48,7 @@ pub(super) fn open(
     let tip = tip_of(&newest, &config).map_err(unusable)?;
     let found = log.load(support.channel_id());
     let found = found.map_err(|error| unusable(error.to_string()))?;
-    let newest_blocks = newest_blocks(support).map_err(unusable)?;
+    let newest_blocks = newest_blocks(support);
     let kept = kept(&found);
     let may_have_forgotten = match kept {
         VoteHistory::Records(_) => config.members.len() > 1 && is_truncated(&found, id, &newest_blocks),
@@ -108,12 +108,15 @@ fn was_member_before(support: &dyn ConsenterSupport, newest: &Block) -> Result<b
 }
 
 /// Those whose requests the core remembers.
-fn newest_blocks(support: &dyn ConsenterSupport) -> Result<Vec<Block>, String> {
+fn newest_blocks(support: &dyn ConsenterSupport) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut bytes = 0;
     for number in (1..support.height().0).rev() {
-        let Some(block) = support.block(BlockNumber(number))? else {
-            break; // it is pruned
+        let block = match support.block(BlockNumber(number)) {
+            Ok(Some(block)) => block,
+            Ok(None) => break, // it is pruned
+            // It is damaged, and is replaced while the chain runs. At worst one of its requests is ordered again.
+            Err(_) => continue,
         };
         bytes += data_bytes(&block);
         if bytes > HISTORY_BYTES && !blocks.is_empty() {
@@ -122,7 +125,7 @@ fn newest_blocks(support: &dyn ConsenterSupport) -> Result<Vec<Block>, String> {
         blocks.push(block);
     }
     blocks.reverse();
-    Ok(blocks)
+    blocks
 }
 
 /// Accepted envelopes of the previous run that are in no block. Others may have ordered some since.

@@ -1,4 +1,4 @@
-//! Blocks that are damaged on the disk of one of three members, and fetched from the others.
+//! Blocks that are damaged on the disk of one member, and fetched from the others.
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;
@@ -15,7 +15,10 @@ const DAMAGED: usize = 2;
 
 /// Three members with some blocks, the last one stopped. It reads this many bytes a second to find damage.
 async fn with_one_stopped(oracle: &Oracle, check_rate: &str) -> Cluster {
-    let mut spec = ClusterSpec::of(3);
+    with_one_stopped_of(ClusterSpec::of(3), oracle, check_rate).await
+}
+
+async fn with_one_stopped_of(mut spec: ClusterSpec, oracle: &Oracle, check_rate: &str) -> Cluster {
     spec.variables = vec![("ORDERER_FILELEDGER_CHECKRATE".to_owned(), check_rate.to_owned())];
     let mut cluster = Cluster::start(&spec).await;
     let all = cluster.all();
@@ -76,6 +79,15 @@ pub(crate) async fn a_damaged_block_that_nobody_reads_is_found_and_replaced() {
         .node
         .wait_for(": repaired: block ", TIMEOUT);
     assert!(is_sound(&cluster));
+    assert_repaired(cluster, &oracle).await;
+}
+
+/// A BFT member reads its newest blocks when it starts.
+pub(crate) async fn a_bft_member_takes_part_although_a_recent_block_is_damaged() {
+    let oracle = oracle();
+    let mut cluster = with_one_stopped_of(ClusterSpec::bft(4), &oracle, "0").await;
+    damage(&cluster, 85);
+    cluster.launch(&[DAMAGED]);
     assert_repaired(cluster, &oracle).await;
 }
 

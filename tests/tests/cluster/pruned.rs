@@ -190,6 +190,32 @@ pub(crate) async fn a_lone_node_repairs_damaged_blocks_from_its_archive() {
     );
 }
 
+pub(crate) async fn damage_in_the_archive_is_reported_until_the_blocks_are_read_again() {
+    let oracle = oracle();
+    let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
+    cluster.grow(0, 12, &oracle).await;
+    cluster
+        .until_retention(0, "pruned", |said| said.first_block == 9)
+        .await;
+    cluster.stop(&[0]);
+    let object = files(&archive(&cluster, 0).join("fixture"), ".blocks").remove(1);
+    let good = fs::read(&object).expect("an object");
+    fs::write(&object, vec![0; good.len()]).expect("damaged");
+    cluster.launch(&[0]);
+    cluster.leader().await;
+    assert_has_a_gap(&cluster, 0).await;
+    assert_has(
+        &cluster.channel_info(0, cluster.channel()),
+        "is not read from the archive",
+    );
+
+    fs::write(&object, good).expect("restored");
+    cluster.agree(&[0], &oracle).await;
+    cluster
+        .until_retention(0, "no trouble", |said| said.trouble.is_none())
+        .await;
+}
+
 pub(crate) async fn a_newcomer_catches_up_past_pruned_members_from_the_complete_one() {
     let oracle = oracle();
     let mut cluster = Cluster::new(&ClusterSpec::of(3).with_spares(1).with_small_segments());

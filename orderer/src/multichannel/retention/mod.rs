@@ -74,7 +74,7 @@ pub struct RetentionInfo {
     pub archived: Option<Range<BlockNumber>>,
     /// Which member keeps blocks from going.
     pub held_back: Option<String>,
-    /// Why blocks are not archived, or not pruned.
+    /// Why blocks are not archived, not pruned, or not read from the archive.
     pub trouble: Option<String>,
 }
 
@@ -102,6 +102,8 @@ struct State {
     heights: Vec<(String, u64)>,
     held_back: Option<String>,
     trouble: Option<String>,
+    /// The block that the archive has failed to deliver, and why; until it is read.
+    unreadable: Option<(BlockNumber, String)>,
     warned: Option<Instant>,
 }
 
@@ -129,7 +131,10 @@ impl ChannelRetention {
             window,
             archived,
             held_back: state.held_back.clone(),
-            trouble: state.trouble.clone(),
+            trouble: state
+                .trouble
+                .clone()
+                .or_else(|| Some(state.unreadable.clone()?.1)),
         })
     }
 
@@ -172,15 +177,23 @@ impl ChannelRetention {
         let read = self
             .list_once(archive)
             .and_then(|()| archive.read(first, count_max));
-        read.unwrap_or_else(|error| {
-            let mut state = self.state.lock();
-            if state.warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
-                (state.warned, state.is_stale) = (Some(Instant::now()), true);
-                let channel = self.reader.channel();
-                tracing::warn!(target: LOGGER, "channel {channel}: block {first} is not read from the archive: {error}");
+        let mut state = self.state.lock();
+        match read {
+            Ok(blocks) => {
+                let is_read = |number| blocks.iter().any(|block| block.number() == number);
+                state.unreadable.take_if(|(number, _)| is_read(*number));
+                blocks
             }
-            Vec::new()
-        })
+            Err(error) => {
+                let trouble = format!("block {first} is not read from the archive: {error}");
+                if state.warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
+                    (state.warned, state.is_stale) = (Some(Instant::now()), true);
+                    tracing::warn!(target: LOGGER, "channel {}: {trouble}", self.reader.channel());
+                }
+                state.unreadable = Some((first, trouble));
+                Vec::new()
+            }
+        }
     }
 
     /// Later listings are left to whoever prunes: one that ran beside it could miss the segment that goes.
