@@ -12,7 +12,7 @@
 //! | [`nodes`] | problems that nodes report, with advice |
 //! | [`channel`] | the consenters of a config, and their certificates |
 //! | `history` | channels that no node serves from their first block on |
-//! | [`policies`] | policies that name unknown organisations |
+//! | [`policies`] | policies that name unknown organisations, and a size limit that blocks updates |
 //! | [`dial`] | a TLS handshake that reports an invalid certificate instead of failing |
 //!
 //! Nothing is changed.

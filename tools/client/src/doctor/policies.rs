@@ -1,10 +1,14 @@
-//! Finds policies that name organisations which the channel does not have.
+//! Finds what can lock everybody out of a config: policies that name unknown organisations, and a size limit that no update fits into.
 
 use configtx::Bundle;
+use prost::Message as _;
 
 use super::finding::Finding;
 
-/// Findings about the policies of `config`; none if they are in order.
+/// A small update with a few signatures, and the headers around it.
+const UPDATE_BYTES: usize = 8 << 10;
+
+/// Findings about the policies and the size limit of `config`; none if they are in order.
 pub fn findings(config: &Bundle) -> Vec<Finding> {
     let unknown = config.policies().unknown_msp_ids().into_iter();
     let found = unknown.map(|(path, msp_id)| {
@@ -16,7 +20,25 @@ pub fn findings(config: &Bundle) -> Vec<Finding> {
         );
         Finding::warning(place, what, next)
     });
-    found.collect()
+    found.chain(of_size_limit(config)).collect()
+}
+
+/// The smallest `absolute_max_bytes` with which `config` can still be changed: the limit holds for the envelope with the next config too.
+pub fn absolute_bytes_min(config: &Bundle) -> usize {
+    config.config().encoded_len() + UPDATE_BYTES
+}
+
+fn of_size_limit(config: &Bundle) -> Option<Finding> {
+    let (limit, needed) = (
+        config.orderer().batch_size.absolute_max_bytes as usize,
+        absolute_bytes_min(config),
+    );
+    (limit < needed).then(|| {
+        let what = format!("it takes envelopes of {limit} bytes at most, and a config update needs about {needed}");
+        let next = "ordain config set-batch --absolute-bytes. If that is refused for its size, the config can never change again: begin \
+                    a new channel";
+        Finding::warning(format!("channel {}", config.channel_id()), what, next)
+    })
 }
 
 #[cfg(test)]

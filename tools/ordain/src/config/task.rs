@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use clap::Args;
 use client::config_update::UpdateEnvelope;
+use client::doctor::policies::absolute_bytes_min;
 use configtx::Bundle;
 use configtx::compute_update::{ComputeUpdateError, compute_update};
 use configtx::identity::{Msp, SigningIdentity};
@@ -118,6 +119,7 @@ pub(super) fn compute(current: &Bundle, edited: &Config) -> Result<Option<Update
     let new = Bundle::new(channel.clone(), edited.clone()).map_err(|error| invalid(&error))?;
     new.check_supported().map_err(|error| invalid(&error))?;
     refuse_unknown_msp_ids(current, &new)?;
+    refuse_blocking_size_limit(current, &new)?;
     Ok(Some(UpdateEnvelope::new(channel.clone(), &update)))
 }
 
@@ -137,6 +139,20 @@ fn refuse_unknown_msp_ids(current: &Bundle, new: &Bundle) -> Result<(), Failure>
     Err(Failure::new(refusal).hint(format!(
         "the channel has {}; add a new organisation before policies name it",
         known.join(", ")
+    )))
+}
+
+/// Refuses a new size limit that no later config update would fit into.
+fn refuse_blocking_size_limit(current: &Bundle, new: &Bundle) -> Result<(), Failure> {
+    let [before, limit] =
+        [current, new].map(|config| config.orderer().batch_size.absolute_max_bytes as usize);
+    let needed = absolute_bytes_min(new);
+    if limit >= needed.min(before) {
+        return Ok(());
+    }
+    let refusal = format!("with envelopes of {limit} bytes at most, the config could never be changed again");
+    Err(Failure::new(refusal).hint(format!(
+        "the limit holds for configs too: give --absolute-bytes {needed} or more"
     )))
 }
 
@@ -162,18 +178,44 @@ pub(super) fn write(path: &Path, update: &UpdateEnvelope, session: &Session) -> 
 
 #[cfg(test)]
 mod tests {
+    use client::config_edit::batch::{BatchChange, set_batch};
     use client::config_edit::policy::set_policy;
+    use client::doctor::policies::findings;
     use configtx::policy_rule::parse_policy;
     use prost::Message as _;
     use protos::wire::common::Block;
 
     use super::*;
 
-    #[test]
-    fn a_policy_that_names_an_organisation_which_the_channel_lacks_is_refused() {
+    fn config() -> Bundle {
         let block = "../../tests/vectors/ecdsa/blocks/raft-three.block";
         let block = std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(block)).unwrap();
-        let current = Bundle::from_block(&Block::decode(&block[..]).unwrap()).unwrap();
+        Bundle::from_block(&Block::decode(&block[..]).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_size_limit_that_no_update_fits_into_is_refused_and_found() {
+        let current = config();
+        let with_limit = |bytes| {
+            let change = BatchChange {
+                absolute_max_bytes: Some(bytes),
+                preferred_max_bytes: Some(50),
+                ..BatchChange::default()
+            };
+            set_batch(current.config().clone(), &change).unwrap()
+        };
+        assert!(compute(&current, &with_limit(100_000)).unwrap().is_some());
+        let error = compute(&current, &with_limit(10_000)).unwrap_err().to_string();
+        assert!(error.contains("could never be changed again"), "{error}");
+
+        let locked = Bundle::new(current.channel_id().clone(), with_limit(10_000)).unwrap();
+        assert_eq!([&current, &locked].map(|config| findings(config).len()), [0, 1]);
+        assert!(compute(&locked, &with_limit(10_001)).unwrap().is_some());
+    }
+
+    #[test]
+    fn a_policy_that_names_an_organisation_which_the_channel_lacks_is_refused() {
+        let current = config();
         let with_rule = |before: &Bundle, path: &str, rule: &str| {
             let rule = parse_policy("Signature", rule).unwrap();
             set_policy(before.config().clone(), path, rule).unwrap()
