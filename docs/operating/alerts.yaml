@@ -21,6 +21,13 @@ groups:
           summary: "{{ $labels.instance }} has stopped channel {{ $labels.channel }}"
           runbook: troubleshoot.md#channelquarantined
 
+      - alert: IdentityRefused
+        expr: ordain_channel_identity_refused == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "channel {{ $labels.channel }} does not accept the MSP id or the certificate of {{ $labels.instance }}"
+          runbook: troubleshoot.md#identityrefused
+
       - alert: BlockDamaged
         expr: ordain_channel_damaged == 1
         for: 5m

@@ -186,6 +186,21 @@ pub fn accepts_signer(bundle: &Bundle, identity: &SigningIdentity) -> Result<(),
     bundle.policies().evaluate(BLOCK_VALIDATION_PATH, &[signed])
 }
 
+/// The same without a signature, which an HSM may be slow to make: whether the certificate and the MSP id are accepted.
+pub fn accepts_identity(bundle: &Bundle, identity: &SigningIdentity) -> Result<(), PolicyError> {
+    let unknown = || PolicyError::Unknown {
+        policy: BLOCK_VALIDATION_PATH.to_owned(),
+    };
+    let policy = bundle.policy(BLOCK_VALIDATION_PATH).ok_or_else(unknown)?;
+    match bundle.identify(identity.serialized()) {
+        Ok(identity) => policy.evaluate_identities(&[identity]),
+        Err(error) => Err(PolicyError::NotSatisfied {
+            policy: BLOCK_VALIDATION_PATH.to_owned(),
+            reason: error.to_string(),
+        }),
+    }
+}
+
 /// The signer of a block, and the header bytes that the signature covers.
 struct Signer<'a> {
     identity: Vec<u8>,

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use configtx::Bundle;
+use configtx::block_verify::accepts_identity;
 use configtx::maintenance::MaintenanceError;
 use consensus::{ConsenterMetadata, Member, Transport};
 use ledger::BlockReader;
 use parking_lot::Mutex;
 use protos::{BlockNumber, ConsenterId, block};
+use sdk::participation::IDENTITY_REFUSED;
 
 use super::LOGGER;
 use super::cluster_services::NoClusterIdentity;
@@ -68,6 +70,33 @@ impl NodeContext {
     pub(super) fn key_mismatch_hint(&self, members: &[Member]) -> Option<String> {
         let by_tls = members.iter().all(|member| member.identity.is_none());
         by_tls.then(|| self.cluster.key_mismatch_hint(members)).flatten()
+    }
+
+    /// What follows if `config` does not accept the identity of this consenter, and the next step.
+    pub(super) fn identity_refusal(&self, config: &Bundle) -> Option<String> {
+        let own = self.identity.msp_id();
+        if config.orderer().is_bft() {
+            // It was recognised by its key, and signs by its number.
+            let members = Member::listed(config);
+            let listed = &members[self.place_by_enrolment(&members)?]
+                .identity
+                .as_ref()?
+                .msp_id;
+            return (listed != own).then(|| {
+                format!(
+                    "{IDENTITY_REFUSED}: it knows its key as one of {listed}, not of {own}. Once this node lags, the others refuse it \
+                     the blocks{NEXT}set General.LocalMSPID to {listed}, and restart the node"
+                )
+            });
+        }
+        let error = accepts_identity(config, &self.identity).err()?;
+        let subject = self.identity.certificate().subject();
+        Some(format!(
+            "{IDENTITY_REFUSED}: peers and clients reject the blocks that it signs as {subject} of {own}: {error}{NEXT}if other \
+             nodes have the channel, first remove it here (ordain channel remove, with -c and --admin of this node) and from this node's \
+             archive: those blocks stay invalid. Set General.LocalMSPID and LocalMSPDir to those of an orderer organisation of the \
+             channel, restart the node, and join it again"
+        ))
     }
 
     /// Sends messages to the other consenters of the channel that `config` is of.

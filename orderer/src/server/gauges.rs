@@ -145,6 +145,9 @@ fn sample_channel(
     counted
         .member(&families.ordain.channels.damaged, &[])
         .set_flag(damage.is_some());
+    counted
+        .member(&families.ordain.channels.identity_refused, &[])
+        .set_flag(channel.identity_refusal().is_some());
     sample_retention(counted, families, channel, info);
     let cluster = match &*channel.role() {
         ChannelRole::Chain { chain, .. } => {

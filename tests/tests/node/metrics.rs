@@ -155,6 +155,7 @@ fn assert_blocks(scrape: &Scrape, height: f64) {
     for idle in [
         "ordain_channel_quarantined",
         "ordain_channel_damaged",
+        "ordain_channel_identity_refused",
         "ordain_ledger_first_block",
         "ordain_ledger_archived_height",
         "ordain_ledger_retention_stalled",

@@ -158,7 +158,7 @@ fn addresses(channel: &ChainSupport, cluster: &ClusterStatus) -> Vec<String> {
     members.iter().flatten().map(Member::address).collect()
 }
 
-/// Why a channel is not simply active, or which block of an active one cannot be read, for operators.
+/// Why a channel is not simply active, or what is wrong with the blocks of an active one, for operators.
 fn reason(channel: &ChainSupport, role: &ChannelRole) -> Option<String> {
     match (channel.health(), role) {
         (Health::Quarantined(reason) | Health::HalfRemoved(reason), _) => Some(reason),
@@ -168,7 +168,9 @@ fn reason(channel: &ChainSupport, role: &ChannelRole) -> Option<String> {
         }
         (Health::Running, ChannelRole::Chain { .. }) => {
             let unavailable = channel.ordering().err().map(|error| error.to_string());
-            unavailable.or_else(|| damaged(channel))
+            unavailable
+                .or_else(|| channel.identity_refusal())
+                .or_else(|| damaged(channel))
         }
         _ => None,
     }

@@ -45,6 +45,8 @@ pub struct ChannelFamilies {
     pub quarantined: Family<Gauge>,
     /// Whether a block of the channel cannot be read.
     pub damaged: Family<Gauge>,
+    /// Whether the channel does not accept this node's MSP id or certificate.
+    pub identity_refused: Family<Gauge>,
     pub first_block: Family<Gauge>,
     pub archived_height: Family<Gauge>,
     pub retention_stalled: Family<Gauge>,
@@ -90,6 +92,11 @@ impl ChannelFamilies {
             damaged: registry.gauges(
                 "ordain.channel_damaged",
                 "1 while a block of the channel cannot be read on this node, else 0.",
+                CHANNEL,
+            ),
+            identity_refused: registry.gauges(
+                "ordain.channel_identity_refused",
+                "1 if the channel does not accept this node's MSP id or certificate.",
                 CHANNEL,
             ),
             first_block: registry.gauges(

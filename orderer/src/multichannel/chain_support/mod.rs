@@ -224,6 +224,12 @@ impl ChainSupport {
         self.node.key_mismatch_hint(&self.members()?)
     }
 
+    /// Why the channel does not accept the MSP id or the certificate with which this node orders it, and the next step.
+    pub fn identity_refusal(&self) -> Option<String> {
+        self.chain()?;
+        self.node.identity_refusal(self.view.as_ref()?.rules().bundle())
+    }
+
     /// The chain that takes envelopes, with the rules in force. While the chain of another consensus type follows, those
     /// that are handed to it wait for that.
     ///

@@ -229,6 +229,7 @@ fn channels(manager: &Arc<Manager>) -> Vec<ChannelFacts> {
             stalled: Duration::ZERO,
             since_block: view.map(|view| view.since_block()).unwrap_or_default(),
             newest_hash: view.and_then(|view| view.newest_hash()),
+            identity_refusal: channel.identity_refusal(),
             damaged: view.and_then(|view| view.damage().report()),
             info: participation.channel(name)?,
         })

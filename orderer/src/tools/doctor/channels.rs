@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use client::config_change::certificate;
 use client::doctor::{Finding, channel, nodes};
+use client::operations::Reason;
 use client::status::NodeStatus;
 use configtx::Bundle;
 use configtx::block_verify::accepts_signer;
@@ -28,18 +29,22 @@ use crate::tls::files;
 
 /// Longest time for each answer of the running node.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+/// Code of the warning about a key in the files that the node does not use yet.
+const NEW_KEY: &str = "new_key";
 
 /// Checks the channels of `blocks`, or else of the running node.
 pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding> {
-    let ((configs, mut findings), new_keys) = if blocks.is_empty() {
-        let status = running::status(config).await.unwrap_or_default();
-        (of_running(config, &status).await, new_keys(&status))
+    let mut status = NodeStatus::default();
+    let (configs, mut findings) = if blocks.is_empty() {
+        status = running::status(config).await.unwrap_or_default();
+        of_running(config, &status).await
     } else {
-        (of_files(blocks), Vec::new())
+        of_files(blocks)
     };
+    // With a new key the files are not what the node uses, and the warning has the next step.
+    let has_new_key = status.reasons.iter().any(|reason| reason.code == NEW_KEY);
     for bundle in &configs {
-        // With a new key the files are not what the node uses, and the warning has the next step.
-        if new_keys.is_empty() {
+        if !has_new_key && !reports_refused_identity(&status, bundle) {
             findings.extend(own_standing(config, bundle));
         }
         let tls = match own_tls(config, &channel::authorities(bundle)) {
@@ -55,17 +60,25 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
         };
         findings.extend(channel::findings(bundle, &tls, SystemTime::now()).await);
     }
-    findings.extend(new_keys);
+    findings.extend(of_process(&status));
     findings
 }
 
-/// What the running node says of keys in its files that it does not use yet.
-fn new_keys(status: &NodeStatus) -> Vec<Finding> {
-    let reasons = status.reasons.iter().filter(|reason| reason.code == "new_key");
-    let explained = reasons.map(nodes::explain);
-    explained
-        .map(|(what, next)| Finding::warning("this node", what, next))
-        .collect()
+/// What only the running node knows of itself: its settings may differ from the file, and its devices may fail.
+fn of_process(status: &NodeStatus) -> impl Iterator<Item = Finding> {
+    let is_own = |reason: &&Reason| {
+        [NEW_KEY, "disk_full", "disk_hangs", "hsm_failing"].contains(&reason.code.as_str())
+    };
+    let reasons = status.reasons.iter().filter(is_own);
+    reasons.map(|reason| nodes::of_reason("this node", reason))
+}
+
+fn reports_refused_identity(status: &NodeStatus, bundle: &Bundle) -> bool {
+    let channels = status.channels.iter().map(|channel| &channel.said);
+    channels
+        .filter(|channel| channel.info.name == bundle.channel_id().as_str())
+        .flat_map(|channel| &channel.reasons)
+        .any(|reason| reason.code == "identity_refused")
 }
 
 fn of_files(blocks: &[PathBuf]) -> (Vec<Bundle>, Vec<Finding>) {

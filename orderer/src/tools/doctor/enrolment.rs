@@ -1,5 +1,7 @@
 //! This node's place in BFT channels, whose consenters are recognised by the keys of their enrolment certificates.
 
+use std::slice;
+
 use client::doctor::Finding;
 use consensus::Member;
 
@@ -16,11 +18,7 @@ pub(super) fn own_place(config: &Config, place: &str, members: &[Member]) -> Opt
         identity.and_then(|identity| key_of_pem(&identity.certificate)) == Some(own)
     };
     if let Some(member) = members.iter().find(has_own_key) {
-        let what = format!(
-            "it is the consenter {}, with the enrolment key that the config has",
-            member.address()
-        );
-        return Some(Finding::ok(place, what));
+        return Some(with_own_key(config, place, member, members));
     }
     let Some(member) = at_own_address(config, members) else {
         return Some(Finding::ok(place, "it is none of the consenters, so it follows"));
@@ -32,4 +30,33 @@ pub(super) fn own_place(config: &Config, place: &str, members: &[Member]) -> Opt
     let next = "give General.LocalMSPDir its old certificate and key back, and restart the node. A renewed certificate needs \
                 the same key";
     Some(Finding::problem(place, what, next))
+}
+
+/// `member` has the key of this node.
+fn with_own_key(config: &Config, place: &str, member: &Member, members: &[Member]) -> Finding {
+    let address = member.address();
+    let is_at_own_address = at_own_address(config, slice::from_ref(member)).is_some();
+    if let Some(here) = at_own_address(config, members).filter(|_| !is_at_own_address) {
+        let what = format!(
+            "it listens as the consenter {}, but has the enrolment key of {address}",
+            here.address()
+        );
+        return Finding::problem(
+            place,
+            what,
+            "give General.LocalMSPDir the certificate and key of this node, and restart it",
+        );
+    }
+    let own = &config.general.local_msp_id;
+    match member.identity.as_ref().map(|identity| &identity.msp_id) {
+        Some(listed) if listed != own => Finding::problem(
+            place,
+            format!("it is the consenter {address} of {listed}, but General.LocalMSPID is {own}"),
+            format!("set General.LocalMSPID to {listed}, and restart the node"),
+        ),
+        _ => Finding::ok(
+            place,
+            format!("it is the consenter {address}, with the enrolment key that the config has"),
+        ),
+    }
 }

@@ -2,13 +2,15 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use bytes::Bytes;
 use client::deliver::{Position, Seek};
 use client::envelope::EnvelopeSigner;
-use client::participation::AdminError;
+use client::participation::{AdminError, IDENTITY_REFUSED};
 use prost::Message as _;
 use protos::wire::common::{Block, Status};
+use tests::fixture::binaries;
 use tests::fixture::bystander::Bystander;
 use tests::fixture::network::{ChannelSpec, Network, NetworkSpec};
 
@@ -70,6 +72,25 @@ async fn a_node_whose_blocks_nobody_would_take_says_so_and_one_of_the_channel_do
         "Are General.LocalMSPID and LocalMSPDir those of an orderer",
         TIMEOUT,
     );
+
+    let info = network
+        .admin()
+        .info(network.channel())
+        .await
+        .expect("the channel");
+    assert!(
+        info.reason
+            .as_ref()
+            .is_some_and(|reason| reason.starts_with(IDENTITY_REFUSED)),
+        "{info:?}"
+    );
+    for command in ["status", "doctor"] {
+        let mut ordain = Command::new(binaries::ordain());
+        ordain.args([command, "-c"]).arg(network.connection_file());
+        let output = ordain.output().expect("ordain starts");
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(!output.status.success() && text.contains("OtherMSP"), "{text}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -104,7 +104,8 @@ pub fn explain(reason: &Reason) -> (&str, &str) {
     own.unwrap_or_else(|| (&reason.message, next_step(&reason.code)))
 }
 
-fn of_reason(place: &str, reason: &Reason) -> Finding {
+/// A problem if the reason blocks, else a warning.
+pub fn of_reason(place: &str, reason: &Reason) -> Finding {
     let (what, next) = explain(reason);
     if reason.blocking {
         Finding::problem(place, what, next)
@@ -130,13 +131,14 @@ fn next_step(code: &str) -> &'static str {
         "unreadable" => "restore the file or its mode before the next start",
         "quarantined" => {
             "the other channels are not affected. Fix the cause, then restart the node. If its blocks are \
-             damaged and other nodes have them: ordain channel remove, then ordain channel join, both with --admin of \
+             damaged and other nodes have them: ordain channel remove, then ordain channel join, both with -c and --admin of \
              this node"
         }
         "damaged_block" => {
             "wait if other nodes of the channel run: the node fetches the block from them. If none has it: \
              docs/operating/recover.md#damaged-blocks"
         }
+        "retention_stalled" => "docs/operating/retention.md#when-the-archive-fails",
         "removing" => {
             "if it does not finish by itself, run ordain channel remove again: it continues where it stopped"
         }
@@ -148,9 +150,13 @@ fn next_step(code: &str) -> &'static str {
             "find out which node was put back to an older state of its disk, decide which history stays, and begin anew \
              on the nodes that have the other one: docs/operating/recover.md"
         }
+        "channel_missing" => {
+            "if it was never joined: ordain channel join, with -c and --admin of this node. If its data are lost: the same with \
+             BFT; with Raft, docs/operating/recover.md#a-lost-disk"
+        }
         "not_taking_part" => {
-            "remove the node from the channel's consenters and add it again: ordain config remove-consenter, then \
-             ordain config add-consenter"
+            "remove the node from the channel's consenters and add it again: ordain config remove-consenter HOST:PORT, then \
+             ordain config add-consenter HOST:PORT --tls-cert FILE (docs/operating/recover.md#a-lost-raft-log)"
         }
         "no_leader" | "no_quorum" => {
             "start members until a quorum can reach each other; ordain doctor names those that cannot be reached"

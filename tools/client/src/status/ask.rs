@@ -7,7 +7,7 @@ use protos::ChannelId;
 
 use super::{ALIVE, ChannelStatus, MEMBER_MISSING, NOT_READY, NodeAccess, NodeStatus, READY};
 use crate::operations::{ChannelReadiness, FailedCheck, OperationsClient, Readiness, Reason};
-use crate::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
+use crate::participation::{AdminClient, AdminError, ChannelInfo, Consensus, IDENTITY_REFUSED};
 
 /// Time limit for all requests to a node.
 const NODE_TIME_MAX: Duration = Duration::from_secs(8);
@@ -148,14 +148,12 @@ pub(super) fn judged(info: ChannelInfo) -> ChannelReadiness {
         .as_ref()
         .and_then(|consensus| consensus.trouble.clone());
     let inactive = (info.status != "active").then(|| format!("the channel is {}", info.status));
-    // What an active consenter names is a damaged block: it orders, and serves the others.
-    let damaged = info.reason.clone().filter(|_| info.is_ordering());
-    let reason = info.reason.clone().filter(|_| damaged.is_none());
-    let damaged = damaged.map(|message| Reason {
-        code: "damaged_block".to_owned(),
-        message,
-        blocking: false,
-    });
+    let fault = info
+        .reason
+        .clone()
+        .filter(|_| info.is_ordering())
+        .map(fault_of_consenter);
+    let reason = info.reason.clone().filter(|_| fault.is_none());
     let message = reason.or(trouble).or(inactive);
     let reason = message.map(|message| Reason {
         code: "not_ordering".to_owned(),
@@ -163,11 +161,27 @@ pub(super) fn judged(info: ChannelInfo) -> ChannelReadiness {
         blocking: true,
     });
     let missing = info.consensus.as_ref().and_then(missing_members);
+    let reasons: Vec<_> = reason.into_iter().chain(fault).chain(missing).collect();
     ChannelReadiness {
-        ready: reason.is_none(),
+        ready: !reasons.iter().any(|reason| reason.blocking),
         behind: 0,
-        reasons: reason.into_iter().chain(damaged).chain(missing).collect(),
+        reasons,
         info,
+    }
+}
+
+/// What an active consenter names. With a damaged block it serves the others; with a refused identity it is of no use.
+fn fault_of_consenter(message: String) -> Reason {
+    let blocking = message.starts_with(IDENTITY_REFUSED);
+    let code = if blocking {
+        "identity_refused"
+    } else {
+        "damaged_block"
+    };
+    Reason {
+        code: code.to_owned(),
+        message,
+        blocking,
     }
 }
 

@@ -4,7 +4,7 @@
 mod ask;
 mod history;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -203,11 +203,34 @@ fn compare(mut nodes: Vec<NodeStatus>) -> ClusterStatus {
         channel.lag = highest.saturating_sub(info.height).max(channel.said.behind);
     }
     nodes.iter_mut().for_each(add_stalled);
+    add_missing_channels(&mut nodes);
     let verdict = nodes.iter().map(judge).max().unwrap_or(Verdict::Well);
     ClusterStatus {
         verdict,
         nodes,
         missing_channel: None,
+    }
+}
+
+/// Adds the problem where other nodes name a consenter that does not have the channel.
+fn add_missing_channels(nodes: &mut [NodeStatus]) {
+    let mut consenters = BTreeSet::new();
+    for channel in nodes.iter().flat_map(|node| &node.channels) {
+        let info = &channel.said.info;
+        let addresses = info.consensus.iter().flat_map(|consensus| &consensus.addresses);
+        consenters.extend(addresses.map(|address| (info.name.clone(), address.clone())));
+    }
+    for (channel, address) in consenters {
+        let lacks_it =
+            |node: &&mut NodeStatus| node.node == address && node.has_told_channels() && !node.has(&channel);
+        if let Some(node) = nodes.iter_mut().find(lacks_it) {
+            node.reasons.push(Reason {
+                code: "channel_missing".to_owned(),
+                message: format!("it is a consenter of {channel}, but does not have that channel"),
+                blocking: true,
+            });
+            NOT_READY.clone_into(&mut node.state);
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 
 use super::ask::{clock_ms, judged};
 use super::*;
-use crate::participation::Consensus;
+use crate::participation::{Consensus, IDENTITY_REFUSED};
 
 fn channel(name: &str, height: u64, status: &str) -> ChannelStatus {
     let info = serde_json::json!({
@@ -83,6 +83,17 @@ fn a_damaged_block_is_a_warning_on_a_channel_that_is_ordered() {
     }
 }
 
+#[test]
+fn a_channel_that_refuses_the_identity_of_its_node_is_not_ready() {
+    let mut info = channel("x", 7, "active").said.info;
+    info.reason = Some(format!("{IDENTITY_REFUSED}: it is of Typo"));
+    let said = judged(info);
+    assert_eq!(
+        (said.ready, said.reasons[0].code.as_str()),
+        (false, "identity_refused")
+    );
+}
+
 /// A working channel with a member that does not answer.
 fn without_a_member() -> ChannelStatus {
     let mut info = channel("x", 7, "active").said.info;
@@ -100,6 +111,21 @@ fn without_a_member() -> ChannelStatus {
         lag: 0,
         said: judged(info),
     }
+}
+
+#[test]
+fn a_consenter_without_the_channel_has_a_problem_and_another_node_has_none() {
+    let status = compare(vec![
+        node("o1:7050", vec![without_a_member()]),
+        node("o3:7050", Vec::new()),
+        node("o4:7050", Vec::new()),
+    ]);
+    let found: Vec<_> = status.nodes.iter().map(|node| node.state.as_str()).collect();
+    assert_eq!(found, [READY, NOT_READY, READY]);
+    assert_eq!(
+        status.nodes[1].reasons[0].message,
+        "it is a consenter of x, but does not have that channel"
+    );
 }
 
 #[test]

@@ -24,6 +24,9 @@ use crate::tls::{self, ClientTls, TlsError};
 
 pub use lag::stalled;
 
+/// Start of the [`reason`](ChannelInfo::reason) of a consenter with a wrong MSP id or certificate.
+pub const IDENTITY_REFUSED: &str = "the channel does not accept the identity of this node";
+
 const CHANNELS: &str = "/participation/v1/channels";
 /// Orderers may take two minutes to write an answer.
 const TIMEOUT: Duration = Duration::from_mins(2);

@@ -93,6 +93,8 @@ pub struct ChannelFacts {
     pub since_block: Duration,
     /// Hash of the newest block's header, if it can be read.
     pub newest_hash: Option<Hash>,
+    /// Why the channel does not accept this node's identity.
+    pub identity_refusal: Option<String>,
     /// The first block that cannot be read here.
     pub damaged: Option<String>,
 }
@@ -163,6 +165,8 @@ pub enum Code {
     Behind,
     /// A block cannot be read, and is not replaced yet.
     DamagedBlock,
+    /// The channel does not accept this node's MSP id or certificate.
+    IdentityRefused,
     /// Blocks cannot be archived, or are not pruned for lack of another copy.
     RetentionStalled,
     /// A consenter that only follows.
@@ -332,6 +336,7 @@ fn judge_channel(facts: ChannelFacts) -> ChannelReport {
         stalled: stalled_for,
         since_block,
         newest_hash,
+        identity_refusal,
         damaged,
     } = facts;
     let mut reasons = match health {
@@ -357,6 +362,7 @@ fn judge_channel(facts: ChannelFacts) -> ChannelReport {
             .filter(|_| !is_told)
             .map(|text| Reason::blocking(Code::Behind, text)),
     );
+    reasons.extend(identity_refusal.map(|text| Reason::blocking(Code::IdentityRefused, text)));
     // It still orders, and serves all other blocks.
     reasons.extend(damaged.map(|text| Reason::warning(Code::DamagedBlock, text)));
     let stalled = info
@@ -387,7 +393,7 @@ fn following(info: &ChannelInfo, reason: Option<String>) -> Option<Reason> {
 }
 
 fn running(info: &ChannelInfo) -> Vec<Reason> {
-    // An active one may name a damaged block, which is judged by itself.
+    // An active one may name a fault of its blocks, which is judged by itself.
     if let Some(reason) = info
         .reason
         .as_ref()
