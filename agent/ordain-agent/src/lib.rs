@@ -35,6 +35,7 @@ mod format;
 mod key_file;
 mod messages;
 mod orderers;
+mod owner;
 mod refusal;
 mod server;
 mod setup_file;

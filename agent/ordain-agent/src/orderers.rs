@@ -23,6 +23,16 @@ pub(crate) async fn heights(file: &ConnectionFile) -> Result<Vec<Answer>, Connec
     Ok(join_all(asked).await)
 }
 
+/// The next step where an orderer delivers nothing for this reason.
+pub(crate) fn advice(reason: &str) -> &'static str {
+    if reason.contains("FORBIDDEN") {
+        "check `identity` in the connection file (Channel.Connection): `msp_id` must be that of an organisation of the channel, in the \
+         same spelling, and `msp` must hold a valid certificate of it"
+    } else {
+        "ordain doctor looks at the orderers"
+    }
+}
+
 async fn ask(target: Target, signer: EnvelopeSigner) -> Answer {
     let answer = timeout(ANSWER_TIME_MAX, height(&target, signer)).await;
     let late = |_| Err(format!("no answer within {} s", ANSWER_TIME_MAX.as_secs()));

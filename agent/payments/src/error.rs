@@ -18,7 +18,7 @@ pub enum PaymentError {
         id: String,
     },
     #[error(
-        "no agent of a member called {name} is connected; name its address in the settings, and start it"
+        "no agent of a member called {name} is connected; start it, and name its address in the settings if it is not there"
     )]
     NoPartner {
         /// As it was asked for.

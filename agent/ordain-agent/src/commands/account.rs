@@ -4,7 +4,7 @@ use cli::{Failure, output};
 use serde_json::json;
 
 use super::AgentArgs;
-use crate::key_file;
+use crate::{key_file, owner};
 
 /// Show the account of this agent; create its key first if there is none.
 ///
@@ -22,17 +22,14 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
-        let file = agent.settings()?.account_key;
-        let key = if file.exists() {
-            key_file::read(&file)
-        } else {
-            let made = key_file::create(&file);
-            if made.is_ok() {
-                eprintln!("created {}; keep a copy of it", file.display());
-            }
-            made
-        };
-        let account = key.map_err(Failure::new)?.account();
+        let config = agent.settings()?;
+        let file = &config.account_key;
+        if !file.exists() {
+            owner::check(&config, None)?;
+            key_file::create(file).map_err(Failure::new)?;
+            eprintln!("created {}; keep a copy of it", file.display());
+        }
+        let account = owner::read_key(&config)?.account();
         if self.json {
             output::json(&json!({"account": account.to_string(), "file": file.display().to_string()}))
         } else {

@@ -133,8 +133,11 @@ async fn ask_for_records(agent: &AgentArgs, channel: String, to: &Store) -> Resu
 impl RestoreArgs {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
         let config = agent.settings()?;
-        key_file::read(&self.folder.join(KEY)).map_err(Failure::new)?;
-        refuse_existing(&config.account_key)?;
+        let key = key_file::read(&self.folder.join(KEY)).map_err(Failure::new)?;
+        let has_key = key_file::read(&config.account_key).is_ok_and(|own| own.account() == key.account());
+        if !has_key {
+            refuse_existing(&config.account_key)?;
+        }
         let mut folders = Vec::new();
         for channel in &config.channels {
             let name = channel.name()?;
@@ -152,7 +155,9 @@ impl RestoreArgs {
         if let Some(folder) = config.account_key.parent() {
             create(folder)?;
         }
-        copy(&self.folder.join(KEY), &config.account_key)?;
+        if !has_key {
+            copy(&self.folder.join(KEY), &config.account_key)?;
+        }
         output::line(
             "restored; start the agent: it closes the payment channels that it had, and ordain-agent payment list shows how far \
              that is",

@@ -12,7 +12,7 @@ use services::listeners::Settings;
 use super::{AgentArgs, escrow};
 use crate::api::v1;
 use crate::config::{ChannelConfig, Config};
-use crate::{key_file, orderers};
+use crate::{key_file, orderers, owner};
 
 /// Find what is wrong with an agent, and say what to do about it.
 ///
@@ -79,8 +79,11 @@ fn of_settings(config: &Config) -> Vec<Finding> {
     let warnings = warnings
         .map(|warning| Finding::warning(&place, warning, "docs/services/settings.md explains each key"));
     let file = config.account_key.display().to_string();
-    let key = match key_file::read(&config.account_key) {
-        Err(error) => Finding::problem(&file, error.to_string(), "ordain-agent account creates a key"),
+    let key = match owner::read_key(config) {
+        Err(failure) => {
+            let next = failure.next().unwrap_or("ordain-agent account creates a key");
+            Finding::problem(&file, failure.to_string(), next)
+        }
         Ok(_) if key_file::is_open(&config.account_key) => Finding::warning(
             &file,
             "the account's key can be read by others than its owner",
@@ -124,7 +127,7 @@ fn of_orderer((address, height): orderers::Answer) -> Finding {
     let place = format!("orderer {address}");
     match height {
         Ok(height) => Finding::ok(place, format!("{height} blocks")),
-        Err(reason) => Finding::warning(place, reason, "ordain doctor looks at the orderers"),
+        Err(reason) => Finding::warning(place, &reason, orderers::advice(&reason)),
     }
 }
 
@@ -167,7 +170,7 @@ async fn of_others(channel: &ChannelConfig) -> Vec<Finding> {
             Ok(_) => Finding::ok(place, "answers"),
             Err(error) => {
                 let next = "is that agent running (Channel.ListenAddress), and does each trust the other's authority \
-                            (Channel.TLS.RootCAs)?";
+                            (Channel.TLS.RootCAs)? A running agent also trusts the channel's authorities, which this check does not know";
                 Finding::warning(place, error.to_string(), next)
             }
         });

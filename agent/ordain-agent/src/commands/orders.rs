@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 use super::Agent;
-use super::waiting::{QUIET_TIME, QUIET_TIME_OF_BLOCK};
+use super::waiting::{QUIET_TIME, QUIET_TIME_OF_BLOCK, failure_of_call};
 use crate::api::v1::{ChannelRequest, OpenOrder, TakeBackOrderRequest};
 
 /// Whom an order pays: an account in small letters, or the name of a partner.
@@ -109,7 +109,7 @@ pub(super) async fn wait<T>(
     let mut has_told = false;
     loop {
         tokio::select! {
-            answer = &mut answer => return Ok(answer?),
+            answer = &mut answer => return answer.map_err(|status| failure_of_call(status, "statement")),
             () = &mut quiet, if !has_told => {
                 let open = open(&mut api, channel).await.unwrap_or_default();
                 let own = open.iter().find(|order| is_own(order));

@@ -11,8 +11,8 @@ use services::Account;
 use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, AgentArgs, arguments, closed, contracts, orders, received, send, sub};
 use crate::api::v1::{
-    ChannelRequest, OpenPaymentChannelRequest, PaymentChannel, PaymentChannelBalance, PaymentChannelRequest,
-    RequestPaymentRequest,
+    ChannelRequest, OpenPaymentChannelRequest, Payment, PaymentChannel, PaymentChannelBalance,
+    PaymentChannelRequest, RequestPaymentRequest,
 };
 
 /// Pay another member within a payment channel, in milliseconds and without a block.
@@ -133,7 +133,7 @@ impl Args {
                     theirs,
                     window_ms: u64::try_from(window.as_millis()).unwrap_or(u64::MAX),
                 };
-                let opening = async { Ok(api.open_payment_channel(request).await?) };
+                let opening = api.open_payment_channel(request);
                 let becomes = "the agent goes on: the payment channel opens if the partner signs within 30 s and the ordering channel \
                                takes it; ordain-agent payment list shows it";
                 let answer = waiting.work(opening, becomes).await?;
@@ -163,7 +163,7 @@ impl Args {
                     id,
                     ..PaymentChannelRequest::default()
                 };
-                let finishing = async { Ok(api.finish_payment_channel(request).await?) };
+                let finishing = api.finish_payment_channel(request);
                 let becomes = "if the partner has been asked, both are paid out as soon as it agrees; ordain-agent payment list shows \
                                whether it is closing, and ordain-agent payment close ends it without the partner";
                 waiting.work(finishing, becomes).await?;
@@ -181,34 +181,41 @@ impl Args {
                     id: id.clone(),
                     from_backup,
                 };
-                let closing = async { Ok(api.close_payment_channel(request).await?) };
+                let closing = api.close_payment_channel(request);
                 let becomes =
                     "the agent goes on: the payment channel is closed as soon as an orderer takes that";
                 waiting.work(closing, becomes).await?;
                 contracts::tell_closed(&mut api, &channel, &id).await
             }
-            Action::List { json } => {
-                let mut found = list(&mut api, &channel).await?;
-                let open = orders::open(&mut api, &channel).await?;
-                if json {
-                    let channels: Vec<_> = found.iter().map(to_json).collect();
-                    let open: Vec<_> = open.iter().map(orders::to_json).collect();
-                    let newest = received::newest(&mut api, &channel).await?;
-                    return output::json(
-                        &json!({"payment_channels": channels, "open_orders": open, "newest_payments": newest}),
-                    );
-                }
-                contracts::add_to_stages(&mut api, &channel, &mut found).await?;
-                table(&found)?;
-                open.iter()
-                    .try_for_each(|order| output::line(orders::describe(order)))
-            }
+            Action::List { json } => print_list(&mut api, &channel, json).await,
             Action::Watch => watch(&mut api, channel).await,
             Action::Received(args) => args.run(&mut api, channel).await,
             Action::Contracts(args) => args.run(&mut api, &channel).await,
             Action::Closed(args) => args.run(agent).await,
         }
     }
+}
+
+async fn print_list(api: &mut Agent, channel: &str, json: bool) -> Result<(), Failure> {
+    let mut found = list(api, channel).await?;
+    let open = orders::open(api, channel).await?;
+    if json {
+        let channels: Vec<_> = found.iter().map(to_json).collect();
+        let open: Vec<_> = open.iter().map(orders::to_json).collect();
+        let newest = received::newest(api, channel).await?;
+        return output::json(
+            &json!({"payment_channels": channels, "open_orders": open, "newest_payments": newest}),
+        );
+    }
+    contracts::add_to_stages(api, channel, &mut found).await?;
+    table(&found)?;
+    for found in &found {
+        for pending in &found.pending {
+            output::line(format!("under way: {}", describe(found, pending)))?;
+        }
+    }
+    open.iter()
+        .try_for_each(|order| output::line(orders::describe(order)))
 }
 
 pub(super) async fn list(api: &mut Agent, channel: &str) -> Result<Vec<PaymentChannel>, Failure> {
@@ -244,15 +251,38 @@ fn choose(mut channels: Vec<PaymentChannel>, name: &str) -> Result<PaymentChanne
     }
 }
 
+/// A payment in `channel`, for people.
+pub(super) fn describe(channel: &PaymentChannel, payment: &Payment) -> String {
+    let only_asset = channel.balances.first().map_or("", |balance| &balance.asset);
+    let asset = if payment.asset.is_empty() {
+        only_asset
+    } else {
+        &payment.asset
+    };
+    let text = format!("a payment of {} {asset} to {}", payment.amount, partner(channel));
+    if payment.reference.is_empty() {
+        return text;
+    }
+    format!(
+        "{text}, '{}'",
+        String::from_utf8_lossy(&payment.reference).escape_debug()
+    )
+}
+
+/// The name from the settings, or else the account.
+fn partner(channel: &PaymentChannel) -> &String {
+    match channel.partner_name.as_str() {
+        "" => &channel.partner,
+        _ => &channel.partner_name,
+    }
+}
+
 fn table(channels: &[PaymentChannel]) -> Result<(), Failure> {
     if channels.is_empty() {
         return output::line("no payment channels");
     }
     let rows = channels.iter().flat_map(|channel| {
-        let partner = match channel.partner_name.as_str() {
-            "" => &channel.partner,
-            _ => &channel.partner_name,
-        };
+        let partner = partner(channel);
         let balances = channel.balances.iter();
         balances.map(move |balance| {
             let (own, theirs) = (balance.own.to_string(), balance.theirs.to_string());
@@ -267,12 +297,16 @@ fn table(channels: &[PaymentChannel]) -> Result<(), Failure> {
 fn to_json(channel: &PaymentChannel) -> Value {
     let subs = channel.sub_channels.iter();
     let subs = subs.map(|sub| json!({"id": sub.id, "balances": balances(&sub.balances)}));
+    let pending = channel.pending.iter().map(|payment| {
+        json!({"asset": payment.asset, "amount": payment.amount, "reference": String::from_utf8_lossy(&payment.reference)})
+    });
     json!({
         "id": channel.id,
         "partner": channel.partner,
         "partner_name": channel.partner_name,
         "stage": channel.stage,
         "waits_for": channel.waits_for,
+        "pending": pending.collect::<Vec<_>>(),
         "balances": balances(&channel.balances),
         "sub_channels": subs.collect::<Vec<_>>(),
     })

@@ -5,7 +5,7 @@ use futures::stream;
 
 use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, arguments, payment, sub};
-use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment};
+use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment, PaymentChannel};
 
 /// Make a payment: to a partner, or by an invoice also to somebody behind other members.
 ///
@@ -38,6 +38,9 @@ pub(super) struct Args {
     /// Members over which the money goes, the nearest first: each by its account, or by its name in the settings of the one before.
     #[arg(long, value_name = "MEMBERS", value_delimiter = ',', requires = "invoice")]
     via: Vec<String>,
+    /// Pay although a payment with the same reference, whose command was broken off, is still under way.
+    #[arg(long, conflicts_with = "invoice")]
+    again: bool,
     #[command(flatten)]
     limit: Limit,
 }
@@ -57,13 +60,16 @@ impl Args {
             return output::line(format!("paid; receipt {}", paid.receipt));
         }
         let found = payment::find(api, &channel, &self.to.unwrap_or_default()).await?;
-        let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(found.id.clone()), self.limit);
-        waiting.until_possible("nothing was paid").await?;
         let payment = Payment {
             asset: self.asset,
             amount: self.amount.unwrap_or_default(),
             reference: self.reference.into(),
         };
+        if !self.again {
+            refuse_repetition(&found, &payment)?;
+        }
+        let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(found.id.clone()), self.limit);
+        waiting.until_possible("nothing was paid").await?;
         let request = PayRequest {
             channel,
             sub: match self.sub {
@@ -87,4 +93,21 @@ impl Args {
                 .hint("ordain-agent payment list shows whether it was paid")),
         }
     }
+}
+
+/// A reference tells payments apart; without one, the amount does.
+fn refuse_repetition(channel: &PaymentChannel, payment: &Payment) -> Result<(), Failure> {
+    let is_same = |pending: &&Payment| {
+        pending.reference == payment.reference
+            && (!payment.reference.is_empty() || pending.amount == payment.amount)
+    };
+    let Some(pending) = channel.pending.iter().find(is_same) else {
+        return Ok(());
+    };
+    let what = format!(
+        "nothing was paid: {} is under way and will still be paid",
+        payment::describe(channel, pending)
+    );
+    Err(Failure::new(what)
+        .hint("ordain-agent payment list shows it until then; add --again to pay a second time"))
 }

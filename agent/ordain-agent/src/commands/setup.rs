@@ -285,8 +285,8 @@ fn explain(status: &Status) -> Failure {
     let code = status.metadata().get(CODE).and_then(|code| code.to_str().ok());
     let hint = match code {
         Some("DENIED") => {
-            "more administrators must sign (/Channel/Application/Admins), or the file was changed after it was signed: then \
-             delete the key signatures, and let everybody sign again"
+            "more administrators must sign (/Channel/Application/Admins): signatures of other users, such as an agent's own, and those \
+             with a mistyped --msp-id do not count. Or the file was changed after it was signed: then delete the key signatures, and let everybody sign again"
         }
         Some("LATE") => {
             "from_block has passed: choose a later one, delete the key signatures, and let everybody sign again"

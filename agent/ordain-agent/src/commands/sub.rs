@@ -71,7 +71,7 @@ impl Args {
                     own,
                     theirs,
                 };
-                let opening = async { Ok(api.open_sub_channel(request).await?) };
+                let opening = api.open_sub_channel(request);
                 let opened = waiting.work(opening, BECOMES).await?;
                 output::line(opened.into_inner().sub)
             }
@@ -85,7 +85,7 @@ impl Args {
                     sub: choose(&found, &sub)?,
                     id: found.id,
                 };
-                let settling = async { Ok(api.settle_sub_channel(request).await?) };
+                let settling = api.settle_sub_channel(request);
                 waiting.work(settling, BECOMES).await?;
                 output::line("settled")
             }

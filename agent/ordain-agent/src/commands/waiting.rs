@@ -1,10 +1,12 @@
 //! Waiting for partners, guards and blocks: with a word after two seconds, and with an end.
 
-use std::pin::pin;
+use std::error::Error as _;
 use std::time::Duration;
 
 use cli::Failure;
+use tokio::signal;
 use tokio::time::{Instant, sleep};
+use tonic::Status;
 
 use super::{Agent, payment};
 use crate::api::v1::PaymentChannel;
@@ -66,7 +68,7 @@ impl CommandWaiter {
             };
             if self.begin.elapsed() >= self.limit {
                 let message = format!("{not_done}, and nothing is under way: {obstacle}");
-                return Err(Failure::new(message).hint("ordain-agent doctor says more; then try again"));
+                return Err(Failure::new(message).hint("ordain-agent doctor says more; then try again. If the partner is gone for good: ordain-agent payment close"));
             }
             if self.begin.elapsed() >= QUIET_TIME {
                 self.tell(obstacle);
@@ -75,18 +77,25 @@ impl CommandWaiter {
         }
     }
 
-    /// Does the work. At the end of the time the error says what it waited for, and the hint what becomes of the work.
+    /// Waits for the agent's answer. Where it ends without one, at the time limit or by Ctrl-C, the hint says what `becomes` of the work.
     pub(super) async fn work<T>(
         &mut self,
-        work: impl Future<Output = Result<T, Failure>>,
+        work: impl Future<Output = Result<T, Status>>,
         becomes: &str,
     ) -> Result<T, Failure> {
-        let (begin, mut work) = (Instant::now(), pin!(work));
+        tokio::select! {
+            biased;
+            done = work => done.map_err(|status| failure_of_call(status, "payment list")),
+            Ok(()) = signal::ctrl_c() => Err(Failure::interrupted("broken off, but the agent has the request").hint(becomes)),
+            late = self.until_late() => Err(late.hint(becomes)),
+        }
+    }
+
+    /// Says what is waited for, until the time is up.
+    async fn until_late(&mut self) -> Failure {
+        let begin = Instant::now();
         loop {
-            tokio::select! {
-                done = &mut work => return done,
-                () = sleep(POLL_INTERVAL) => {}
-            }
+            sleep(POLL_INTERVAL).await;
             let is_late = self.begin.elapsed() >= self.limit;
             if !is_late && begin.elapsed() < QUIET_TIME {
                 continue;
@@ -99,7 +108,7 @@ impl CommandWaiter {
             };
             if is_late {
                 let limit = duration(u64::try_from(self.limit.as_millis()).unwrap_or(u64::MAX));
-                return Err(Failure::new(format!("not done within {limit}: {reason}")).hint(becomes));
+                return Failure::new(format!("not done within {limit}: {reason}"));
             }
             if begin.elapsed() >= quiet_time {
                 self.tell(reason);
@@ -149,6 +158,22 @@ impl Subject {
             Self::Route | Self::Block => false,
         }
     }
+}
+
+/// The error of a call that changes something. `command` is the one that shows what has become of it.
+pub(super) fn failure_of_call(status: Status, command: &str) -> Failure {
+    // A status that the agent has sent has no source.
+    if status.source().is_none() {
+        return status.into();
+    }
+    let what = format!(
+        "the connection to the agent broke before its answer: {}",
+        status.message()
+    );
+    Failure::new(what).hint(format!(
+        "it may have been carried out, or still be once the agent runs again: do not repeat it before ordain-agent {command} shows that it \
+         was not"
+    ))
 }
 
 /// What is in the way of payments, by the agent's own words.

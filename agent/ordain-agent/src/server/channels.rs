@@ -23,11 +23,12 @@ use tonic::Status;
 
 use super::clock::BeatDelay;
 use super::metrics::Metrics;
+use super::pending::PendingPayments;
 use super::relay::Relay;
 use super::sums::SumsCheck;
 use super::voting;
 use crate::config::{ChannelConfig, Config};
-use crate::{key_file, orderers, refusal};
+use crate::{key_file, orderers, owner, refusal};
 
 /// How often the orderers' heights are requested.
 const POLL_INTERVAL: Duration = Duration::from_secs(15);
@@ -58,6 +59,7 @@ pub(crate) struct Channel {
     pub(crate) relay: Relay,
     /// Payments made through the API.
     pub(crate) sent: Counter,
+    pub(crate) pending: Arc<PendingPayments>,
     orderers: Arc<Mutex<OrdererHeight>>,
 }
 
@@ -188,6 +190,7 @@ impl Channel {
         let settings = member_settings(settings, folder, key);
         let member = Member::start_with(settings, program.rules.clone(), options).await;
         let member = member.map_err(|error| error.to_string())?;
+        owner::record(folder, key.account());
         voting::listen(&member, listeners);
         let owed = Arc::<BeatDelay>::default();
         let sums = Arc::<SumsCheck>::default();
@@ -204,6 +207,7 @@ impl Channel {
             sums,
             relay,
             sent: metrics.sent.with(&[name]),
+            pending: Arc::default(),
             orderers,
         })
     }

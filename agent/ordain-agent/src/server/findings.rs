@@ -17,6 +17,7 @@ use super::channels::{Channel, OrdererHeight};
 use super::partners::PartnersStatus;
 use super::voting::VotingStatus;
 use super::{checks, contracts, relay};
+use crate::orderers;
 
 /// Tolerated lag, since blocks arrive while the agent reads.
 const BEHIND_MAX: u64 = 100;
@@ -48,6 +49,8 @@ pub(crate) struct Snapshot {
     pub(crate) has_setup: bool,
     /// A name in the setup that no organisation of the channel has.
     pub(crate) unknown_name: Option<String>,
+    /// This organisation's name in the setup, if that has a role which the agent's identity lacks.
+    pub(crate) missing_role: Option<String>,
     /// Version of the rules in force.
     pub(crate) rules: RulesVersion,
     /// Interval between beats.
@@ -78,6 +81,7 @@ impl Snapshot {
         let position = member.replica().position().borrow().clone();
         let setup = member.replica().read(setup::current)?;
         let open = member.submitter().open();
+        let creator = member.submitter().client().signer().creator();
         let payment_channels = member.payments().list().into_iter();
         let restored = payment_channels.filter(|channel| channel.stage == "restored");
         let OrdererHeight {
@@ -96,6 +100,8 @@ impl Snapshot {
             lacks: position.lacks,
             has_setup: setup.sequence > 0,
             unknown_name: setup::unknown_name(&setup, &Setup::default(), &position.config).map(str::to_owned),
+            missing_role: setup::missing_role(&setup, member.organisation(), creator, &position.config)
+                .map(str::to_owned),
             rules: position.rules,
             interval: Duration::from_millis(setup.interval_ms),
             distrust: member.payments().distrust(),
@@ -149,6 +155,7 @@ impl Snapshot {
             let next = "if it is mistyped, have the administrators sign a setup with the right one";
             Finding::warning(&place, what, next)
         }));
+        findings.extend(self.missing_role.as_ref().map(|name| missing_role(&place, name)));
         findings.extend(self.rules(&place));
         findings.extend(self.clock(&place));
         findings.extend(
@@ -178,11 +185,11 @@ impl Snapshot {
             .filter(|_| behind > 0 || self.orderer_height == 0);
         if let Some(trouble) = trouble {
             let what = format!("the agent has {height} blocks and does not go on: {trouble}");
-            return Finding::problem(place, what, "ordain doctor looks at the orderers");
+            return Finding::problem(place, what, orderers::advice(trouble));
         }
         if let Some(reason) = &self.no_orderer {
             let what = format!("the agent has {height} blocks, and no orderer answers: {reason}");
-            return Finding::problem(place, what, "ordain doctor looks at the orderers");
+            return Finding::problem(place, what, orderers::advice(reason));
         }
         if self.orderer_height == 0 {
             let what = format!("the agent has {height} blocks; no orderer has said yet how many there are");
@@ -249,10 +256,19 @@ impl Snapshot {
             "the channel's clock has stood still for {} s, and something waits for it",
             self.owed.as_secs()
         );
-        let next = "more than half of the organisations that tick need an agent that runs; ordain-agent setup show names them \
-                    (none: those of the orderers)";
+        let next = "more than half of the organisations that tick need an agent that runs, with the role that the setup names; \
+                    ordain-agent setup show names them (none: those of the orderers)";
         (self.owed > time_max).then(|| Finding::problem(place, what, next))
     }
+}
+
+fn missing_role(place: &str, name: &str) -> Finding {
+    let what = format!(
+        "the setup names {name}, and this agent's identity lacks that role: its ticks or votes do not count"
+    );
+    let next = "give the connection file an identity with that role, or have the administrators sign a setup without it; no matter if \
+                another agent of the organisation has one";
+    Finding::warning(place, what, next)
 }
 
 /// The finding for a channel that failed to start.

@@ -14,6 +14,7 @@
 //! | `checks` | what is refused before the channel sees it |
 //! | `service`, `status`, `streams`, `orders`, `pay`, `payments`, `contracts`, `votes` | the calls of the API |
 //! | `closed`, `modules`, `watcher` | closed payment channels; modules and payment channels of applications |
+//! | `pending` | payments whose callers have gone |
 //! | `partners` | what is wrong between the agent, its partners and guards |
 //! | [`relay`] | metered services, with their calls |
 //! | `swaps` | the calls about payment channels over two ordering channels |
@@ -38,6 +39,7 @@ mod orders;
 mod partners;
 mod pay;
 mod payments;
+mod pending;
 pub(crate) mod relay;
 mod service;
 mod signals;
@@ -64,7 +66,7 @@ use tonic_health::server::HealthReporter;
 
 use self::metrics::Metrics;
 use crate::config::{Config, Listener};
-use crate::key_file;
+use crate::owner;
 use channels::{Channels, Program};
 use listener::{HANDSHAKE_TIME_MAX, LIMITS};
 use operations::AgentProbe;
@@ -104,7 +106,7 @@ pub(crate) fn run(config: &Config, program: Program<'_>, logging: Logging) -> Re
 async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> Result<Operations, Failure> {
     let watched = Arc::<AgentProbe>::default();
     let operations = start_operations(&config.operations, &watched, logging).await?;
-    let key = key_file::read(&config.account_key)?;
+    let key = owner::read_key(config)?;
     let metrics = Arc::new(Metrics::new());
     let channels = Arc::new(Channels::start(config, &key, program, &metrics).await?);
     watched.serving(Arc::clone(&channels));

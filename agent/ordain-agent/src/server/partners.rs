@@ -32,7 +32,7 @@ impl PartnersStatus {
                  and closes the payment channel with it"
             );
             let next = format!(
-                "ordain-agent payment open {partner} makes a new one at once; the money of the old one comes when its window is over"
+                "ordain-agent payment open {partner} ASSET --own AMOUNT makes a new one at once; the money of the old one comes when its window is over"
             );
             Finding::warning(place, what, next)
         });

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
+use metrics::Counter;
+use services::member::{Member, PaymentError};
 use services::wire::payments::Pay;
 use tonic::Status;
 
@@ -31,6 +33,19 @@ struct PreparedPayments {
     payments: Vec<Pay>,
 }
 
+impl PreparedPayments {
+    async fn pay(self, member: Member, sent: Counter) -> Vec<Result<(), PaymentError>> {
+        let Self { id, sub, payments } = self;
+        let paid = match sub {
+            None => member.payments().pay_all(&id, payments).await,
+            Some(sub) => member.payments().pay_all_in(&id, &sub, payments).await,
+        };
+        let good = paid.iter().filter(|paid| paid.is_ok()).count();
+        sent.add(u64::try_from(good).unwrap_or(u64::MAX));
+        paid
+    }
+}
+
 impl PayCall {
     pub(super) fn new(channels: Arc<Channels>) -> Self {
         Self {
@@ -50,20 +65,19 @@ impl PayCall {
             Err(status) => return ready(Err(status)).boxed(),
         };
         let count = request.payments.len();
-        let PreparedPayments { id, sub, payments } = match self.prepare(&request) {
+        let prepared = match self.prepare(&request) {
             Ok(prepared) => prepared,
             Err(status) => return ready(Ok(refused(count, status.message()))).boxed(),
         };
         let channels = Arc::clone(&self.channels);
         async move {
             let channel = channels.get(&request.channel)?;
-            let member = channel.member.payments();
-            let paid = match sub {
-                None => member.pay_all(&id, payments).await,
-                Some(sub) => member.pay_all_in(&id, &sub, payments).await,
+            let id = prepared.id.clone();
+            let paying = prepared.pay(channel.member.clone(), channel.sent.clone());
+            let paid = match <[Payment; 1]>::try_from(request.payments) {
+                Ok([single]) => channel.pending.track(id, single, paying.boxed()).await,
+                Err(_) => paying.await,
             };
-            let good = paid.iter().filter(|paid| paid.is_ok()).count();
-            channel.sent.add(u64::try_from(good).unwrap_or(u64::MAX));
             let results = paid.into_iter().map(|paid| PayResult {
                 error: paid.err().map_or_else(String::new, |error| error.to_string()),
             });

@@ -74,6 +74,7 @@ pub(super) fn list(channel: &Channel) -> Vec<PaymentChannel> {
         PaymentChannel {
             id: hex::encode(&info.id),
             waits_for: payments.waits_for(&info.id).unwrap_or_default(),
+            pending: channel.pending.of(&info.id),
             partner: info.partner.to_string(),
             partner_name: info.partner_name,
             balances: balances(info.assets),

@@ -353,6 +353,21 @@ pub fn unknown_name<'a>(setup: &'a Setup, last: &Setup, config: &Bundle) -> Opti
     })
 }
 
+/// The ticker or voter that stands for `organisation` with a role that its agent's identity `creator` lacks.
+pub fn missing_role<'a>(
+    setup: &'a Setup,
+    organisation: &str,
+    creator: &[u8],
+    config: &Bundle,
+) -> Option<&'a str> {
+    let voters = setup.voters.iter().map(|voter| &voter.organisation);
+    let mut names = setup.tickers.iter().chain(voters).map(String::as_str);
+    names.find(|name| {
+        let speaker = Speaker::of(name, RulesVersion::of(setup));
+        speaker.organisation == organisation && !speaker.has_role(creator, config)
+    })
+}
+
 /// Those of organisations.
 fn names(setup: &Setup) -> impl Iterator<Item = &str> {
     let issuers = setup.assets.iter().filter_map(|asset| match &asset.source {

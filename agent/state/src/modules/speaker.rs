@@ -44,6 +44,14 @@ impl<'a> Speaker<'a> {
                 .is_some_and(|principal| message.satisfies(&principal, block.config))
     }
 
+    /// Whether the identity `creator` has the role.
+    pub(crate) fn has_role(self, creator: &[u8], config: &Bundle) -> bool {
+        self.principal().is_none_or(|principal| {
+            let identity = config.identify(creator);
+            identity.is_ok_and(|identity| identity.satisfies(&config.msps().principal(&principal)))
+        })
+    }
+
     /// Whether the channel has that organisation.
     pub(crate) fn is_in(self, config: &Bundle) -> bool {
         config.msps().msp(self.organisation).is_some()
@@ -138,6 +146,18 @@ mod tests {
             assert_eq!(chain.send(messages), [code; 3]);
         }
         assert_eq!(chain.beat(), 1);
+    }
+
+    #[test]
+    fn an_agent_finds_the_role_that_its_identity_lacks() {
+        let chain = Chain::with(Rules::default(), name_admins);
+        let setup = chain.read(setup::current);
+        let missing = |organisation, signer: sdk::envelope::EnvelopeSigner| {
+            setup::missing_role(&setup, organisation, signer.creator(), &chain.config)
+        };
+        assert_eq!(missing("bank", user("bank")), Some(ADMIN));
+        assert_eq!(missing("bank", signer("bank")), None);
+        assert_eq!(missing("north", user("north")), None);
     }
 
     /// Nobody could speak for it any more.

@@ -27,7 +27,7 @@ use parking_lot::{Mutex, RwLock};
 use prost::Message;
 use redb::{
     AccessGuard, Builder, Database, DatabaseError, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _,
-    StorageBackend, TableDefinition, TableError,
+    StorageBackend, StorageError, TableDefinition, TableError,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -37,6 +37,7 @@ use writer::{Job, Writer};
 
 const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
 const IN_USE: &str = "is in use; another agent runs on this folder, stop that one first";
+const REPAIR: &str = "ordain-agent state rebuild makes state.redb anew, and ordain-agent restore puts back a backup of own.redb once its folder is moved away";
 /// Writes that may wait; more callers wait before they are in the queue.
 const WAITING_MAX: usize = 1024;
 
@@ -126,6 +127,7 @@ impl Store {
         let database = database.map_err(|error| {
             failed(match error {
                 DatabaseError::DatabaseAlreadyOpen => IN_USE.to_owned(),
+                error if is_damage(&error) => format!("{error}; the file is damaged: {REPAIR}"),
                 error => error.to_string(),
             })
         })?;
@@ -194,7 +196,7 @@ impl Store {
     pub fn unreadable(&self, key: &[u8], reason: &dyn std::fmt::Display) -> StoreError {
         self.error(format!(
             "the record {} cannot be read ({reason}); run the version of the program that wrote it. If that is this one, the file is \
-             damaged: ordain-agent state rebuild makes state.redb anew, and ordain-agent restore puts back a backup of own.redb",
+             damaged: {REPAIR}",
             key.escape_ascii()
         ))
     }
@@ -230,6 +232,17 @@ impl Source for View {
             .take(max)
             .map(|entry| entry.map(owned).map_err(error))
             .collect()
+    }
+}
+
+fn is_damage(error: &DatabaseError) -> bool {
+    use std::io::ErrorKind::{InvalidData, UnexpectedEof};
+    match error {
+        DatabaseError::Storage(StorageError::Corrupted(_)) => true,
+        DatabaseError::Storage(StorageError::Io(error)) => {
+            matches!(error.kind(), InvalidData | UnexpectedEof)
+        }
+        _ => false,
     }
 }
 

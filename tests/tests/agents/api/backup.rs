@@ -1,5 +1,7 @@
 //! A backup that is taken while payments are made, and restored after the disk is gone.
 
+use std::fs;
+
 use tokio::runtime::Runtime;
 
 use super::*;
@@ -38,6 +40,20 @@ fn a_backup_of_an_agent_that_runs_brings_its_money_back() {
     paid.expect("the last payment is made").expect("no panic");
 
     agents[1].kill();
+    let key = fs::read(agents[1].key_file()).expect("a key");
+    fs::write(agents[1].key_file(), "ab".repeat(32)).expect("another key");
+    let refusal = agents[1].fail(&[]);
+    assert!(refusal.contains("copy account.key from a backup"), "{refusal}");
+    fs::write(agents[1].key_file(), key).expect("the key");
+
+    for channel in fs::read_dir(agents[1].records()).expect("records") {
+        fs::write(channel.expect("a folder").path().join("own.redb"), [7; 5000]).expect("damaged");
+    }
+    let refusal = agents[1].fail(&[]);
+    assert!(refusal.contains("ordain-agent restore"), "{refusal}");
+    fs::remove_dir_all(agents[1].records()).expect("moved away");
+    agents[1].succeed(&["restore", backup]);
+
     agents[1].wipe();
     agents[1].succeed(&["restore", backup]);
     agents[1].launch();

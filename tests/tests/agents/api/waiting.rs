@@ -36,6 +36,14 @@ fn a_payment_to_a_partner_that_does_not_answer_ends_with_what_becomes_of_it() {
         "{hangs}"
     );
     assert!(hangs.contains("it will still be paid"), "{hangs}");
+    let repeated = agents[1].fail(&send("5"));
+    let under_way = "a payment of 5 eur to south";
+    assert!(
+        repeated.contains(&format!("nothing was paid: {under_way}")),
+        "{repeated}"
+    );
+    let listed = String::from_utf8(agents[1].run(&["payment", "list"]).stdout).expect("text");
+    assert!(listed.contains(&format!("under way: {under_way}")), "{listed}");
     agents[2].resume();
     runtime.block_on(until("it is paid", async || received(&agents[2]).await == 5));
 
@@ -57,4 +65,20 @@ fn a_payment_to_a_partner_that_does_not_answer_ends_with_what_becomes_of_it() {
         6,
         "the one before was not made"
     );
+
+    agents[2].pause();
+    let waiting = agents[1].spawn_until_waiting(&["payment", "send", "south", "2"]);
+    let (status, says) = waiting.interrupt();
+    assert!(
+        status == Some(130) && says.contains("it will still be paid"),
+        "{says}"
+    );
+    let waiting = agents[1].spawn_until_waiting(&["payment", "send", "south", "2", "--again"]);
+    agents[1].kill();
+    let (status, says) = waiting.finish();
+    assert!(
+        status == Some(1) && says.contains("do not repeat it before"),
+        "{says}"
+    );
+    agents[2].resume();
 }

@@ -1,0 +1,127 @@
+//! Payments whose callers have gone before the answer. They go on, and are listed, so that nobody repeats one unknowingly.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use crate::api::v1::Payment;
+
+/// Further ones may be paid too, but are not listed.
+const PENDING_MAX: usize = 1000;
+
+#[derive(Default)]
+pub(crate) struct PendingPayments(Mutex<Entries>);
+
+#[derive(Default)]
+struct Entries {
+    next: u64,
+    /// Each with the id of its payment channel, oldest first.
+    payments: BTreeMap<u64, (Bytes, Payment)>,
+}
+
+impl PendingPayments {
+    /// Those in the payment channel `id`.
+    pub(super) fn of(&self, id: &Bytes) -> Vec<Payment> {
+        let entries = self.0.lock();
+        let own = entries.payments.values().filter(|(channel, _)| channel == id);
+        own.map(|(_, payment)| payment.clone()).collect()
+    }
+
+    /// Waits for `paying`. If this future is dropped before, `paying` goes on, and `payment` is listed until it ends.
+    pub(super) async fn track<T: 'static>(
+        self: &Arc<Self>,
+        id: Bytes,
+        payment: Payment,
+        paying: BoxFuture<'static, T>,
+    ) -> T {
+        let mut guard = DetachOnDrop {
+            pending: Arc::clone(self),
+            entry: Some((id, payment)),
+            paying,
+        };
+        let outcome = (&mut guard.paying).await;
+        guard.entry = None;
+        outcome
+    }
+
+    fn insert(&self, entry: (Bytes, Payment)) -> Option<u64> {
+        let mut entries = self.0.lock();
+        if entries.payments.len() >= PENDING_MAX {
+            return None;
+        }
+        let number = entries.next;
+        entries.next += 1;
+        entries.payments.insert(number, entry);
+        Some(number)
+    }
+}
+
+struct DetachOnDrop<T: 'static> {
+    pending: Arc<PendingPayments>,
+    /// None once the payment has its answer.
+    entry: Option<(Bytes, Payment)>,
+    paying: BoxFuture<'static, T>,
+}
+
+impl<T: 'static> Drop for DetachOnDrop<T> {
+    fn drop(&mut self) {
+        let (Some(entry), Ok(runtime)) = (self.entry.take(), Handle::try_current()) else {
+            return;
+        };
+        // A future that has panicked must not be polled again.
+        if std::thread::panicking() {
+            return;
+        }
+        let Some(number) = self.pending.insert(entry) else {
+            return;
+        };
+        let paying = std::mem::replace(&mut self.paying, Box::pin(std::future::pending()));
+        let pending = Arc::clone(&self.pending);
+        runtime.spawn(async move {
+            drop(paying.await);
+            pending.0.lock().payments.remove(&number);
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use tokio::sync::oneshot;
+    use tokio::task::yield_now;
+
+    use super::*;
+
+    const ID: Bytes = Bytes::from_static(b"one");
+
+    #[tokio::test]
+    async fn a_payment_is_listed_from_when_its_caller_has_gone_until_it_has_its_answer() {
+        let pending = Arc::<PendingPayments>::default();
+        pending.track(ID, Payment::default(), async {}.boxed()).await;
+        assert_eq!(pending.of(&ID), []);
+
+        let (answer, paying) = oneshot::channel::<()>();
+        let call = pending.track(ID, Payment::default(), paying.boxed());
+        assert!(call.now_or_never().is_none());
+        assert_eq!(pending.of(&ID), [Payment::default()]);
+        assert_eq!(pending.of(&Bytes::from_static(b"other")), []);
+
+        answer.send(()).expect("the payment goes on");
+        yield_now().await;
+        assert_eq!(pending.of(&ID), []);
+    }
+
+    #[tokio::test]
+    async fn the_list_has_a_limit() {
+        let pending = Arc::<PendingPayments>::default();
+        for _ in 0..=PENDING_MAX {
+            let endless = std::future::pending::<()>().boxed();
+            pending.track(ID, Payment::default(), endless).now_or_never();
+        }
+        assert_eq!(pending.of(&ID).len(), PENDING_MAX);
+    }
+}
