@@ -26,8 +26,8 @@ impl BftCore {
         if self.silence.is_some() {
             return Some(
                 "this member has no whole log of its own and may have forgotten votes: it votes again once the others have \
-                 ordered the next block, or have another leader; next: wait for that. If all members were moved or restored, \
-                 stop them and use orderer ledger accept-copy"
+                 ordered the next block, or have another leader; next: wait for that. It takes a quorum without this member, so \
+                 start those that are down. If all members were moved or restored, stop them and use orderer ledger accept-copy"
                     .to_owned(),
             );
         }

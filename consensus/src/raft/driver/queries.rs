@@ -211,11 +211,14 @@ impl ChannelQuery {
             });
         let told: Vec<_> = told.collect();
         let endpoints: Vec<_> = heights.endpoints.iter().map(ToString::to_string).collect();
-        format!(
-            "Waiting for {who} to say whether the channel still exists: {}; heights by other addresses: [{}]",
-            told.join(", "),
-            endpoints.join(" ")
-        )
+        let waiting = format!(
+            "Waiting for {who} to say whether the channel still exists: {}",
+            told.join(", ")
+        );
+        if endpoints.is_empty() {
+            return waiting;
+        }
+        format!("{waiting}; heights by other addresses: [{}]", endpoints.join(" "))
     }
 }
 

@@ -63,7 +63,7 @@ impl Node {
             self.name
         );
         Failure::new(what).hint(format!(
-            "name a node that has them with --orderer, or begin a copy under another name with --from {first}"
+            "name a node that has them with --orderer beside -c, or begin a copy under another name with --from {first}"
         ))
     }
 

@@ -265,7 +265,7 @@ async fn remove(channel: &ChannelId, yes: bool, admin: AdminArgs) -> Result<(), 
             removed: channel.as_str(),
         });
     }
-    output::line(format!("{channel} is removed from this node"))
+    output::line(format!("{channel} is removed from this node ({})", client.url()))
 }
 
 /// Prints one line and any problems, or one line of JSON.

@@ -155,7 +155,7 @@ impl NodeArgs {
         let missing = |what: &str| {
             Failure::usage(format!("{what} is missing")).hint(
                 "give a connection file with -c (orderer quickstart writes one), or --orderer, --channel, --msp and \
-                 --msp-id",
+                 --msp-id. With --orderer, only a file that -c names is read",
             )
         };
         let file_identity = file.as_ref().map(|file| file.identity.clone());

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use client::crypto::{self, RenewalError};
 use jiff::Timestamp;
@@ -15,6 +15,8 @@ const FILE_MODE: u32 = 0o644;
 /// Certificates of a node or user in its folder.
 const TLS: [&str; 2] = ["tls/server.crt", "tls/client.crt"];
 const ENROLMENT: &str = "msp/signcerts";
+/// An authority that ends sooner should be replaced, which takes updates of all channels.
+const AUTHORITY_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
 
 /// Renew certificates: the same key and names, valid for ten more years.
 ///
@@ -66,11 +68,24 @@ fn certificates(path: &Path) -> Result<Vec<PathBuf>, Failure> {
 
 fn renew(crypto: &Path, file: &Path) -> Result<(), Failure> {
     let content = files::read(file)?;
-    let renewed = crypto::renew(crypto, files::text(&content)?, SystemTime::now());
-    let renewed = renewed.map_err(|error| explain(file, &error))?;
+    let renewed = match crypto::renew(crypto, files::text(&content)?, SystemTime::now()) {
+        Ok(renewed) => renewed,
+        Err(RenewalError::AuthorityExpires { end }) if is_far_away(&end) => {
+            return output::line(format!(
+                "{}: unchanged, valid as long as its authority, until {end}",
+                file.display()
+            ));
+        }
+        Err(error) => return Err(explain(file, &error)),
+    };
     files::replace(file, renewed.pem.as_bytes(), FILE_MODE)?;
     let end = Timestamp::try_from(renewed.expires_at).map_err(Failure::new)?;
     output::line(format!("{}: valid until {end}", file.display()))
+}
+
+fn is_far_away(end: &str) -> bool {
+    let end = end.parse::<Timestamp>();
+    end.is_ok_and(|end| SystemTime::from(end) > SystemTime::now() + AUTHORITY_WARNING_TIME)
 }
 
 fn explain(file: &Path, error: &RenewalError) -> Failure {
@@ -89,8 +104,6 @@ fn explain(file: &Path, error: &RenewalError) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use client::crypto::{KeyType, OrgKind, OrgSpec, extend, make};
     use configtx::identity::Certificate;
 
@@ -115,13 +128,29 @@ mod tests {
             files.iter().map(end).collect::<Vec<_>>()
         };
         let before = ends();
-        let renew = Args {
-            paths: vec![node.clone()],
-            crypto: root.path().to_owned(),
-        };
-        renew.run().unwrap();
+        renew_all(root.path(), &node).unwrap();
         let after = ends();
         assert_eq!(after.len(), 2);
         assert!(std::iter::zip(&before, &after).all(|(before, after)| after > before));
+
+        renew_all(root.path(), &node).unwrap();
+        assert_eq!(ends(), after);
+    }
+
+    #[test]
+    fn an_authority_that_ends_soon_is_an_error() {
+        let root = tempfile::tempdir().unwrap();
+        let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::Ed25519).with_node("o1", &[]);
+        let long_ago = SystemTime::now() - Duration::from_hours(3600 * 24);
+        let made = make(root.path(), &[org], long_ago).unwrap();
+        assert!(renew_all(root.path(), &made[0].node("o1.a.test")).is_err());
+    }
+
+    fn renew_all(crypto: &Path, node: &Path) -> Result<(), Failure> {
+        let renew = Args {
+            paths: vec![node.to_owned()],
+            crypto: crypto.to_owned(),
+        };
+        renew.run()
     }
 }

@@ -134,7 +134,11 @@ impl Init {
             agents::check(&spec)?;
         }
         network::make(&self.folder, &spec, SystemTime::now())?;
-        if spec.nodes.len() == 2 {
+        if self.consensus == ClusterConsensus::Bft && spec.nodes.len() < 4 {
+            output::warn(&[
+                "BFT with fewer than four nodes tolerates no faulty one: give --nodes 4".to_owned(),
+            ]);
+        } else if spec.nodes.len() == 2 {
             output::warn(&[TWO_NODES.to_owned()]);
         }
         if let Some(port) = self.agents {
