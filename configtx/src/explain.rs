@@ -27,7 +27,7 @@ pub struct Explanation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangedElement {
     pub key: Key,
-    pub fate: Fate,
+    pub fate: ElementChange,
     /// Its version before; none when it is added.
     pub old_version: Option<u64>,
     /// Its version afterwards; none when it is gone.
@@ -38,7 +38,7 @@ pub struct ChangedElement {
 
 /// What becomes of an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum ElementChange {
     Added,
     /// It is written anew, perhaps with the same content.
     Changed,
@@ -124,9 +124,9 @@ fn asked(
 
 fn changed(change: &Change<'_>, is_lost: bool, policy: AskedPolicy) -> ChangedElement {
     let fate = match change.old {
-        _ if is_lost => Fate::Lost,
-        None => Fate::Added,
-        Some(_) => Fate::Changed,
+        _ if is_lost => ElementChange::Lost,
+        None => ElementChange::Added,
+        Some(_) => ElementChange::Changed,
     };
     ChangedElement {
         key: change.key.clone(),
@@ -141,7 +141,7 @@ fn removed(before: &Tree, after: &Tree) -> impl Iterator<Item = ChangedElement> 
     let gone = before.iter().filter(|(key, _)| after.get(key).is_none());
     gone.map(|(key, old)| ChangedElement {
         key: key.clone(),
-        fate: Fate::Removed,
+        fate: ElementChange::Removed,
         old_version: Some(old.version),
         new_version: None,
         policy: AskedPolicy::None,
@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(element.key, Key::value("/Channel/Orderer/BatchSize"));
         assert_eq!(
             (element.fate, element.old_version, element.new_version),
-            (Fate::Changed, Some(0), Some(1))
+            (ElementChange::Changed, Some(0), Some(1))
         );
         let path = "/Channel/Orderer/Admins";
         assert_eq!(element.policy, AskedPolicy::Known(path.to_owned()));
@@ -203,10 +203,10 @@ mod tests {
             set.as_mut().unwrap().groups = [("Application".to_owned(), group)].into();
         }
         let explanation = explained(&update, &[&org1_admin()]);
-        let of = |fate: Fate| explanation.elements.iter().filter(move |one| one.fate == fate);
-        assert_eq!(of(Fate::Changed).count(), 1);
-        assert!(of(Fate::Removed).any(|one| one.key == Key::group("/Channel/Application/Org2")));
-        assert!(of(Fate::Removed).any(|one| one.key == Key::value("/Channel/Application/Org2/MSP")));
+        let of = |fate: ElementChange| explanation.elements.iter().filter(move |one| one.fate == fate);
+        assert_eq!(of(ElementChange::Changed).count(), 1);
+        assert!(of(ElementChange::Removed).any(|one| one.key == Key::group("/Channel/Application/Org2")));
+        assert!(of(ElementChange::Removed).any(|one| one.key == Key::value("/Channel/Application/Org2/MSP")));
         let policy = &explanation.policies["/Channel/Application/Admins"];
         assert_eq!(policy.could_sign(), ["Org2MSP.admin"]);
         assert_eq!(policy.signed()[0].msp_id, "Org1MSP");
@@ -223,7 +223,7 @@ mod tests {
             .policies
             .insert("Orphan".to_owned(), policy);
         let explanation = explained(&update, &[]);
-        assert_eq!(explanation.elements[0].fate, Fate::Lost);
+        assert_eq!(explanation.elements[0].fate, ElementChange::Lost);
         assert_eq!(explanation.elements[0].policy, AskedPolicy::None);
     }
 }

@@ -9,7 +9,7 @@ use crate::member::Member;
 /// One consenter's log for all channels of a node. Reads and writes the disk on the calling thread.
 pub trait StoppedLog {
     /// Compares it with a channel's whole ledger.
-    fn judge(&self, end: &LedgerEnd<'_>) -> Fit;
+    fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck;
 
     /// Begins it anew behind the end of the ledger, durably; answers the index that it begins with. Only where *all*
     /// members of the channel are stopped, have the same blocks, and use none of their old logs again.
@@ -48,7 +48,7 @@ impl LedgerEnd<'_> {
 
 /// Whether a log and a ledger belong together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fit {
+pub enum LogCheck {
     Good,
     /// They do, and an operator should know something about it.
     Note(String),

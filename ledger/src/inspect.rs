@@ -22,7 +22,7 @@ use crate::segment::{self, FolderFault, RecordLocation, file_name};
 
 /// What was found next in a channel's folder.
 #[derive(Debug)]
-pub enum Inspected {
+pub enum InspectedRecord {
     Block {
         block: SealedBlock,
         location: RecordLocation,
@@ -131,7 +131,7 @@ impl Inspection {
         self.folder.path().join(file_name(location.segment))
     }
 
-    fn step(&mut self) -> Result<Option<Inspected>, ReadError> {
+    fn step(&mut self) -> Result<Option<InspectedRecord>, ReadError> {
         loop {
             match self.current.take() {
                 Some(current) if current.offset < current.len => return self.record(current).map(Some),
@@ -148,11 +148,11 @@ impl Inspection {
     }
 
     /// Opens the next file. Tells what its beginning shows to be wrong.
-    fn enter(&mut self, first: BlockNumber) -> Result<Option<Inspected>, ReadError> {
+    fn enter(&mut self, first: BlockNumber) -> Result<Option<InspectedRecord>, ReadError> {
         let file = self.folder.path().join(file_name(first));
         if first > self.due {
             let from = std::mem::replace(&mut self.due, first);
-            return Ok(Some(Inspected::Missing {
+            return Ok(Some(InspectedRecord::Missing {
                 file,
                 from,
                 to: first,
@@ -184,14 +184,14 @@ impl Inspection {
         Ok(None)
     }
 
-    fn record(&mut self, mut current: OpenSegment) -> Result<Inspected, ReadError> {
+    fn record(&mut self, mut current: OpenSegment) -> Result<InspectedRecord, ReadError> {
         let fault = match current.read(self.due) {
             Ok((block, location, durable)) => {
                 self.known_durable = self.known_durable.max(durable);
                 self.due = self.due.next();
                 current.offset = location.end();
                 self.current = Some(current);
-                return Ok(Inspected::Block { block, location });
+                return Ok(InspectedRecord::Block { block, location });
             }
             Err(ReadFault::Disk(source)) => return Err(self.disk(&current, source)),
             Err(ReadFault::Record(fault)) => fault,
@@ -227,8 +227,8 @@ impl Inspection {
         Some(first)
     }
 
-    fn damaged(&self, damage: Damage, bytes: u64, goes_on_with: Option<BlockNumber>) -> Inspected {
-        Inspected::Damaged(DamagedPart {
+    fn damaged(&self, damage: Damage, bytes: u64, goes_on_with: Option<BlockNumber>) -> InspectedRecord {
+        InspectedRecord::Damaged(DamagedPart {
             damage,
             bytes,
             goes_on_with,
@@ -246,7 +246,7 @@ impl Inspection {
 }
 
 impl Iterator for Inspection {
-    type Item = Result<Inspected, ReadError>;
+    type Item = Result<InspectedRecord, ReadError>;
 
     /// Ends after an error.
     fn next(&mut self) -> Option<Self::Item> {
@@ -304,13 +304,13 @@ mod tests {
         let (mut blocks, mut others) = (Vec::new(), Vec::new());
         for found in Inspection::open(disk.root()).unwrap() {
             match found.unwrap() {
-                Inspected::Block { block, .. } => blocks.push(block.number().0),
-                Inspected::Damaged(part) => others.push(format!(
+                InspectedRecord::Block { block, .. } => blocks.push(block.number().0),
+                InspectedRecord::Damaged(part) => others.push(format!(
                     "{} goes on with {:?}",
                     part.damage,
                     part.goes_on_with.map(|number| number.0)
                 )),
-                Inspected::Missing { from, to, .. } => others.push(format!("missing {from} to {to}")),
+                InspectedRecord::Missing { from, to, .. } => others.push(format!("missing {from} to {to}")),
             }
         }
         (blocks, others)
@@ -356,7 +356,7 @@ mod tests {
         let parts: Vec<_> = inspection
             .by_ref()
             .filter_map(|found| match found.unwrap() {
-                Inspected::Damaged(part) => Some(part),
+                InspectedRecord::Damaged(part) => Some(part),
                 _ => None,
             })
             .collect();

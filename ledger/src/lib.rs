@@ -65,7 +65,7 @@ pub use factory::{
     ChainImport, FactoryError, ImportError, IndexState, LedgerFactory, LedgerOptions, OpenError, RemovalHook,
     RemoveError,
 };
-pub use inspect::{DamagedPart, Inspected, Inspection};
+pub use inspect::{DamagedPart, InspectedRecord, Inspection};
 pub use notify::{DamageWatcher, HeightWatcher, UnreadableBlock};
 pub use reader::{BlockReader, Blocks, ReadError, Segment};
 pub use reference::{ReferenceBlocks, ReferenceError};

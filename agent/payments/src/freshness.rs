@@ -28,7 +28,7 @@ const KEY: &[u8] = b"fresh";
 
 /// Why the copy of the ordering channel cannot be relied on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Distrust {
+pub enum ReplicaFault {
     /// Most agents have another state.
     Difference,
     /// This program cannot fold the next block.
@@ -39,7 +39,7 @@ pub enum Distrust {
     FastClock,
 }
 
-impl fmt::Display for Distrust {
+impl fmt::Display for ReplicaFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Difference => "its state differs from that of most others",
@@ -128,12 +128,12 @@ impl ChannelProgress {
     }
 
     /// `window`: the dispute window in beats.
-    fn distrust(&self, window: u64, now: DualInstant) -> Option<Distrust> {
+    fn distrust(&self, window: u64, now: DualInstant) -> Option<ReplicaFault> {
         let ahead = self.ahead.saturating_sub(now.since(&self.beat_at));
         if ahead > delay_time(self.interval) {
-            return Some(Distrust::FastClock);
+            return Some(ReplicaFault::FastClock);
         }
-        (now.since(&self.block_at) > self.age_max(window)).then_some(Distrust::Outdated)
+        (now.since(&self.block_at) > self.age_max(window)).then_some(ReplicaFault::Outdated)
     }
 
     /// How old the newest block may be: with four delays left, a guard can still answer. At least one, since none can be had sooner.
@@ -170,19 +170,19 @@ impl Freshness {
 
 impl Payments {
     /// Why nothing is accepted at the moment, if that is so in any payment channel.
-    pub fn distrust(&self) -> Option<Distrust> {
+    pub fn distrust(&self) -> Option<ReplicaFault> {
         self.distrust_for(self.shortest_window())
     }
 
     /// The same for a payment channel with this window, in beats.
-    pub(super) fn distrust_for(&self, window: u64) -> Option<Distrust> {
+    pub(super) fn distrust_for(&self, window: u64) -> Option<ReplicaFault> {
         let position = self.0.replica.position();
         let position = position.borrow();
         if position.difference.is_some() {
-            return Some(Distrust::Difference);
+            return Some(ReplicaFault::Difference);
         }
         if position.is_stuck {
-            return Some(Distrust::Stuck);
+            return Some(ReplicaFault::Stuck);
         }
         self.0.freshness.seen.lock().distrust(window, DualInstant::now())
     }
@@ -226,7 +226,7 @@ impl Payments {
         );
     }
 
-    fn look(&self, last: &mut Option<Distrust>) {
+    fn look(&self, last: &mut Option<ReplicaFault>) {
         let window = self.shortest_window();
         let now = self.distrust_for(window);
         if std::mem::replace(last, now) != now {
@@ -291,16 +291,16 @@ mod tests {
         let mut seen = seen(start);
         let at = |minutes| after(start, Duration::from_mins(minutes));
         assert_eq!(seen.distrust(DAY, at(24 * 60 - 4)), None);
-        assert_eq!(seen.distrust(DAY, at(24 * 60 - 3)), Some(Distrust::Outdated));
+        assert_eq!(seen.distrust(DAY, at(24 * 60 - 3)), Some(ReplicaFault::Outdated));
         assert_eq!(
             seen.distrust(360, at(57)),
-            Some(Distrust::Outdated),
+            Some(ReplicaFault::Outdated),
             "a shorter one"
         );
         seen.note((8, 100), true, at(56));
         assert_eq!(
             seen.distrust(360, at(57)),
-            Some(Distrust::Outdated),
+            Some(ReplicaFault::Outdated),
             "the fold is behind"
         );
         seen.note((9, 100), false, at(56));
@@ -311,7 +311,7 @@ mod tests {
             ..at(24 * 60)
         };
         assert_eq!(seen.distrust(DAY, woken), None);
-        assert_eq!(seen.distrust(360, woken), Some(Distrust::Outdated));
+        assert_eq!(seen.distrust(360, woken), Some(ReplicaFault::Outdated));
     }
 
     #[test]
@@ -337,7 +337,7 @@ mod tests {
             "messages can be late by so much"
         );
         fast.note((20, 113), false, beat(13));
-        assert_eq!(fast.distrust(DAY, beat(13)), Some(Distrust::FastClock));
+        assert_eq!(fast.distrust(DAY, beat(13)), Some(ReplicaFault::FastClock));
         let caught_up = after(beat(13), INTERVAL);
         assert_eq!(fast.distrust(DAY, caught_up), None, "it has stood still since");
     }
@@ -355,6 +355,6 @@ mod tests {
         for beat in 1..=30 {
             seen.note((43 + beat, 460 + beat), false, at(200));
         }
-        assert_eq!(seen.distrust(DAY, at(200)), Some(Distrust::FastClock));
+        assert_eq!(seen.distrust(DAY, at(200)), Some(ReplicaFault::FastClock));
     }
 }

@@ -85,8 +85,8 @@ use crate::wire::payments::{Finish, Pay, Verdict};
 use callers::Answers;
 pub use error::PaymentError;
 pub use family::Family;
-pub use freshness::Distrust;
 use freshness::Freshness;
+pub use freshness::ReplicaFault;
 use guards::GuardedChannel;
 pub use guards::Guards;
 pub use guards::WithoutGuard;
@@ -184,7 +184,7 @@ struct Shared {
     /// Accounts by the names in the settings, known after the first connection.
     partners: BTreeMap<String, tokio::sync::watch::Receiver<Option<Account>>>,
     handles: Mutex<BTreeMap<Id, Arc<ChannelHandle>>>,
-    accepting: Mutex<limits::Accepting>,
+    accepting: Mutex<limits::PendingAcceptances>,
     /// Incremented when a payment channel is added or removed.
     opened: tokio::sync::watch::Sender<u64>,
     /// The replica has caught up, so it is known which ones are open.

@@ -149,4 +149,4 @@ impl Payments {
 }
 
 /// Payment channels of others that are on their way to the disk.
-pub(super) type Accepting = BTreeMap<state::modules::settlement::states::Id, Record>;
+pub(super) type PendingAcceptances = BTreeMap<state::modules::settlement::states::Id, Record>;

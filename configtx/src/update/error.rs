@@ -118,7 +118,7 @@ impl fmt::Display for Set {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Denied {
     /// At least one, in the order of their elements.
-    pub unmet: Vec<Unmet>,
+    pub unmet: Vec<UnmetPolicy>,
     /// Signatures given.
     pub given: usize,
     /// Each signer whose signature counts.
@@ -127,14 +127,14 @@ pub struct Denied {
 
 /// A changed element, and the policy that does not allow the change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unmet {
+pub struct UnmetPolicy {
     pub element: Key,
     pub policy: String,
     /// False if the config has no such policy, so that the element cannot be changed.
     pub exists: bool,
 }
 
-impl fmt::Display for Unmet {
+impl fmt::Display for UnmetPolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             element,

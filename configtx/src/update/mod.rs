@@ -29,7 +29,7 @@ use crate::policy::{Policy, PolicyTree, SignedData, SignerName, accepted_identit
 use crate::tree::{Element, Key, Kind, MissingMember, Tree, check_key};
 use crate::unknown_field::{self, UnknownField};
 
-pub use error::{Denied, Set, Unmet, UpdateError};
+pub use error::{Denied, Set, UnmetPolicy, UpdateError};
 
 /// With this value in the old or the new config, empty mod policies are filled in.
 const FILLS_MOD_POLICIES: &str = "/Channel/Orderer/Capabilities";
@@ -197,13 +197,13 @@ impl Update {
             let element = change.key.clone();
             let (policy, found) = change.governed_by(current.policies())?;
             match found {
-                None => Some(Unmet {
+                None => Some(UnmetPolicy {
                     element,
                     policy,
                     exists: false,
                 }),
                 Some(found) if verdicts.holds(found) => None,
-                Some(_) => Some(Unmet {
+                Some(_) => Some(UnmetPolicy {
                     element,
                     policy,
                     exists: true,

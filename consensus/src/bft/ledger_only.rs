@@ -13,7 +13,7 @@ use protos::{BlockNumber, ChannelId, ConsenterId};
 use super::records::Record;
 use crate::raft::ledger_only::StoppedEngine;
 use crate::raft::log::{EntryKind, Identity, LogEntry, LogState, LogWrite, RaftLog as _};
-use crate::stopped::{Fit, LedgerEnd, StoppedLog};
+use crate::stopped::{LedgerEnd, LogCheck, StoppedLog};
 
 /// What is known of the votes of a member.
 #[derive(Clone, Debug, PartialEq)]
@@ -113,31 +113,31 @@ pub(super) fn new_log(id: ConsenterId) -> LogWrite {
 pub struct StoppedBft(pub StoppedEngine);
 
 impl StoppedLog for StoppedBft {
-    fn judge(&self, end: &LedgerEnd<'_>) -> Fit {
+    fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck {
         let log = match &*self.0 {
             None => LogState::default(),
-            Some(Err(error)) => return Fit::Loss(format!("the log cannot be opened: {error}")),
+            Some(Err(error)) => return LogCheck::Loss(format!("the log cannot be opened: {error}")),
             Some(Ok(log)) => match log.load(end.channel) {
                 Ok(log) => log,
-                Err(error) => return Fit::Loss(error.to_string()),
+                Err(error) => return LogCheck::Loss(error.to_string()),
             },
         };
         let is_new = end.number() == BlockNumber::GENESIS || end.own.is_none();
         let (newest, others) = (std::slice::from_ref(end.newest), end.members.len() > 1);
         match kept(&log) {
-            VoteHistory::Nothing if is_new => Fit::Good,
-            VoteHistory::Nothing => Fit::Note(
+            VoteHistory::Nothing if is_new => LogCheck::Good,
+            VoteHistory::Nothing => LogCheck::Note(
                 "this node is a consenter without a log of its votes: it votes again once the others have decided another \
                  block"
                     .to_owned(),
             ),
-            VoteHistory::Copy => Fit::Loss(
+            VoteHistory::Copy => LogCheck::Loss(
                 "the log of its votes is a copy: it votes again once the others have decided another block; if all \
                  members were moved or restored, use `orderer ledger accept-copy`"
                     .to_owned(),
             ),
-            VoteHistory::OtherType => Fit::Good,
-            VoteHistory::Records(_) if others && end.own.is_some_and(|own| is_truncated(&log, own.id, newest)) => Fit::Loss(
+            VoteHistory::OtherType => LogCheck::Good,
+            VoteHistory::Records(_) if others && end.own.is_some_and(|own| is_truncated(&log, own.id, newest)) => LogCheck::Loss(
                 "the newest records are missing in the log of its votes: it votes again once the others have decided \
                  another block"
                     .to_owned(),
@@ -182,7 +182,7 @@ impl StoppedLog for StoppedBft {
 }
 
 /// The ledger may be behind the log, and never for long.
-fn judge_records(records: &[Record], end: &LedgerEnd<'_>) -> Fit {
+fn judge_records(records: &[Record], end: &LedgerEnd<'_>) -> LogCheck {
     let voted = records.iter().filter_map(|record| match record {
         Record::Proposed { pre_prepare, .. } => Some(pre_prepare.seq),
         Record::Commit(commit) => Some(commit.seq),
@@ -191,12 +191,12 @@ fn judge_records(records: &[Record], end: &LedgerEnd<'_>) -> Fit {
     });
     let (voted, decided) = (voted.max().unwrap_or(0), last_decision(end).latest_sequence);
     if voted > decided.saturating_add(1) {
-        return Fit::Note(format!(
+        return LogCheck::Note(format!(
             "this member has voted for sequence {voted}, and its ledger ends with {decided}: it fetches the missing blocks \
              from the others"
         ));
     }
-    Fit::Good
+    LogCheck::Good
 }
 
 /// View and sequence of the newest block.
@@ -218,7 +218,7 @@ mod tests {
     use crate::bft::proposal::{Decision, into_block};
     use crate::bft::testing::{decide, genesis};
     use crate::raft::EngineLog;
-    use crate::raft::log::{HardState, RaftLog, Retired};
+    use crate::raft::log::{HardState, RaftLog, RetiredLogOrigin};
 
     const OWN: ConsenterId = ConsenterId(3);
 
@@ -325,7 +325,7 @@ mod tests {
         let log = EngineLog::open(&folder.path().join("wal"), &folder.path().join("snap")).unwrap();
         let channel = ChannelId::parse("ch").unwrap();
         log.write(&[(channel.clone(), votes())]).unwrap();
-        let retired = Retired {
+        let retired = RetiredLogOrigin {
             genesis: [1; 32],
             first: None,
             members: Bytes::new(),

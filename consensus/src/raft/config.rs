@@ -8,7 +8,7 @@ use protos::ChannelId;
 use tokio::sync::watch;
 
 use super::chain::{RaftChain, Timing};
-use super::log::{RaftLog, Retired};
+use super::log::{RaftLog, RetiredLogOrigin};
 use super::log_writer::{ChannelLog, LogWriter};
 use super::opening;
 use crate::chain::Chain;
@@ -120,7 +120,7 @@ impl Consenter for RaftConsenter {
             first,
             metadata,
         } = chain;
-        let retired = Retired {
+        let retired = RetiredLogOrigin {
             genesis,
             first,
             members: metadata,

@@ -35,7 +35,7 @@ const SNAPSHOT: u8 = 7;
 /// Field 1 of `raftpb.Message`, its type, as a varint. Senders write it first.
 const TYPE_FIELD: u8 = 0x08;
 
-pub(super) type Received = (ConsenterId, ClusterMessage);
+pub(super) type InboxMessage = (ConsenterId, ClusterMessage);
 
 /// Shared by the chain, which puts messages in, and the driver, which takes them out.
 #[derive(Debug, Default)]
@@ -60,17 +60,17 @@ struct Queues {
 
 #[derive(Debug, Default)]
 struct Queue {
-    messages: VecDeque<Received>,
+    messages: VecDeque<InboxMessage>,
     bytes: usize,
 }
 
 impl Queue {
-    fn push(&mut self, received: Received, bytes: usize) {
+    fn push(&mut self, received: InboxMessage, bytes: usize) {
         self.messages.push_back(received);
         self.bytes += bytes;
     }
 
-    fn pop(&mut self) -> Option<(Received, usize)> {
+    fn pop(&mut self) -> Option<(InboxMessage, usize)> {
         let received = self.messages.pop_front()?;
         let bytes = size(&received.1);
         self.bytes -= bytes;
@@ -113,7 +113,7 @@ impl Inbox {
     }
 
     /// Moves all urgent messages and some of the others to `taken`; envelopes without a mark only if they are `wanted`.
-    pub(super) fn take(&self, taken: &mut Vec<Received>, wanted: bool) {
+    pub(super) fn take(&self, taken: &mut Vec<InboxMessage>, wanted: bool) {
         let mut waiting = self.lock();
         let waiting = &mut *waiting;
         taken.extend(waiting.urgent.messages.drain(..));
@@ -143,7 +143,7 @@ impl Inbox {
     }
 
     /// Closes the inbox. Returns the queued envelopes without a mark, and drops the rest.
-    pub(super) fn close(&self) -> VecDeque<Received> {
+    pub(super) fn close(&self) -> VecDeque<InboxMessage> {
         let closed = Queues {
             is_closed: true,
             ..Queues::default()
@@ -198,7 +198,7 @@ fn put(
     queue: &mut Queue,
     waiting: &mut usize,
     bytes_max: usize,
-    received: Received,
+    received: InboxMessage,
     bytes: usize,
 ) -> Result<(), ReceiveError> {
     if !Queue::has_room(*waiting, bytes, bytes_max) {
@@ -255,7 +255,7 @@ mod tests {
         }
     }
 
-    fn take(inbox: &Inbox) -> Vec<Received> {
+    fn take(inbox: &Inbox) -> Vec<InboxMessage> {
         let mut taken = Vec::new();
         inbox.take(&mut taken, true);
         taken

@@ -25,7 +25,7 @@ use super::log::{Checkpoint, HardState, Identity, LogError, LogState, LogWrite, 
 use super::members::block_metadata;
 use super::opening::tip_of;
 use super::storage::EngineLog;
-use crate::stopped::{Fit, LedgerEnd, StoppedLog};
+use crate::stopped::{LedgerEnd, LogCheck, StoppedLog};
 
 /// How far above the newest block's raft index a new log begins.
 pub const GAP: u64 = 1 << 20;
@@ -57,30 +57,30 @@ pub type StoppedEngine = Arc<Option<Result<EngineLog, LogError>>>;
 pub struct StoppedRaft(pub StoppedEngine);
 
 impl StoppedLog for StoppedRaft {
-    fn judge(&self, end: &LedgerEnd<'_>) -> Fit {
+    fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck {
         let log = match &*self.0 {
             None => return without_log(end),
-            Some(Err(error)) => return Fit::Loss(cannot_open(error)),
+            Some(Err(error)) => return LogCheck::Loss(cannot_open(error)),
             Some(Ok(log)) => log.load(end.channel),
         };
         let (log, metadata) = match (log, block_metadata(end.metadata, end.members.len())) {
             (Ok(log), _) if log == LogState::default() => return without_log(end),
             (Ok(log), Ok(metadata)) => (log, metadata),
-            (Err(error), _) => return Fit::Loss(error.to_string()),
-            (_, Err(reason)) => return Fit::Loss(reason),
+            (Err(error), _) => return LogCheck::Loss(error.to_string()),
+            (_, Err(reason)) => return LogCheck::Loss(reason),
         };
         match (
             loss_of(&log, end.newest.clone(), metadata),
             &log.identity,
             end.own,
         ) {
-            (Some(reason), _, _) => Fit::Loss(reason),
-            (None, Some(identity), Some(own)) if identity.id != own.id => Fit::Note(format!(
+            (Some(reason), _, _) => LogCheck::Loss(reason),
+            (None, Some(identity), Some(own)) if identity.id != own.id => LogCheck::Note(format!(
                 "the raft log belongs to member {}, and by the newest config this node is member {}: it starts a new \
                  log",
                 identity.id, own.id
             )),
-            _ => Fit::Good,
+            _ => LogCheck::Good,
         }
     }
 
@@ -107,16 +107,16 @@ impl StoppedRaft {
     }
 }
 
-fn without_log(end: &LedgerEnd<'_>) -> Fit {
+fn without_log(end: &LedgerEnd<'_>) -> LogCheck {
     if end.number() == BlockNumber::GENESIS || end.own.is_none() {
-        return Fit::Good;
+        return LogCheck::Good;
     }
     let then = if end.members.len() == 1 {
         "the only one, so it orders nothing until an operator has vouched for its blocks"
     } else {
         "it does not vote until it has the leader's log"
     };
-    Fit::Note(format!(
+    LogCheck::Note(format!(
         "this node is a consenter without a raft log of the channel: {then}"
     ))
 }

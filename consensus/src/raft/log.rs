@@ -29,7 +29,7 @@ pub trait RaftLog: Send + Sync {
 
     /// Keeps what a member must not forget where the channel is removed from its node alone, and takes away the rest:
     /// durable on return. Nothing is kept if it has never taken part.
-    fn retire(&self, channel: &ChannelId, retired: Retired) -> Result<(), LogError>;
+    fn retire(&self, channel: &ChannelId, retired: RetiredLogOrigin) -> Result<(), LogError>;
 
     /// Forgets everything about `channel`, durably. Where it was [retired](Self::retire), what that has kept stays, and
     /// only the folders go that tools look at.
@@ -49,7 +49,7 @@ pub struct LogState {
     /// The rest, without gaps; the first follows the checkpoint or is nearer to the beginning.
     pub entries: Vec<LogEntry>,
     /// The channel was removed from this node, and its ledger with it: what is above is from before.
-    pub retired: Option<Retired>,
+    pub retired: Option<RetiredLogOrigin>,
     /// What the last run took in and left in no block; empty once the next one has taken it up.
     pub saved: SavedEnvelopes,
     /// Who has taken part besides. [`known`](Self::known) says whether it still holds.
@@ -218,7 +218,7 @@ impl Default for TakenPart {
 /// Of which chain a log is whose ledger was removed. A channel of the same name may be another one, or the same one
 /// made anew from its genesis block.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Retired {
+pub struct RetiredLogOrigin {
     /// Hash of the genesis block's header.
     pub genesis: Hash,
     /// Hash of block 1's header; none if there was none yet.
@@ -341,7 +341,7 @@ pub struct LogWrite {
     /// leader, or the log is that of a former raft id or of another chain.
     pub resets: bool,
     /// The channel is removed from this node. Boxed, as it is rare and writes are not.
-    pub retires: Option<Box<Retired>>,
+    pub retires: Option<Box<RetiredLogOrigin>>,
     /// The channel is back on this node, and its log goes on.
     pub returns: bool,
     /// Written over whatever is at their places; what is behind the last of them goes.

@@ -217,7 +217,7 @@ mod tests {
     use protos::ConsenterId;
 
     use super::*;
-    use crate::raft::log::{Identity, LogState, Retired};
+    use crate::raft::log::{Identity, LogState, RetiredLogOrigin};
 
     /// What a call of `write` had in it: channel and identity of each.
     type Call = Vec<(String, u64)>;
@@ -252,7 +252,7 @@ mod tests {
             Ok(())
         }
 
-        fn retire(&self, _: &ChannelId, _: Retired) -> Result<(), LogError> {
+        fn retire(&self, _: &ChannelId, _: RetiredLogOrigin) -> Result<(), LogError> {
             Ok(())
         }
 

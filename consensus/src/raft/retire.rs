@@ -9,14 +9,16 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
 use super::core::read_change;
-use super::log::{Checkpoint, EntryKind, HardState, LogEntry, LogState, LogWrite, MembersAt, Retired};
+use super::log::{
+    Checkpoint, EntryKind, HardState, LogEntry, LogState, LogWrite, MembersAt, RetiredLogOrigin,
+};
 use super::node::VoterChange;
 
 /// Most bytes of committed entries that are kept: far more than members lag in a healthy cluster.
 const KEPT_BYTES: usize = 2 << 20;
 
 /// The write that reduces `log`; none if this node has never participated, or the log is reduced already.
-pub fn retire(log: &LogState, retired: Retired) -> Option<LogWrite> {
+pub fn retire(log: &LogState, retired: RetiredLogOrigin) -> Option<LogWrite> {
     if log.identity.is_none() || log.retired.is_some() {
         return None;
     }
@@ -118,8 +120,8 @@ mod tests {
     use crate::raft::core::write_change;
     use crate::raft::log::Identity;
 
-    fn retired() -> Retired {
-        Retired {
+    fn retired() -> RetiredLogOrigin {
+        RetiredLogOrigin {
             genesis: [1; 32],
             first: Some([2; 32]),
             members: Bytes::from_static(b"members"),

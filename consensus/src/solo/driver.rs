@@ -7,7 +7,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::yield_now;
 
 use super::core::{Action, Event, SoloCore};
-use super::writer::{Ends, Job};
+use super::writer::{Job, WriterChannels};
 use crate::backlog::Backlog;
 use crate::batch_timer::{BatchTimer, asked_to_halt};
 use crate::mailbox::MailboxReceiver;
@@ -51,7 +51,7 @@ impl Driver {
         support: Arc<dyn ConsenterSupport>,
         mailbox: MailboxReceiver,
         halt: watch::Receiver<bool>,
-        (jobs, events): Ends,
+        (jobs, events): WriterChannels,
         dropped: Arc<AtomicU64>,
     ) -> Self {
         let meter = support.meter();

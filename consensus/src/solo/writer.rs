@@ -29,7 +29,7 @@ pub(super) enum Job {
 
 /// The driver's ends of the channels for jobs and events. Neither is ever full: the core cuts at most
 /// [`BLOCKS_CUT_MAX`] blocks ahead of the last event.
-pub(super) type Ends = (mpsc::Sender<Job>, mpsc::Receiver<Event>);
+pub(super) type WriterChannels = (mpsc::Sender<Job>, mpsc::Receiver<Event>);
 
 /// Makes blocks of jobs, writes them and reports each.
 pub(super) struct Writer {
@@ -40,7 +40,7 @@ pub(super) struct Writer {
 
 impl Writer {
     /// A writer and the driver's ends.
-    pub(super) fn new(support: Arc<dyn ConsenterSupport>) -> (Self, Ends) {
+    pub(super) fn new(support: Arc<dyn ConsenterSupport>) -> (Self, WriterChannels) {
         let (job_sender, jobs) = mpsc::channel(BLOCKS_CUT_MAX);
         let (events, event_receiver) = mpsc::channel(BLOCKS_CUT_MAX);
         let writer = Self {

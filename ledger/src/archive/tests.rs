@@ -7,7 +7,7 @@ use protos::block::{self, Hash};
 use super::*;
 use crate::disk::SimDisk;
 use crate::index::MemoryIndex;
-use crate::{BlockStore, Inspected, Inspection, LedgerFactory, LedgerOptions};
+use crate::{BlockStore, InspectedRecord, Inspection, LedgerFactory, LedgerOptions};
 
 fn channel() -> ChannelId {
     ChannelId::parse("one").unwrap()
@@ -97,7 +97,7 @@ fn pruning_keeps_what_identifies_and_verifies_the_chain() {
     );
     let inspection = Inspection::open(folder).unwrap();
     assert_eq!(inspection.first().0, first);
-    let intact = inspection.map(|found| matches!(found, Ok(Inspected::Block { .. })));
+    let intact = inspection.map(|found| matches!(found, Ok(InspectedRecord::Block { .. })));
     assert_eq!(
         intact.collect::<Vec<_>>(),
         vec![true; usize::try_from(40 - first).unwrap()]

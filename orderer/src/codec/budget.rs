@@ -5,7 +5,7 @@
 //! block. While a sender waits it holds none, so half-received messages cannot wait for each other. HTTP/2 flow control
 //! holds waiting senders back, and they are served in order.
 //!
-//! While others wait, a message that comes too slowly is given up ([`Pace`]).
+//! While others wait, a message that comes too slowly is given up ([`TransferRate`]).
 //!
 //! Small messages are bounded for each stream instead. Decision and figures:
 //! `docs/adr/015-a-budget-for-large-messages.md`.
@@ -68,8 +68,8 @@ impl ReceiveBudget {
     }
 
     /// Begins the first window of a message.
-    pub fn pace(&self) -> Pace {
-        Pace {
+    pub fn pace(&self) -> TransferRate {
+        TransferRate {
             window: self.pace_window,
             window_ends: Instant::now() + self.pace_window,
             before: 0,
@@ -131,14 +131,14 @@ pub fn hold(bytes: Vec<u8>, permit: MemoryPermit) -> Bytes {
 
 /// The pace of a large message, window by window.
 #[derive(Debug)]
-pub struct Pace {
+pub struct TransferRate {
     window: Duration,
     window_ends: Instant,
     /// Bytes received when the window began.
     before: usize,
 }
 
-impl Pace {
+impl TransferRate {
     /// Waits for the end of the window.
     pub async fn window_end(&self) {
         tokio::time::sleep_until(self.window_ends).await;

@@ -39,7 +39,7 @@ pub use channel::{ChannelMetrics, MessageType};
 pub use families::Families;
 pub use grpc::Call;
 
-use ::metrics::registry::{Collected, Registry};
+use ::metrics::registry::{FamilySnapshot, Registry};
 use ::metrics::text;
 use channel::Answers;
 
@@ -150,7 +150,7 @@ impl Metrics {
     }
 
     /// Collects all metrics. Reads the state of channels, disks and the process, so it may block.
-    pub fn collect(&self) -> Vec<Collected> {
+    pub fn collect(&self) -> Vec<FamilySnapshot> {
         for sampler in &*self.samplers.lock() {
             sampler(self);
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use consensus::raft::log::{LogError, LogState, LogWrite, RaftLog, Retired};
+use consensus::raft::log::{LogError, LogState, LogWrite, RaftLog, RetiredLogOrigin};
 use protos::ChannelId;
 
 use super::Metrics;
@@ -44,7 +44,7 @@ impl RaftLog for TimedLog {
         Ok(())
     }
 
-    fn retire(&self, channel: &ChannelId, retired: Retired) -> Result<(), LogError> {
+    fn retire(&self, channel: &ChannelId, retired: RetiredLogOrigin) -> Result<(), LogError> {
         self.log.retire(channel, retired)
     }
 

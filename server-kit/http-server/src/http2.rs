@@ -19,7 +19,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::corked::Corked;
 use crate::ended;
-use crate::guarded::{ClientLimits, Guarded};
+use crate::guarded::{ClientLimits, LimitedConnection};
 use crate::tls::{Connection, Incoming, Peer};
 
 /// Flow control window of a stream. It limits the memory for a stream whose handler waits; with a round trip of 50 ms it
@@ -130,7 +130,7 @@ async fn serve_connection(
             Ok::<_, Infallible>(routes.serve(request, peer).await)
         }
     });
-    let guarded = TokioIo::new(Guarded::new(Corked::new(connection), client_limits));
+    let guarded = TokioIo::new(LimitedConnection::new(Corked::new(connection), client_limits));
     let mut serving = std::pin::pin!(builder.serve_connection(guarded, service));
     let outcome = tokio::select! {
         outcome = serving.as_mut() => outcome,
@@ -162,7 +162,7 @@ async fn refuse_connection(
         let refusal = routes.too_many_connections();
         async move { Ok::<_, Infallible>(refusal) }
     });
-    let guarded = TokioIo::new(Guarded::new(Corked::new(connection), client_limits));
+    let guarded = TokioIo::new(LimitedConnection::new(Corked::new(connection), client_limits));
     let mut serving = std::pin::pin!(builder.serve_connection(guarded, service));
     let told = async {
         tokio::select! {

@@ -22,12 +22,12 @@ use super::layout::{self, Layout};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
-    parts: Vec<Part>,
+    parts: Vec<FormatItem>,
     has_color: bool,
 }
 
 #[derive(Clone, Debug)]
-enum Part {
+enum FormatItem {
     Literal(String),
     Color,
     Bold,
@@ -73,17 +73,17 @@ impl Pattern {
         let mut rest = text;
         while let Some(at) = rest.find("%{") {
             if at > 0 {
-                parts.push(Part::Literal(rest[..at].to_owned()));
+                parts.push(FormatItem::Literal(rest[..at].to_owned()));
             }
             let inside = &rest[at + 2..];
             let end = inside.find('}').ok_or_else(|| FormatError::Open {
                 format: text.to_owned(),
                 rest: rest[at..].to_owned(),
             })?;
-            parts.push(Part::parse(text, &inside[..end])?);
+            parts.push(FormatItem::parse(text, &inside[..end])?);
             rest = &inside[end + 1..];
         }
-        parts.push(Part::Literal(rest.to_owned()));
+        parts.push(FormatItem::Literal(rest.to_owned()));
         Ok(Self { parts, has_color })
     }
 
@@ -98,24 +98,24 @@ impl Pattern {
         }
     }
 
-    fn write_part(&self, part: &Part, entry: &Entry, line: &mut String) {
+    fn write_part(&self, part: &FormatItem, entry: &Entry, line: &mut String) {
         match part {
-            Part::Literal(text) => line.push_str(text),
-            Part::Time(layout) => layout.write(entry.time, line),
-            Part::Id(number) => number.write(entry.number, line),
-            Part::Level(text) => text.write(level(entry.level()), line),
-            Part::Message(text) => text.write(&harmless(&entry.message), line),
-            Part::Module(text) => text.write(&entry.logger(), line),
-            Part::ShortFunc(text) => text.write(entry.place(), line),
-            Part::Color | Part::Bold | Part::Reset if !self.has_color => {}
-            Part::Color => drop(write!(line, "\u{1b}[{}m", color(entry.level()))),
-            Part::Bold => drop(write!(line, "\u{1b}[{};1m", color(entry.level()))),
-            Part::Reset => line.push_str("\u{1b}[0m"),
+            FormatItem::Literal(text) => line.push_str(text),
+            FormatItem::Time(layout) => layout.write(entry.time, line),
+            FormatItem::Id(number) => number.write(entry.number, line),
+            FormatItem::Level(text) => text.write(level(entry.level()), line),
+            FormatItem::Message(text) => text.write(&harmless(&entry.message), line),
+            FormatItem::Module(text) => text.write(&entry.logger(), line),
+            FormatItem::ShortFunc(text) => text.write(entry.place(), line),
+            FormatItem::Color | FormatItem::Bold | FormatItem::Reset if !self.has_color => {}
+            FormatItem::Color => drop(write!(line, "\u{1b}[{}m", color(entry.level()))),
+            FormatItem::Bold => drop(write!(line, "\u{1b}[{};1m", color(entry.level()))),
+            FormatItem::Reset => line.push_str("\u{1b}[0m"),
         }
     }
 }
 
-impl Part {
+impl FormatItem {
     fn parse(format: &str, inside: &str) -> Result<Self, FormatError> {
         let (verb, option) = match inside.split_once(':') {
             Some((verb, option)) => (verb, option),

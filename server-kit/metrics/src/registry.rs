@@ -14,7 +14,7 @@ pub struct Registry {
 
 /// A family with its values at one time.
 #[derive(Clone, Debug)]
-pub struct Collected {
+pub struct FamilySnapshot {
     pub description: Description,
     pub kind: Kind,
     /// At least one.
@@ -79,11 +79,11 @@ impl Registry {
     }
 
     /// All families that have values, by name.
-    pub fn collect(&self) -> Vec<Collected> {
-        let mut collected: Vec<Collected> = self
+    pub fn collect(&self) -> Vec<FamilySnapshot> {
+        let mut collected: Vec<FamilySnapshot> = self
             .families
             .iter()
-            .map(|family| Collected {
+            .map(|family| FamilySnapshot {
                 description: *family.description(),
                 kind: family.kind(),
                 samples: family.samples(),

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use crate::registry::Collected;
+use crate::registry::FamilySnapshot;
 use connection::Connection;
 use lines::SentValues;
 
@@ -41,11 +41,11 @@ pub enum Network {
 }
 
 /// Returns the present values. May block.
-type Collect = Arc<dyn Fn() -> Vec<Collected> + Send + Sync>;
+type Collect = Arc<dyn Fn() -> Vec<FamilySnapshot> + Send + Sync>;
 
 /// Sends the values of `collect` each interval until `stop`, and once more then.
 pub async fn run(
-    collect: impl Fn() -> Vec<Collected> + Send + Sync + 'static,
+    collect: impl Fn() -> Vec<FamilySnapshot> + Send + Sync + 'static,
     settings: Statsd,
     stop: CancellationToken,
 ) {

@@ -6,11 +6,11 @@ use std::fmt::Write as _;
 
 use super::family::{Kind, Value};
 use super::instrument::Snapshot;
-use super::registry::Collected;
+use super::registry::FamilySnapshot;
 
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-pub fn encode(families: &[Collected]) -> String {
+pub fn encode(families: &[FamilySnapshot]) -> String {
     let mut text = String::with_capacity(64 << 10);
     for family in families {
         encode_family(&mut text, family);
@@ -18,7 +18,7 @@ pub fn encode(families: &[Collected]) -> String {
     text
 }
 
-fn encode_family(text: &mut String, family: &Collected) {
+fn encode_family(text: &mut String, family: &FamilySnapshot) {
     let name = family.description.name();
     let help = family.description.help.replace('\\', r"\\").replace('\n', r"\n");
     let kind = match family.kind {

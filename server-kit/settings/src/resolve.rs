@@ -9,7 +9,7 @@ use crate::file::{NO_TEXTS, Raw, Setting};
 use crate::kind::{self, Value};
 use crate::likely::{idle_variables, unknown_text};
 use crate::table::{Base, Key, Kind, Table};
-use crate::values::{Resolved, Values};
+use crate::values::{ResolvedSetting, Values};
 
 struct RawValue {
     raw: Raw,
@@ -148,7 +148,7 @@ impl Resolver<'_> {
         }
     }
 
-    fn resolve(&mut self, key: &'static Key, environment: &Environment) -> Resolved {
+    fn resolve(&mut self, key: &'static Key, environment: &Environment) -> ResolvedSetting {
         let written = self.overriding(key, environment).or_else(|| {
             let lower = key.path.to_lowercase();
             self.written
@@ -156,7 +156,7 @@ impl Resolver<'_> {
                 .or_else(|| self.parts_of(&lower))
                 .or_else(|| self.named_file(key, environment))
         });
-        let absent = Resolved {
+        let absent = ResolvedSetting {
             key,
             value: default_of(key, self.folder),
             origin: Origin::Default,
@@ -166,7 +166,7 @@ impl Resolver<'_> {
         };
         match typed(key, raw, self.folder) {
             Ok(value) if key.zero_is_default && is_zero(&value) => absent,
-            Ok(value) => Resolved {
+            Ok(value) => ResolvedSetting {
                 key,
                 value: Some(value),
                 origin,

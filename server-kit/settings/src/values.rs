@@ -15,7 +15,7 @@ use crate::table::{Effect, Key, Kind, Table};
 pub struct Values {
     pub(crate) table: &'static Table,
     pub(crate) folder: PathBuf,
-    pub(crate) by_path: BTreeMap<&'static str, Resolved>,
+    pub(crate) by_path: BTreeMap<&'static str, ResolvedSetting>,
     /// Unknown keys of open sections, as written.
     pub(crate) unknown_accepted: Vec<String>,
     /// Variables that set no key, with the one that was probably meant.
@@ -25,7 +25,7 @@ pub struct Values {
 }
 
 #[derive(Debug)]
-pub(crate) struct Resolved {
+pub(crate) struct ResolvedSetting {
     pub(crate) key: &'static Key,
     /// None: absent, without a default.
     pub(crate) value: Option<Value>,
@@ -139,7 +139,7 @@ impl Values {
 
     /// Keys that are set but belong to features that do not exist, with the reason.
     pub(crate) fn unsupported(&self) -> Vec<(&'static str, &'static str)> {
-        let set = |resolved: &Resolved| match resolved.key.effect {
+        let set = |resolved: &ResolvedSetting| match resolved.key.effect {
             Effect::Unsupported(why) if resolved.differs() => Some((resolved.key.path, why)),
             _ => None,
         };
@@ -150,17 +150,17 @@ impl Values {
     pub fn effective(&self) -> Vec<Effective> {
         self.in_table_order()
             .filter(|resolved| resolved.key.effect == Effect::Full || resolved.differs())
-            .map(Resolved::effective)
+            .map(ResolvedSetting::effective)
             .collect()
     }
 
-    fn in_table_order(&self) -> impl Iterator<Item = &Resolved> {
+    fn in_table_order(&self) -> impl Iterator<Item = &ResolvedSetting> {
         let keys = self.table.keys.iter();
         keys.filter_map(|key| self.by_path.get(key.path))
     }
 }
 
-impl Resolved {
+impl ResolvedSetting {
     fn differs(&self) -> bool {
         self.origin != Origin::Default && self.value != default_of(self.key, Path::new(""))
     }

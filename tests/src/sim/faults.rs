@@ -3,7 +3,7 @@
 use std::io;
 
 use consensus::raft::core::{Event, Origin};
-use consensus::raft::log::Retired;
+use consensus::raft::log::RetiredLogOrigin;
 use consensus::raft::retire;
 use ledger::disk::SimDisk;
 use protos::{ConsenterId, Height};
@@ -297,7 +297,7 @@ impl World {
         let Ok(Origin { genesis, first }) = process.origin() else {
             return false; // its machine is going down
         };
-        let retired = Retired {
+        let retired = RetiredLogOrigin {
             genesis,
             first,
             members: process.consensus_metadata(),

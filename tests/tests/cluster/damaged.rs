@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
 use ledger::disk::RealDisk;
-use ledger::{Inspected, Inspection};
+use ledger::{InspectedRecord, Inspection};
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
@@ -48,7 +48,7 @@ fn damage(cluster: &Cluster, share: u64) {
 fn is_sound(cluster: &Cluster) -> bool {
     let folder = RealDisk::open(&chain_folder(cluster)).expect("the folder");
     let mut found = Inspection::open(folder).expect("its files");
-    found.all(|found| matches!(found, Ok(Inspected::Block { .. })))
+    found.all(|found| matches!(found, Ok(InspectedRecord::Block { .. })))
 }
 
 /// The whole chain is served by all, nothing is reported any more, and the disk is in order.

@@ -54,7 +54,7 @@ enum State {
 /// Resolves when a node serves.
 pub type Ready = BoxFuture<'static, Result<(), NodeError>>;
 
-pub struct Restarted {
+pub struct RestartedNode {
     pub process_id: Option<u32>,
     pub ready: Ready,
 }
@@ -87,7 +87,7 @@ enum Request {
     },
     Restart {
         node: usize,
-        done: oneshot::Sender<Result<Restarted, NodeError>>,
+        done: oneshot::Sender<Result<RestartedNode, NodeError>>,
     },
 }
 
@@ -243,9 +243,9 @@ impl SupervisedNode {
         }
     }
 
-    fn restart(&mut self, program: &Path) -> Result<Restarted, NodeError> {
+    fn restart(&mut self, program: &Path) -> Result<RestartedNode, NodeError> {
         let node = Node::spawn(program, &self.name, &self.folder)?;
-        let restarted = Restarted {
+        let restarted = RestartedNode {
             process_id: node.process_id(),
             ready: Box::pin(node.ready()),
         };
@@ -277,7 +277,7 @@ impl SupervisedNode {
         let restarted = self.restart(program);
         let Some(observer) = observer.cloned() else { return };
         match restarted {
-            Ok(Restarted { process_id, ready }) => {
+            Ok(RestartedNode { process_id, ready }) => {
                 let name = self.name.clone();
                 tokio::spawn(async move {
                     // `run` notices an exit before that.
@@ -318,7 +318,7 @@ impl Control {
         self.ask(|done| Request::Kill { node, done }).await
     }
 
-    pub async fn restart(&self, node: usize) -> Result<Result<Restarted, NodeError>, Stopped> {
+    pub async fn restart(&self, node: usize) -> Result<Result<RestartedNode, NodeError>, Stopped> {
         self.ask(|done| Request::Restart { node, done }).await
     }
 

@@ -8,7 +8,7 @@ use client::doctor::Finding;
 use services::arbitrator::OpenContract;
 use services::modules::sums::WrongSum;
 use services::modules::{RulesVersion, setup};
-use services::payments::Distrust;
+use services::payments::ReplicaFault;
 use services::replica::Difference;
 use services::store::StoreError;
 use services::wire::setup::Setup;
@@ -56,7 +56,7 @@ pub(crate) struct Snapshot {
     /// Interval between beats.
     pub(crate) interval: Duration,
     /// Why no payments are accepted.
-    pub(crate) distrust: Option<Distrust>,
+    pub(crate) distrust: Option<ReplicaFault>,
     /// How long the next beat has been due.
     pub(crate) owed: Duration,
     /// Reasons for which orderers refused messages of this agent.
@@ -235,17 +235,17 @@ impl Snapshot {
     /// The other reasons have findings of their own.
     fn distrust(&self, place: &str) -> Option<Finding> {
         let (what, next) = match self.distrust? {
-            Distrust::FastClock => (
+            ReplicaFault::FastClock => (
                 "the channel's clock runs faster than its interval, so dispute windows end early; the agent answers old states, and accepts \
                  no payments",
                 "more than half of the organisations that tick have to agree on that; ordain-agent setup show names them (none: those of \
                  the orderers). If it goes on, close the payment channels",
             ),
-            Distrust::Outdated => (
+            ReplicaFault::Outdated => (
                 "the agent has seen no new block for nearly as long as a dispute window, and accepts no payments",
                 "ordain doctor looks at the orderers",
             ),
-            Distrust::Difference | Distrust::Stuck => return None,
+            ReplicaFault::Difference | ReplicaFault::Stuck => return None,
         };
         Some(Finding::problem(place, what, next))
     }
@@ -407,7 +407,7 @@ mod tests {
             ..good()
         };
         let fast = Snapshot {
-            distrust: Some(Distrust::FastClock),
+            distrust: Some(ReplicaFault::FastClock),
             ..good()
         };
         let made_up = Snapshot {

@@ -50,7 +50,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::preimages::{Hash, Preimages};
 use crate::watch::Ct;
 use crate::{Family, PaymentError, Payments};
-use channel::{ChannelArbitrator, Command, Ordered};
+use channel::{ChannelArbitrator, Command, QueuedCommand};
 use state::account::AccountKey;
 use state::life::TaskGroup;
 use state::modules::settlement::states::Id;
@@ -170,7 +170,7 @@ struct Shared {
 
 /// Handle of a payment channel's task.
 struct Handle {
-    orders: mpsc::Sender<Ordered>,
+    orders: mpsc::Sender<QueuedCommand>,
     events: watch::Receiver<Vec<CloseEvent>>,
 }
 

@@ -268,7 +268,7 @@ pub(super) async fn drive(id: Id, mut contract: Vec<u8>, kit: ResolverKit, exten
     }
 }
 
-type Resolved = (Vec<u8>, Option<Box<dyn ContractResolver>>);
+type ResolverStep = (Vec<u8>, Option<Box<dyn ContractResolver>>);
 
 /// Returns the key of the contract, and the resolver that takes over.
 async fn resolve(
@@ -276,7 +276,7 @@ async fn resolve(
     kit: &ResolverKit,
     extensions: &Extensions,
     ct: &Ct,
-) -> Result<Resolved, ResolverError> {
+) -> Result<ResolverStep, ResolverError> {
     let mut resolver = extensions.decode(contract, kit)?;
     let next = resolver.resolve(ct.clone()).await?;
     Ok((resolver.resolver_key(), next))

@@ -29,19 +29,19 @@ const CARRIER: &[u8] = b"swap";
 const MESSAGE_BYTES_MAX: usize = 2048;
 
 /// An encoded [`SwapMessage`], with the ordering channel and the account of its connection.
-type Addressed = (ChannelTag, Account, Bytes);
+type RoutedMessage = (ChannelTag, Account, Bytes);
 
 /// What the payments of one ordering channel know of swap channels.
 #[derive(Default)]
 pub(crate) struct Hook {
-    inbox: OnceLock<mpsc::Sender<Addressed>>,
+    inbox: OnceLock<mpsc::Sender<RoutedMessage>>,
     /// In beats; 0 without swap channels.
     shortest_window: AtomicU64,
 }
 
 impl Hook {
     /// False if it is connected already.
-    pub(super) fn connect(&self, inbox: mpsc::Sender<Addressed>) -> bool {
+    pub(super) fn connect(&self, inbox: mpsc::Sender<RoutedMessage>) -> bool {
         self.inbox.set(inbox).is_ok()
     }
 
@@ -103,7 +103,7 @@ impl SwapLedger {
 }
 
 impl Swaps {
-    pub(super) async fn hear(self, mut inbox: mpsc::Receiver<Addressed>) {
+    pub(super) async fn hear(self, mut inbox: mpsc::Receiver<RoutedMessage>) {
         while let Some((tag, from, bytes)) = inbox.recv().await {
             let SwapMessage { id, kind } = SwapMessage::decode(bytes).unwrap_or_default();
             if let (Some(ledger), Some(kind)) = (self.ledger(&tag), kind)
@@ -230,7 +230,7 @@ impl Swaps {
     }
 
     /// Sends what is not among `sent`, and returns all that there is to say.
-    fn send_all(&self, sent: &BTreeSet<Addressed>) -> BTreeSet<Addressed> {
+    fn send_all(&self, sent: &BTreeSet<RoutedMessage>) -> BTreeSet<RoutedMessage> {
         let entries = self.entries();
         let all: BTreeSet<_> = entries.iter().flat_map(|entry| self.messages(entry)).collect();
         let mut batches: BTreeMap<_, Vec<Bytes>> = BTreeMap::new();
@@ -245,7 +245,7 @@ impl Swaps {
         all
     }
 
-    fn messages(&self, entry: &Entry) -> Vec<Addressed> {
+    fn messages(&self, entry: &Entry) -> Vec<RoutedMessage> {
         let channel = &entry.channel;
         let (id, version) = (channel.agreement.id(), channel.state().version);
         let mut messages = Vec::new();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use relayer::channel::{Channel, ChannelError, Now};
+use relayer::channel::{ChainPosition, Channel, ChannelError};
 use services::modules::RulesVersion;
 use services::modules::relay::session_id;
 use services::wire::relay::{Claimed, OpenSession, RelayMessage, Service, SessionHeader, Settled, Staked};
@@ -16,7 +16,7 @@ pub(crate) const SERVICE: &str = "echo";
 const PRICE: u64 = 1;
 
 pub(crate) struct OneSession {
-    now: watch::Sender<Now>,
+    now: watch::Sender<ChainPosition>,
     pub(crate) header: SessionHeader,
     /// The newest message that was submitted.
     pub(crate) submitted: watch::Sender<Option<RelayMessage>>,
@@ -49,7 +49,7 @@ impl OneSession {
             ..SessionHeader::default()
         };
         Arc::new(Self {
-            now: watch::Sender::new(Now { height: 1, beat: 1 }),
+            now: watch::Sender::new(ChainPosition { height: 1, beat: 1 }),
             header,
             submitted: watch::Sender::new(None),
         })
@@ -69,7 +69,7 @@ impl Channel for OneSession {
         &TAG
     }
 
-    fn now(&self) -> Now {
+    fn now(&self) -> ChainPosition {
         *self.now.borrow()
     }
 

@@ -15,7 +15,7 @@ use services::wire::relay::{
 use services::{Account, ChannelTag, Code, StateTx};
 use tokio::sync::watch;
 
-use super::{Channel, ChannelError, Now};
+use super::{ChainPosition, Channel, ChannelError};
 
 /// Most offers and sessions that are read.
 const LISTED_MAX: usize = 1000;
@@ -99,9 +99,9 @@ impl Channel for MemberChannel {
         self.replica.channel()
     }
 
-    fn now(&self) -> Now {
+    fn now(&self) -> ChainPosition {
         let position = self.position.borrow();
-        Now {
+        ChainPosition {
             height: position.height,
             beat: position.beat,
         }

@@ -17,7 +17,7 @@ pub use member::{MemberChannel, Open};
 
 /// Position of the replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Now {
+pub struct ChainPosition {
     /// Number of blocks read.
     pub height: u64,
     pub beat: u64,
@@ -46,7 +46,7 @@ pub trait Channel: Send + Sync {
     /// Tag of the channel, which is part of each signature.
     fn tag(&self) -> &ChannelTag;
 
-    fn now(&self) -> Now;
+    fn now(&self) -> ChainPosition;
 
     /// Waits for more than `height` blocks.
     async fn beyond(&self, height: u64);

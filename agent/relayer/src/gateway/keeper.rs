@@ -19,7 +19,7 @@ use super::numbers::{self, RequestSequence};
 use super::session::{Session, SessionSupplier};
 use super::supplier::Supplier;
 use super::{OpenFailure, Shared};
-use crate::channel::{ChannelError, Now, signed};
+use crate::channel::{ChainPosition, ChannelError, signed};
 use crate::piece::Piece;
 use crate::web::calls::Base;
 
@@ -29,7 +29,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_sec
 pub(super) const IDLE_MAX: usize = 3;
 
 /// Sessions and suppliers whose claims were challenged.
-type Challenged = BTreeSet<(Bytes, Account)>;
+type ChallengedClaims = BTreeSet<(Bytes, Account)>;
 
 /// Waits forever without a time.
 async fn until(time: Option<Instant>) {
@@ -41,7 +41,7 @@ async fn until(time: Option<Instant>) {
 
 impl Shared {
     pub(super) async fn keep(self: &Arc<Self>) {
-        let (mut challenged, mut backoff) = (Challenged::new(), BACKOFF);
+        let (mut challenged, mut backoff) = (ChallengedClaims::new(), BACKOFF);
         let mut next_try: Option<Instant> = None;
         loop {
             let now = self.channel.now();
@@ -70,8 +70,8 @@ impl Shared {
     /// Opens a session if one is needed. Returns whether it was opened, or why it could not be.
     async fn look(
         self: &Arc<Self>,
-        now: Now,
-        challenged: &mut Challenged,
+        now: ChainPosition,
+        challenged: &mut ChallengedClaims,
         may_open: bool,
     ) -> Result<bool, String> {
         let failed = |error: ChannelError| error.to_string();
@@ -84,7 +84,7 @@ impl Shared {
     }
 
     /// Updates the account's sessions for this service from the channel.
-    async fn refresh(&self, now: Now) -> Result<(), ChannelError> {
+    async fn refresh(&self, now: ChainPosition) -> Result<(), ChannelError> {
         let all = self.channel.sessions_of(self.account)?.into_iter();
         let own: Vec<SessionHeader> = all
             .filter(|header| {
@@ -171,7 +171,7 @@ impl Shared {
     }
 
     /// Whether requests are waiting, or the current session is about to end.
-    pub(super) fn needs_session(&self, now: Now) -> bool {
+    pub(super) fn needs_session(&self, now: ChainPosition) -> bool {
         let sessions = self.sessions.borrow();
         let mut open = sessions.iter().filter(|session| session.is_open(now.beat));
         let waiting = self.waiting.load(Ordering::Relaxed);
@@ -289,7 +289,11 @@ impl Shared {
     }
 
     /// Challenges claims that count more requests than were signed, or exceed `challenge_above`.
-    pub(super) fn doubt(self: &Arc<Self>, now: Now, challenged: &mut Challenged) -> Result<(), ChannelError> {
+    pub(super) fn doubt(
+        self: &Arc<Self>,
+        now: ChainPosition,
+        challenged: &mut ChallengedClaims,
+    ) -> Result<(), ChannelError> {
         let sessions = self.sessions.borrow().clone();
         for session in sessions {
             let header = &session.header;

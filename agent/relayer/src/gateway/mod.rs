@@ -66,7 +66,7 @@ use crate::web::listener::{Answer, Listener, ListenerSettings};
 use crate::web::{Body, FORWARDED_HOST, FORWARDED_PROTO, FlushCallback, text};
 use exchange::Failure;
 pub use options::GatewaySettings;
-use session::{Session, SessionSupplier, Tried};
+use session::{ContactedSuppliers, Session, SessionSupplier};
 use supplier::{PROBE_INTERVAL, Supplier};
 
 /// First pause before a temporarily refused request is sent again, with exponential backoff. Suppliers can claim each
@@ -189,7 +189,7 @@ impl Relays {
     pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, GatewayError> {
         let (head, body) = request.into_parts();
         let until = Instant::now() + self.0.settings.opening_time;
-        let (mut tried, mut last, mut may_try_again) = (Tried::new(), None, false);
+        let (mut tried, mut last, mut may_try_again) = (ContactedSuppliers::new(), None, false);
         let mut pause = PAUSE;
         loop {
             let may_wait = matches!(last, None | Some(Failure::Over(_) | Failure::Lost(_)));
@@ -284,7 +284,7 @@ impl Shared {
     /// None if all were tried.
     async fn choose(
         &self,
-        tried: &Tried,
+        tried: &ContactedSuppliers,
         may_wait: bool,
         until: Instant,
     ) -> Result<Option<(Arc<Session>, Arc<SessionSupplier>)>, GatewayError> {

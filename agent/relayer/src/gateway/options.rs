@@ -6,7 +6,7 @@ use rustls::pki_types::CertificateDer;
 use services::Account;
 
 use crate::web::calls::Timeouts;
-use crate::web::reach::Reach;
+use crate::web::reach::AllowedTargets;
 
 /// Settings of a gateway, which is for one service and one account.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,11 +57,11 @@ impl GatewaySettings {
         }
     }
 
-    pub(super) fn reach(&self) -> Reach {
+    pub(super) fn reach(&self) -> AllowedTargets {
         if self.calls_loopback {
-            Reach::Loopback
+            AllowedTargets::Loopback
         } else {
-            Reach::Networks
+            AllowedTargets::Networks
         }
     }
 }

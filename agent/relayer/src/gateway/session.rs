@@ -46,7 +46,7 @@ pub(super) struct Session {
 }
 
 /// Suppliers that a request was sent to, by session.
-pub(super) type Tried = BTreeSet<(Bytes, Account)>;
+pub(super) type ContactedSuppliers = BTreeSet<(Bytes, Account)>;
 
 impl SessionSupplier {
     pub(super) fn new(supplier: Arc<Supplier>, numbers: RequestSequence, piece: Option<Piece>) -> Self {
@@ -113,7 +113,7 @@ impl Session {
     }
 
     /// A supplier that was not tried yet.
-    pub(super) fn choose(&self, tried: &Tried) -> Option<Arc<SessionSupplier>> {
+    pub(super) fn choose(&self, tried: &ContactedSuppliers) -> Option<Arc<SessionSupplier>> {
         let is_new = |lane: &&Arc<SessionSupplier>| {
             let part = (self.header.id.clone(), lane.supplier.account);
             lane.is_in() && !tried.contains(&part)

@@ -14,7 +14,7 @@ use crate::error::OptionError;
 use crate::relay::RELAY;
 use crate::web::body::{HashedBody, whole};
 use crate::web::calls::{Base, CallError, Caller};
-use crate::web::reach::Reach;
+use crate::web::reach::AllowedTargets;
 use crate::web::{FORWARDED_HOST, drop_connection_headers};
 
 /// First pause before a connection is retried, with exponential backoff.
@@ -45,7 +45,7 @@ impl BackEnd {
                 settings.url
             ))
         };
-        let caller = Caller::new(settings.patience, trusted, Reach::Anywhere)
+        let caller = Caller::new(settings.patience, trusted, AllowedTargets::Anywhere)
             .map_err(|error| refused(error.to_string()))?;
         Ok(Self {
             base: Base::parse(&settings.url).ok_or_else(no_url)?,

@@ -20,12 +20,12 @@ use crate::web::body::Fault;
 const RESTS_MAX: usize = 1024;
 
 /// What comes after a piece: bytes that were read already, and the others.
-pub(super) type Later = (Bytes, Incoming);
+pub(super) type RemainingBody = (Bytes, Incoming);
 
 /// An answer whose next piece was not asked for yet.
 pub(super) struct PausedResponse {
     pub(super) status: StatusCode,
-    pub(super) later: Later,
+    pub(super) later: RemainingBody,
     pub(super) idle_time: Duration,
 }
 
@@ -62,17 +62,21 @@ impl PausedResponses {
 pub(super) struct PieceBody {
     piece: Piece,
     /// None after the end of the piece.
-    answer: Option<Later>,
+    answer: Option<RemainingBody>,
     /// Bytes of the piece so far.
     sent: u64,
     /// When the first of them came.
     begun: Option<Instant>,
-    later: Arc<Mutex<Option<Later>>>,
+    later: Arc<Mutex<Option<RemainingBody>>>,
 }
 
 impl PieceBody {
     /// Leaves in `later` what comes after the piece. Nothing: the answer has ended with it.
-    pub(super) fn new(piece: Piece, answer: Later, later: &Arc<Mutex<Option<Later>>>) -> Self {
+    pub(super) fn new(
+        piece: Piece,
+        answer: RemainingBody,
+        later: &Arc<Mutex<Option<RemainingBody>>>,
+    ) -> Self {
         Self {
             piece,
             answer: Some(answer),

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::admission::{Admission, AdmittedRequest};
 use super::back_end::{BackEnd, Body as Asked};
-use super::pieces::{Later, PausedResponse, PieceBody};
+use super::pieces::{PausedResponse, PieceBody, RemainingBody};
 use crate::contracts::{RelayServer, StartStop};
 use crate::error::RelayError;
 use crate::relay::{self, DOWN, Hash, PIECE, PayloadHash, REFUSED, RELAY, RelayRequest};
@@ -312,7 +312,7 @@ fn charged_from_first_piece(body: Body, has_begun: Arc<AtomicBool>, out: FlushCa
 
 impl RequestContext {
     /// Streams the response, or a piece of it, and signs that at its end.
-    fn respond(self, response: Response<Later>, idle_time: Duration) -> Response<Body> {
+    fn respond(self, response: Response<RemainingBody>, idle_time: Duration) -> Response<Body> {
         let (mut head, answer) = response.into_parts();
         let hash = PayloadHash::of_response(head.status);
         drop_connection_headers(&mut head.headers);

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use super::stage::{ChannelView, Stage, Step, TreeRecord, next};
 use super::tree::LoggedTree;
 use super::{Shared, StepError};
-use crate::channel::{ChannelError, Now, signed};
+use crate::channel::{ChainPosition, ChannelError, signed};
 use crate::meter::SessionId;
 
 /// Interval of checks for pending requests before a claim.
@@ -54,7 +54,7 @@ impl Shared {
         }
     }
 
-    fn steps(&self, now: Now, busy: &BTreeSet<SessionId>) -> Vec<(SessionId, Step)> {
+    fn steps(&self, now: ChainPosition, busy: &BTreeSet<SessionId>) -> Vec<(SessionId, Step)> {
         let known = self.known.lock().clone().into_iter();
         let free = known.filter(|(id, _)| !busy.contains(id));
         let step = |(id, record): (SessionId, TreeRecord)| {
@@ -73,7 +73,7 @@ impl Shared {
         free.filter_map(step).collect()
     }
 
-    fn see(&self, id: &SessionId, now: Now) -> Result<ChannelView, ChannelError> {
+    fn see(&self, id: &SessionId, now: ChainPosition) -> Result<ChannelView, ChannelError> {
         Ok(ChannelView {
             beat: now.beat,
             is_known: self.channel.session(id)?.is_some(),

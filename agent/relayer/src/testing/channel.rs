@@ -19,7 +19,7 @@ use smst::Root;
 use tokio::sync::watch;
 
 use super::{application, supplier};
-use crate::channel::{Channel, ChannelError, Now};
+use crate::channel::{ChainPosition, Channel, ChannelError};
 
 pub(crate) const TAG: ChannelTag = ChannelTag([9; 32]);
 pub(crate) const SERVICE: &str = "weather";
@@ -33,7 +33,7 @@ const SHARE: u64 = 10_000;
 
 /// The module `relay`, but for money: a test says itself how a session ends.
 pub(crate) struct TestChannel {
-    now: watch::Sender<Now>,
+    now: watch::Sender<ChainPosition>,
     state: Mutex<State>,
 }
 
@@ -63,7 +63,7 @@ struct State {
 impl TestChannel {
     pub(crate) fn new() -> Arc<Self> {
         let channel = Self {
-            now: watch::Sender::new(Now { height: 1, beat: 1 }),
+            now: watch::Sender::new(ChainPosition { height: 1, beat: 1 }),
             state: Mutex::default(),
         };
         channel.set_stake(supplier().account(), 100 * BOND, 0);
@@ -273,7 +273,7 @@ impl Channel for TestChannel {
         &TAG
     }
 
-    fn now(&self) -> Now {
+    fn now(&self) -> ChainPosition {
         *self.now.borrow()
     }
 

@@ -23,14 +23,14 @@ use crate::relay::{PayloadHash, RELAY, RelayRequest};
 use crate::web::Body;
 use crate::web::body::whole;
 use crate::web::calls::{CallError, Caller, Timeouts};
-use crate::web::reach::Reach;
+use crate::web::reach::AllowedTargets;
 
 pub(crate) use channel::{BOND, PRICE, SERVICE, TAG, TestChannel};
 pub(crate) use server::{TestServer, WORDS, serving_nothing};
 
 thread_local! {
     /// Each test has its own runtime, and so its own connections.
-    static CALLER: Caller = Caller::new(Timeouts::default(), &[], Reach::Anywhere).unwrap();
+    static CALLER: Caller = Caller::new(Timeouts::default(), &[], AllowedTargets::Anywhere).unwrap();
 }
 
 /// Who pays.

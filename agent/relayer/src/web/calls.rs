@@ -18,7 +18,7 @@ use services::watch::Ct;
 use tokio::time::sleep;
 
 use super::body::Body;
-use super::reach::{Reach, Resolver};
+use super::reach::{AllowedTargets, Resolver};
 use super::whole_text;
 
 /// How long idle connections are kept. Shorter than for common servers, which close them after 5 s and would lose a
@@ -74,7 +74,7 @@ impl Caller {
     pub(crate) fn new(
         timeouts: Timeouts,
         trusted: &[CertificateDer<'static>],
-        reach: Reach,
+        reach: AllowedTargets,
     ) -> Result<Self, sdk::tls::TlsError> {
         let of_machine = rustls_native_certs::load_native_certs().certs;
         let authorities = of_machine.iter().chain(trusted).map(AsRef::as_ref);
@@ -196,7 +196,7 @@ impl Base {
     }
 
     /// Whether its host may be called, if that is an address. Names are looked up for each connection.
-    pub(crate) fn is_within(&self, reach: Reach) -> bool {
+    pub(crate) fn is_within(&self, reach: AllowedTargets) -> bool {
         let host = self.authority.host();
         let address = host.trim_start_matches('[').trim_end_matches(']').parse();
         address.map_or(true, |address| reach.allows(address))

@@ -11,11 +11,11 @@ use std::task::{Context, Poll, ready};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-type Act = Box<dyn FnOnce() + Send>;
+type Callback = Box<dyn FnOnce() + Send>;
 
 /// Callback for the current response of a connection. Dropped if the connection breaks.
 #[derive(Clone, Default)]
-pub(crate) struct FlushCallback(Arc<Mutex<Option<Act>>>);
+pub(crate) struct FlushCallback(Arc<Mutex<Option<Callback>>>);
 
 impl FlushCallback {
     /// Calls `act` when everything that the library has buffered so far is written. To be called with the last piece.

@@ -10,7 +10,7 @@ use tower::util::ServiceFn;
 
 /// Where a caller may connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum AllowedTargets {
     /// To any address.
     Anywhere,
     /// To this machine and to all networks.
@@ -22,7 +22,7 @@ pub(crate) enum Reach {
 /// Looks up host names.
 pub(super) type Resolver = ServiceFn<fn(Name) -> BoxFuture<'static, io::Result<vec::IntoIter<SocketAddr>>>>;
 
-impl Reach {
+impl AllowedTargets {
     /// Whether an address may be called.
     pub(crate) fn allows(self, address: IpAddr) -> bool {
         match self {
@@ -42,7 +42,7 @@ impl Reach {
     }
 }
 
-async fn look_up(name: Name, reach: Reach) -> io::Result<vec::IntoIter<SocketAddr>> {
+async fn look_up(name: Name, reach: AllowedTargets) -> io::Result<vec::IntoIter<SocketAddr>> {
     let found = tokio::net::lookup_host((name.as_str(), 0)).await?;
     let (allowed, others): (Vec<_>, Vec<_>) = found.partition(|address| reach.allows(address.ip()));
     match others.first() {
@@ -73,7 +73,7 @@ mod tests {
     fn addresses_of_networks_or_of_this_machine_are_called_and_special_ones_never() {
         let reaches = |text: &str| {
             let address = text.parse().unwrap();
-            [Reach::Loopback, Reach::Networks].map(|reach| reach.allows(address))
+            [AllowedTargets::Loopback, AllowedTargets::Networks].map(|reach| reach.allows(address))
         };
         for text in ["203.0.114.7", "10.0.0.1", "192.168.1.1", "2a00::1", "fd00::1"] {
             assert_eq!(reaches(text), [true, true], "{text}");
@@ -92,15 +92,15 @@ mod tests {
             "::ffff:169.254.1.1",
         ] {
             assert_eq!(reaches(text), [false, false], "{text}");
-            assert!(Reach::Anywhere.allows(text.parse().unwrap()));
+            assert!(AllowedTargets::Anywhere.allows(text.parse().unwrap()));
         }
     }
 
     #[tokio::test]
     async fn a_name_of_this_machine_has_no_address_for_who_calls_others_alone() {
         let look_up = async |reach| look_up("localhost".parse().unwrap(), reach).await;
-        let refused = look_up(Reach::Networks).await.unwrap_err().to_string();
+        let refused = look_up(AllowedTargets::Networks).await.unwrap_err().to_string();
         assert!(refused.contains("which is not called"), "{refused}");
-        assert!(look_up(Reach::Loopback).await.unwrap().count() > 0);
+        assert!(look_up(AllowedTargets::Loopback).await.unwrap().count() > 0);
     }
 }

@@ -50,7 +50,7 @@ impl Member {
 
 /// The dates of all full parts that were read.
 #[derive(Debug, Default)]
-pub(super) struct EventDates(Mutex<Vec<Part>>);
+pub(super) struct EventDates(Mutex<Vec<DateSpan>>);
 
 /// A place among the events.
 #[derive(Clone, Copy, Debug, Default)]
@@ -61,7 +61,7 @@ struct Mark {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Part {
+struct DateSpan {
     earliest: i64,
     latest: i64,
     end: Mark,
@@ -102,7 +102,7 @@ impl EventDates {
             }
             let mut parts = self.0.lock();
             if parts.len() == place {
-                parts.push(Part {
+                parts.push(DateSpan {
                     earliest,
                     latest,
                     end: at,

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::sums::{each_record, last_part};
-use super::{RulesVersion, Speaker, custody, resolution, setup};
+use super::{OrgPrincipal, RulesVersion, custody, resolution, setup};
 use crate::account::{Account, ChannelTag, Claim, Purpose};
 use crate::fold::{BlockCtx, Code, Message, Module, Source, SourceError, StateTx, key};
 use crate::wire::asset::asset_message::Kind;
@@ -100,7 +100,7 @@ fn issue(
     if total.amount > issuer.limit {
         return Err(Code::Poor);
     }
-    let issuer = Speaker::of(&issuer.organisation, block.rules);
+    let issuer = OrgPrincipal::of(&issuer.organisation, block.rules);
     if message.claimed_organisation().as_deref() != Some(issuer.organisation) {
         return Err(Code::Denied);
     }

@@ -14,7 +14,7 @@
 use std::time::Duration;
 
 use super::setup::tickers;
-use super::{RulesVersion, Speaker};
+use super::{OrgPrincipal, RulesVersion};
 use crate::fold::{BlockCtx, Code, Message, Module, StateTx, key};
 use crate::wire::clock::clock_message::Kind;
 use crate::wire::clock::{ClockMessage, Tick, Ticked, Wake};
@@ -68,7 +68,7 @@ fn tick(state: &mut StateTx<'_>, tick: &Tick, message: &Message, block: &BlockCt
         return Code::BadSignature;
     }
     let named = block.setup.tickers.iter();
-    let named = named.map(|name| Speaker::of(name, block.rules));
+    let named = named.map(|name| OrgPrincipal::of(name, block.rules));
     let own: Vec<_> = named.filter(|ticker| ticker.organisation == claimed).collect();
     // The organisations of the orderers may stand in for those that the setup names, and need no role then.
     if !own.is_empty() && !own.iter().any(|ticker| ticker.is_sender(message, block)) {

@@ -11,7 +11,7 @@
 //! | [`relay`] | metered service between members |
 //! | [`custody`] | no setup leaves money behind: no module, but a rule for all |
 //! | [`escrow`] | contracts on other chains that hold money: no module either |
-//! | [`speaker`] | who speaks for an organisation |
+//! | [`principal`] | who speaks for an organisation |
 //! | [`sums`] | whether all money adds up: no module either |
 //! | [`version`] | that of all these rules: no module either |
 
@@ -19,11 +19,11 @@ pub mod asset;
 pub mod clock;
 pub mod custody;
 pub mod escrow;
+pub mod principal;
 pub mod relay;
 pub mod resolution;
 pub mod settlement;
 pub mod setup;
-pub mod speaker;
 pub mod sums;
 pub mod swap_channel;
 pub mod version;
@@ -36,11 +36,11 @@ use version::ALL_MODULES;
 
 pub use asset::Assets;
 pub use clock::Clock;
+pub use principal::OrgPrincipal;
 pub use relay::Relays;
 pub use resolution::Resolutions;
 pub use settlement::Settlement;
 pub use setup::Setups;
-pub use speaker::Speaker;
 pub use swap_channel::SwapChannels;
 pub use version::RulesVersion;
 

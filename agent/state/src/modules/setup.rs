@@ -18,7 +18,7 @@ use configtx::policy::SignedData;
 use prost::Message as _;
 use protos::wire::common::SignatureHeader;
 
-use super::{RulesVersion, Speaker, custody, escrow};
+use super::{OrgPrincipal, RulesVersion, custody, escrow};
 use crate::account::{ChannelTag, Purpose};
 use crate::fold::{BlockCtx, Code, Message, Module, StateTx, key};
 use crate::wire::setup::Module as ModuleEntry;
@@ -345,11 +345,11 @@ fn is_asset(asset: &Asset) -> bool {
 pub fn unknown_name<'a>(setup: &'a Setup, last: &Setup, config: &Bundle) -> Option<&'a str> {
     let [rules, last_rules] = [setup, last].map(RulesVersion::of);
     let before: Vec<_> = names(last)
-        .map(|name| Speaker::of(name, last_rules).organisation)
+        .map(|name| OrgPrincipal::of(name, last_rules).organisation)
         .collect();
     names(setup).find(|name| {
-        let speaker = Speaker::of(name, rules);
-        !before.contains(&speaker.organisation) && !speaker.is_in(config)
+        let principal = OrgPrincipal::of(name, rules);
+        !before.contains(&principal.organisation) && !principal.is_in(config)
     })
 }
 
@@ -363,8 +363,8 @@ pub fn missing_role<'a>(
     let voters = setup.voters.iter().map(|voter| &voter.organisation);
     let mut names = setup.tickers.iter().chain(voters).map(String::as_str);
     names.find(|name| {
-        let speaker = Speaker::of(name, RulesVersion::of(setup));
-        speaker.organisation == organisation && !speaker.has_role(creator, config)
+        let principal = OrgPrincipal::of(name, RulesVersion::of(setup));
+        principal.organisation == organisation && !principal.has_role(creator, config)
     })
 }
 
@@ -390,7 +390,7 @@ fn follows(setup: &Setup, last: &Setup, rules: RulesVersion) -> bool {
         new.is_some_and(|new| {
             let same_source = match (&new.source, &old.source) {
                 (Some(Source::Issuer(new)), Some(Source::Issuer(old))) => {
-                    let [new, old] = [new, old].map(|issuer| Speaker::of(&issuer.organisation, rules));
+                    let [new, old] = [new, old].map(|issuer| OrgPrincipal::of(&issuer.organisation, rules));
                     new.organisation == old.organisation
                 }
                 (new, old) => new == old,
@@ -404,7 +404,7 @@ fn follows(setup: &Setup, last: &Setup, rules: RulesVersion) -> bool {
 /// The organisations that tick: those of the setup that are still in the config, or else those of the orderers.
 pub fn tickers(setup: &Setup, config: &Bundle) -> BTreeSet<String> {
     let rules = RulesVersion::of(setup);
-    let named = setup.tickers.iter().map(|name| Speaker::of(name, rules));
+    let named = setup.tickers.iter().map(|name| OrgPrincipal::of(name, rules));
     let present = named.filter(|ticker| ticker.is_in(config));
     let present: BTreeSet<_> = present.map(|ticker| ticker.organisation.to_owned()).collect();
     // By the first rules time stands still for ever once all that were named have left.

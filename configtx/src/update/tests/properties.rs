@@ -8,7 +8,7 @@ use protos::wire::common::{ConfigPolicy, ConfigValue, Policy};
 
 use super::*;
 use crate::compute_update::compute_update;
-use crate::explain::{Fate, explain};
+use crate::explain::{ElementChange, explain};
 use crate::identity::SigningIdentity;
 use crate::testing::{config_block, signed_bytes};
 use crate::validator;
@@ -123,16 +123,16 @@ fn check_effect(current: &Bundle, data: &Bytes) -> Result<(), TestCaseError> {
     };
     for (key, after) in new.tree().iter() {
         match current.tree().get(key) {
-            None => prop_assert_eq!(fate(key), Some(Fate::Added), "{}", key),
+            None => prop_assert_eq!(fate(key), Some(ElementChange::Added), "{}", key),
             Some(before) if before == after => {}
             Some(before) => {
-                prop_assert_eq!(fate(key), Some(Fate::Changed), "{}", key);
+                prop_assert_eq!(fate(key), Some(ElementChange::Changed), "{}", key);
                 prop_assert_eq!(after.version, before.version + 1, "{}", key);
             }
         }
     }
     for key in current.tree().keys().filter(|key| new.tree().get(key).is_none()) {
-        prop_assert_eq!(fate(key), Some(Fate::Removed), "{}", key);
+        prop_assert_eq!(fate(key), Some(ElementChange::Removed), "{}", key);
     }
     let block = config_block("raft-three", new.config(), data.clone());
     let committed = validator::validate(current, &block);

@@ -31,7 +31,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use self::queries::PeerQueries;
 use super::chain::{SharedState, Timing};
 use super::core::{Action, Event, Intake, RaftCore};
-use super::inbox::Received;
+use super::inbox::InboxMessage;
 use super::log_writer::{ChannelLog, Progress};
 use super::notices::Notices;
 use crate::backlog::Backlog;
@@ -89,7 +89,7 @@ pub(super) struct Driver {
     /// Events caused by executing actions.
     follow_ups: Vec<Event>,
     actions: Vec<Action>,
-    received: Vec<Received>,
+    received: Vec<InboxMessage>,
     has_changed: bool,
     exit: Option<DriverExit>,
 }

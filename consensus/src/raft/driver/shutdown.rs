@@ -10,7 +10,7 @@ use super::Driver;
 use crate::chain::{ChainFailure, Ended, Submission};
 use crate::lifecycle::{DriverExit, NO_CONSENTER, OTHER_TYPE};
 use crate::raft::core::Notice;
-use crate::raft::inbox::Received;
+use crate::raft::inbox::InboxMessage;
 use crate::raft::log::LogWrite;
 use crate::ticket::TicketError;
 use crate::transport::ClusterMessage;
@@ -84,7 +84,7 @@ impl Driver {
 }
 
 /// Envelopes without a mark are not retransmitted by their sender.
-fn unmarked_submission((_, message): Received) -> Option<Submission> {
+fn unmarked_submission((_, message): InboxMessage) -> Option<Submission> {
     match message {
         ClusterMessage::Submit {
             envelope,

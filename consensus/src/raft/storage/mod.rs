@@ -54,7 +54,7 @@ use raft_engine::{Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMo
 use self::batch::{Batch, Changes, Channel};
 use self::read::{read_channel, read_records, read_table};
 use self::snap_dir::{SnapDir, remove_folder};
-use super::log::{Checkpoint, LogError, LogState, LogWrite, RaftLog, Retired};
+use super::log::{Checkpoint, LogError, LogState, LogWrite, RaftLog, RetiredLogOrigin};
 use super::retire::retire;
 
 mod batch;
@@ -273,7 +273,7 @@ impl RaftLog for EngineLog {
         known.map(|(channel, _)| channel.clone()).collect()
     }
 
-    fn retire(&self, channel: &ChannelId, retired: Retired) -> Result<(), LogError> {
+    fn retire(&self, channel: &ChannelId, retired: RetiredLogOrigin) -> Result<(), LogError> {
         match retire(&self.read(channel)?, retired) {
             Some(write) => self.write(&[(channel.clone(), write)]),
             None => Ok(()),
@@ -392,7 +392,7 @@ impl RaftLog for BrokenLog {
         Err(self.0.clone())
     }
 
-    fn retire(&self, _channel: &ChannelId, _retired: Retired) -> Result<(), LogError> {
+    fn retire(&self, _channel: &ChannelId, _retired: RetiredLogOrigin) -> Result<(), LogError> {
         Err(self.0.clone())
     }
 

@@ -404,7 +404,7 @@ fn a_damaged_entry_or_checkpoint_loses_the_log_of_its_channel_and_no_other() {
 
 #[test]
 fn a_channel_is_removed_without_reading_its_damaged_log() {
-    let retired = Retired {
+    let retired = RetiredLogOrigin {
         genesis: [1; 32],
         first: None,
         members: Bytes::new(),

@@ -81,7 +81,7 @@ impl Refusal {
     }
 }
 
-type Checked = Result<(), Refusal>;
+type CheckResult = Result<(), Refusal>;
 
 /// Decodes a message of `from`, who is authenticated, and checks it against the state of `node`.
 pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> Result<Incoming, Refusal> {
@@ -117,7 +117,7 @@ pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> 
     Ok(incoming)
 }
 
-fn check_addresses(from: ConsenterId, message: &raftpb::Message, node: &Node) -> Checked {
+fn check_addresses(from: ConsenterId, message: &raftpb::Message, node: &Node) -> CheckResult {
     if message.from != from.0 || from.0 == 0 {
         let claimed = message.from;
         return Err(Refusal::WrongSender { claimed, from });
@@ -149,7 +149,7 @@ fn classify(kind: i32) -> Result<(MessageType, MessageClass), Refusal> {
     })
 }
 
-fn check_ranges(message: &raftpb::Message, node: &Node) -> Checked {
+fn check_ranges(message: &raftpb::Message, node: &Node) -> CheckResult {
     let bounded = [
         ("index", message.index),
         ("log term", message.log_term),
@@ -197,7 +197,7 @@ fn contradicts(message: &raftpb::Message, node: &Node) -> bool {
 }
 
 /// Only the leader of the term may send these messages.
-fn check_leader(from: ConsenterId, incoming: &Incoming, node: &Node) -> Checked {
+fn check_leader(from: ConsenterId, incoming: &Incoming, node: &Node) -> CheckResult {
     let speaks_as_leader = incoming.is_of_leader() || incoming.class == MessageClass::TimeoutNow;
     if !speaks_as_leader || incoming.term != node.term() {
         return Ok(());
@@ -212,7 +212,7 @@ fn check_leader(from: ConsenterId, incoming: &Incoming, node: &Node) -> Checked 
     }
 }
 
-fn check_append(message: &raftpb::Message, node: &Node) -> Checked {
+fn check_append(message: &raftpb::Message, node: &Node) -> CheckResult {
     if state_index(message) != 0 {
         return Err(Refusal::Surplus);
     }
@@ -247,7 +247,7 @@ fn check_append(message: &raftpb::Message, node: &Node) -> Checked {
 }
 
 /// `number` is that of the newest block before the entry, where it is known.
-fn check_entry(entry: &raftpb::Entry, number: &mut Option<u64>) -> Checked {
+fn check_entry(entry: &raftpb::Entry, number: &mut Option<u64>) -> CheckResult {
     let index = entry.index;
     let data = entry.data.clone().unwrap_or_default();
     match EntryType::try_from(entry.r#type) {
@@ -280,7 +280,7 @@ fn block_of(data: Bytes) -> Option<u64> {
     (header.number <= NUMBER_MAX).then_some(header.number)
 }
 
-fn check_conf_change(index: u64, data: Bytes) -> Checked {
+fn check_conf_change(index: u64, data: Bytes) -> CheckResult {
     let change = ConfChange::decode(data).ok();
     let is_used = change.is_some_and(|change| {
         let kind = ConfChangeType::try_from(change.r#type);
@@ -292,7 +292,7 @@ fn check_conf_change(index: u64, data: Bytes) -> Checked {
     Err(Refusal::ConfChange { index })
 }
 
-fn check_snapshot(message: &raftpb::Message) -> Checked {
+fn check_snapshot(message: &raftpb::Message) -> CheckResult {
     if !message.entries.is_empty() {
         return Err(Refusal::Surplus);
     }
@@ -311,7 +311,7 @@ fn check_snapshot(message: &raftpb::Message) -> Checked {
     block.map(drop).ok_or(Refusal::Snapshot("holds no block"))
 }
 
-fn check_voters(state: Option<&raftpb::ConfState>) -> Checked {
+fn check_voters(state: Option<&raftpb::ConfState>) -> CheckResult {
     let state = state.ok_or(Refusal::Snapshot("names no voters"))?;
     let mut voters = state.voters.clone();
     voters.sort_unstable();
@@ -332,7 +332,7 @@ fn check_voters(state: Option<&raftpb::ConfState>) -> Checked {
 }
 
 /// The commit index in a heartbeat covers only entries that this member has confirmed, so it must have them.
-fn check_heartbeat(message: &raftpb::Message, node: &Node) -> Checked {
+fn check_heartbeat(message: &raftpb::Message, node: &Node) -> CheckResult {
     let (commit, last) = (message.commit, node.last_index());
     if message.term >= node.term() && commit > last {
         return Err(Refusal::Lost { commit, last });
@@ -342,7 +342,7 @@ fn check_heartbeat(message: &raftpb::Message, node: &Node) -> Checked {
 
 /// Checks a follower's response. Other implementations reject with their own last index, which this leader may not
 /// have; the hint is limited to entries that both have.
-fn check_response(message: &mut raftpb::Message, node: &Node) -> Checked {
+fn check_response(message: &mut raftpb::Message, node: &Node) -> CheckResult {
     let last = node.last_index();
     if !node.leads() || message.term != node.term() {
         return Ok(());

@@ -7,7 +7,7 @@ use ::settings::values::shown_bytes;
 use crate::config::{Config, Effective, Origin, go_duration};
 
 /// A key, its value, and where that follows from.
-type Derived = (&'static str, String, Origin);
+type DerivedSetting = (&'static str, String, Origin);
 
 /// Adds derived values to `settings`.
 pub(super) fn complete(mut settings: Vec<Effective>, config: &Config) -> Vec<Effective> {
@@ -22,7 +22,7 @@ pub(super) fn complete(mut settings: Vec<Effective>, config: &Config) -> Vec<Eff
     settings
 }
 
-fn derived(config: &Config) -> Vec<Derived> {
+fn derived(config: &Config) -> Vec<DerivedSetting> {
     let location = Origin::Derived("FileLedger.Location");
     let mut all = vec![
         (
@@ -44,7 +44,7 @@ fn derived(config: &Config) -> Vec<Derived> {
     all
 }
 
-fn key_store(config: &Config) -> Option<Derived> {
+fn key_store(config: &Config) -> Option<DerivedSetting> {
     let general = &config.general;
     general.bccsp.key_store.is_none().then(|| {
         (
@@ -55,7 +55,7 @@ fn key_store(config: &Config) -> Option<Derived> {
     })
 }
 
-fn client_pair(config: &Config) -> Vec<Derived> {
+fn client_pair(config: &Config) -> Vec<DerivedSetting> {
     let Some(pair) = &config.general.cluster.client else {
         return Vec::new();
     };
@@ -68,7 +68,7 @@ fn client_pair(config: &Config) -> Vec<Derived> {
 }
 
 /// In the table these are 0, as in the reference, which stands for the defaults.
-fn backoff(config: &Config) -> [Derived; 3] {
+fn backoff(config: &Config) -> [DerivedSetting; 3] {
     let backoff = &config.general.cluster.backoff;
     [
         ("General.Backoff.BaseDelay", go_duration(backoff.base)),
@@ -78,7 +78,7 @@ fn backoff(config: &Config) -> [Derived; 3] {
     .map(|(key, value)| (key, value, Origin::Default))
 }
 
-fn disk_guard(config: &Config) -> Option<Derived> {
+fn disk_guard(config: &Config) -> Option<DerivedSetting> {
     let guard = config.general.disk_guard?;
     Some((
         "General.DiskGuard.ResumeFree",

@@ -33,7 +33,7 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, SealedBlock};
 use tokio::sync::oneshot;
 
-use super::writer_pool::{Next, Work, WriterPool};
+use super::writer_pool::{NextRun, Work, WriterPool};
 use crate::processor::verify_pool::panic_text;
 
 pub use sealing::seal;
@@ -185,22 +185,22 @@ impl Drop for BlockWriter {
 }
 
 impl Work for BlockQueue {
-    fn run(&self) -> Next {
+    fn run(&self) -> NextRun {
         let mut store = self.store.lock();
         let (jobs, given_up) = self.next_group(store.is_waiting());
         let result = catch_unwind(AssertUnwindSafe(|| store.write_group(jobs, given_up)));
         match result {
             Ok(None) => {}
-            Ok(Some(pause)) => return Next::After(pause),
+            Ok(Some(pause)) => return NextRun::After(pause),
             // The senders of the group are dropped with it, which its chain learns of.
             Err(panic) => store.fail(&format!("its writer panicked: {}", panic_text(&*panic))),
         }
         let mut state = self.state.lock();
         if state.jobs.is_empty() {
             state.is_scheduled = false;
-            return Next::Idle;
+            return NextRun::Idle;
         }
-        Next::Again
+        NextRun::Again
     }
 }
 

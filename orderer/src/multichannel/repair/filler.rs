@@ -15,14 +15,14 @@ use tokio::sync::{mpsc, oneshot};
 use crate::cluster::catchup::{Appender, Tip};
 
 /// A verified block for the repair, and where its outcome goes.
-type Received = (SealedBlock, oneshot::Sender<Result<(), String>>);
+type FetchedBlock = (SealedBlock, oneshot::Sender<Result<(), String>>);
 
 /// Hands the blocks of a gap to the thread that repairs.
 pub(super) struct GapFiller {
     reader: BlockReader,
     end: Mutex<End>,
     /// Bounded by the blocks that a fetch keeps open.
-    blocks: mpsc::UnboundedSender<Received>,
+    blocks: mpsc::UnboundedSender<FetchedBlock>,
 }
 
 struct End {
@@ -36,7 +36,7 @@ impl GapFiller {
     pub(super) fn new(
         reader: BlockReader,
         first: BlockNumber,
-        blocks: mpsc::UnboundedSender<Received>,
+        blocks: mpsc::UnboundedSender<FetchedBlock>,
     ) -> Result<Self, String> {
         let end = match first.0.checked_sub(1) {
             None => End {

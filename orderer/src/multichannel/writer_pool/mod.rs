@@ -23,12 +23,12 @@ pub const THREADS_MAX: usize = 16;
 /// The writer of one channel.
 pub trait Work: Send + Sync {
     /// Does a bounded piece of work. Never called by two threads at a time. Must not panic.
-    fn run(&self) -> Next;
+    fn run(&self) -> NextRun;
 }
 
 /// When a channel is to run again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum NextRun {
     /// Once it is scheduled again.
     Idle,
     /// After the others that are ready.
@@ -144,16 +144,16 @@ impl Shared {
         }
     }
 
-    fn put_back(&self, work: Arc<dyn Work>, next: Next) {
+    fn put_back(&self, work: Arc<dyn Work>, next: NextRun) {
         let mut queue = self.queue.lock();
         match next {
             // Dropped outside of the lock: this may be the last owner of the channel, and close its ledger.
-            Next::Idle => {
+            NextRun::Idle => {
                 drop(queue);
                 drop(work);
             }
-            Next::Again => queue.ready.push_back(work),
-            Next::After(pause) => {
+            NextRun::Again => queue.ready.push_back(work),
+            NextRun::After(pause) => {
                 queue.paused.push((Instant::now() + pause, work));
                 // Wake a thread that waits without a deadline.
                 self.changed.notify_one();

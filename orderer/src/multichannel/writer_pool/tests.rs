@@ -8,26 +8,26 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Takes its results from a list, and says when it ran.
 struct Scripted {
     name: &'static str,
-    runs: Mutex<VecDeque<Next>>,
+    runs: Mutex<VecDeque<NextRun>>,
     said: mpsc::Sender<&'static str>,
     running: AtomicUsize,
 }
 
 impl Work for Scripted {
-    fn run(&self) -> Next {
+    fn run(&self) -> NextRun {
         assert_eq!(
             self.running.fetch_add(1, Ordering::SeqCst),
             0,
             "two threads at once"
         );
-        let next = self.runs.lock().pop_front().unwrap_or(Next::Idle);
+        let next = self.runs.lock().pop_front().unwrap_or(NextRun::Idle);
         self.running.fetch_sub(1, Ordering::SeqCst);
         let _ = self.said.send(self.name);
         next
     }
 }
 
-fn scripted(name: &'static str, said: &mpsc::Sender<&'static str>, runs: &[Next]) -> Arc<dyn Work> {
+fn scripted(name: &'static str, said: &mpsc::Sender<&'static str>, runs: &[NextRun]) -> Arc<dyn Work> {
     Arc::new(Scripted {
         name,
         runs: Mutex::new(runs.iter().copied().collect()),
@@ -40,9 +40,9 @@ fn scripted(name: &'static str, said: &mpsc::Sender<&'static str>, runs: &[Next]
 struct Hung(Mutex<mpsc::Receiver<()>>);
 
 impl Work for Hung {
-    fn run(&self) -> Next {
+    fn run(&self) -> NextRun {
         let _ = self.0.lock().recv_timeout(WAIT_MAX);
-        Next::Idle
+        NextRun::Idle
     }
 }
 
@@ -53,7 +53,7 @@ fn a_channel_that_hangs_keeps_one_thread_and_the_others_go_on() {
     pool.schedule(Arc::new(Hung(Mutex::new(hung)))).unwrap();
     let (said, heard) = mpsc::channel();
     for _ in 0..100 {
-        pool.schedule(scripted("other", &said, &[Next::Again, Next::Idle]))
+        pool.schedule(scripted("other", &said, &[NextRun::Again, NextRun::Idle]))
             .unwrap();
     }
     for _ in 0..200 {
@@ -67,7 +67,7 @@ fn a_channel_that_hangs_keeps_one_thread_and_the_others_go_on() {
 fn a_channel_that_must_wait_comes_back_and_blocks_no_thread() {
     let pool = WriterPool::default();
     let (said, heard) = mpsc::channel();
-    let pause = Next::After(Duration::from_millis(30));
+    let pause = NextRun::After(Duration::from_millis(30));
     for _ in 0..2 * THREADS_MAX {
         pool.schedule(scripted("waits", &said, &[pause])).unwrap();
     }

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
-use ledger::{Damage, Inspected, Inspection, ReadError, RecordLocation};
+use ledger::{Damage, InspectedRecord, Inspection, ReadError, RecordLocation};
 use protos::{BlockNumber, Height, SealedBlock};
 
 /// An [`Inspection`] that keeps blocks back until they are known to be durable.
 pub(super) struct DurableReader {
     inspection: Inspection,
     /// None: all blocks count.
-    held: Option<VecDeque<Inspected>>,
+    held: Option<VecDeque<InspectedRecord>>,
     is_synced: bool,
     unfinished: Option<Damage>,
 }
@@ -25,15 +25,15 @@ impl DurableReader {
         }
     }
 
-    pub(super) fn next(&mut self) -> Result<Option<Inspected>, ReadError> {
+    pub(super) fn next(&mut self) -> Result<Option<InspectedRecord>, ReadError> {
         loop {
             let Some(held) = &mut self.held else {
                 return self.inspection.next().transpose();
             };
             // A later record shows that a block is durable.
-            let is_sure = |found: &Inspected| match found {
-                Inspected::Block { block, .. } => block.number().0 < self.inspection.known_durable().0,
-                Inspected::Damaged(_) | Inspected::Missing { .. } => true,
+            let is_sure = |found: &InspectedRecord| match found {
+                InspectedRecord::Block { block, .. } => block.number().0 < self.inspection.known_durable().0,
+                InspectedRecord::Damaged(_) | InspectedRecord::Missing { .. } => true,
             };
             if held.front().is_some_and(is_sure) {
                 return Ok(held.pop_front());
@@ -50,8 +50,8 @@ impl DurableReader {
     /// After the last block: the first of those that were left out, since the file could not be synced.
     pub(super) fn first_held_back(&self) -> Option<BlockNumber> {
         match self.held.as_ref()?.front()? {
-            Inspected::Block { block, .. } => Some(block.number()),
-            Inspected::Damaged(_) | Inspected::Missing { .. } => None,
+            InspectedRecord::Block { block, .. } => Some(block.number()),
+            InspectedRecord::Damaged(_) | InspectedRecord::Missing { .. } => None,
         }
     }
 
@@ -77,8 +77,8 @@ impl DurableReader {
     pub(super) fn next_block(&mut self) -> Result<Option<SealedBlock>, String> {
         match self.next().map_err(|error| error.to_string())? {
             None => Ok(None),
-            Some(Inspected::Block { block, .. }) => Ok(Some(block)),
-            Some(Inspected::Damaged(part)) => {
+            Some(InspectedRecord::Block { block, .. }) => Ok(Some(block)),
+            Some(InspectedRecord::Damaged(part)) => {
                 // Later records show whether this write was finished.
                 while self
                     .inspection
@@ -93,7 +93,7 @@ impl DurableReader {
                 self.unfinished = Some(part.damage);
                 Ok(None)
             }
-            Some(Inspected::Missing { file, from, to }) => Err(format!(
+            Some(InspectedRecord::Missing { file, from, to }) => Err(format!(
                 "blocks {from} to {to} are missing before {}",
                 file.display()
             )),

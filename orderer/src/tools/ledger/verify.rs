@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cli::Failure;
-use consensus::stopped::Fit;
+use consensus::stopped::LogCheck;
 use indicatif::ProgressBar;
 use ledger::disk::Directory;
-use ledger::{DamagedPart, FolderFault, Inspected, Inspection};
+use ledger::{DamagedPart, FolderFault, InspectedRecord, Inspection};
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
 use super::durable_reader::DurableReader;
@@ -268,7 +268,7 @@ impl<'a> Check<'a> {
         loop {
             match self.reading.next().map_err(Failure::new)? {
                 None => return Ok(None),
-                Some(Inspected::Block {
+                Some(InspectedRecord::Block {
                     block,
                     location: place,
                 }) => {
@@ -276,7 +276,7 @@ impl<'a> Check<'a> {
                     self.report.blocks += 1;
                     return Ok(Some(self.sequence.take(block, Some(place))));
                 }
-                Some(Inspected::Missing { file, from, to }) => {
+                Some(InspectedRecord::Missing { file, from, to }) => {
                     self.hole.get_or_insert(from);
                     self.sequence.skip();
                     let what = format!("{} blocks before this file are not there", to.0 - from.0);
@@ -287,7 +287,7 @@ impl<'a> Check<'a> {
                             .blocks(from, last),
                     );
                 }
-                Some(Inspected::Damaged(part)) => {
+                Some(InspectedRecord::Damaged(part)) => {
                     self.sequence.skip();
                     if part.is_in_newest_file {
                         self.in_newest_file.push(part);
@@ -408,9 +408,9 @@ impl<'a> Check<'a> {
         }
         let metadata = self.sequence.carried();
         match self.witnesses.judge_log(self.channel, newest, bundle, metadata) {
-            Fit::Good => {}
-            Fit::Note(note) => self.report.notes.push(note),
-            Fit::Loss(what) => {
+            LogCheck::Good => {}
+            LogCheck::Note(note) => self.report.notes.push(note),
+            LogCheck::Loss(what) => {
                 let next = witnesses::next_for_log(bundle);
                 self.add(Problem::new("raft-log", what, next));
             }

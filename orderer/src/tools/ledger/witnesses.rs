@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use cli::Failure;
 use configtx::Bundle;
 use configtx::join::check_join_block;
-use consensus::stopped::{Fit, LedgerEnd};
+use consensus::stopped::{LedgerEnd, LogCheck};
 use consensus::{ConsenterMetadata, consenters};
 use ledger::RecordLocation;
 use ledger::factory::{INDEX, OLDER_INDEX};
@@ -112,11 +112,11 @@ impl Witnesses {
         newest: &SealedBlock,
         bundle: &Bundle,
         metadata: &ConsenterMetadata,
-    ) -> Fit {
+    ) -> LogCheck {
         let members = consenters(None).members(bundle, metadata).ok().flatten();
         let log = self.logs.of(&bundle.orderer().consensus_type.kind);
         let (Some(members), Some(log), Ok(newest)) = (members, log, newest.decode()) else {
-            return Fit::Good; // a block that cannot be read is told with the others
+            return LogCheck::Good; // a block that cannot be read is told with the others
         };
         log.judge(&LedgerEnd {
             channel,

@@ -21,7 +21,7 @@ const TOO_MANY_PINGS: &str = "too_many_pings";
 
 /// A connection that enforces limits on its client.
 #[derive(Debug)]
-pub struct Guarded<S> {
+pub struct LimitedConnection<S> {
     stream: S,
     client_limits: ClientLimits,
     incoming: Frames,
@@ -47,7 +47,7 @@ enum Closing {
     Done,
 }
 
-impl<S> Guarded<S>
+impl<S> LimitedConnection<S>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -183,7 +183,7 @@ where
     }
 }
 
-impl<S> AsyncRead for Guarded<S>
+impl<S> AsyncRead for LimitedConnection<S>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -214,7 +214,7 @@ where
     }
 }
 
-impl<S> AsyncWrite for Guarded<S>
+impl<S> AsyncWrite for LimitedConnection<S>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -306,7 +306,7 @@ mod tests {
             (answer, sending.await.unwrap())
         });
         let (stream, _) = listener.accept().await.unwrap();
-        let mut guarded = Guarded::new(stream, limits());
+        let mut guarded = LimitedConnection::new(stream, limits());
         guarded.write_all(b"the last answer").await.unwrap();
         guarded.shutdown().await.unwrap();
         drop(guarded);

@@ -13,7 +13,7 @@
 //! |---|---|
 //! | [`frames`] | parses frame headers; pure |
 //! | [`pings`] | counts early pings; pure |
-//! | [`connection`] | [`Guarded`]: a connection that enforces the limits |
+//! | [`connection`] | [`LimitedConnection`]: a connection that enforces the limits |
 
 pub mod connection;
 pub mod frames;
@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use metrics::Counter;
 
-pub use connection::Guarded;
+pub use connection::LimitedConnection;
 
 /// Limits for the client of a connection.
 #[derive(Clone, Debug)]

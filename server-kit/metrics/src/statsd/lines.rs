@@ -9,7 +9,7 @@ use std::collections::HashMap;
 
 use crate::family::Value;
 use crate::instrument::{Snapshot, to_f64};
-use crate::registry::Collected;
+use crate::registry::FamilySnapshot;
 
 /// About the most lines of a histogram at a time.
 const TIMES_MAX: u64 = 500;
@@ -20,7 +20,7 @@ pub(super) struct SentValues(HashMap<String, Value>);
 
 impl SentValues {
     /// Returns the lines for all changes, and the values to keep once they are sent.
-    pub(super) fn since(&self, families: &[Collected], prefix: &str) -> (Vec<String>, Self) {
+    pub(super) fn since(&self, families: &[FamilySnapshot], prefix: &str) -> (Vec<String>, Self) {
         let mut lines = Vec::new();
         let mut now = HashMap::new();
         for family in families {

@@ -16,7 +16,10 @@ fn settings(network: Network, address: std::net::SocketAddr) -> Statsd {
 }
 
 /// What is written, with two counters of it.
-fn counted() -> (impl Fn() -> Vec<Collected> + Send + Sync + 'static, [Counter; 2]) {
+fn counted() -> (
+    impl Fn() -> Vec<FamilySnapshot> + Send + Sync + 'static,
+    [Counter; 2],
+) {
     let mut registry = Registry::default();
     registry.gauge("up", "").set(1.0);
     let counters =

@@ -23,7 +23,7 @@ pub(super) struct Text {
 pub(super) type Names<T> = BTreeMap<String, T>;
 
 /// A section that earlier versions had: whatever stands in it is passed over, and where it stands is remembered.
-pub(super) type Gone = Option<Ignored>;
+pub(super) type ObsoleteSection = Option<Ignored>;
 
 /// Something that is not looked at.
 #[derive(Clone, Debug, Default)]
@@ -31,7 +31,7 @@ pub(super) struct Ignored {
     pub(super) at: ValuePosition,
 }
 
-/// Keys of type [`Gone`]: nobody is advised to use them.
+/// Keys of type [`ObsoleteSection`]: nobody is advised to use them.
 const GONE: [&str; 1] = ["Kafka"];
 
 /// Shorter batch timeouts than this, written as a plain number, are meant as seconds.

@@ -5,7 +5,7 @@
 
 use configtx::duration::GoDuration;
 
-use super::read::{Gone, Names, Text, section};
+use super::read::{Names, ObsoleteSection, Text, section};
 
 section! {
     /// The whole file.
@@ -42,7 +42,7 @@ section! {
         batch_timeout: GoDuration = "BatchTimeout",
         batch_size: BatchSize = "BatchSize",
         max_channels: u64 = "MaxChannels",
-        kafka: Gone = "Kafka",
+        kafka: ObsoleteSection = "Kafka",
         etcd_raft: Option<EtcdRaft> = "EtcdRaft",
         consenter_mapping: Vec<BftConsenter> = "ConsenterMapping",
         smart_bft: Option<SmartBft> = "SmartBFT",

@@ -7,7 +7,7 @@
 //! If a stream loses its orderer, it ends, or continues at another one with the envelopes not sent yet. Each [`Leg`]
 //! is the part with one orderer.
 //!
-//! For loads with one stream for each envelope, see [`Singles`].
+//! For loads with one stream for each envelope, see [`SingleShotLoad`].
 //!
 //! On BFT channels each stream goes to all orderers.
 
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::LoadSpec;
 use super::leg::{Leg, LegError};
-use super::singles::Singles;
+use super::singles::SingleShotLoad;
 use super::tally::Tally;
 use crate::broadcast::{self, BroadcastAnswers, BroadcastGroup, BroadcastOptions, BroadcastSender};
 use crate::config_update::newest_config;
@@ -185,8 +185,8 @@ impl Stream {
     }
 
     /// The same envelopes, each on its own stream.
-    fn singles(self) -> Singles {
-        Singles {
+    fn singles(self) -> SingleShotLoad {
+        SingleShotLoad {
             work: self.work,
             group: self.group,
             options: self.options,

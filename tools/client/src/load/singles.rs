@@ -13,7 +13,7 @@ use crate::broadcast::BroadcastOptions;
 use crate::connection::Connection;
 
 /// The envelopes for one connection.
-pub(super) struct Singles {
+pub(super) struct SingleShotLoad {
     pub(super) work: Work,
     pub(super) group: Option<Group>,
     /// Number of concurrent streams, and the acknowledgement level.
@@ -30,7 +30,7 @@ struct SharedCursor {
     has_failed: AtomicBool,
 }
 
-impl Singles {
+impl SingleShotLoad {
     /// Returns the first error, if any.
     pub(super) async fn run(&self, connection: &Connection) -> Option<String> {
         let place = SharedCursor::default();

@@ -1,7 +1,7 @@
 //! The policies that an update must satisfy, and its signatures, as text or JSON.
 
 use client::config_change::facts::plain;
-use configtx::explain::{AskedPolicy, ChangedElement, Explanation, Fate};
+use configtx::explain::{AskedPolicy, ChangedElement, ElementChange, Explanation};
 use configtx::policy::{Asks, PolicyState};
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ fn hopeless(element: &ChangedElement) -> Option<String> {
         AskedPolicy::Missing(path) => Some(format!(
             "{STEP}{path}, which does not exist: nobody can change {key}"
         )),
-        _ if element.fate == Fate::Lost => {
+        _ if element.fate == ElementChange::Lost => {
             Some(format!("{STEP}warning: {key} is in no group and would be lost"))
         }
         AskedPolicy::None | AskedPolicy::Known(_) => None,

@@ -16,7 +16,7 @@ use crate::channel::{Channel, StaleReads};
 use crate::envelope::SignedEnvelope;
 
 /// Who waits for which envelope. A block holds an envelope as the bytes that were sent.
-type Waiting = Arc<Mutex<HashMap<Bytes, oneshot::Sender<TxLocation>>>>;
+type Waiters = Arc<Mutex<HashMap<Bytes, oneshot::Sender<TxLocation>>>>;
 
 #[derive(Clone, Copy, Debug)]
 struct TxLocation {
@@ -27,7 +27,7 @@ struct TxLocation {
 /// Follows the channel from the height that it had when this was opened.
 #[derive(Debug)]
 pub(super) struct Watch {
-    waiting: Waiting,
+    waiting: Waiters,
     followed_since: FollowedSince,
     _task: JoinSet<()>,
 }
@@ -36,7 +36,7 @@ impl Watch {
     pub(super) async fn open(channel: Arc<Channel>) -> Result<Self, Error> {
         // What an orderer that lags does not show may be in a block all the same, and would be sent twice.
         let blocks = Blocks::open(channel, FirstBlock::Next, StaleReads::Never).await?;
-        let (waiting, followed_since) = (Waiting::default(), blocks.followed_since());
+        let (waiting, followed_since) = (Waiters::default(), blocks.followed_since());
         let mut task = JoinSet::new();
         task.spawn(look(blocks, waiting.clone()));
         Ok(Self {
@@ -94,7 +94,7 @@ impl Drop for WatchGuard<'_> {
     }
 }
 
-async fn look(mut blocks: Blocks, waiting: Waiting) {
+async fn look(mut blocks: Blocks, waiting: Waiters) {
     loop {
         match blocks.next().await {
             Ok(Some(block)) => tell(&block, &waiting),
@@ -104,7 +104,7 @@ async fn look(mut blocks: Blocks, waiting: Waiting) {
     }
 }
 
-fn tell(block: &SealedBlock, waiting: &Waiting) {
+fn tell(block: &SealedBlock, waiting: &Waiters) {
     let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
     if waiting.is_empty() {
         return;

@@ -21,10 +21,10 @@ const GRACE: Duration = Duration::from_secs(5);
 const QUERY_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Providers without an answer, by index, with the reason.
-pub(super) type Late = BTreeMap<usize, ProviderError>;
+pub(super) type FailedProviders = BTreeMap<usize, ProviderError>;
 
 /// The providers without an answer.
-pub(super) fn late<T>(answers: &[Result<T, ProviderError>]) -> Late {
+pub(super) fn late<T>(answers: &[Result<T, ProviderError>]) -> FailedProviders {
     let answers = answers.iter().enumerate();
     let silences = answers.filter_map(|(place, answer)| {
         let trouble = answer.as_ref().err()?;
@@ -38,7 +38,7 @@ pub(super) fn late<T>(answers: &[Result<T, ProviderError>]) -> Late {
 /// agreement.
 pub(super) async fn gather<T, F: Future<Output = Result<T, ProviderError>>>(
     questions: Vec<F>,
-    known: &Late,
+    known: &FailedProviders,
     is_settled: fn(&[Result<T, ProviderError>], usize) -> bool,
 ) -> Vec<Result<T, ProviderError>> {
     let begin = Instant::now();
@@ -83,7 +83,10 @@ mod tests {
     use crate::ethereum::reader::agreement::{is_settled, majority};
 
     /// One provider for each pair: after how many seconds it answers, and what.
-    async fn ask(answers: &[(u64, u64)], known: &Late) -> (Vec<Result<u64, ProviderError>>, Duration) {
+    async fn ask(
+        answers: &[(u64, u64)],
+        known: &FailedProviders,
+    ) -> (Vec<Result<u64, ProviderError>>, Duration) {
         let begin = Instant::now();
         let answer = |(seconds, answer): (u64, u64)| async move {
             sleep(Duration::from_secs(seconds)).await;
@@ -100,7 +103,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_one_is_not_waited_for_when_the_others_decide() {
-        let (answers, time) = ask(&[(1, 7), (100, 7), (2, 7)], &Late::new()).await;
+        let (answers, time) = ask(&[(1, 7), (100, 7), (2, 7)], &FailedProviders::new()).await;
         assert!(seconds(7).contains(&time), "{time:?}");
         assert_eq!(answers, [Ok(7), Err(nothing_within(time)), Ok(7)]);
         let known = late(&answers);
@@ -113,14 +116,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn others_may_take_as_long_again_as_the_decision() {
-        let (answers, time) = ask(&[(20, 7), (20, 7), (39, 8)], &Late::new()).await;
+        let (answers, time) = ask(&[(20, 7), (20, 7), (39, 8)], &FailedProviders::new()).await;
         assert!(seconds(39).contains(&time), "{time:?}");
         assert_eq!(answers, [Ok(7), Ok(7), Ok(8)]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_one_is_waited_for_when_its_word_is_needed() {
-        let known = Late::from([(1, nothing_within(GRACE))]);
+        let known = FailedProviders::from([(1, nothing_within(GRACE))]);
         let (answers, time) = ask(&[(1, 7), (100, 7), (2, 8)], &known).await;
         assert!(seconds(100).contains(&time), "{time:?}");
         assert_eq!(answers, [Ok(7), Ok(7), Ok(8)]);
@@ -130,14 +133,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_slow_one_is_not_waited_for_when_its_word_would_decide_nothing_either() {
         let answers = [(1, 7), (1, 8), (2, 9), (100, 7)];
-        let (answers, time) = ask(&answers, &Late::new()).await;
+        let (answers, time) = ask(&answers, &FailedProviders::new()).await;
         assert!(seconds(7).contains(&time), "{time:?}");
         assert_eq!(answers, [Ok(7), Ok(8), Ok(9), Err(nothing_within(time))]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn no_question_takes_for_ever_and_one_alone_does_not_decide() {
-        let (answers, time) = ask(&[(1, 7), (9999, 7), (9999, 7)], &Late::new()).await;
+        let (answers, time) = ask(&[(1, 7), (9999, 7), (9999, 7)], &FailedProviders::new()).await;
         assert!(seconds(QUERY_TIMEOUT.as_secs()).contains(&time), "{time:?}");
         assert_eq!((majority(&answers), late(&answers).len()), (None, 2));
     }

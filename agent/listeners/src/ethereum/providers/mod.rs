@@ -21,7 +21,7 @@ use super::contract::abi;
 use super::deposits::Chain;
 use super::reader::agreement::{has_most, is_reached, is_settled, majority, reached};
 use super::rpc::{Provider, ProviderError};
-use gather::{Late, gather, late};
+use gather::{FailedProviders, gather, late};
 
 /// How long a late provider is not waited for.
 const SLOW_PROVIDER_PENALTY: Duration = Duration::from_mins(5);
@@ -47,7 +47,7 @@ pub(crate) struct Providers {
     channel: B256,
     confirmations: Confirmations,
     /// Late providers, since this time.
-    late: Mutex<(Instant, Late)>,
+    late: Mutex<(Instant, FailedProviders)>,
 }
 
 /// An error for an invalid answer.
@@ -87,15 +87,15 @@ impl Providers {
             contract: contract.address.into(),
             channel: channel.unwrap_or_default().into(),
             confirmations,
-            late: Mutex::new((Instant::now(), Late::new())),
+            late: Mutex::new((Instant::now(), FailedProviders::new())),
         }
     }
 
     /// Providers that were late recently.
-    fn lately(&self) -> Late {
+    fn lately(&self) -> FailedProviders {
         let mut late = self.late.lock();
         if late.0.elapsed() >= SLOW_PROVIDER_PENALTY {
-            *late = (Instant::now(), Late::new());
+            *late = (Instant::now(), FailedProviders::new());
         }
         late.1.clone()
     }
@@ -208,7 +208,7 @@ impl Chain for Providers {
     async fn heads(&self) -> Vec<Result<u64, ProviderError>> {
         let questions: Vec<_> = self.all.iter().map(|provider| self.head(provider)).collect();
         // Each round waits for all providers again.
-        let heads = gather(questions, &Late::new(), is_reached).await;
+        let heads = gather(questions, &FailedProviders::new(), is_reached).await;
         *self.late.lock() = (Instant::now(), late(&heads));
         heads
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use services::modules::resolution::{
     CREDIT_ACCOUNT, KV_SET, REDEMPTIONS_PAID, VALIDATOR_JOIN, VALIDATOR_REMOVE,
 };
-use services::modules::{RulesVersion, Speaker};
+use services::modules::{OrgPrincipal, RulesVersion};
 use services::wire::resolution::{KvSet, RedemptionsPaid, ValidatorJoin, ValidatorRemove};
 
 use crate::api::v1::{ChannelRequest, GetValueRequest, Voter};
@@ -70,7 +70,7 @@ pub(super) async fn body(
         VALIDATOR_JOIN => {
             let [organisation, power, key] = fields(words, ["organisation", "power", "release_key"])?;
             let organisation = required("organisation", organisation)?;
-            let msp_id = Speaker::of(organisation, RulesVersion::NEWEST).organisation;
+            let msp_id = OrgPrincipal::of(organisation, RulesVersion::NEWEST).organisation;
             let before = voter(api, channel, msp_id).await?;
             let power = required("power", power)?;
             let join = ValidatorJoin {
@@ -92,7 +92,7 @@ pub(super) async fn body(
             let [organisation] = fields(words, ["organisation"])?;
             let organisation = required("organisation", organisation)?;
             // All voters have to name the same, whether they write a role behind it or not.
-            let msp_id = Speaker::of(organisation, RulesVersion::NEWEST).organisation;
+            let msp_id = OrgPrincipal::of(organisation, RulesVersion::NEWEST).organisation;
             let before = voter(api, channel, msp_id).await?;
             let remove = ValidatorRemove {
                 organisation: before.organisation,

@@ -45,7 +45,7 @@ pub(super) enum Command {
 type Answer = oneshot::Sender<Result<(), ArbError>>;
 
 /// A command with its answer. Boxed, since an empty queue has room for dozens.
-pub(super) type Ordered = Box<(Command, Answer)>;
+pub(super) type QueuedCommand = Box<(Command, Answer)>;
 
 pub(super) struct ChannelArbitrator {
     id: Id,
@@ -56,7 +56,7 @@ pub(super) struct ChannelArbitrator {
     log: Arc<dyn ArbitratorLog>,
     /// None if the member had removed it before the start.
     signals: Option<watch::Receiver<Arc<Family>>>,
-    orders: mpsc::Receiver<Ordered>,
+    orders: mpsc::Receiver<QueuedCommand>,
     events: watch::Sender<Vec<CloseEvent>>,
     state: ArbitratorState,
     /// Version of the state whose contracts are in the log.
@@ -108,7 +108,7 @@ impl ChannelArbitrator {
         id: Id,
         shared: Arc<Shared>,
         signals: Option<watch::Receiver<Arc<Family>>>,
-        orders: mpsc::Receiver<Ordered>,
+        orders: mpsc::Receiver<QueuedCommand>,
         events: watch::Sender<Vec<CloseEvent>>,
     ) -> Self {
         let parts = &shared.parts;

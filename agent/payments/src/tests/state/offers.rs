@@ -147,6 +147,6 @@ async fn nothing_is_received_while_the_channel_cannot_be_followed() {
     judged(&member).await;
     assert!(member.goes_on(&pair.id()).await);
     assert!(received.try_recv().is_err(), "it is worth nothing");
-    assert_eq!(member.payments.distrust(), Some(crate::Distrust::Stuck));
+    assert_eq!(member.payments.distrust(), Some(crate::ReplicaFault::Stuck));
     member.life.end().await;
 }

@@ -37,18 +37,18 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 pub(super) struct GuardClient {
     calls: mpsc::Sender<Call>,
     room: Arc<Semaphore>,
-    trouble: Trouble,
+    trouble: LastError,
 }
 
 /// Why the guard cannot be reached, or has refused the last request.
-type Trouble = Arc<Mutex<Option<String>>>;
+type LastError = Arc<Mutex<Option<String>>>;
 
 /// An answer, and whether its request was sent more than once.
-pub(super) type Answered = (Answer, bool);
+pub(super) type GuardReply = (Answer, bool);
 
 struct Call {
     request: Bytes,
-    answer: oneshot::Sender<Answered>,
+    answer: oneshot::Sender<GuardReply>,
     tries: u32,
     sent: Instant,
     _room: OwnedSemaphorePermit,
@@ -72,7 +72,7 @@ impl GuardClient {
         S: AsyncRead + AsyncWrite + Send + 'static,
     {
         let (calls, queue) = mpsc::channel(OPEN_MAX);
-        let trouble = Trouble::default();
+        let trouble = LastError::default();
         tokio::spawn(drive(name.to_owned(), connect, queue, Arc::clone(&trouble)));
         Self {
             trouble,
@@ -86,7 +86,7 @@ impl GuardClient {
     }
 
     /// Waits for the answer. None if the caller has cancelled.
-    pub(super) async fn ask(&self, ct: &Ct, request: &Request) -> Option<Answered> {
+    pub(super) async fn ask(&self, ct: &Ct, request: &Request) -> Option<GuardReply> {
         let request = Bytes::from(request.encode_to_vec());
         let answered = ct.run_until_cancelled(self.call(request)).await?;
         let stopping = || (refused("the agent is stopping"), false);
@@ -94,7 +94,7 @@ impl GuardClient {
     }
 
     /// None if the task has ended.
-    async fn call(&self, request: Bytes) -> Option<Answered> {
+    async fn call(&self, request: Bytes) -> Option<GuardReply> {
         if request.len() > FRAME_BYTES_MAX {
             return Some((
                 refused("a state of more than 4 MiB cannot be given to a guard elsewhere"),
@@ -123,7 +123,7 @@ fn refused(text: &str) -> Answer {
 }
 
 /// Keeps a connection while there are requests.
-async fn drive<C, F, S>(name: String, connect: C, mut calls: mpsc::Receiver<Call>, trouble: Trouble)
+async fn drive<C, F, S>(name: String, connect: C, mut calls: mpsc::Receiver<Call>, trouble: LastError)
 where
     C: Fn() -> F,
     F: Future<Output = io::Result<S>>,
@@ -163,7 +163,7 @@ async fn talk<S: AsyncRead + AsyncWrite>(
     stream: S,
     calls: &mut mpsc::Receiver<Call>,
     open: &mut VecDeque<Call>,
-    health: (&mut Backoff, &Trouble),
+    health: (&mut Backoff, &LastError),
 ) -> io::Result<()> {
     let (to, from) = framed(stream).split::<Bytes>();
     let waiting = Mutex::new(std::mem::take(open));
@@ -195,7 +195,7 @@ async fn speak(
 async fn listen(
     mut from: impl Stream<Item = io::Result<BytesMut>> + Unpin,
     waiting: &Mutex<VecDeque<Call>>,
-    (backoff, trouble): (&mut Backoff, &Trouble),
+    (backoff, trouble): (&mut Backoff, &LastError),
 ) -> io::Result<()> {
     loop {
         let frame = match timeout(ANSWER_TIMEOUT, from.next()).await {

@@ -30,7 +30,7 @@ use super::{
 };
 use crate::wire::guard::request::Kind;
 use crate::wire::guard::{Cursor, Request, Watched};
-use client::{Answered, GuardClient};
+use client::{GuardClient, GuardReply};
 use state::fold::{Writes, key};
 use state::modules::settlement::states::{channel_id, sub_id};
 use state::store::Store;
@@ -106,7 +106,7 @@ impl Watcher {
         ct: &Ct,
         kind: Kind,
         parent: Option<PaymentChannelId>,
-    ) -> Result<Answered, WatchError> {
+    ) -> Result<GuardReply, WatchError> {
         let request = Request {
             kind: Some(kind),
             parent: parent.unwrap_or_default(),

@@ -14,7 +14,7 @@ use services::Code;
 use settings::Listen;
 
 use super::*;
-use crate::channel::Now;
+use crate::channel::ChainPosition;
 use crate::contracts::{RelayerProxy as _, RelaysObservable, StartStop as _};
 use crate::meter::RelayMeter;
 use crate::proxy::{BackEndSettings, HttpProxy, RelayCounts, RelayerProxySettings};
@@ -346,7 +346,7 @@ async fn challenged(market: &Market, relays: &Relays, count: u64) -> Option<BTre
     market.channel.set_beat(session.claim_end);
     tokio::task::yield_now().await;
     assert!(market.channel.kinds().is_empty(), "it is too early");
-    let now = Now {
+    let now = ChainPosition {
         beat: session.claim_end + 1,
         ..relays.0.channel.now()
     };

@@ -18,7 +18,7 @@ mod relay;
 mod votes;
 
 use state::fold::{BlockCtx, Fold};
-use state::modules::{Rules, Speaker};
+use state::modules::{OrgPrincipal, Rules};
 use state::testing::Chain;
 use state::wire::setup::Setup;
 use state::wire::setup::asset::Source;
@@ -194,7 +194,7 @@ fn without_roles(block: &BlockCtx<'_>) -> Setup {
             _ => None,
         });
     for name in issuers.chain(&mut setup.tickers) {
-        *name = Speaker::of(name, block.rules).organisation.to_owned();
+        *name = OrgPrincipal::of(name, block.rules).organisation.to_owned();
     }
     setup
 }

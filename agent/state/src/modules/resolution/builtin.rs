@@ -16,7 +16,7 @@ use super::types::{ResolutionConfig, ResolveError};
 use super::{NAME, release, voters};
 use crate::account::Account;
 use crate::fold::{BlockCtx, StateTx, key};
-use crate::modules::{RulesVersion, Speaker, asset, escrow};
+use crate::modules::{OrgPrincipal, RulesVersion, asset, escrow};
 use crate::wire::resolution::{
     CreditAccount, Deposit, KvRecord, KvSet, RedemptionsPaid, Resolution, ValidatorJoin, ValidatorRemove,
     VoterRecord,
@@ -145,15 +145,15 @@ fn next_change(
 
 fn join(state: &mut StateTx<'_>, resolution: &Resolution, block: &BlockCtx<'_>) -> Result<(), ResolveError> {
     let join: ValidatorJoin = body(resolution)?;
-    let speaker = Speaker::of(&join.organisation, block.rules);
-    let Some(mut voter) = next_change(state, speaker.organisation, join.number, block) else {
+    let principal = OrgPrincipal::of(&join.organisation, block.rules);
+    let Some(mut voter) = next_change(state, principal.organisation, join.number, block) else {
         return Ok(());
     };
     voter.seat(join.power, &join.release_key);
-    if !speaker.role.is_empty() {
-        speaker.role.clone_into(&mut voter.role);
+    if !principal.role.is_empty() {
+        principal.role.clone_into(&mut voter.role);
     }
-    voters::write(state, speaker.organisation, &voter);
+    voters::write(state, principal.organisation, &voter);
     if block.rules > RulesVersion::V1 && !escrow::has_room(state, block.setup) {
         return Err("the outside contract cannot be told of so many voters".into());
     }
@@ -170,7 +170,7 @@ fn remove(
     block: &BlockCtx<'_>,
 ) -> Result<(), ResolveError> {
     let remove: ValidatorRemove = body(resolution)?;
-    let organisation = Speaker::of(&remove.organisation, block.rules).organisation;
+    let organisation = OrgPrincipal::of(&remove.organisation, block.rules).organisation;
     let Some(mut voter) = next_change(state, organisation, remove.number, block) else {
         return Ok(());
     };

@@ -43,7 +43,7 @@ mod view;
 mod voters;
 mod votes;
 
-use super::{RulesVersion, Speaker};
+use super::{OrgPrincipal, RulesVersion};
 use crate::fold::{BlockCtx, Code, Message, Module, StateTx};
 use crate::wire::resolution::ResolutionMessage;
 use crate::wire::resolution::resolution_message::Kind;
@@ -97,11 +97,11 @@ impl Module for Resolutions {
             return code;
         }
         let role = voters::now(state, &sender, block).role;
-        let speaker = Speaker {
+        let principal = OrgPrincipal {
             organisation: &sender,
             role: &role,
         };
-        if speaker.is_sender(message, block) {
+        if principal.is_sender(message, block) {
             Code::Ok
         } else {
             Code::Denied

@@ -11,7 +11,7 @@ use configtx::Bundle;
 use super::NAME;
 use crate::fold::{BlockCtx, StateTx, key};
 use crate::modules::setup::has_module;
-use crate::modules::{RulesVersion, Speaker};
+use crate::modules::{OrgPrincipal, RulesVersion};
 use crate::wire::resolution::{Seen, VoterRecord};
 use crate::wire::setup::{Setup, Voter};
 
@@ -36,11 +36,11 @@ pub fn standing(state: &StateTx<'_>, setup: &Setup, config: &Bundle, organisatio
     let mut voter: VoterRecord = state.read_of(NAME, &voter_key(organisation)).unwrap_or_default();
     let seen: Seen = state.read_of(NAME, SEEN).unwrap_or_default();
     if seen.setup != setup.sequence && !setup.voters.is_empty() {
-        let mut named = setup.voters.iter().map(|named| (speaker(setup, named), named));
-        match named.find(|(speaker, _)| speaker.organisation == organisation) {
-            Some((speaker, named)) => {
+        let mut named = setup.voters.iter().map(|named| (principal(setup, named), named));
+        match named.find(|(principal, _)| principal.organisation == organisation) {
+            Some((principal, named)) => {
                 voter.seat(named.power, &named.release_key);
-                speaker.role.clone_into(&mut voter.role);
+                principal.role.clone_into(&mut voter.role);
             }
             None => voter.power = 0,
         }
@@ -62,11 +62,11 @@ pub fn voting_term(state: &StateTx<'_>, setup: &Setup, config: &Bundle, organisa
 /// The organisations that a setup names as voters.
 pub fn voters_named(setup: &Setup) -> impl Iterator<Item = String> {
     let named = setup.voters.iter();
-    named.map(|voter| speaker(setup, voter).organisation.to_owned())
+    named.map(|voter| principal(setup, voter).organisation.to_owned())
 }
 
-fn speaker<'a>(setup: &Setup, voter: &'a Voter) -> Speaker<'a> {
-    Speaker::of(&voter.organisation, RulesVersion::of(setup))
+fn principal<'a>(setup: &Setup, voter: &'a Voter) -> OrgPrincipal<'a> {
+    OrgPrincipal::of(&voter.organisation, RulesVersion::of(setup))
 }
 
 impl VoterRecord {

@@ -15,7 +15,7 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope};
 pub(super) use super::super::*;
 use super::configs::{config_envelope, consenter, consenters};
 pub(super) use crate::raft::log::LogWrite;
-use crate::raft::log::Retired;
+use crate::raft::log::RetiredLogOrigin;
 pub(super) use crate::raft::log::{LogState, TakenPart};
 use crate::raft::retire::retire;
 use crate::support::{BatchConfig, RevalidateError};
@@ -318,7 +318,7 @@ impl World {
         let node = self.nodes.get_mut(&id).unwrap();
         node.asks_about = None;
         let Origin { genesis, first } = origin(&node.ledger);
-        let retired = Retired {
+        let retired = RetiredLogOrigin {
             genesis,
             first,
             members: Bytes::new(),

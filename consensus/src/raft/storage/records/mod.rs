@@ -21,8 +21,8 @@ use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
 use super::marker::Marker;
 use crate::chain::SubmissionKind;
 use crate::raft::log::{
-    Checkpoint, EnvelopeState, HardState, Identity, LogState, LogWrite, MembersAt, Retired, SavedEnvelope,
-    SavedEnvelopes, TakenPart,
+    Checkpoint, EnvelopeState, HardState, Identity, LogState, LogWrite, MembersAt, RetiredLogOrigin,
+    SavedEnvelope, SavedEnvelopes, TakenPart,
 };
 
 mod fields;
@@ -170,7 +170,7 @@ fn read_identity(bytes: &[u8]) -> Result<Identity, NoRecord> {
     })
 }
 
-fn retired_bytes(retired: Option<&Retired>) -> Vec<u8> {
+fn retired_bytes(retired: Option<&RetiredLogOrigin>) -> Vec<u8> {
     let mut bytes = record([]);
     if let Some(retired) = retired {
         bytes.extend_from_slice(&retired.genesis);
@@ -186,7 +186,7 @@ fn retired_bytes(retired: Option<&Retired>) -> Vec<u8> {
     bytes
 }
 
-fn read_retired(bytes: &Bytes) -> Result<Option<Retired>, NoRecord> {
+fn read_retired(bytes: &Bytes) -> Result<Option<RetiredLogOrigin>, NoRecord> {
     let mut reader = Reader::new(bytes)?;
     if reader.rest.is_empty() {
         return Ok(None);
@@ -204,7 +204,7 @@ fn read_retired(bytes: &Bytes) -> Result<Option<Retired>, NoRecord> {
         _ => return Err(reader.error()),
     };
     let members = bytes.slice(bytes.len() - reader.rest.len()..);
-    Ok(Some(Retired {
+    Ok(Some(RetiredLogOrigin {
         genesis,
         first,
         members,

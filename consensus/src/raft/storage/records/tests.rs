@@ -70,7 +70,7 @@ fn an_identity_carries_the_reason_of_its_loss() {
 
 #[test]
 fn a_retired_log_says_of_which_chain_it_is() {
-    let retired = |first| Retired {
+    let retired = |first| RetiredLogOrigin {
         genesis: [7; 32],
         first,
         members: Bytes::from_static(b"members"),

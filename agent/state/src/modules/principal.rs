@@ -21,14 +21,14 @@ const ROLES: [(&str, MspRoleType); 4] = [
 
 /// An organisation as a setup names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Speaker<'a> {
+pub struct OrgPrincipal<'a> {
     /// Its MSP id.
     pub organisation: &'a str,
     /// Name of the role that its identities need; empty: any.
     pub role: &'a str,
 }
 
-impl<'a> Speaker<'a> {
+impl<'a> OrgPrincipal<'a> {
     pub fn of(name: &'a str, rules: RulesVersion) -> Self {
         let parts = name.rsplit_once('.').filter(|_| rules > RulesVersion::V1);
         let parts = parts.filter(|(_, role)| ROLES.iter().any(|(known, _)| known == role));
@@ -99,11 +99,11 @@ mod tests {
 
     #[test]
     fn a_name_has_a_role_only_by_newer_rules() {
-        let of = |name| Speaker::of(name, RulesVersion::V2);
-        let speaker = |organisation, role| Speaker { organisation, role };
-        assert_eq!(of("bank.example.admin"), speaker("bank.example", "admin"));
-        assert_eq!(of("bank.example"), speaker("bank.example", ""));
-        assert_eq!(Speaker::of(ADMIN, RulesVersion::V1), speaker(ADMIN, ""));
+        let of = |name| OrgPrincipal::of(name, RulesVersion::V2);
+        let principal = |organisation, role| OrgPrincipal { organisation, role };
+        assert_eq!(of("bank.example.admin"), principal("bank.example", "admin"));
+        assert_eq!(of("bank.example"), principal("bank.example", ""));
+        assert_eq!(OrgPrincipal::of(ADMIN, RulesVersion::V1), principal(ADMIN, ""));
     }
 
     #[test]
