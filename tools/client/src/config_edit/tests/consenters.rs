@@ -1,0 +1,188 @@
+//! Consenters.
+
+use super::*;
+
+#[test]
+fn consenters_change_the_consensus_type_alone() {
+    let certificates = TlsCertificates {
+        client: orderer_tls("o4"),
+        server: orderer_tls("o4"),
+    };
+    let (o3, o4) = (address("o3.ord.vec.test:7050"), address("o4.ord.vec.test:7050"));
+    let change = TlsChange {
+        client: Some(orderer_tls("o4")),
+        server: Some(orderer_tls("o4")),
+    };
+    let edits = [
+        add_consenter(config(), &o4, &certificates),
+        remove_consenter(config(), &o3_of(&config())),
+        replace_consenter(config(), &o3_of(&config()), &o4, &change),
+        rotate_certificates(config(), &o3_of(&config()), &change),
+        replace_consenter(config(), &o3_of(&config()), &o3, &TlsChange::default()),
+    ];
+    let counts = [4, 2, 3, 3, 3];
+    for (edit, count) in edits.into_iter().zip(counts) {
+        let edited = edit.unwrap();
+        assert_eq!(consenters(&edited).len(), count);
+        if consenters(&edited) != consenters(&config()) {
+            assert_eq!(
+                delta_three(Ok(edited)),
+                ["value /Channel/Orderer/ConsensusType version 1"]
+            );
+        }
+    }
+}
+
+fn consenters(config: &Config) -> Vec<protos::wire::etcdraft::Consenter> {
+    let orderer = &config.channel_group.as_ref().unwrap().groups["Orderer"];
+    let value = orderer.values["ConsensusType"].value.clone();
+    let consensus = protos::wire::orderer::ConsensusType::decode(value).unwrap();
+    protos::wire::etcdraft::ConfigMetadata::decode(consensus.metadata)
+        .unwrap()
+        .consenters
+}
+
+fn o3_of(config: &Config) -> Address {
+    let third = consenters(config)[2].clone();
+    address(&format!("{}:{}", third.host, third.port))
+}
+
+#[test]
+fn consenters_are_told_apart_by_address_and_certificate() {
+    let (o3, new) = (o3_of(&config()), address("o9:1"));
+    let own = |name: &str| TlsCertificates {
+        client: orderer_tls(name),
+        server: orderer_tls(name),
+    };
+    let error = add_consenter(config(), &o3, &own("o4")).unwrap_err();
+    assert!(matches!(error, EditError::IsConsenter { .. }), "{error}");
+    let error = add_consenter(config(), &new, &own("o1")).unwrap_err();
+    assert!(matches!(error, EditError::CertificateTaken { .. }), "{error}");
+    let error = remove_consenter(config(), &new).unwrap_err();
+    assert!(error.to_string().contains(&o3.to_string()), "{error}");
+    let junk = TlsChange {
+        client: Some(Bytes::from_static(b"junk")),
+        server: None,
+    };
+    let error = rotate_certificates(config(), &o3, &junk).unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .starts_with("/Channel/Orderer/ConsensusType: TLS certificate"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_change_of_bft_consenters_changes_the_quorum_with_them() {
+    let four = || bundle("bft-four").config().clone();
+    let node = |name: &str| format!("ordererOrganizations/ord.vec.test/orderers/{name}.ord.vec.test");
+    let enrolled = |name: &str| bft_consenter::Enrolment {
+        msp_id: "OrdererMSP".to_owned(),
+        certificate: file(&format!(
+            "{}/msp/signcerts/{name}.ord.vec.test-cert.pem",
+            node(name)
+        )),
+    };
+    let tls = TlsCertificates {
+        client: orderer_tls("o1"),
+        server: orderer_tls("o1"),
+    };
+    let (o2, new) = (address("o2.ord.vec.test:7052"), address("o9.ord.vec.test:7050"));
+    let three = remove_consenter(four(), &o2).unwrap();
+    let sorted_delta = |edited| {
+        let mut delta = delta("bft-four", edited);
+        delta.sort();
+        delta
+    };
+    let both = [
+        "policy /Channel/Orderer/BlockValidation version 1",
+        "value /Channel/Orderer/Orderers version 1",
+    ];
+    assert_eq!(sorted_delta(three.clone()), both);
+    let again = bft_consenter::add(three.clone(), &new, &tls, &enrolled("o2")).unwrap();
+    assert_eq!(sorted_delta(again), both);
+    let taken = bft_consenter::add(three.clone(), &new, &tls, &enrolled("o1")).unwrap_err();
+    assert!(
+        taken.to_string().ends_with("o1.ord.vec.test:7051 has it already"),
+        "{taken}"
+    );
+    let missing = add_consenter(three, &new, &tls).unwrap_err();
+    assert!(missing.to_string().ends_with("it is missing"), "{missing}");
+    let raft = bft_consenter::add(config(), &new, &tls, &enrolled("o1")).unwrap_err();
+    assert!(matches!(raft, EditError::NotBft { .. }), "{raft}");
+}
+
+#[test]
+fn a_raft_channel_moves_to_bft_with_the_same_consenters() {
+    let enrolled = |name: &str| {
+        let certificate = format!("{name}.ord.vec.test/msp/signcerts/{name}.ord.vec.test-cert.pem");
+        bft_consenter::Enrolment {
+            msp_id: "OrdererMSP".to_owned(),
+            certificate: file(&format!(
+                "ordererOrganizations/ord.vec.test/orderers/{certificate}"
+            )),
+        }
+    };
+    let given: Vec<_> = consenters(&config())
+        .iter()
+        .zip(["o1", "o2", "o3"])
+        .map(|(one, name)| (address(&format!("{}:{}", one.host, one.port)), enrolled(name)))
+        .collect();
+    let moved = bft_consenter::move_to_bft(config(), &given).unwrap();
+    let mut changes = delta("raft-three", moved.clone());
+    changes.sort();
+    assert_eq!(
+        changes,
+        [
+            "group /Channel/Orderer version 1",
+            "policy /Channel/Orderer/BlockValidation version 1",
+            "value /Channel/Orderer/ConsensusType version 1",
+            "value /Channel/Orderer/Orderers version 0",
+        ]
+    );
+    let missing = bft_consenter::move_to_bft(config(), &given[..2]).unwrap_err();
+    assert!(missing.to_string().ends_with("it is missing"), "{missing}");
+    let mut strangers = given.clone();
+    strangers.push((address("o9.ord.vec.test:7050"), enrolled("o1")));
+    let stranger = bft_consenter::move_to_bft(config(), &strangers).unwrap_err();
+    assert!(matches!(stranger, EditError::NoConsenter { .. }), "{stranger}");
+    let again = bft_consenter::move_to_bft(moved, &given).unwrap_err();
+    assert!(matches!(again, EditError::NotRaft { .. }), "{again}");
+}
+
+#[test]
+fn a_new_node_orders_with_the_others_and_is_an_endpoint_whatever_the_consensus_type() {
+    let new = address("o5.ord.vec.test:7050");
+    let tls = TlsCertificates {
+        client: orderer_tls("o5"),
+        server: orderer_tls("o5"),
+    };
+    let node = "ordererOrganizations/ord.vec.test/orderers/o5.ord.vec.test";
+    let enrolment = bft_consenter::Enrolment {
+        msp_id: "OrdererMSP".to_owned(),
+        certificate: file(&format!("{node}/msp/signcerts/o5.ord.vec.test-cert.pem")),
+    };
+    for (channel, ordered_by) in [("raft-three", "ConsensusType"), ("bft-four", "Orderers")] {
+        let edited = add_node(bundle(channel).config().clone(), &new, &tls, &enrolment).unwrap();
+        let changed = delta(channel, edited);
+        for value in [ordered_by, "OrdererOrg/Endpoints"] {
+            let value = format!("value /Channel/Orderer/{value} version 1");
+            assert!(changed.contains(&value), "no {value} in {changed:?}");
+        }
+    }
+    let stranger = bft_consenter::Enrolment {
+        msp_id: "OtherMSP".to_owned(),
+        ..enrolment
+    };
+    let error = add_node(config(), &new, &tls, &stranger).unwrap_err();
+    assert!(matches!(error, EditError::NoOrganisation { .. }), "{error}");
+}
+
+#[test]
+fn the_last_consenter_stays() {
+    let one = bundle("raft-one").config().clone();
+    let first = consenters(&one)[0].clone();
+    let error = remove_consenter(one, &address(&format!("{}:{}", first.host, first.port))).unwrap_err();
+    assert!(matches!(error, EditError::LastConsenter { .. }), "{error}");
+}
