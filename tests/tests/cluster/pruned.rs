@@ -198,7 +198,8 @@ pub(crate) async fn damage_in_the_archive_is_reported_until_the_blocks_are_read_
         .until_retention(0, "pruned", |said| said.first_block == 9)
         .await;
     cluster.stop(&[0]);
-    let object = files(&archive(&cluster, 0).join("fixture"), ".blocks").remove(1);
+    // Blocks 0 and 1 stay on the disk.
+    let object = files(&archive(&cluster, 0).join("fixture"), ".blocks").remove(2);
     let good = fs::read(&object).expect("an object");
     fs::write(&object, vec![0; good.len()]).expect("damaged");
     cluster.launch(&[0]);

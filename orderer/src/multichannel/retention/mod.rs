@@ -102,7 +102,7 @@ struct State {
     heights: Vec<(String, u64)>,
     held_back: Option<String>,
     trouble: Option<String>,
-    /// The block that the archive has failed to deliver, and why; until it is read.
+    /// A block that is damaged in the archive, and how; until it is read.
     unreadable: Option<(BlockNumber, String)>,
     warned: Option<Instant>,
 }
@@ -190,7 +190,10 @@ impl ChannelRetention {
                     (state.warned, state.is_stale) = (Some(Instant::now()), true);
                     tracing::warn!(target: LOGGER, "channel {}: {trouble}", self.reader.channel());
                 }
-                state.unreadable = Some((first, trouble));
+                // Whether the archive can be reached is found out by whoever prunes, and it need not have all blocks.
+                if let ArchiveError::Damaged { .. } = error {
+                    state.unreadable = Some((first, trouble));
+                }
                 Vec::new()
             }
         }
