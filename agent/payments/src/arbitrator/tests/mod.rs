@@ -167,19 +167,9 @@ impl World {
         self.orderer.append(vec![message]);
     }
 
-    /// Waits until nothing is left to be done at this beat. An agent whose power has gone starts again meanwhile.
+    /// Waits until nothing is left to be done at this beat.
     async fn settle(&self, agent: &mut Agent) {
-        let settling = async {
-            loop {
-                agent.recover().await;
-                if agent.is_at_rest(self) {
-                    return;
-                }
-                sleep(PAUSE).await;
-            }
-        };
-        let settled = timeout(TIMEOUT, settling).await;
-        assert!(settled.is_ok(), "it does not come to rest");
+        agent.recover_until(|agent| agent.is_at_rest(self)).await;
     }
 
     /// Lets beats pass up to this one.
@@ -249,11 +239,20 @@ impl Agent {
         }
     }
 
-    /// Starts again, if its power has gone, with what its disk still has.
-    async fn recover(&mut self) {
-        if self.disk.is_off() {
-            self.restart().await;
-        }
+    /// Waits for a condition. If its power goes meanwhile, it starts again with what its disk still has.
+    async fn recover_until(&mut self, holds: impl Fn(&Self) -> bool) {
+        let waiting = async {
+            loop {
+                if self.disk.is_off() {
+                    self.restart().await;
+                }
+                if holds(self) {
+                    return;
+                }
+                sleep(PAUSE).await;
+            }
+        };
+        assert!(timeout(TIMEOUT, waiting).await.is_ok(), "it takes too long");
     }
 
     async fn restart(&mut self) {

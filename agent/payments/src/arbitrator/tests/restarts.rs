@@ -34,8 +34,8 @@ async fn play(cut: Option<u64>) -> u64 {
     }
     world.show(Some(Part::Leader), &world.pair.state(1, 12, 8));
     world.wait_until(&mut agent, LAST_BEAT).await;
+    agent.recover_until(|agent| agent.is_resolved(&world.pair)).await;
     let steps = agent.disk.steps().saturating_sub(before);
-    until(|| agent.is_resolved(&world.pair)).await;
     assert_eq!(agent.balances(), BALANCES);
     let closed = history::record(&agent, &world, |closed| closed.is_resolved).await;
     let outcomes = [
