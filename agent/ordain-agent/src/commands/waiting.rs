@@ -68,7 +68,8 @@ impl CommandWaiter {
             };
             if self.begin.elapsed() >= self.limit {
                 let message = format!("{not_done}, and nothing is under way: {obstacle}");
-                return Err(Failure::new(message).hint("ordain-agent doctor says more; then try again. If the partner is gone for good: ordain-agent payment close"));
+                let next = "ordain-agent doctor says more; then try again. If the partner is gone for good: ordain-agent payment close";
+                return Err(Failure::new(message).hint(next));
             }
             if self.begin.elapsed() >= QUIET_TIME {
                 self.tell(obstacle);

@@ -266,8 +266,8 @@ fn missing_role(place: &str, name: &str) -> Finding {
     let what = format!(
         "the setup names {name}, and this agent's identity lacks that role: its ticks or votes do not count"
     );
-    let next = "give the connection file an identity with that role, or have the administrators sign a setup without it; no matter if \
-                another agent of the organisation has one";
+    let next = "give the connection file an identity with that role, or have the administrators sign a setup without it. Nothing is \
+                needed if another agent of the organisation has the role";
     Finding::warning(place, what, next)
 }
 
