@@ -18,7 +18,8 @@ fn the_commands_of_the_page_about_backups_make_copies_that_are_good() {
 
 #[test]
 fn the_commands_of_the_page_about_recovery_bring_back_what_was_lost() {
-    run("operating/recover.md", &[]);
+    let node = format!("127.0.0.1:{}", ports::free());
+    run("operating/recover.md", &[("NODES", node)]);
 }
 
 #[test]
