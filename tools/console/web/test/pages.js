@@ -66,11 +66,14 @@ test('new blocks appear by themselves, but not under a reader who has scrolled',
     mock.add();
     await blocks.getByRole('link', { name: /^4,712/ }).waitFor();
 
-    await blocks.evaluate(list => list.scrollTo(0, 340));
-    await page.getByText('4,690').waitFor();
-    const [row] = await Promise.all([blocks.getByRole('link', { name: /^4,700/ }).boundingBox(), mock.add()]);
+    // So far that the row exists only once the page has seen the scroll.
+    await blocks.evaluate(list => list.scrollTo(0, 3400));
+    const row = blocks.getByRole('link', { name: /^4,601.*transaction/ });
+    const top = () => row.evaluate(link => link.getBoundingClientRect().top);
+    const before = await top();
+    mock.add();
     await page.getByRole('button', { name: '1 newer block' }).waitFor();
-    assert.deepEqual(await blocks.getByRole('link', { name: /^4,700/ }).boundingBox(), row);
+    assert.ok(Math.abs((await top()) - before) < 1, 'the row has moved');
     await page.getByRole('button', { name: '1 newer block' }).click();
     await blocks.getByRole('link', { name: /^4,713/ }).waitFor();
   }));
