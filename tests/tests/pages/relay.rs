@@ -12,10 +12,14 @@ fn the_commands_of_the_page_sell_a_file_and_buy_it() {
     assert!(binaries::agent().exists());
     let folder = tempfile::tempdir().expect("a temporary folder");
     let free = PORTS.map(|port| (port, ports::free().to_string()));
-    let agents = format!("--agents={}", ports::free());
+    let agents = format!("--agents={} --nodes 127.0.0.1:{}", ports::free(), ports::free());
     let with_free_ports = |text: String| {
-        let (text, ports) = (text.replace("--agents", &agents), free.iter());
-        ports.fold(text, |text, (shown, free)| text.replace(shown, free))
+        // With what stands before it, since a free port may end like one of the page.
+        let text = free.iter().fold(text, |text, (shown, free)| {
+            text.replace(&format!(":{shown}"), &format!(":{free}"))
+                .replace(&format!(" {shown}"), &format!(" {free}"))
+        });
+        text.replace("--agents", &agents)
     };
     let mut shell = Shell::start(folder.path(), &[]);
     for page in ["services/README.md", "services/relay.md"] {
