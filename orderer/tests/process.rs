@@ -163,10 +163,9 @@ impl Drop for Node {
     }
 }
 
-/// A port that was free a moment ago.
+/// Not one of the system's choice, which it may hand out again before the node listens there.
 fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("an address").port()
+    devnet::ports::free().expect("a port")
 }
 
 /// The certificate a client of the gRPC listener is shown.
