@@ -203,15 +203,17 @@ pub fn stop_with_parent() {
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::os::unix::fs::PermissionsExt as _;
+    use std::process::Command;
 
     use super::*;
 
     /// A shell script in place of the program.
     fn program(folder: &Path, script: &str) -> PathBuf {
-        let path = folder.join("orderer");
-        fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).unwrap();
+        let (text, path) = (folder.join("script"), folder.join("orderer"));
+        fs::write(&text, format!("#!/bin/sh\n{script}\n")).unwrap();
+        // Another process writes it: the child of another test may inherit an open file, which then cannot be run.
+        let installed = Command::new("install").arg(&text).arg(&path).status();
+        assert!(installed.unwrap().success());
         path
     }
 
