@@ -16,7 +16,8 @@ const member = network.p256();
 const orderer = new Orderer(network.nodes.open.grpc);
 
 check.run(async () => {
-  const channel = create(network.nodes.open, 'config-update');
+  // A short timeout could cut a block between two envelopes that belong into one.
+  const channel = create(network.nodes.open, 'config-update', '--batch-timeout', '3s');
   const [genesis] = await blocksOf(channel);
   const config = configEnvelope(genesis).getConfig();
   const update = changeOrdererValue(channel, config, 'BatchSize', batchSize(2));

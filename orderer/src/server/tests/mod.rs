@@ -92,7 +92,8 @@ async fn what_is_acknowledged_is_delivered_in_order() {
     for level in [Acknowledge::Accepted, Acknowledge::Committed] {
         assert_eq!(world.submit(level, sent.clone()).await.unwrap(), 300);
     }
-    let last = Position::Number(BlockNumber(300));
+    // There are more than 300 blocks if the batch timeout has cut one.
+    let last = Position::Newest;
     let mut stream = world
         .blocks(Seek::range(Position::Number(BlockNumber(1)), last))
         .await;
