@@ -217,7 +217,11 @@ async fn what_a_chain_finds_wrong_ends_the_stream_and_what_it_has_no_room_for_do
     server.node.chains.answer("ch", Err(ReceiveError::Full));
     let world = &server.world;
     let connector = client(&world.authority, Some(&member));
-    let going_on = call(server.node.address, &connector, STEP, vec![message("ch")]);
+    let mut going_on = Box::pin(call(server.node.address, &connector, STEP, vec![message("ch")]));
+    tokio::select! {
+        status = &mut going_on => panic!("the stream ended: {status}"),
+        () = crate::testing::until(|| server.node.cluster.counters().inbox_full() > 0) => {}
+    }
     let waiting = tokio::time::timeout(std::time::Duration::from_millis(200), going_on);
     assert!(waiting.await.is_err(), "the stream ended");
     assert_eq!(server.node.cluster.counters().inbox_full(), 1);

@@ -63,6 +63,10 @@ async fn a_full_disk_pauses_intake_until_there_is_room() {
     world.disk.set_capacity(Some(world.disk.used() + 100));
     let waiting = world.order("b");
     tokio::pin!(waiting);
+    tokio::select! {
+        outcome = &mut waiting => panic!("it does not wait for room: {outcome:?}"),
+        () = testing::until(|| world.node.space.is_full()) => {}
+    }
     assert!(
         tokio::time::timeout(Duration::from_millis(300), &mut waiting)
             .await
