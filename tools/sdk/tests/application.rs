@@ -93,7 +93,12 @@ async fn a_receipt_names_the_place_at_which_followers_find_it() {
 #[tokio::test]
 async fn many_submissions_share_one_stream() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
-    let client = client(&[address]);
+    // A late answer would be a reason for another stream.
+    let options = Options {
+        silence: OPTIONS.patience,
+        ..OPTIONS
+    };
+    let client = client_with(&[address], options);
     let receipts = join_all((0..500).map(|number: u32| client.submit(number.to_string()))).await;
     let mut blocks: Vec<u64> = receipts
         .into_iter()

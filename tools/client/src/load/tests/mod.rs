@@ -14,13 +14,22 @@ async fn run_against(faults: Faults) -> LoadReport {
     run(&spec(address), &Arc::default()).await.unwrap()
 }
 
+/// For faults after which the run waits for something that never comes.
+async fn run_impatiently(faults: Faults) -> LoadReport {
+    let (_orderer, address) = FakeOrderer::start(faults, 3, None).await;
+    let spec = LoadSpec {
+        patience: Duration::from_secs(3),
+        ..spec(address)
+    };
+    run(&spec, &Arc::default()).await.unwrap()
+}
+
 fn spec(address: std::net::SocketAddr) -> LoadSpec {
     LoadSpec {
         envelopes: 101,
         payload_bytes: 100,
         streams: 2,
         in_flight_max: 8,
-        patience: Duration::from_millis(300),
         ..LoadSpec::new(vec![target(address)], vec![signer()])
     }
 }
@@ -63,7 +72,7 @@ async fn a_lost_acknowledged_envelope_is_found_out() {
         lose: Some(40),
         ..Faults::default()
     };
-    let report = run_against(faults).await;
+    let report = run_impatiently(faults).await;
     assert!(!report.ok);
     assert_eq!((report.missing, report.duplicated), (1, 0));
 }
@@ -213,7 +222,6 @@ async fn run_stalled(rate: Option<u32>) -> LoadReport {
     let spec = LoadSpec {
         streams: 1,
         in_flight_max: 1,
-        patience: Duration::from_secs(30),
         rate,
         ..spec(address)
     };
@@ -258,10 +266,10 @@ async fn a_node_that_never_answers_is_given_up() {
         silent_from: Some(5),
         ..Faults::default()
     };
-    let report = run_against(faults).await;
+    let report = run_impatiently(faults).await;
     assert!(!report.ok);
     assert_eq!((report.acknowledged, report.missing), (10, 0));
-    assert!(report.failures[0].contains("no answer within 300ms"), "{report}");
+    assert!(report.failures[0].contains("no answer within 3s"), "{report}");
 }
 
 #[tokio::test]
@@ -270,7 +278,7 @@ async fn answers_to_nothing_are_a_failure() {
         answer_twice: true,
         ..Faults::default()
     };
-    let report = run_against(faults).await;
+    let report = run_impatiently(faults).await;
     assert!(!report.ok);
     assert!(report.failures[0].contains("for nothing"), "{report}");
 }
