@@ -57,6 +57,8 @@ async fn a_member_is_active_at_once_ready_with_a_quorum_and_a_follower_once_remo
 #[tokio::test(flavor = "multi_thread")]
 async fn the_log_of_a_member_has_the_lines_that_scripts_search_for() {
     let mut spec = ClusterSpec::bft(4);
+    // The lines are those of view 0, which must last until all have joined and the first block is there.
+    spec.leader_silence = Duration::from_secs(5);
     let logging = "info:orderer.consensus.smartbft=debug:grpc=debug".to_owned();
     spec.variables = vec![("FABRIC_LOGGING_SPEC".to_owned(), logging)];
     let mut cluster = Cluster::start(&spec).await;

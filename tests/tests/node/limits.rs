@@ -249,9 +249,9 @@ async fn pings_around_answers_and_pings_that_keep_their_distance_are_fine() {
     }
 }
 
-/// Reads until the other side closes; what came, and how long that took.
-async fn read_to_the_end(mut stream: impl AsyncRead + Unpin) -> (Vec<u8>, Duration) {
-    let (began, mut read) = (Instant::now(), Vec::new());
+/// Reads until the other side closes; what came, and the time since `began`, which is before the node starts its timer.
+async fn read_to_the_end(mut stream: impl AsyncRead + Unpin, began: Instant) -> (Vec<u8>, Duration) {
+    let mut read = Vec::new();
     let end = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut read)).await;
     // Without a farewell of TLS it is an error, which is an end as well.
     let _ = end.expect("the node ends the connection");
@@ -268,15 +268,17 @@ async fn whoever_connects_and_never_speaks_is_put_out() {
         network.admin_address(),
         network.operations_address(),
     ] {
+        let began = Instant::now();
         let silent = TcpStream::connect(address.to_string())
             .await
             .expect("a connection");
-        let (read, took) = read_to_the_end(silent).await;
+        let (read, took) = read_to_the_end(silent, began).await;
         assert!(read.is_empty() && bounds.contains(&took), "{address}: {took:?}");
     }
     // With a handshake, and nothing behind it.
+    let began = Instant::now();
     let silent = network.target().open().await.expect("a handshake");
-    let (_, took) = read_to_the_end(silent).await;
+    let (_, took) = read_to_the_end(silent, began).await;
     assert!(bounds.contains(&took), "{took:?}");
 }
 
@@ -293,10 +295,11 @@ async fn the_head_of_a_request_must_end_in_time_and_a_message_need_not() {
     ])
     .await;
     let mut stream = network.target().open().await.expect("a handshake");
+    let began = Instant::now();
     stream.write_all(BEGIN).await.expect("written");
     stream.write_all(HALF_A_HEAD).await.expect("written");
     stream.flush().await.expect("flushed");
-    let (read, took) = read_to_the_end(stream).await;
+    let (read, took) = read_to_the_end(stream, began).await;
     assert!(took >= Duration::from_millis(300), "{took:?}");
     let text = String::from_utf8_lossy(&read);
     assert!(

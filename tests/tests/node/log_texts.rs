@@ -252,6 +252,8 @@ async fn a_new_member_joins_without_an_error_in_any_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_list_of_active_members_that_stays_the_same_is_said_once() {
     let mut spec = ClusterSpec::of(3);
+    // A member that stalls for an election timeout changes the list, or the leader.
+    spec.options.election_tick = 30;
     let logging = "orderer.consensus.etcdraft=debug:info".to_owned();
     spec.variables = vec![("FABRIC_LOGGING_SPEC".to_owned(), logging)];
     let cluster = Cluster::start(&spec).await;

@@ -251,11 +251,19 @@ impl Scraped {
 #[test]
 fn members_tell_who_leads_and_how_many_there_are() {
     runtime().block_on(async {
-        let mut scraped = Scraped::start(&ClusterSpec::of(3).with_spares(1)).await;
+        // The counts are those of one leader, and of envelopes that are taken at the first try.
+        let mut spec = ClusterSpec::of(3).with_spares(1);
+        spec.options.election_tick = 50;
+        let mut scraped = Scraped::start(&spec).await;
+        let of = |name: &str| format!("{name}{{channel=\"fixture\"}}");
+        for scraper in &scraped.scrapers[..3] {
+            scraper.wait_for("each member has heard of the leader", |scrape| {
+                scrape.get(&of("consensus_etcdraft_active_nodes")) == Some(3.0)
+            });
+        }
         let oracle = oracle();
         scraped.cluster.orders(&[0, 1, 2], &oracle).await;
         let leader = scraped.cluster.leader().await;
-        let of = |name: &str| format!("{name}{{channel=\"fixture\"}}");
         let height = scraped
             .cluster
             .equal_heights(&[0, 1, 2], scraped.cluster.channel())
@@ -528,7 +536,10 @@ fn is_of_bft(name: &str) -> bool {
 #[test]
 fn a_bft_channel_shows_the_metrics_of_its_kind() {
     let scrapes = runtime().block_on(async {
-        let scraped = Scraped::start(&ClusterSpec::bft(4)).await;
+        // The scrapes are compared, so no view may change between them.
+        let mut spec = ClusterSpec::bft(4);
+        spec.leader_silence = Duration::from_secs(5);
+        let scraped = Scraped::start(&spec).await;
         let (cluster, all) = (&scraped.cluster, scraped.cluster.all());
         cluster.orders(&all, &oracle()).await;
         cluster.equal_heights(&all, cluster.channel()).await;

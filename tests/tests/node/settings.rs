@@ -415,7 +415,8 @@ fn expired_certificates_are_told_by_config_check_and_keep_nobody_from_starting()
 
 /// Puts another certificate, key and authority in place of the node's.
 fn replace(world: &World, other: &World) {
-    for name in ["server.crt", "server.key", "ca.crt"] {
+    // The key comes last: until then the pair does not fit, so the node cannot take over a part of the files.
+    for name in ["server.crt", "ca.crt", "server.key"] {
         fs::copy(other.tls().join(name), world.tls().join(name)).expect("copied");
     }
 }

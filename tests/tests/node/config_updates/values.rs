@@ -1,5 +1,7 @@
 //! Values and policies, and how they survive the end of a process.
 
+use std::time::Duration;
+
 use client::broadcast::Acknowledge;
 use client::deliver::{Position, Seek};
 use configtx::genesis::implicit;
@@ -7,14 +9,19 @@ use protos::block::is_config_block;
 use protos::wire::common::Status;
 use protos::wire::common::implicit_meta_policy::Rule;
 
-use super::field::{Field, TIMEOUT, group, refusal, replay, set_batch};
+use super::field::{CHANNEL, Field, TIMEOUT, group, refusal, replay, set_batch};
 
 /// How often a node is killed at a config block.
 const KILLS: u32 = 6;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_batch_size_cuts_the_very_next_block() {
-    let field = Field::start().await;
+    let mut field = Field::prepare(false);
+    // The timer must not cut between two messages. With the old size it ends the wait, and the counts are wrong.
+    field.batch.timeout = Duration::from_secs(20);
+    field.node.start();
+    let genesis = field.genesis(CHANNEL, &[&field.alpha, &field.beta]);
+    field.join(&genesis).await;
     let signer = field.alpha.signer("User1");
     let messages = |count: usize| (0..count).map(|_| signer.transaction("m".into()).bytes).collect();
     field.change(|root| set_batch(root, 2)).await;
