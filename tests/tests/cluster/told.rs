@@ -28,6 +28,18 @@ impl Reader {
         self.read = read;
         line
     }
+
+    /// The same for the next list of three nodes: two may have a leader, and a list, before the third has joined.
+    async fn next_of_three(&mut self, cluster: &Cluster, text: &str) -> String {
+        loop {
+            let line = self.next(cluster, text).await;
+            let (_, rest) = line.split_once('[').expect("a list");
+            let (ids, _) = rest.split_once(']').expect("the end of the list");
+            if ids.split(' ').count() >= 3 {
+                return line;
+            }
+        }
+    }
 }
 
 fn debugging(members: usize) -> ClusterSpec {
@@ -64,7 +76,9 @@ pub(crate) async fn leaders_and_active_nodes_are_told_in_order() {
                 .filter(|other| *other != id)
                 .map(|other| other.to_string())
                 .collect();
-            let line = log.next(&cluster, "Current active nodes in cluster are: ").await;
+            let line = log
+                .next_of_three(&cluster, "Current active nodes in cluster are: ")
+                .await;
             let lists = [
                 format!("[{id} {} {}]", others[0], others[1]),
                 format!("[{id} {} {}]", others[1], others[0]),
@@ -77,7 +91,7 @@ pub(crate) async fn leaders_and_active_nodes_are_told_in_order() {
                 "{line}"
             );
         } else {
-            let line = log.next(&cluster, "Store ActiveNodes [").await;
+            let line = log.next_of_three(&cluster, "Store ActiveNodes [").await;
             assert!(line.ends_with(&format!("]{fields}")), "{line}");
             for member in 1..=3 {
                 assert!(line.contains(&member.to_string()), "{line}");
@@ -123,7 +137,10 @@ pub(crate) async fn leaders_are_told_again_after_a_restart() {
 
 /// `docs/spec/dropin.md` §5 gives the examples: SHA-256 of the name decides.
 pub(crate) async fn the_first_leader_is_the_one_that_the_channels_name_decides() {
-    let cluster = Cluster::start(&ClusterSpec::of(3).named("testchannel")).await;
+    let mut spec = ClusterSpec::of(3).named("testchannel");
+    // No other member campaigns while that one waits for its disk.
+    spec.options.election_tick = 50;
+    let cluster = Cluster::start(&spec).await;
     for node in cluster.all() {
         let mut log = Reader::of(node);
         let line = log.next(&cluster, "Raft leader changed: ").await;
