@@ -107,6 +107,8 @@ async fn stop_leader(nodes: usize) {
     load.goes_on(GOES_ON).await;
     let leader = cluster.leader().await;
     cluster.members[leader].node.pause();
+    // Acknowledgements alone may be of what was committed before.
+    cluster.leader_other_than(leader).await;
     load.goes_on(GOES_ON).await;
     cluster.members[leader].node.resume();
     assert_ne!(cluster.leader_other_than(leader).await, leader);
