@@ -227,8 +227,9 @@ pub(crate) async fn a_newcomer_catches_up_past_pruned_members_from_the_complete_
     cluster.grow(0, 6, &oracle).await;
     cluster.set_batch_count(0, 2).await;
     cluster.grow(0, 14, &oracle).await;
+    // All but the window: a hint at the first block is good only while no more blocks go.
     for node in [0, 1] {
-        cluster.until_pruned(node, 16).await;
+        cluster.until_pruned(node, 22 - 4).await;
         assert_has_a_gap(&cluster, node).await;
     }
     cluster.launch(&[3]);
