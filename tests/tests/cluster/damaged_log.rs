@@ -145,11 +145,14 @@ pub(crate) async fn a_raft_log_that_does_not_open_is_kept_aside_and_lost_for_all
     assert!(!log_files(&aside).is_empty());
     let named = aside.display().to_string();
     cluster.members[DAMAGED].node.wait_for(&named, TIMEOUT);
-    let second = cluster
-        .info_of(DAMAGED, &world.second)
-        .await
-        .expect("the second channel");
-    assert!(second.reason.is_some_and(|reason| reason.contains(LOST)));
+    // Each channel records its loss by itself.
+    let told = async || {
+        let second = cluster.info_of(DAMAGED, &world.second).await?;
+        second.reason.filter(|reason| reason.contains(LOST))
+    };
+    cluster
+        .wait_for_some("the loss of the second channel", told)
+        .await;
     world.mend_and_compare().await;
 }
 
