@@ -8,7 +8,6 @@ use tokio::time::timeout;
 use super::*;
 use crate::gateway::keeper::IDLE_MAX;
 use crate::testing::refusing;
-use crate::web::calls::Timeouts;
 
 /// What the session has that is open before the gateway starts.
 const SHARE: u64 = 100 * PRICE;
@@ -30,10 +29,6 @@ async fn pass_on(listener: TcpListener, to: SocketAddr) {
             let _ = copy_bidirectional(&mut near, &mut far).await; // whoever goes away ends it
         });
     }
-}
-
-fn patient(settings: &mut GatewaySettings) {
-    settings.patience = Timeouts::default();
 }
 
 /// Asks for something that must not be done twice.
@@ -64,7 +59,7 @@ async fn a_supplier_that_does_not_answer_is_left() {
 async fn others_take_the_place_of_suppliers_that_cannot_be_reached() {
     let market = Market::new(2).await;
     let _lost = lose_one(&market).await;
-    let relays = market.relays(patient);
+    let relays = market.relays(|_| {});
     for _ in 0..20 {
         assert_eq!(post(&relays).await, Ok(StatusCode::OK));
     }
@@ -78,7 +73,7 @@ async fn others_do_what_a_supplier_without_its_server_has_not_done() {
     let unused = TestServer::start().await;
     let _shop = shop_with(&market.channel, LOST, unused, format!("http://{address}")).await;
     market.channel.open(SHARE);
-    let relays = market.relays(patient);
+    let relays = market.relays(|_| {});
     assert_eq!(post(&relays).await, Ok(StatusCode::OK));
     wait_until("it is counted", async || market.served() == [1]).await;
 }
@@ -91,7 +86,7 @@ async fn while_nobody_can_be_reached_clients_learn_it_at_once_and_a_supplier_tha
     market
         .channel
         .offer(Account([3; 32]), &format!("http://{address}"));
-    let relays = market.relays(patient);
+    let relays = market.relays(|_| {});
     let url = format!("http://{}/echo", relays.serve(&listener()).await.unwrap());
     let asking = async {
         for _ in 0..100 {
@@ -123,7 +118,7 @@ async fn where_the_stake_is_too_small_for_others_the_client_learns_what_to_do() 
     let market = Market::new(1).await;
     let _lost = lose_one(&market).await;
     market.channel.refuse(Some(Code::Poor));
-    let relays = market.relays(patient);
+    let relays = market.relays(|_| {});
     let refused = get(&relays, "/echo").await.unwrap_err();
     let is_told = matches!(&refused, GatewayError::Lost(why) if why.contains("next: stake more"));
     assert!(is_told, "{refused}");
@@ -133,7 +128,7 @@ async fn where_the_stake_is_too_small_for_others_the_client_learns_what_to_do() 
 async fn a_supplier_that_has_moved_is_found_where_its_newest_offer_says() {
     let market = Market::new(0).await;
     let (_socket, shop) = lose_one(&market).await;
-    let relays = market.relays(patient);
+    let relays = market.relays(|_| {});
     get(&relays, "/echo").await.unwrap_err();
     let address = format!("http://{}", shop.proxy.addresses()[0]);
     market.channel.offer(shop.account, &address);
@@ -151,7 +146,7 @@ async fn a_supplier_that_is_back_at_once_serves_those_who_wait_and_needs_no_othe
     let other = &market.suppliers[0];
     market.channel.offer(other.account, &format!("http://{address}"));
     let (socket, shop) = lose_one(&market).await;
-    let relays = market.relays(patient);
+    let relays = market.relays(|_| {});
     let coming_back = async {
         let is_lost = async || relays.0.supplier(shop.account).is_lost();
         wait_until("the supplier is lost", is_lost).await;
@@ -173,7 +168,7 @@ async fn a_supplier_that_is_back_at_once_serves_those_who_wait_and_needs_no_othe
 async fn a_supplier_that_is_gone_gets_no_session_after_its_last_one() {
     let market = Market::new(0).await;
     let (_socket, shop) = lose_one(&market).await;
-    let relays = market.relays(patient);
+    let relays = market.relays(|_| {});
     get(&relays, "/echo").await.unwrap_err();
     let session = session(&relays);
     market.channel.settle(&session, shop.account, Outcome::Unclaimed);
@@ -194,7 +189,6 @@ async fn where_no_supplier_can_serve_anything_few_sessions_reserve_money() {
         shops.push(shop_with(&market.channel, number, unused, url).await);
     }
     let relays = market.relays(|settings| {
-        patient(settings);
         settings.suppliers_max = 1;
         settings.opening_time = Duration::from_secs(30);
     });
@@ -207,7 +201,7 @@ async fn where_no_supplier_can_serve_anything_few_sessions_reserve_money() {
 #[tokio::test]
 async fn a_supplier_that_is_back_after_its_money_was_used_up_gets_the_next_session() {
     let market = Market::new(1).await;
-    let relays = market.relays(patient);
+    let relays = market.relays(|_| {});
     assert_eq!(post(&relays).await, Ok(StatusCode::OK));
     let lane = Arc::clone(&relays.0.sessions.borrow()[0].lanes[0]);
     lane.leave();

@@ -93,7 +93,6 @@ impl Market {
             records: self.records.clone(),
         };
         let mut settings = GatewaySettings::new(SERVICE);
-        settings.patience.answer = Duration::from_millis(300);
         settings.opening_time = Duration::from_secs(2);
         settings.calls_loopback = true;
         change(&mut settings);
@@ -153,13 +152,15 @@ async fn any_http_client_uses_a_metered_service_unchanged() {
 
 #[tokio::test]
 async fn requests_are_spread_over_the_suppliers_of_a_session() {
+    // The choice is random, and a supplier counts as slow until it has answered several times.
+    const REQUESTS: u64 = 600;
     let market = Market::new(3).await;
     let relays = market.relays(|_| {});
-    for _ in 0..150 {
+    for _ in 0..REQUESTS {
         assert_eq!(get(&relays, "/echo").await, Ok(StatusCode::OK));
     }
     wait_until("all are counted", async || {
-        market.served().iter().sum::<u64>() == 150
+        market.served().iter().sum::<u64>() == REQUESTS
     })
     .await;
     assert!(
@@ -223,7 +224,7 @@ async fn a_supplier_that_takes_no_requests_gets_no_further_session() {
 #[tokio::test]
 async fn what_may_have_been_done_is_asked_of_others_only_if_that_does_no_harm() {
     let market = Market::new(2).await;
-    let relays = market.relays(|_| {});
+    let relays = market.relays(|settings| settings.patience.answer = Duration::from_millis(300));
     let post = |path: &str| Request::post(path).body(Bytes::new()).unwrap();
     let silent = relays.send(post("/silent")).await.unwrap_err();
     assert!(matches!(&silent, GatewayError::Unanswered(why) if why.contains("raise Relay.AnswerTime")));

@@ -1,5 +1,7 @@
 //! Servers behind a service that are slow, old, strange, or not there.
 
+use std::time::Duration;
+
 use tokio::time::timeout;
 
 use super::*;
@@ -25,7 +27,12 @@ async fn a_back_end_of_http_1_0_is_paid_like_any_other() {
 
 #[tokio::test]
 async fn a_back_end_that_fails_is_passed_on_and_not_counted() {
-    let setup = TestProxy::new().await;
+    let setup = TestProxy::with(|settings| {
+        for service in settings.services.values_mut() {
+            service.patience.answer = Duration::from_millis(300);
+        }
+    });
+    let setup = setup.await;
     let session = setup.channel.open(PRICE); // for one request
     let url = setup.url("/fail");
     let signed = sign(&session, 0, (GET, &url), b"");

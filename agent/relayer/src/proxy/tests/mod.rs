@@ -2,8 +2,6 @@
 
 mod back_ends;
 
-use std::time::Duration;
-
 use futures::StreamExt as _;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt as _;
@@ -32,10 +30,6 @@ const POST: &Method = &Method::POST;
 
 fn back_end(url: &str) -> BackEndSettings {
     BackEndSettings {
-        patience: Timeouts {
-            answer: Duration::from_millis(300),
-            ..Timeouts::default()
-        },
         price_min: PRICE,
         ..BackEndSettings::new(url)
     }
