@@ -93,7 +93,11 @@ async fn a_forged_block_is_not_folded_and_comes_from_another_orderer() {
     }
     let height = north.replica().position().borrow().height;
     let blocks = blocks(&members, height).await;
-    let at = blocks.len() - 2;
+    // Copies of the last transfer may follow it: a message is sent again until its block is seen.
+    let bookings = north
+        .statement(north.account(), 0, i64::MAX)
+        .expect("a statement");
+    let at = usize::try_from(bookings.last().expect("a booking").block - 1).expect("a small number");
     let forged = orderer(&members, forge(&blocks, at)).await;
     let right = orderer(&members, blocks).await;
     let folders = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
@@ -127,6 +131,10 @@ async fn a_second_block_for_a_number_is_an_alarm_and_changes_nothing() {
     members.node.start();
     let transfer = in_time(north.transfer(bank.account(), EURO, 1, "")).await;
     assert_eq!(transfer.expect("an answer"), Code::Ok);
+    // The transfer was sent again until its block was seen. This comes behind all its copies.
+    let client = Client::new(&connection(&members), Options::default()).expect("a client");
+    in_time(client.submit("the last one")).await.expect("a receipt");
+    in_time(north.replica().catch_up(&client)).await;
     let height = north.replica().position().borrow().height;
 
     members.node.kill();
@@ -134,7 +142,7 @@ async fn a_second_block_for_a_number_is_an_alarm_and_changes_nothing() {
     std::fs::rename(&copy, &data).expect("set back");
     members.node.start();
     let client = Client::new(&connection(&members), Options::default()).expect("a client");
-    for _ in 0..2 {
+    while in_time(client.height()).await.expect("a height") <= height {
         in_time(client.submit("something else")).await.expect("a receipt");
     }
     wait_for(north.replica(), |position| {

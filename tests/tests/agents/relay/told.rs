@@ -106,6 +106,7 @@ fn a_signed_request_counts_once_and_monitoring_sees_its_session() {
         for _ in 1..REQUESTS {
             assert!(is_good(&client.get("/today").await.expect("an answer")));
         }
+        until("the bank knows of the session", async || !market.is_settled()).await;
         assert_eq!(market.send_again_and_again().await, [200, 409, 409, 409, 409]);
         let seen = sessions(&market.south).await.expect("an answer");
         assert_eq!(
