@@ -12,7 +12,11 @@ fn the_commands_of_the_page_sell_a_file_and_buy_it() {
     assert!(binaries::agent().exists());
     let folder = tempfile::tempdir().expect("a temporary folder");
     let free = PORTS.map(|port| (port, ports::free().to_string()));
-    let agents = format!("--agents={} --nodes 127.0.0.1:{}", ports::free(), ports::free());
+    let agents = format!(
+        "--agents={} --nodes 127.0.0.1:{}",
+        ports::free_for_agents(),
+        ports::free()
+    );
     let with_free_ports = |text: String| {
         // With what stands before it, since a free port may end like one of the page.
         let text = free.iter().fold(text, |text, (shown, free)| {

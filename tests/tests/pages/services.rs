@@ -24,7 +24,11 @@ fn the_commands_of_the_pages_lead_to_a_payment_and_to_a_vote() {
         secret.display()
     );
     let mut shell = Shell::start(folder.path(), &[(LISTENERS, format!("webhook: {webhook}"))]);
-    let agents = format!("--agents={} --nodes 127.0.0.1:{}", ports::free(), ports::free());
+    let agents = format!(
+        "--agents={} --nodes 127.0.0.1:{}",
+        ports::free_for_agents(),
+        ports::free()
+    );
     let steps = ["services/README.md", "services/votes.md"].map(page::read);
     assert!(steps[0][0].command.lines().count() <= COMMANDS_MAX);
     for Step { command, output } in steps.into_iter().flatten() {

@@ -49,18 +49,16 @@ impl Ports {
 ///
 /// Another process may take it before it is used; then the node fails to start and reports that.
 pub fn free() -> io::Result<u16> {
-    free_on(Ipv4Addr::LOCALHOST)
-}
-
-/// The same on another loopback address.
-pub fn free_on(host: Ipv4Addr) -> io::Result<u16> {
-    static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    static TRIED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     for _ in 0..TRIES_MAX {
         let port = rand::random_range(RANGE);
-        match TcpListener::bind((host, port)) {
-            Ok(_) if TAKEN.lock().insert(port) => return Ok(port),
-            Err(error) if error.kind() != io::ErrorKind::AddrInUse => return Err(error),
-            _ => {}
+        // Before the probe, which could keep a node that starts from listening there.
+        if !TRIED.lock().insert(port) {
+            continue;
+        }
+        match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+            bound => return bound.map(|_| port),
         }
     }
     Err(io::ErrorKind::AddrInUse.into())
