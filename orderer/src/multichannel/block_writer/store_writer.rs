@@ -286,8 +286,9 @@ impl StoreWriter {
     }
 
     fn begin_to_wait(&self, error: &PersistError) -> WaitingForRoom {
+        let waiting = self.node.space.wait();
         tracing::error!(target: LOGGER, "channel {}: intake pauses until there is room: {error}", self.channel);
-        self.node.space.wait()
+        waiting
     }
 
     fn append_and_sync(&mut self, blocks: &[PreparedBlock]) -> Result<(), PersistError> {

@@ -217,9 +217,9 @@ impl Shared {
         // Nothing would end the fault without that thread. Then each caller tries the token itself.
         state.is_recovering = state.is_recovering || self.spawn("pkcs11-recover", Self::recover).is_ok();
         if state.is_recovering && state.fault.as_ref() != Some(error) {
-            tracing::error!("nothing is signed until the HSM is back: {error}");
             state.fault = Some(error.clone());
             self.is_failing.store(true, Ordering::Relaxed);
+            tracing::error!("nothing is signed until the HSM is back: {error}");
         }
     }
 
