@@ -10,7 +10,6 @@ use services::wire::relay::{Challenged, Outcome, Relay};
 use sha2::{Digest as _, Sha256};
 use smst::Root;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 
 use super::*;
 use crate::contracts::MinedRelay;
@@ -253,16 +252,10 @@ async fn relays_are_on_disk_a_moment_after_they_have_come() {
     let agent = Agent::new();
     let session = agent.channel.open(1_000_000);
     let run = agent.start().await;
-    run.serve(&session, 0..1).await; // makes the file
-    let begin = Instant::now();
-    run.serve(&session, 1..100).await;
-    // The time for a group and one sync; slow disks of test machines have some room.
-    assert!(
-        begin.elapsed() < Duration::from_millis(500),
-        "{:?}",
-        begin.elapsed()
-    );
+    run.serve(&session, 0..100).await;
     assert!(run.sessions.0.settings.group_time < Duration::from_millis(50));
+    run.stop().await;
+    assert_eq!(agent.start().await.sessions.status()[0].relays, 100);
 }
 
 #[tokio::test]

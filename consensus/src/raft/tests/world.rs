@@ -27,7 +27,8 @@ use crate::testing::chains::{WAIT, WAITS_MAX, open_log, until};
 use crate::testing::name;
 use crate::transport::{ClusterMessage, MessageKind, Peer, SendError, Transport};
 
-pub(super) const TICK: Duration = Duration::from_millis(20);
+/// An election timeout must outlast a sync of a busy disk.
+pub(super) const TICK: Duration = Duration::from_millis(80);
 const ELECTION_TICKS: u32 = 10;
 /// Envelopes in a block.
 pub(super) const BATCH_LEN: u32 = 10;
