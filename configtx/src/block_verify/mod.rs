@@ -171,23 +171,9 @@ fn check_signatures(block: &Block, bundle: &Bundle, signers: &Bundle) -> Result<
     verdict.map_err(|source| BlockVerifyError::Signatures { number, source })
 }
 
-/// Checks that the signature of `identity` alone satisfies `BlockValidation` of `bundle`, so that others accept the
-/// blocks that it signs. Not for BFT, where one signature is never enough. Finds nothing while its HSM fails.
+/// Checks that a signature of `identity` alone satisfies `BlockValidation` of `bundle`, so that others accept the
+/// blocks that it signs. Not for BFT, where one signature is never enough. It signs nothing: an HSM may be slow.
 pub fn accepts_signer(bundle: &Bundle, identity: &SigningIdentity) -> Result<(), PolicyError> {
-    let data = b"would it be taken?";
-    let Ok(signature) = identity.try_sign(data) else {
-        return Ok(());
-    };
-    let signed = SignedData {
-        identity: identity.serialized(),
-        data,
-        signature: &signature,
-    };
-    bundle.policies().evaluate(BLOCK_VALIDATION_PATH, &[signed])
-}
-
-/// The same without a signature, which an HSM may be slow to make: whether the certificate and the MSP id are accepted.
-pub fn accepts_identity(bundle: &Bundle, identity: &SigningIdentity) -> Result<(), PolicyError> {
     let unknown = || PolicyError::Unknown {
         policy: BLOCK_VALIDATION_PATH.to_owned(),
     };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use configtx::Bundle;
-use configtx::block_verify::accepts_identity;
+use configtx::block_verify::accepts_signer;
 use configtx::maintenance::MaintenanceError;
 use consensus::{ConsenterMetadata, Member, Transport};
 use ledger::BlockReader;
@@ -89,7 +89,7 @@ impl NodeContext {
                 )
             });
         }
-        let error = accepts_identity(config, &self.identity).err()?;
+        let error = accepts_signer(config, &self.identity).err()?;
         let subject = self.identity.certificate().subject();
         Some(format!(
             "{IDENTITY_REFUSED}: peers and clients reject the blocks that it signs as {subject} of {own}: {error}{NEXT}if other \

@@ -1,11 +1,14 @@
 //! `ordain doctor` and `orderer doctor` over real nodes: what they find where something is wrong, and what they say to do.
 
+use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use client::participation::BlockChoice;
 use tests::fixture::binaries;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+
+use super::operations::status_until;
 
 /// How long anything may take on a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -239,6 +242,70 @@ async fn a_node_whose_blocks_nobody_would_take_is_told_so() {
         wrong.contains("next: set General.LocalMSPID and LocalMSPDir"),
         "{wrong}"
     );
+}
+
+/// A BFT cluster of four, and the file of its genesis block.
+fn bft_cluster() -> (Cluster, String) {
+    let cluster = Cluster::new(&ClusterSpec::bft(4));
+    let block = cluster.folder().join("genesis.block");
+    std::fs::write(&block, cluster.genesis_bytes()).expect("a block");
+    (cluster, block.display().to_string())
+}
+
+#[test]
+fn a_stopped_bft_member_is_told_of_a_wrong_msp_id_and_of_a_wrong_enrolment_key() {
+    let (cluster, block) = bft_cluster();
+    let own_place = |name: &str, value: &str| {
+        let mut doctor = Command::new(binaries::orderer());
+        doctor.args(["doctor", "--block", &block]);
+        doctor.env("FABRIC_CFG_PATH", cluster.members[0].folder());
+        let output = doctor.env(format!("ORDERER_GENERAL_{name}"), value).output();
+        finding(&stdout(&output.expect("orderer runs")), "this node in fixture: ")
+    };
+    let [own, other] = [0, 1].map(|node| address(&cluster, node));
+    let msp = |folder: PathBuf| folder.display().to_string();
+    for (name, value, expected) in [
+        (
+            "LOCALMSPDIR",
+            msp(cluster.node_msp(0)),
+            format!("it is the consenter {own}, with the enrolment key that the config has"),
+        ),
+        (
+            "LOCALMSPID",
+            "OtherMSP".to_owned(),
+            format!("it is the consenter {own} of OrdererMSP, but General.LocalMSPID is OtherMSP"),
+        ),
+        (
+            "LOCALMSPDIR",
+            msp(cluster.node_msp(1)),
+            format!("it listens as the consenter {own}, but has the enrolment key of {other}"),
+        ),
+        (
+            "LOCALMSPDIR",
+            msp(cluster.second_node_msp(0)),
+            format!("the config has another enrolment key for {own}"),
+        ),
+    ] {
+        let found = own_place(name, &value);
+        assert!(found.contains(&expected), "{name}={value}: {found}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_bft_member_with_a_wrong_msp_id_is_not_ready_until_it_is_corrected() {
+    let (mut cluster, _) = bft_cluster();
+    let (all, variable) = (cluster.all(), "ORDERER_GENERAL_LOCALMSPID");
+    cluster.members[3].node.set_variable(variable, "OtherMSP");
+    cluster.launch(&all);
+    cluster.join(&all).await;
+    let connection = cluster.connection_file(3);
+    let shown = status_until(&connection, 3, "identity_refused");
+    assert!(shown.contains("as one of OrdererMSP, not of OtherMSP"), "{shown}");
+
+    cluster.stop(&[3]);
+    cluster.members[3].node.set_variable(variable, "OrdererMSP");
+    cluster.launch(&[3]);
+    status_until(&connection, 0, "VIEW");
 }
 
 #[tokio::test(flavor = "multi_thread")]
