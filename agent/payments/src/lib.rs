@@ -17,6 +17,7 @@
 //! | `records` | the payment channels of a member, with their records |
 //! | `start` | checks before a member accepts messages |
 //! | `restored` | recovery of payment channels from a backup |
+//! | `resumed` | payments that were under way when the agent last ended |
 //! | `freshness` | whether the copy of the ordering channel can be relied on |
 //! | `guards` | guards: agents that also have the newest states |
 //! | `routes` | payments over several members |
@@ -56,6 +57,7 @@ pub mod preimages;
 mod received;
 mod records;
 mod restored;
+mod resumed;
 pub mod routes;
 mod start;
 mod subs;
@@ -212,6 +214,7 @@ struct ChannelHandle {
     /// The stored states, without pending requests.
     family: tokio::sync::watch::Sender<Arc<Family>>,
     guarded: GuardedChannel,
+    resumed: resumed::ResumedPayments,
     /// It is open on the ordering channel.
     is_open: AtomicBool,
     /// The records were a backup or an old copy.

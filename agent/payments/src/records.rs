@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::links::PeerEvent;
 use super::pair::Pair;
+use super::resumed::ResumedPayments;
 use super::task::{self, Command, PeerMessage};
 use super::{ChannelHandle, Family, Payments};
 use crate::watch::Ct;
@@ -71,6 +72,7 @@ impl Payments {
             window,
             family: watch::Sender::new(Arc::new(Family::of(&pair))),
             guarded: self.0.guards.of(record, pair.shown_subs(), closing.clone()),
+            resumed: ResumedPayments::of(&pair),
             is_open: AtomicBool::new(is_open),
             is_restored: AtomicBool::new(record.is_restored),
             added: Instant::now(),
@@ -170,6 +172,7 @@ impl ChannelHandle {
         self.is_restored
             .store(pair.record().is_restored, Ordering::Relaxed);
         self.family.send_replace(Arc::new(Family::of(pair)));
+        self.resumed.remove_decided(pair);
     }
 }
 

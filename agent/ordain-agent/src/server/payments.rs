@@ -1,12 +1,13 @@
 //! Calls for invoices and sub-channels, and the API's form of payment channels.
 
-use services::member::AssetBalance;
+use services::member::{AssetBalance, PaymentChannelInfo};
 use tonic::Status;
 
 use super::channels::{Channel, Channels};
+use super::pending::PENDING_MAX;
 use super::service::id;
 use crate::api::v1::{
-    Done, OpenSubChannelRequest, OpenSubChannelResponse, PayInvoiceRequest, PayInvoiceResponse,
+    Done, OpenSubChannelRequest, OpenSubChannelResponse, PayInvoiceRequest, PayInvoiceResponse, Payment,
     PaymentChannel, PaymentChannelBalance, RequestPaymentRequest, RequestPaymentResponse, SubChannel,
     SubChannelRequest,
 };
@@ -67,6 +68,7 @@ pub(super) fn list(channel: &Channel) -> Vec<PaymentChannel> {
     let payments = channel.member.payments();
     let channels = payments.list().into_iter();
     let channels = channels.map(|info| {
+        let pending = pending(channel, &info);
         let sub_channels = info.subs.into_iter().map(|sub| SubChannel {
             id: hex::encode(&sub.id),
             balances: balances(sub.assets),
@@ -74,7 +76,7 @@ pub(super) fn list(channel: &Channel) -> Vec<PaymentChannel> {
         PaymentChannel {
             id: hex::encode(&info.id),
             waits_for: payments.waits_for(&info.id).unwrap_or_default(),
-            pending: channel.pending.of(&info.id),
+            pending,
             partner: info.partner.to_string(),
             partner_name: info.partner_name,
             balances: balances(info.assets),
@@ -84,6 +86,20 @@ pub(super) fn list(channel: &Channel) -> Vec<PaymentChannel> {
         }
     });
     channels.collect()
+}
+
+/// Payments that go on without a caller: first those from before the agent's start.
+fn pending(channel: &Channel, info: &PaymentChannelInfo) -> Vec<Payment> {
+    let resumed = channel.member.payments().resumed(&info.id);
+    let resumed = resumed.into_iter().take(PENDING_MAX).map(|pay| {
+        let asset = info.assets.get(pay.asset as usize);
+        Payment {
+            asset: asset.map(|balance| balance.asset.clone()).unwrap_or_default(),
+            amount: pay.amount,
+            reference: pay.reference,
+        }
+    });
+    resumed.chain(channel.pending.of(&info.id)).collect()
 }
 
 fn balances(assets: Vec<AssetBalance>) -> Vec<PaymentChannelBalance> {

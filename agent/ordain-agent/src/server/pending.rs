@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use crate::api::v1::Payment;
 
 /// Further ones may be paid too, but are not listed.
-const PENDING_MAX: usize = 1000;
+pub(super) const PENDING_MAX: usize = 1000;
 
 #[derive(Default)]
 pub(crate) struct PendingPayments(Mutex<Entries>);

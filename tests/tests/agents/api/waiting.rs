@@ -80,5 +80,18 @@ fn a_payment_to_a_partner_that_does_not_answer_ends_with_what_becomes_of_it() {
         status == Some(1) && says.contains("do not repeat it before"),
         "{says}"
     );
+
+    agents[1].launch();
+    agents[1].wait_until_ready();
+    let repeated = agents[1].fail(&send("2"));
+    assert!(
+        repeated.contains("nothing was paid: a payment of 2 eur to south is under way"),
+        "{repeated}"
+    );
     agents[2].resume();
+    runtime.block_on(until("it is paid after the restart", async || {
+        let listed = agents[1].run(&["payment", "list"]);
+        let is_listed = String::from_utf8_lossy(&listed.stdout).contains("under way");
+        received(&agents[2]).await >= 8 && listed.status.success() && !is_listed
+    }));
 }
