@@ -12,7 +12,7 @@ use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, AgentArgs, arguments, closed, contracts, orders, received, send, sub};
 use crate::api::v1::{
     ChannelRequest, OpenPaymentChannelRequest, Payment, PaymentChannel, PaymentChannelBalance,
-    PaymentChannelRequest, RequestPaymentRequest,
+    PaymentChannelRequest, RequestPaymentRequest, SubChannel,
 };
 
 /// Pay another member within a payment channel, in milliseconds and without a block.
@@ -87,7 +87,7 @@ enum Action {
         #[command(flatten)]
         limit: Limit,
     },
-    /// Show the payment channels, and how their money is divided.
+    /// Show the payment channels and their sub-channels, and how their money is divided.
     #[command(after_long_help = "Examples:
   ordain-agent payment list
   ordain-agent payment list --json | jq '.payment_channels[].balances'")]
@@ -210,6 +210,9 @@ async fn print_list(api: &mut Agent, channel: &str, json: bool) -> Result<(), Fa
     contracts::add_to_stages(api, channel, &mut found).await?;
     table(&found)?;
     for found in &found {
+        for sub in &found.sub_channels {
+            output::line(describe_sub(found, sub))?;
+        }
         for pending in &found.pending {
             output::line(format!("under way: {}", describe(found, pending)))?;
         }
@@ -267,6 +270,15 @@ pub(super) fn describe(channel: &PaymentChannel, payment: &Payment) -> String {
         "{text}, '{}'",
         String::from_utf8_lossy(&payment.reference).escape_debug()
     )
+}
+
+/// A sub-channel of `channel`, for people. The table leaves its money out.
+fn describe_sub(channel: &PaymentChannel, sub: &SubChannel) -> String {
+    let balances = sub.balances.iter();
+    let balances =
+        balances.map(|balance| format!("{} own {}, theirs {}", balance.asset, balance.own, balance.theirs));
+    let balances = balances.collect::<Vec<_>>().join("; ");
+    format!("sub-channel {} with {}: {balances}", sub.id, partner(channel))
 }
 
 /// The name from the settings, or else the account.
@@ -384,6 +396,28 @@ mod tests {
         for text in [account.to_string(), account.with_checksum()] {
             assert_eq!(choose(vec![unnamed.clone()], &text).unwrap().id, "cd01");
         }
+    }
+
+    #[test]
+    fn a_sub_channel_is_told_with_its_partner_and_its_money() {
+        let channel = PaymentChannel {
+            partner_name: "shop".to_owned(),
+            ..PaymentChannel::default()
+        };
+        let balance = |asset: &str, own, theirs| PaymentChannelBalance {
+            asset: asset.to_owned(),
+            own,
+            theirs,
+            locked: 0,
+        };
+        let sub = SubChannel {
+            id: "4f09".to_owned(),
+            balances: vec![balance("eur", 995, 5), balance("usd", 0, 7)],
+        };
+        assert_eq!(
+            describe_sub(&channel, &sub),
+            "sub-channel 4f09 with shop: eur own 995, theirs 5; usd own 0, theirs 7"
+        );
     }
 
     #[test]

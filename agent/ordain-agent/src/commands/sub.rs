@@ -6,7 +6,8 @@ use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, arguments, payment};
 use crate::api::v1::{OpenSubChannelRequest, PaymentChannel, SubChannelRequest};
 
-const BECOMES: &str = "it will still happen, as soon as that is possible; ordain-agent payment list --json shows the sub-channels";
+const BECOMES: &str =
+    "it will still happen, as soon as that is possible; ordain-agent payment list shows the sub-channels";
 
 /// Set money of a payment channel apart in a sub-channel, where payments hold up nothing else.
 #[derive(Debug, clap::Args)]
@@ -44,7 +45,7 @@ enum Action {
     Settle {
         /// The payment channel: partner, id, or the beginning of the id.
         with: String,
-        /// The sub-channel: its id, or the beginning of that. `payment list --json` shows it.
+        /// The sub-channel: its id, or the beginning of that. `payment list` shows it.
         sub: String,
         #[command(flatten)]
         limit: Limit,
@@ -100,7 +101,7 @@ pub(super) fn choose(channel: &PaymentChannel, name: &str) -> Result<String, Fai
     match (found.next(), found.next()) {
         (Some(only), None) => Ok(only.clone()),
         (None, _) => Err(Failure::new(format!("there is no sub-channel {name}"))
-            .hint("ordain-agent payment list --json shows the sub-channels")),
+            .hint("ordain-agent payment list shows the sub-channels")),
         _ => Err(Failure::new(format!(
             "{name} can be several sub-channels; give more of the id"
         ))),

@@ -130,7 +130,13 @@ fn members_go_on_with_the_folders_and_the_channel_of_the_first_release() {
         agent.wait_until_ready();
     }
     let sub = &expected["bank"]["payment channels"][0]["sub_channels"][0]["id"];
-    bank.succeed(&["payment", "sub", "settle", "shop", sub.as_str().expect("an id")]);
+    let sub = sub.as_str().expect("an id");
+    let listed = String::from_utf8(bank.run(&["payment", "list"]).stdout).expect("text");
+    assert!(
+        listed.contains(&format!("sub-channel {sub} with shop: eur own ")),
+        "{listed}"
+    );
+    bank.succeed(&["payment", "sub", "settle", "shop", sub]);
     bank.succeed(&["payment", "finish", "shop"]);
     for (agent, balance) in [(&*bank, 687_124), (&*shop, 306_876)] {
         let expected = serde_json::json!({ "eur": balance });
