@@ -104,7 +104,7 @@ pub enum PaymentError {
         asset: String,
     },
     /// The amount exceeds what this member forwards.
-    #[error("a member on the way passes on {most} {asset} at most; choose another route, or pay in parts")]
+    #[error("a member on the way passes on {}", forward_limit(asset, *most))]
     TooMuch {
         asset: String,
         /// The limit in its settings.
@@ -139,6 +139,16 @@ impl PaymentError {
     }
 }
 
+/// What a member passes on, and what the payer can do about it.
+fn forward_limit(asset: &str, most: u64) -> String {
+    if most == 0 {
+        return format!(
+            "no {asset}; choose another route, or have that member add {asset}=AMOUNT to its Channel.Forward"
+        );
+    }
+    format!("{most} {asset} at most; choose another route, or pay in parts")
+}
+
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -154,5 +164,22 @@ impl fmt::Display for Verdict {
             Self::Unknown => "it is settled already",
             Self::Unsafe => "a member could lose money by it",
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paying_in_parts_is_advised_only_where_a_member_passes_something_on() {
+        let told = |most| {
+            let asset = "eur".to_owned();
+            PaymentError::TooMuch { asset, most }.to_string()
+        };
+        assert!(told(500).ends_with("500 eur at most; choose another route, or pay in parts"));
+        let nothing = told(0);
+        assert!(nothing.contains("eur=AMOUNT to its Channel.Forward"), "{nothing}");
+        assert!(!nothing.contains("in parts"), "{nothing}");
     }
 }
