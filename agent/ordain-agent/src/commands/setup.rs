@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use cli::{Failure, output};
 use client::connection_file::{ConnectionFile, IdentityFiles};
+use configtx::Bundle;
 use prost::Message as _;
 use protos::SealedBlock;
 use protos::wire::common::SignatureHeader;
@@ -80,7 +81,8 @@ enum Action {
     },
     /// Add a signature to a setup file. The rest of the file stays as it is.
     ///
-    /// Signs with the MSP folder of the connection file, or another one. It should be an administrator's.
+    /// Signs with the MSP folder of the connection file, or another one. It should be an administrator's: a signature that does
+    /// not count by the genesis block is added with a warning.
     #[command(after_long_help = "Examples:
   ordain-agent setup sign setup.yaml -c connection.json
   ordain-agent setup sign setup.yaml -c connection.json --msp-id BankMSP --msp bank/users/Admin@bank.example.com/msp")]
@@ -189,7 +191,8 @@ fn make(found: GetSetupResponse, from_block: u64, rules: Option<RulesArg>) -> St
 }
 
 fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> Result<(), Failure> {
-    let channel = tag(connection)?;
+    let genesis = genesis(connection)?;
+    let channel = ChannelTag(*genesis.hash());
     let text = fs::read_to_string(file).map_err(|error| Failure::file(file, &error))?;
     let setup = setup_file::parse(file, &text)?;
     let identity = identity.load()?;
@@ -205,8 +208,36 @@ fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> R
     let signature = setup::sign(&identity, &channel, &setup.body);
     let signed = setup_file::sign(file, &text, &signature)?;
     fs::write(file, signed).map_err(|error| Failure::file(file, &error))?;
+    warn_of_signer(&genesis, identity.serialized());
     let count = setup.signatures.len() + 1;
     output::line(format_args!("{}: signatures: {count}", file.display()))
+}
+
+/// Only a warning, since signing asks no agent or node, and the config may have changed since the genesis block.
+fn warn_of_signer(genesis: &SealedBlock, creator: &[u8]) {
+    let config = genesis
+        .decode()
+        .ok()
+        .and_then(|block| Bundle::from_block(&block).ok());
+    if let Some(reason) = config.and_then(|config| why_uncounted(&config, creator)) {
+        output::warn(&[format!(
+            "this signature does not count, unless the channel's config has changed since its genesis block: {reason}; next: sign \
+             as an administrator of a member, with --msp-id and --msp"
+        )]);
+    }
+}
+
+/// Why the signature of the identity `creator` does nothing for the policy of setups.
+fn why_uncounted(config: &Bundle, creator: &[u8]) -> Option<String> {
+    let policy = config.policy(setup::POLICY)?;
+    let identity = match config.identify(creator) {
+        Ok(identity) => identity,
+        Err(error) => return Some(error.to_string()),
+    };
+    let name = identity.name();
+    let counts = policy.state(&[identity]).signed().contains(&name);
+    let asked = policy.state(&[]).could_sign().join(", ");
+    (!counts).then(|| format!("{} asks for {asked}, and {name} is none of them", setup::POLICY))
 }
 
 /// The connection file decides which channel a signature is for.
@@ -221,7 +252,7 @@ fn check_channel(asked: &str, found: &str) -> Result<(), Failure> {
 }
 
 /// A signature is valid for one channel, which its genesis block identifies.
-fn tag(connection: &ConnectionFile) -> Result<ChannelTag, Failure> {
+fn genesis(connection: &ConnectionFile) -> Result<SealedBlock, Failure> {
     let genesis = connection.genesis.as_ref().ok_or_else(|| {
         Failure::new(
             "the connection file names no genesis block, which says what channel the signature is for",
@@ -230,8 +261,7 @@ fn tag(connection: &ConnectionFile) -> Result<ChannelTag, Failure> {
     })?;
     let bytes = fs::read(genesis).map_err(|error| Failure::file(genesis, &error))?;
     let block = SealedBlock::from_bytes(bytes.into());
-    let block = block.map_err(|error| Failure::new(format!("{}: {error}", genesis.display())))?;
-    Ok(ChannelTag(*block.hash()))
+    block.map_err(|error| Failure::new(format!("{}: {error}", genesis.display())))
 }
 
 async fn submit(agent: &AgentArgs, file: &Path) -> Result<(), Failure> {

@@ -1,4 +1,5 @@
 //! A setup that would put money out of reach, or stop all agents: whoever sends it is told so, and the channel does not get it.
+//! Whoever signs one in vain is told so too.
 
 use prost::Message as _;
 use services::modules::relay;
@@ -33,6 +34,41 @@ fn a_setup_that_leaves_a_stake_behind_or_stops_all_agents_is_refused() {
     let refused = submit(&runtime, &members, &bank, |next| next.modules[0].version = 99);
     for part in ["version 99 of `all modules`", "next: "] {
         assert!(refused.message().contains(part), "{refused}");
+    }
+}
+
+#[test]
+fn a_signature_that_does_not_count_is_added_with_a_warning() {
+    let runtime = Runtime::new().expect("a runtime");
+    let mut members = Members::new();
+    runtime.block_on(members.start());
+    let mut bank = members.agent("bank");
+    bank.launch();
+    bank.wait_until_ready();
+    let settings = members.settings("bank");
+    let file = settings.folder.join("setup.yaml");
+    std::fs::write(&file, bank.run(&["setup", "make"]).stdout).expect("a file");
+    let users = settings
+        .folder
+        .with_file_name("crypto/peerOrganizations/bank.example/users");
+    for (user, msp_id, counts) in [
+        ("Admin", "bank", true),
+        ("User1", "bank", false),
+        ("Admin", "bnak", false),
+    ] {
+        let msp = users.join(format!("{user}@bank.example/msp"));
+        let [file, connection, msp] =
+            [&file, &settings.connection, &msp].map(|path| path.to_str().expect("text"));
+        let output = bank.run(&[
+            "setup", "sign", file, "-c", connection, "--msp-id", msp_id, "--msp", msp,
+        ]);
+        let told = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{told}");
+        assert_eq!(
+            told.contains("does not count"),
+            !counts,
+            "{user} of {msp_id}: {told}"
+        );
     }
 }
 
