@@ -60,6 +60,8 @@ pub(crate) struct Channel {
     /// Payments made through the API.
     pub(crate) sent: Counter,
     pub(crate) pending: Arc<PendingPayments>,
+    /// MSP ids of the organisations that it guards for.
+    pub(crate) guard_for: Vec<String>,
     orderers: Arc<Mutex<OrdererHeight>>,
 }
 
@@ -184,6 +186,7 @@ impl Channel {
         key_file::create_folder(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         let relay = &settings.relay;
         let listeners = &settings.listeners;
+        let guard_for = settings.guard_for.clone();
         let options = MemberOptions::default()
             .with_unknown_channels(settings.unknown_channels)
             .with_arbitrator(program.arbitrator.clone());
@@ -208,6 +211,7 @@ impl Channel {
             relay,
             sent: metrics.sent.with(&[name]),
             pending: Arc::default(),
+            guard_for,
             orderers,
         })
     }

@@ -51,6 +51,8 @@ pub(crate) struct Snapshot {
     pub(crate) unknown_name: Option<String>,
     /// This organisation's name in the setup, if that has a role which the agent's identity lacks.
     pub(crate) missing_role: Option<String>,
+    /// Names in `Channel.GuardFor` that no organisation of the channel has.
+    pub(crate) unknown_guarded: Vec<String>,
     /// Version of the rules in force.
     pub(crate) rules: RulesVersion,
     /// Interval between beats.
@@ -84,6 +86,8 @@ impl Snapshot {
         let creator = member.submitter().client().signer().creator();
         let payment_channels = member.payments().list().into_iter();
         let restored = payment_channels.filter(|channel| channel.stage == "restored");
+        let is_unknown = |name: &&String| position.config.msps().msp(name).is_none();
+        let unknown_guarded = channel.guard_for.iter().filter(is_unknown).cloned().collect();
         let OrdererHeight {
             height: orderer_height,
             trouble: no_orderer,
@@ -102,6 +106,7 @@ impl Snapshot {
             unknown_name: setup::unknown_name(&setup, &Setup::default(), &position.config).map(str::to_owned),
             missing_role: setup::missing_role(&setup, member.organisation(), creator, &position.config)
                 .map(str::to_owned),
+            unknown_guarded,
             rules: position.rules,
             interval: Duration::from_millis(setup.interval_ms),
             distrust: member.payments().distrust(),
@@ -156,6 +161,11 @@ impl Snapshot {
             Finding::warning(&place, what, next)
         }));
         findings.extend(self.missing_role.as_ref().map(|name| missing_role(&place, name)));
+        findings.extend(
+            self.unknown_guarded
+                .iter()
+                .map(|name| unknown_guarded(&place, name)),
+        );
         findings.extend(self.rules(&place));
         findings.extend(self.clock(&place));
         findings.extend(
@@ -268,6 +278,15 @@ fn missing_role(place: &str, name: &str) -> Finding {
     );
     let next = "give the connection file an identity with that role, or have the administrators sign a setup without it. Nothing is \
                 needed if another agent of the organisation has the role";
+    Finding::warning(place, what, next)
+}
+
+fn unknown_guarded(place: &str, name: &str) -> Finding {
+    let what = format!(
+        "Channel.GuardFor names {name}, and no organisation of the channel has this MSP id: nobody is guarded by that name"
+    );
+    let next =
+        "if it is mistyped, correct it and restart the agent; if that organisation has left, remove it";
     Finding::warning(place, what, next)
 }
 

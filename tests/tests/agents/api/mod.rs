@@ -12,9 +12,11 @@
 //! | `setup` | a new setup would put some of it out of reach |
 //! | `watcher` | a partner of another protocol cheats; payment channels are closed |
 //! | `modules` | applications send messages of their own |
+//! | `doctor` | nothing: an agent's settings have a mistake |
 
 mod backup;
 mod copies;
+mod doctor;
 mod killed;
 mod modules;
 mod orderers;
