@@ -11,6 +11,7 @@ use client::config_edit::batch::{BatchChange, set_batch};
 use client::config_edit::options::set_options;
 use client::config_edit::policy;
 use client::config_edit::settings::{CapabilityGroup, set_capabilities, set_maintenance};
+use configtx::duration::GoDuration;
 use configtx::policy_rule;
 use protos::wire::common::{Config, Policy};
 
@@ -22,6 +23,9 @@ pub(super) use consenters::{
     AddConsenter, CertificateArgs, RemoveConsenter, ReplaceConsenter, RotateConsenterCert, check_names,
 };
 pub(super) use organisations::{AddOrg, RemoveOrg, Revoke, SetAnchorPeers, SetEndpoints, SetOrgMsp};
+
+/// A batch timeout above this is more likely a slip of the unit than meant: clients give up on an envelope sooner.
+const USUAL_BATCH_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// One change to a config.
 pub(super) trait Edit: Args {
@@ -61,6 +65,19 @@ impl Edit for SetBatch {
         };
         Ok(set_batch(config, &change)?)
     }
+
+    fn warnings(&self, _session: &Session) -> impl Future<Output = Vec<String>> {
+        std::future::ready(self.timeout.and_then(long_timeout).into_iter().collect())
+    }
+}
+
+fn long_timeout(timeout: Duration) -> Option<String> {
+    (timeout > USUAL_BATCH_TIMEOUT_MAX).then(|| {
+        format!(
+            "with this batch timeout an envelope waits up to {} for its block, unless others fill it; usual is 2s or less",
+            GoDuration::from_std(timeout)
+        )
+    })
 }
 
 #[derive(Debug, Args)]
@@ -178,5 +195,18 @@ pub(super) struct Maintenance {
 impl Edit for Maintenance {
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         Ok(set_maintenance(config, self.state == Switch::On)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_timeout_above_half_a_minute_is_warned_of() {
+        assert_eq!(long_timeout(Duration::from_secs(30)), None);
+        assert!(long_timeout(Duration::from_mins(1)).is_some());
+        let warning = long_timeout(Duration::from_hours(2)).unwrap();
+        assert!(warning.contains("waits up to 2h"), "{warning}");
     }
 }
