@@ -1,7 +1,9 @@
 //! Checks whether folders can be created, and addresses be listened on.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{TcpListener, ToSocketAddrs as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use rustix::fs::{Access, access};
@@ -39,8 +41,21 @@ pub(super) fn folder(key: &str, folder: &Path) -> Finding {
     }
 }
 
-/// A warning if there is too little free space for intake.
-pub(super) fn room(key: &str, folder: &Path, guard: &DiskGuard) -> Option<Finding> {
+/// A warning for each file system with too little free space for intake, by the key of its first folder.
+pub(super) fn low_disks(folders: &[(&str, &Path)], guard: &DiskGuard) -> Vec<Finding> {
+    let mut seen = BTreeSet::new();
+    folders
+        .iter()
+        .filter(|(_, folder)| device(folder).is_none_or(|device| seen.insert(device)))
+        .filter_map(|(key, folder)| room(key, folder, guard))
+        .collect()
+}
+
+fn device(folder: &Path) -> Option<u64> {
+    Some(existing(folder)?.metadata().ok()?.dev())
+}
+
+fn room(key: &str, folder: &Path, guard: &DiskGuard) -> Option<Finding> {
     let free = free_bytes(existing(folder)?).ok()?;
     (free < guard.resume_free_bytes).then(|| {
         Finding::warning(format!(

@@ -358,3 +358,25 @@ fn a_certificate_that_listeners_share_is_warned_of_once() {
     let shared = warnings.filter(|text| text.contains("tls/server.crt"));
     assert_eq!(shared.count(), 1, "{}", report.text());
 }
+
+#[test]
+fn a_file_system_with_little_room_is_warned_of_once() {
+    let guard = crate::config::DiskGuard {
+        min_free_bytes: u64::MAX,
+        resume_free_bytes: u64::MAX,
+        interval: std::time::Duration::from_secs(1),
+    };
+    let folder = tempfile::tempdir().expect("a folder");
+    let not_made = folder.path().join("wal");
+    let folders = [
+        ("ledger", folder.path()),
+        ("log", &not_made),
+        ("other", Path::new("/dev")),
+    ];
+    let found = places::low_disks(&folders, &guard);
+    let keys: Vec<_> = found
+        .iter()
+        .filter_map(|one| one.text.split(':').next())
+        .collect();
+    assert_eq!(keys, ["ledger", "other"]);
+}

@@ -210,10 +210,7 @@ fn folders(config: &Config) -> Vec<Finding> {
         findings.push(Finding::problem(error.to_string()));
     }
     if let Some(guard) = &config.general.disk_guard {
-        findings.extend(
-            all.iter()
-                .filter_map(|(key, folder)| places::room(key, folder, guard)),
-        );
+        findings.extend(places::low_disks(&all, guard));
     }
     findings
 }
