@@ -1,7 +1,7 @@
 //! Advice for refused envelopes, and for requests that an admin listener refuses.
 
 use cli::Failure;
-use client::broadcast::BroadcastError;
+use client::broadcast::{BroadcastError, status_name};
 use client::participation::AdminError;
 
 use super::unless_certificate_required;
@@ -74,8 +74,12 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
              peers may not, and the role is an OU of the certificate in lower case: check --msp, --msp-id and the \
              channel",
         ),
-        BroadcastError::Refused { .. } if error.is_outcome_unknown() => {
-            failure.hint("it may still be ordered: look for it with ordain find before you send it again")
+        // Whoever reads "refused" sends it again.
+        BroadcastError::Refused { index, status, info } if error.is_outcome_unknown() => {
+            let status = status_name(*status);
+            failure
+                .with_message(format!("envelope {index} is not confirmed: {status} {info}"))
+                .hint("it may still be ordered: look for it with ordain find before you send it again")
         }
         BroadcastError::Refused { status: 503, .. } => {
             failure.hint("this node cannot order the channel at the moment: try another one, or this one again shortly")
@@ -117,6 +121,23 @@ mod tests {
             info: info.to_owned(),
         };
         assert_eq!(advice(envelope), ABOVE_ABSOLUTE_MAX);
+    }
+
+    #[test]
+    fn an_envelope_that_may_still_be_ordered_is_not_called_refused() {
+        let message = |info: &str| {
+            let error = BroadcastError::Refused {
+                index: 3,
+                status: 503,
+                info: info.to_owned(),
+            };
+            explain(&error).unwrap().to_string()
+        };
+        assert_eq!(
+            message("outcome unknown: the node stops"),
+            "envelope 3 is not confirmed: SERVICE_UNAVAILABLE outcome unknown: the node stops"
+        );
+        assert!(message("no Raft leader").starts_with("envelope 3 was refused: "));
     }
 
     #[test]
