@@ -7,6 +7,7 @@
 //!
 //! Each step follows from what the nodes say at that moment, so the command keeps no state and can be repeated.
 
+mod lag;
 mod node;
 mod update;
 
@@ -152,7 +153,29 @@ impl Rotation {
         Ok(is_signed)
     }
 
+    /// If a node may have stopped just now, waits until the channels to be updated no longer count it as active.
+    async fn wait_out_lag(&self, nodes: &[Node]) -> Result<(), Failure> {
+        let Some(silent) = lag::silent_node(&self.file).await? else {
+            return Ok(());
+        };
+        let mut longest = None;
+        for node in nodes {
+            for channel in node.outdated() {
+                let update = Update::prepare(self, node, channel).await?;
+                longest = longest.max(update.and_then(|update| update.lag));
+            }
+        }
+        if let Some(lag) = longest {
+            eprintln!(
+                "the admin listener of {silent} does not answer: waiting {lag:?}, until the channels know who is active"
+            );
+            tokio::time::sleep(lag).await;
+        }
+        Ok(())
+    }
+
     async fn rotate_all(&self, nodes: &[Node]) -> Result<(), Failure> {
+        self.wait_out_lag(nodes).await?;
         for node in nodes {
             self.rotate(node).await.map_err(|failure| {
                 let again = "run this command again: it goes on where it stopped";

@@ -15,7 +15,7 @@ use crate::{Failure, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a node may take to say which keys it has.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
+pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
 
 pub(super) struct Node {
     /// Its address in the connection file.

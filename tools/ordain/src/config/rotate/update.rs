@@ -20,8 +20,8 @@ use super::super::report::Report;
 use super::super::send::SendArgs;
 use super::super::session::Session;
 use super::super::{signers, task};
-use super::Rotation;
 use super::node::{Channel, Node, wait_for};
+use super::{Rotation, lag};
 use crate::Failure;
 
 pub(super) struct Update {
@@ -29,6 +29,8 @@ pub(super) struct Update {
     pub(super) envelope: UpdateEnvelope,
     /// Whose signatures could complete it; none if it has enough.
     pub(super) missing_signers: Option<String>,
+    /// How long the channel may list a stopped member as active.
+    pub(super) lag: Option<Duration>,
     /// Of the config that it changes.
     sequence: ConfigSeq,
 }
@@ -64,6 +66,7 @@ impl Update {
         )?;
         Ok(Some(Self {
             missing_signers: Report::new(&current, &envelope)?.missing_signers(),
+            lag: lag::of(current.orderer()),
             sequence: current.sequence(),
             session,
             envelope,

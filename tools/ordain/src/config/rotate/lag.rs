@@ -1,0 +1,96 @@
+//! A node that has stopped stays in the lists of active members for a while.
+//!
+//! An admin listener that does not answer may be that of such a node, or just be out of reach. Once the lists have caught up,
+//! they tell which.
+
+use std::time::Duration;
+
+use client::connection_file::ConnectionFile;
+use client::participation::AdminError;
+use configtx::consensus_metadata::RaftMetadata;
+use configtx::duration::GoDuration;
+use configtx::{OrdererConfig, Severity, bft};
+use tokio::time::timeout;
+
+use super::node::{self, ANSWER_TIME_MAX};
+use crate::Failure;
+
+/// A raft leader sends a list that was stable for four ticks, with its next message.
+const SEND_TICKS: u32 = 5;
+/// For ticks that come late.
+const MARGIN: Duration = Duration::from_secs(1);
+
+/// The first node of the connection file whose admin listener does not answer.
+pub(super) async fn silent_node(file: &ConnectionFile) -> Result<Option<String>, Failure> {
+    for (address, admin) in node::admins(file, &[])? {
+        let answer = timeout(ANSWER_TIME_MAX, admin.list()).await;
+        if matches!(answer, Err(_) | Ok(Err(AdminError::Transport { .. }))) {
+            return Ok(Some(address));
+        }
+    }
+    Ok(None)
+}
+
+/// How long a member that has stopped may still be listed as active.
+pub(super) fn of(orderer: &OrdererConfig) -> Option<Duration> {
+    let metadata = &orderer.consensus_type.metadata;
+    let lag = if orderer.is_bft() {
+        let options = bft::options_in_force(metadata, &orderer.batch_size).ok()?;
+        options
+            .leader_heartbeat_timeout
+            .parse::<GoDuration>()
+            .ok()?
+            .to_std()?
+    } else {
+        let options = RaftMetadata::read(metadata, Severity::Commit).ok()?.options;
+        // Followers take up to two election timeouts to give up a leader, and its list.
+        let ticks = options
+            .election_ticks
+            .saturating_mul(2)
+            .saturating_add(SEND_TICKS);
+        options.tick_interval.saturating_mul(ticks)
+    };
+    Some(lag.saturating_add(MARGIN))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use configtx::Bundle;
+    use prost::Message as _;
+    use protos::wire::common::Block;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_node_whose_admin_listener_hangs_up_is_silent() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let file = serde_json::json!({
+            "channel": "ch",
+            "identity": {"msp_id": "Org", "msp": "msp"},
+            "orderers": [{"address": "node:7050", "admin": listener.local_addr().unwrap().to_string()}],
+        });
+        tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+        let silent = silent_node(&serde_json::from_value(file).unwrap()).await;
+        assert_eq!(silent.unwrap().as_deref(), Some("node:7050"));
+    }
+
+    #[test]
+    fn the_lag_follows_from_the_timeouts_of_the_channel() {
+        let path =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/blocks/raft-three.block");
+        let block = Block::decode(&*std::fs::read(path).unwrap()).unwrap();
+        let mut orderer = OrdererConfig::clone(Bundle::from_block(&block).unwrap().orderer());
+        let raft = RaftMetadata::read(&orderer.consensus_type.metadata, Severity::Commit)
+            .unwrap()
+            .options;
+        assert!(of(&orderer).unwrap() > raft.tick_interval * raft.election_ticks * 2 + MARGIN);
+
+        let mut options = configtx::genesis::bft_options();
+        options.leader_heartbeat_timeout = "90s".to_owned();
+        orderer.consensus_type.kind = "BFT".to_owned();
+        orderer.consensus_type.metadata = options.encode_to_vec().into();
+        assert_eq!(of(&orderer), Some(Duration::from_secs(91)));
+    }
+}
