@@ -51,22 +51,20 @@ serve() {
     said 'Beginning to serve requests'
 }
 
-# health WHO SCHEME PORT CURL_ARGUMENTS... : gRPC by hand is answered; plain HTTP/2 needs curl to be told.
-health() {
+# grpc WHO SCHEME PORT CURL_ARGUMENTS... : gRPC by hand is answered; plain HTTP/2 needs curl to be told.
+grpc() {
     local who=$1 scheme=$2 at=$3
     shift 3
     local http2=--http2
     [[ $scheme == http ]] && http2=--http2-prior-knowledge
-    local try
-    for try in 1 2 3; do
-        said=$(curl --silent --show-error --fail --max-time 20 "$http2" --request POST \
-            --header 'Content-Type: application/grpc' --header 'TE: trailers' --output /dev/null \
-            --data-binary "@$INTEROP_FOLDER/listeners.message" "$@" \
-            "$scheme://127.0.0.1:$at/grpc.health.v1.Health/Check" 2>&1) && break
-        # curl of this age takes it for an error (92) when the answer comes before it has ended its request.
-        [[ $said == *'(92)'* && $try -lt 3 ]] || failed "gRPC as $who ($combination): $said"
-    done
-    checks=$((checks + 1))
+    works "gRPC as $who ($combination)" curl --silent --show-error --fail --max-time 20 "$http2" --request POST \
+        --header 'Content-Type: application/grpc' --header 'TE: trailers' --output /dev/null "$@" \
+        "$scheme://127.0.0.1:$at/grpc.health.v1.Health/Check"
+}
+
+# health WHO SCHEME PORT CURL_ARGUMENTS... : the same with a message.
+health() {
+    grpc "$@" --data-binary "@$INTEROP_FOLDER/listeners.message"
 }
 
 # gets WHAT STATUS URL CURL_ARGUMENTS... ; status 000: the handshake fails, no HTTP answer comes.
@@ -119,7 +117,8 @@ operations_without_tls() {
 
 # Its own listener for the cluster, with certificates both ways.
 cluster_with_tls() {
-    health operator https "${port[4]}" "${as_operator[@]}"
+    # It has no health service and says so at once; curl of this age fails if it still had a message to send.
+    grpc operator https "${port[4]}" "${as_operator[@]}"
     gets "the cluster's listener as nobody" 000 "https://127.0.0.1:${port[4]}/" "${as_nobody[@]}"
     gets "the cluster's listener as stranger" 000 "https://127.0.0.1:${port[4]}/" "${as_stranger[@]}"
 }
