@@ -174,7 +174,11 @@ pub(crate) async fn a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped()
     assert_says(
         signed(&cluster, &hasty),
         1,
-        &["would lose its quorum", "run this command again"],
+        &[
+            "until the channels know who is active",
+            "would lose its quorum",
+            "run this command again",
+        ],
     );
     cluster.orders(&[0, 1], &oracle).await;
     cluster.members[2].node.start();

@@ -164,9 +164,14 @@ async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
     };
     let is_temporary = (error.is_passing() && !error.is_outcome_unknown()) || nobody_is_known_alive(info);
     let name = broadcast::status_name(*status);
-    let failure = Failure::new(format!("the node refused the update: {name} {info}"));
+    let failure = if error.is_outcome_unknown() {
+        Failure::new(format!("the update is not confirmed: {name} {info}"))
+            .hint("it may still be ordered: ordain config fetch shows whether it is in force. It cannot be applied twice")
+    } else {
+        Failure::new(format!("the node refused the update: {name} {info}")).hint(advice(*status, info))
+    };
     Err(Refusal {
-        failure: failure.hint(advice(*status, info)),
+        failure,
         temporary: is_temporary.then(|| info.clone()),
     })
 }
