@@ -35,7 +35,8 @@
 //! | `failover` | `ordain` with a connection file whose first node is down, or dies |
 //! | `sdk` | an application written with the crate `sdk`, on nodes that are killed |
 //!
-//! Three long cases run only where a word chooses them, such as `10_000` or `500`. Links that are cut or slow are cases of the suite `root`.
+//! Four long cases run only where a word chooses them: `10_000`, `500`, `any_damaged`. Links that are cut or slow are cases of the suite
+//! `root`.
 
 mod behind;
 mod bft;
@@ -96,6 +97,7 @@ fn main() -> ExitCode {
     let long = cases![
         behind::a_late_joiner_10_000_blocks_behind_catches_up,
         bft::a_bft_member_10_000_blocks_behind_catches_up,
+        random_damage::any_damaged_file_of_a_bft_member_is_mended_or_named_with_a_step_that_works,
         many::three_nodes_order_500_channels_with_bounded_threads_sockets_and_memory,
     ];
     let long = long.map(|case| case.only_if(Arguments::from_args().filter.is_some()));

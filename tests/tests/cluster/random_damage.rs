@@ -53,38 +53,52 @@ const ALL: [Damage; 6] = [
 ];
 
 pub(crate) async fn damaged_blocks_are_mended_or_named_with_a_step_that_works() {
-    damage_files(1, |path| path.starts_with("data/chains")).await;
+    damage_files(&raft(), 1, |path| path.starts_with("data/chains")).await;
 }
 
 pub(crate) async fn a_damaged_raft_log_is_mended_or_named_with_a_step_that_works() {
-    damage_files(2, |path| !path.starts_with("data")).await;
+    damage_files(&raft(), 2, |path| !path.starts_with("data")).await;
 }
 
 pub(crate) async fn other_damaged_files_are_mended_or_named_with_a_step_that_works() {
-    damage_files(3, |path| {
+    damage_files(&raft(), 3, |path| {
         path.starts_with("data") && !path.starts_with("data/chains")
     })
     .await;
 }
 
-async fn damage_files(seed: u64, chosen: fn(&Path) -> bool) {
+pub(crate) async fn any_damaged_file_of_a_bft_member_is_mended_or_named_with_a_step_that_works() {
+    damage_files(&ClusterSpec::bft(4), 4, |_| true).await;
+}
+
+fn raft() -> ClusterSpec {
+    let mut spec = ClusterSpec::of(3);
+    spec.options.snapshot_interval_size = 64 << 10;
+    spec
+}
+
+async fn damage_files(spec: &ClusterSpec, seed: u64, chosen: fn(&Path) -> bool) {
     let mut random = StdRng::seed_from_u64(number("ORDAIN_SEED", 0) << 8 | seed);
     let damages = number("ORDAIN_DAMAGES", DAMAGES);
     for first in (0..damages).step_by(DAMAGES_OF_A_CLUSTER_MAX) {
         let rounds = first..damages.min(first + DAMAGES_OF_A_CLUSTER_MAX);
-        damage_cluster(&mut random, rounds, chosen).await;
+        damage_cluster(spec, &mut random, rounds, chosen).await;
     }
 }
 
-async fn damage_cluster(random: &mut StdRng, rounds: Range<usize>, chosen: fn(&Path) -> bool) {
+async fn damage_cluster(
+    spec: &ClusterSpec,
+    random: &mut StdRng,
+    rounds: Range<usize>,
+    chosen: fn(&Path) -> bool,
+) {
     let oracle = oracle();
-    let mut spec = ClusterSpec::of(3);
-    spec.options.snapshot_interval_size = 64 << 10;
-    let mut cluster = Cluster::start(&spec).await;
+    let mut cluster = Cluster::start(spec).await;
+    let count = cluster.all().len();
     let old = cluster.folder().join("old");
     for round in rounds {
-        let member = random.random_range(0..3);
-        let others: Vec<usize> = (0..3).filter(|other| *other != member).collect();
+        let member = random.random_range(0..count);
+        let others: Vec<usize> = (0..count).filter(|other| *other != member).collect();
         let load = Load::start(&cluster, &others, &oracle, LoadSpec::default());
         load.goes_on(50).await;
         cluster.members[member].node.kill();
@@ -268,7 +282,7 @@ impl Repair<'_> {
 
     async fn follow_advice(&self) {
         let told = self.told();
-        let through = (self.member + 1) % 3;
+        let through = (self.member + 1) % self.cluster.all().len();
         if told.contains("ordain channel remove") {
             let admin = self.cluster.members[self.member].addresses().admin.to_string();
             let connection = self.cluster.connection_file(self.member).display().to_string();
