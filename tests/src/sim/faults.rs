@@ -205,14 +205,17 @@ impl World {
     }
 
     /// A node's disk is copied while it runs, or the copy made last takes the place of the disk. It must be one on which the
-    /// node took part as whom it does now: any other is no better than a lost disk.
+    /// node took part as whom it does now: any other is no better than a lost disk. And it must have a marker: a log without one
+    /// is adopted, as at an upgrade (ADR 017).
     fn old_copy(&mut self, run: Run) -> Holds {
         let node = run.node;
         let backup = self.nodes[node].backup.take();
         let id = self.may_lose(run);
         let is_own = |disk: &SimDisk| {
             let log = SimLog::open(&disk.copy().root(), None);
-            log.is_ok_and(|(_, state)| state.identity.is_some_and(|own| Some(own.id) == id))
+            log.is_ok_and(|(log, state)| {
+                log.has_marker() && state.identity.is_some_and(|own| Some(own.id) == id)
+            })
         };
         let Some(backup) = backup.filter(|disk| id.is_some() && is_own(disk)) else {
             self.nodes[node].backup = Some(self.nodes[node].disk.copy());

@@ -73,6 +73,11 @@ impl SimLog {
         Ok((log, state))
     }
 
+    /// Whether the log names a copy of the disk: not if only the program before this one has used it.
+    pub fn has_marker(&self) -> bool {
+        replay(&*self.file, |_, _| ()).is_ok_and(|(_, named, _)| named.is_some())
+    }
+
     /// Writes behind the last record. Durable once [`sync`](Self::sync) has returned.
     pub fn append(&mut self, write: &LogWrite) -> io::Result<()> {
         self.append_frame(&Frame::of(write))

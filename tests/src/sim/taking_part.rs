@@ -145,8 +145,12 @@ impl World {
     /// The raft log on a node's disk.
     pub(super) fn open_log(&self, node: usize) -> io::Result<(SimLog, LogState)> {
         let node = &self.nodes[node];
-        let looks = !node.is_older && self.plant != Plant::CopiesVote;
-        SimLog::open(&node.disk.root(), looks.then_some(node.copy))
+        let copy = if self.plant == Plant::CopiesVote {
+            0
+        } else {
+            node.copy
+        };
+        SimLog::open(&node.disk.root(), (!node.is_older).then_some(copy))
     }
 
     /// Whoever follows brings the ledger ahead of the log, and puts that on record.
