@@ -2,7 +2,7 @@ apiVersion: v2
 name: ordain
 description: Nodes that order channels together with Raft, and speak Hyperledger Fabric's protocol
 type: application
-version: 0.1.0
+version: 0.2.0
 # The image's tag, unless values name another one.
-appVersion: 0.1.0
+appVersion: 0.2.0
 kubeVersion: ">=1.27.0-0"
