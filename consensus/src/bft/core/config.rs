@@ -7,9 +7,6 @@ use crate::bft::options::BftConfig;
 use crate::chain::Ended;
 use crate::member::Member;
 
-/// Former configs that are kept. Members that are behind have signed their last decisions under these.
-const FORMER_MAX: usize = 4;
-
 impl BftCore {
     /// A config block of this member is durable, and in force.
     pub(super) fn config_applied(
@@ -29,15 +26,13 @@ impl BftCore {
         let is_member = config.own_id == Some(self.own);
         let restarts = restarts_view(&self.config, &config);
         let peers = self.peers();
-        let old = std::mem::replace(&mut self.config, config);
+        self.config = config;
         if !is_member {
             let number = self.tip.number;
             ctx.notice(Notice::Evicted { number });
             self.end(Ended::NotMember, ctx);
             return;
         }
-        self.former.insert(0, old);
-        self.former.truncate(FORMER_MAX);
         if self.peers() != peers {
             ctx.push(Action::SetPeers(self.peers()));
             self.forget_removed_members();

@@ -1,10 +1,11 @@
 //! The evidence for a new view: what its leader does with the view data of a member, and a member with the leader's
 //! `NewView` (`docs/spec/bft.md` §3.8).
 //!
-//! Every entry is verified, and the in-flight rule runs over exactly the valid ones, one a signer.
+//! An entry counts only if a current member signed it with its current key, and if its last decision is a block of this chain.
+//! Nothing else in view data names the channel, and a node has the same key in all channels. The in-flight rule runs over exactly
+//! the entries that count, one per signer.
 
 use std::collections::BTreeSet;
-use std::iter;
 
 use protos::wire::smartbftprotos::{NewView, Proposal, SignedViewData, ViewData};
 use protos::{BlockNumber, ConsenterId, block};
@@ -56,14 +57,12 @@ pub fn judge_view_data(
     judged.unwrap_or_else(ViewDataVerdict::Refused)
 }
 
-/// The message must be from the leader of `next_view`. `own` is the last decision of this node, `former` are the configs
-/// before the one in force whose members may have signed older decisions.
+/// The message must be from the leader of `next_view`. `own` is the last decision of this node.
 pub fn judge_new_view(
     message: &NewView,
     next_view: u64,
     own: &Decision,
     config: &BftConfig,
-    former: &[BftConfig],
     keys: &dyn Keys,
 ) -> NewViewVerdict {
     let mut signers = BTreeSet::new();
@@ -74,7 +73,7 @@ pub fn judge_new_view(
             continue;
         }
         let entry = Entry::read(signed, next_view, own);
-        match entry.and_then(|entry| entry.judge_for_member(own, config, former, keys)) {
+        match entry.and_then(|entry| entry.judge_for_member(own, config, keys)) {
             Ok(EntryVerdict::Counts(data)) => valid.push(data),
             Ok(EntryVerdict::Decides(verdict)) => return verdict,
             Err(reason) => refusal = reason,
@@ -187,7 +186,6 @@ impl<'a> Entry<'a> {
         self,
         own: &Decision,
         config: &BftConfig,
-        former: &[BftConfig],
         keys: &dyn Keys,
     ) -> Result<EntryVerdict, String> {
         Ok(match self.place {
@@ -197,17 +195,7 @@ impl<'a> Entry<'a> {
                 EntryVerdict::Decides(NewViewVerdict::BringsDecision(decision))
             }
             RelativePosition::Same => EntryVerdict::Counts(self.same_decision(own, config, keys)?),
-            RelativePosition::Behind => {
-                let configs = iter::once(config).chain(former);
-                let mut checks = configs.map(|config| check_view_data(self.signed, config, keys));
-                if !checks.any(|check| check.is_ok()) {
-                    return Err(format!(
-                        "view data of consenter {} is not signed by a member",
-                        self.signed.signer
-                    ));
-                }
-                EntryVerdict::Counts(self.data)
-            }
+            RelativePosition::Behind => EntryVerdict::Counts(self.previous_decision(own, config, keys)?),
         })
     }
 
@@ -225,12 +213,33 @@ impl<'a> Entry<'a> {
 
     fn same_decision(self, own: &Decision, config: &BftConfig, keys: &dyn Keys) -> Result<ViewData, String> {
         check_view_data(self.signed, config, keys)?;
-        // Every chain has the same genesis block; it has no view metadata.
-        if self.last == own.proposal || self.last.metadata.is_empty() {
+        // Members may encode the payload of a genesis block differently. Its header identifies the chain.
+        let is_same_start = self.last.metadata.is_empty() && self.last.header == own.proposal.header;
+        if self.last == own.proposal || is_same_start {
             return Ok(self.data);
         }
         let signer = self.signed.signer;
         Err(format!("last decision of consenter {signer} is not the one here"))
+    }
+
+    /// A signer that left its view one block ago has not voted for the next block in any earlier view. Older decisions do not
+    /// count: only the parent's hash is at hand to show that they belong to this chain.
+    fn previous_decision(
+        self,
+        own: &Decision,
+        config: &BftConfig,
+        keys: &dyn Keys,
+    ) -> Result<ViewData, String> {
+        check_view_data(self.signed, config, keys)?;
+        let headers =
+            block::read_header_bytes(&self.last.header).zip(block::read_header_bytes(&own.proposal.header));
+        if headers.is_some_and(|(last, own)| own.previous_hash[..] == block::header_hash(&last)) {
+            return Ok(self.data);
+        }
+        let signer = self.signed.signer;
+        Err(format!(
+            "last decision of consenter {signer} is not the parent of the last block"
+        ))
     }
 
     /// The last decision, if it is the next block here, and each of its signatures that of another member, a quorum

@@ -104,8 +104,6 @@ pub struct BftCore {
     /// Ticks since the start.
     now: u64,
     config: BftConfig,
-    /// Those before it, the newest first.
-    former: Vec<BftConfig>,
     /// The newest durable block.
     tip: Tip,
     /// Its place in the protocol.

@@ -229,8 +229,8 @@ impl BftCore {
             return false;
         };
         received.is_judged = true;
-        let (own, config, former) = (&self.tip.decision, &self.config, &self.former[..]);
-        let verdict = judge_new_view(&received.message, next_view, own, config, former, ctx.keys);
+        let own = &self.tip.decision;
+        let verdict = judge_new_view(&received.message, next_view, own, &self.config, ctx.keys);
         if let NewViewVerdict::Start(in_flight) = &verdict
             && self.contradicts(in_flight)
         {

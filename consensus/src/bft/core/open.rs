@@ -102,7 +102,6 @@ impl BftCore {
             own: start.config.own_id.unwrap_or(ConsenterId(0)),
             now: 0,
             config: start.config,
-            former: Vec::new(),
             tip: start.tip,
             last,
             log: Log::new(start.next_record, start.may_have_forgotten),

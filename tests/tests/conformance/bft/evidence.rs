@@ -123,7 +123,7 @@ pub(super) fn new_view(cases: &Value, findings: &mut Findings) -> Result<(), Str
         };
         let (mut own, mut delivered) = (decision(case.own_sequence), 0);
         let found = loop {
-            match judge_new_view(&message, VIEW, &own, &config, &[], &keys) {
+            match judge_new_view(&message, VIEW, &own, &config, &keys) {
                 NewViewVerdict::BringsDecision(decision) => own = decision,
                 NewViewVerdict::Refused(_) => break "refused".to_owned(),
                 NewViewVerdict::Sync => break "sync".to_owned(),

@@ -1,5 +1,3 @@
-use std::slice;
-
 use super::*;
 use crate::bft::signature::sign_view_data;
 use crate::bft::testing::{TestKeys, config, decide, genesis};
@@ -19,8 +17,8 @@ fn new_view(last: &Decision, signers: [u64; 3]) -> NewView {
     NewView { signed_view_data }
 }
 
-fn judge(message: &NewView, own: &Decision, members: &[BftConfig]) -> NewViewVerdict {
-    judge_new_view(message, 1, own, &members[0], &members[1..], &TestKeys(3))
+fn judge(message: &NewView, own: &Decision, config: &BftConfig) -> NewViewVerdict {
+    judge_new_view(message, 1, own, config, &TestKeys(3))
 }
 
 #[test]
@@ -45,17 +43,32 @@ fn a_decision_that_a_member_brings_must_be_the_next_block_and_proved() {
 }
 
 #[test]
-fn members_that_are_behind_count_under_a_former_config() {
-    let behind = decide(&genesis(), "a", &[]);
-    let own = decide(&behind, "b", &[]);
-    let message = new_view(&behind, [1, 2, 5]);
-    let (now, before) = (config(1..=4), config([1, 2, 3, 5]));
-    assert!(matches!(
-        judge(&message, &own, slice::from_ref(&now)),
-        NewViewVerdict::Refused(_)
-    ));
-    let nothing = NewViewVerdict::Start(InFlight::Nothing);
-    assert_eq!(judge(&message, &own, &[now, before]), nothing);
+fn lagging_entries_count_only_for_current_members() {
+    let parent = decide(&genesis(), "a", &[]);
+    let own = decide(&parent, "b", &[]);
+    let verdict = |signers| judge(&new_view(&parent, signers), &own, &config(1..=4));
+    assert_eq!(verdict([1, 2, 4]), NewViewVerdict::Start(InFlight::Nothing));
+    assert!(matches!(verdict([1, 2, 5]), NewViewVerdict::Refused(_)));
+}
+
+#[test]
+fn lagging_entries_count_only_with_the_parent_block() {
+    let parent = decide(&genesis(), "a", &[]);
+    let own = decide(&parent, "b", &[]);
+    for last in [decide(&genesis(), "other channel", &[]), genesis()] {
+        let verdict = judge(&new_view(&last, [1, 2, 4]), &own, &config(1..=4));
+        assert!(matches!(verdict, NewViewVerdict::Refused(_)), "{verdict:?}");
+    }
+}
+
+#[test]
+fn entries_with_another_genesis_block_are_refused() {
+    let mut other = genesis();
+    other.proposal.header = decide(&genesis(), "other channel", &[]).proposal.header;
+    let verdict = |last| judge(&new_view(last, [1, 2, 4]), &genesis(), &config(1..=4));
+    let own = genesis();
+    assert_eq!(verdict(&own), NewViewVerdict::Start(InFlight::Nothing));
+    assert!(matches!(verdict(&other), NewViewVerdict::Refused(_)));
 }
 
 #[test]
@@ -77,7 +90,7 @@ fn a_proposal_in_flight_that_was_decided_here_is_finished() {
         let message = NewView {
             signed_view_data: signed.to_vec(),
         };
-        let verdict = judge(&message, &own, &[config(1..=4)]);
+        let verdict = judge(&message, &own, &config(1..=4));
         let nothing = NewViewVerdict::Start(InFlight::Nothing);
         assert_eq!(verdict == nothing, is_started, "{verdict:?}");
     }

@@ -17,6 +17,105 @@ fn a_removed_member_ends_and_the_others_go_on() {
 }
 
 #[test]
+fn removed_member_cannot_vote_in_new_view() {
+    use protos::wire::smartbftprotos::{
+        Commit, NewView, PrePrepare, Prepare, Proposal, ViewChange, ViewData,
+    };
+
+    use crate::bft::signature::sign_view_data;
+    use crate::bft::testing::{TestKeys, sign};
+
+    let mut world = World::running(1..=5);
+    world.next_config = Some(config(1..=4));
+    world.submit(1, config_request("without 5"));
+    world.ticks(SECOND);
+    assert_eq!(world.node(5).ended, Some(Ended::NotMember));
+
+    // 1, 2 and 3 commit block 2. Only 1 gets the Commits, and writes it.
+    world.loses = |_, to, content| match content {
+        Content::PrePrepare(_) => to == 4,
+        Content::Commit(_) => to != 1,
+        _ => false,
+    };
+    world.submit(1, request("p"));
+    world.ticks(1);
+    assert_eq!([1, 3, 4].map(|id| world.node(id).height()), [3, 2, 2]);
+    world.cut_off(1);
+    world.crash(2); // it is faulty: what follows is sent in its name
+    world.loses = |_, _, _| false;
+
+    world.ticks(5 * SECOND);
+    for to in [3, 4] {
+        let ask = ViewChange {
+            next_view: 1,
+            ..ViewChange::default()
+        };
+        world.forge(2, to, Content::ViewChange(ask));
+    }
+    world.run();
+    let of_4 = world.node(4).sent.iter().find_map(|sent| match sent {
+        Content::ViewData(signed) => Some(signed.clone()),
+        _ => None,
+    });
+    let nothing_after = |last: Proposal, id| {
+        let data = ViewData {
+            next_view: 1,
+            last_decision: Some(last),
+            ..ViewData::default()
+        };
+        sign_view_data(&data, ConsenterId(id), &TestKeys(id)).unwrap()
+    };
+    let of_2 = nothing_after(world.node(4).tip().decision.proposal, 2);
+    let of_5 = nothing_after(Proposal::default(), 5);
+    let signed_view_data = vec![of_2, of_4.unwrap(), of_5];
+    for to in [3, 4] {
+        let signed_view_data = signed_view_data.clone();
+        world.forge(2, to, Content::NewView(NewView { signed_view_data }));
+    }
+    world.run();
+
+    // 2 proposes another block 2, and votes for it.
+    let entry = request("other").submission.envelope.into_entry();
+    let proposal = build(&world.core(4).expected(), vec![entry]);
+    let (view, seq) = (1, 2);
+    let messages = [
+        Content::PrePrepare(PrePrepare {
+            view,
+            seq,
+            proposal: Some(proposal.clone()),
+            prev_commit_signatures: Vec::new(),
+        }),
+        Content::Prepare(Prepare {
+            view,
+            seq,
+            digest: digest(&proposal),
+            assist: false,
+        }),
+        Content::Commit(Commit {
+            view,
+            seq,
+            digest: digest(&proposal),
+            signature: Some(sign(&proposal, 2)),
+            assist: false,
+        }),
+    ];
+    for message in messages {
+        world.forge(2, 3, message.clone());
+        world.forge(2, 4, message);
+    }
+    world.ticks(SECOND);
+
+    let decided = world.node(1).blocks[2].header.clone();
+    for id in [3, 4] {
+        let block = world.node(id).blocks.get(2);
+        assert!(
+            block.is_none_or(|block| block.header == decided),
+            "members 1 and {id} have written different blocks 2"
+        );
+    }
+}
+
+#[test]
 fn requests_of_a_removed_member_are_kept_for_its_return() {
     let mut world = World::running(1..=5);
     world.next_config = Some(config(1..=4));

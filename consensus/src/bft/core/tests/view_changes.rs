@@ -103,6 +103,100 @@ fn what_one_member_has_decided_is_finished_by_the_next_view() {
 }
 
 #[test]
+fn view_data_from_other_channel_is_rejected() {
+    use protos::wire::smartbftprotos::{Commit, NewView, ViewData};
+
+    use crate::bft::signature::sign_view_data;
+    use crate::bft::testing::{TestKeys, sign};
+
+    // The same four nodes, with the same keys, serve a shorter channel, which changes to view 1.
+    let mut other = World::running(1..=4);
+    other.submit(1, request("in the other channel"));
+    other.ticks(1);
+    other.crash(1);
+    other.ticks(8 * SECOND);
+    let [of_3, of_4] = [3, 4].map(|id| {
+        let signed = other.node(id).sent.iter().find_map(|sent| match sent {
+            Content::ViewData(signed) => Some(signed.clone()),
+            _ => None,
+        });
+        signed.unwrap()
+    });
+
+    let mut world = World::running(1..=4);
+    for name in ["a", "b"] {
+        world.submit(1, request(name));
+        world.ticks(1);
+    }
+    // All commit block 3. Only 1 gets the Commits, and writes it.
+    world.loses = |_, to, content| to != 1 && matches!(content, Content::Commit(_));
+    world.submit(1, request("p"));
+    world.ticks(1);
+    assert_eq!([1, 3, 4].map(|id| world.node(id).height()), [4, 3, 3]);
+    world.cut_off(1);
+    world.crash(2); // it is faulty: what follows is sent in its name
+    world.ticks(5 * SECOND);
+
+    let data = ViewData {
+        next_view: 1,
+        last_decision: Some(world.node(4).tip().decision.proposal),
+        ..ViewData::default()
+    };
+    let of_2 = sign_view_data(&data, ConsenterId(2), &TestKeys(2)).unwrap();
+    for to in [3, 4] {
+        let ask = ViewChange {
+            next_view: 1,
+            ..ViewChange::default()
+        };
+        world.forge(2, to, Content::ViewChange(ask));
+        let signed_view_data = vec![of_2.clone(), of_3.clone(), of_4.clone()];
+        world.forge(2, to, Content::NewView(NewView { signed_view_data }));
+    }
+    world.run();
+    world.loses = |_, _, _| false;
+
+    // 2 proposes another block 3, and votes for it.
+    let entry = request("other").submission.envelope.into_entry();
+    let proposal = build(&world.core(4).expected(), vec![entry]);
+    let (view, seq) = (1, 3);
+    let messages = [
+        Content::PrePrepare(PrePrepare {
+            view,
+            seq,
+            proposal: Some(proposal.clone()),
+            prev_commit_signatures: Vec::new(),
+        }),
+        Content::Prepare(Prepare {
+            view,
+            seq,
+            digest: digest(&proposal),
+            assist: false,
+        }),
+        Content::Commit(Commit {
+            view,
+            seq,
+            digest: digest(&proposal),
+            signature: Some(sign(&proposal, 2)),
+            assist: false,
+        }),
+    ];
+    for message in messages {
+        world.forge(2, 3, message.clone());
+        world.forge(2, 4, message);
+    }
+    world.ticks(SECOND);
+
+    let decided = world.node(1).blocks[3].header.clone();
+    for id in [3, 4] {
+        let block = world.node(id).blocks.get(3);
+        assert!(
+            block.is_none_or(|block| block.header == decided),
+            "members 1 and {id} have written different blocks 3"
+        );
+    }
+}
+
+#[test]
 fn a_member_votes_for_one_proposal_of_a_lying_leader() {
     let mut world = World::running(1..=4);
     let expected = world.core(2).expected();
