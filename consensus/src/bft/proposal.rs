@@ -269,29 +269,42 @@ pub struct Decision {
 }
 
 impl Decision {
-    /// That of a stored block: the proposal equals the one that was voted on. `config_seq` is the sequence of the config
-    /// in force after the block.
+    /// Rebuilds the decision of a stored block, so that the proposal equals the one that was voted on. `config_seq` is the
+    /// sequence of the current config after the block.
+    ///
+    /// The proposal depends only on signed bytes: a Byzantine member may have served the block, with anything in its other
+    /// metadata slots and with extra signatures. Unreadable signatures are skipped, and the others are not verified.
     pub fn of_block(block: &Block, config_seq: ConfigSeq) -> Result<Self, BadProposal> {
         let unreadable = |part| BadProposal::Unreadable { part };
         let header = block.header.as_ref().ok_or(unreadable("header"))?;
-        let header = Bytes::from(block::header_bytes(header));
         let data = block.data.as_ref().ok_or(unreadable("data"))?;
         let slot = block::metadata(block, SLOT_SIGNATURES).map_err(|_| unreadable("metadata"))?;
-        let orderer = OrdererBlockMetadata::decode(slot.value.clone()).map_err(|_| unreadable("metadata"))?;
-        let signatures = slot.signatures.into_iter();
-        let signatures = signatures.map(|one| signature::from_stored(one, &header, &slot.value));
-        let signatures = signatures.collect::<Option<_>>().ok_or(unreadable("signature"))?;
+        let signed = OrdererBlockMetadata::decode(slot.value.clone()).map_err(|_| unreadable("metadata"))?;
+        let last_config = BlockNumber(signed.last_config.map_or(0, |last| last.index));
 
-        let mut slots = block.metadata.clone().unwrap_or_default();
-        slots.metadata[SLOT_SIGNATURES] = encode_slot(slot.value);
+        let (slots, metadata) = if header.number == BlockNumber::GENESIS.0 {
+            let mut slots = block.metadata.clone().unwrap_or_default();
+            slots.metadata[SLOT_SIGNATURES] = encode_slot(slot.value.clone());
+            (slots, signed.consenter_metadata)
+        } else if is_signed_by_single_orderers(&slot) {
+            // Any orderer can sign the block that ended Raft again, with view metadata of its choice.
+            (unsigned_slots(last_config, &Bytes::new()), Bytes::new())
+        } else {
+            let metadata = signed.consenter_metadata;
+            (unsigned_slots(last_config, &metadata), metadata)
+        };
         let is_config = u64::from(block::is_config_block(block));
         let proposal = Proposal {
-            header,
+            header: block::header_bytes(header).into(),
             payload: encode_payload(data, &slots),
-            metadata: orderer.consenter_metadata,
+            metadata,
             // That of genesis is -1.
             verification_sequence: config_seq.0.wrapping_sub(is_config),
         };
+        let stored = slot.signatures.into_iter();
+        let signatures = stored
+            .filter_map(|stored| signature::from_stored(stored, &proposal.header, &slot.value))
+            .collect();
         Ok(Self { proposal, signatures })
     }
 
@@ -302,6 +315,12 @@ impl Decision {
     pub fn metadata(&self) -> ViewMetadata {
         view_metadata(&self.proposal)
     }
+}
+
+/// Whether all signatures name their signer by certificate, as Raft's do. Those of a BFT quorum name consenter ids.
+fn is_signed_by_single_orderers(slot: &Metadata) -> bool {
+    let mut signatures = slot.signatures.iter();
+    !slot.signatures.is_empty() && signatures.all(|signature| !signature.signature_header.is_empty())
 }
 
 /// A proposal taken apart. Its bytes share the memory of the proposal.
@@ -378,6 +397,11 @@ fn next_metadata(expected: &ExpectedBlock, is_config: bool, view_metadata: &Byte
     } else {
         expected.last_config
     };
+    unsigned_slots(last_config, view_metadata)
+}
+
+/// The canonical metadata of a block, without signatures.
+fn unsigned_slots(last_config: BlockNumber, view_metadata: &Bytes) -> BlockMetadata {
     let index = LastConfig { index: last_config.0 };
     let mut metadata = vec![Bytes::new(); METADATA_SLOTS];
     metadata[SLOT_SIGNATURES] =

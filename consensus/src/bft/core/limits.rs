@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use protos::wire::smartbftprotos::Message;
 use protos::wire::smartbftprotos::message::Content;
+use protos::wire::smartbftprotos::{Message, Signature};
 
 use crate::bft::fields::{first_field, has_fields_up_to, inner};
 use crate::bft::options::BftConfig;
@@ -58,6 +58,13 @@ impl Limits {
         let content = message.content.ok_or("it is of an unknown kind")?;
         self.check(&content)?;
         Ok(content)
+    }
+
+    /// Whether view data with these signatures of its last decision stays within the limits.
+    pub(super) fn admits_signatures(&self, signatures: &[Signature]) -> bool {
+        let bytes: usize = signatures.iter().map(Signature::encoded_len).sum();
+        signatures.len() <= self.members + FIELDS_MAX / 2
+            && bytes <= self.members.saturating_mul(VOTE_BYTES_MAX) / 2
     }
 
     fn bytes_max(&self, tag: u32) -> usize {

@@ -53,10 +53,18 @@ impl BftCore {
             .accepted
             .as_ref()
             .filter(|accepted| accepted.at.sequence == next);
+        // A stored block may be padded with signatures, and members would refuse the whole message. Without them, a member that
+        // lacks the block fetches it.
+        let signatures = &self.tip.decision.signatures;
+        let is_admitted = self.limits().admits_signatures(signatures);
         ViewData {
             next_view: self.change.view,
             last_decision: Some(self.tip.decision.proposal.clone()),
-            last_decision_signatures: self.tip.decision.signatures.clone(),
+            last_decision_signatures: if is_admitted {
+                signatures.clone()
+            } else {
+                Vec::new()
+            },
             in_flight_proposal: in_flight.map(|accepted| accepted.proposal.clone()),
             in_flight_prepared: in_flight.is_some_and(|accepted| accepted.commit.is_some()),
         }

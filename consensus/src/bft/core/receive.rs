@@ -22,7 +22,7 @@ impl BftCore {
         }
     }
 
-    fn limits(&self) -> Limits {
+    pub(super) fn limits(&self) -> Limits {
         Limits::new(&self.config, self.tip.decision.proposal.payload.len())
     }
 

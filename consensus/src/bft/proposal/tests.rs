@@ -8,6 +8,28 @@ fn refusal(proposal: &Proposal, expected: &ExpectedBlock) -> String {
 }
 
 #[test]
+fn unsigned_metadata_does_not_change_decision() {
+    use configtx::chain_verify::ChainVerifier;
+    use protos::SealedBlock;
+
+    let read = |number| {
+        let path = format!("chain/bft-four/o1-00{number}.block");
+        Block::decode(crate::testing::vector(&path)).unwrap()
+    };
+    let mut chain = ChainVerifier::of(None);
+    chain.check(&SealedBlock::seal(&read(0)).unwrap()).unwrap();
+    let (original, mut altered) = (read(1), read(1));
+    altered.metadata.as_mut().unwrap().metadata[2] = Bytes::from_static(&[1]);
+
+    let is_stored = chain.check(&SealedBlock::seal(&altered).unwrap()).is_ok();
+    let proposal = |block| Decision::of_block(block, ConfigSeq(0)).unwrap().proposal;
+    assert!(
+        !is_stored || proposal(&altered) == proposal(&original),
+        "the altered block verifies, and gives another last decision"
+    );
+}
+
+#[test]
 fn a_proposal_for_another_place_is_refused_with_the_difference() {
     type Change = fn(&mut ExpectedBlock);
     let cases: [(Change, &str); 7] = [
@@ -42,6 +64,39 @@ fn a_proposal_for_another_place_is_refused_with_the_difference() {
         change(&mut expected);
         assert_eq!(refusal(&proposal, &expected), reason);
     }
+}
+
+#[test]
+fn verified_block_converts_to_decision() {
+    use configtx::chain_verify::ChainVerifier;
+    use protos::SealedBlock;
+    use protos::wire::common::{MetadataSignature, SignatureHeader};
+
+    let read = |number| {
+        let path = format!("chain/bft-four/o1-00{number}.block");
+        Block::decode(crate::testing::vector(&path)).unwrap()
+    };
+    let mut chain = ChainVerifier::of(None);
+    chain.check(&SealedBlock::seal(&read(0)).unwrap()).unwrap();
+    let mut altered = read(1);
+    let mut slot = block::metadata(&altered, SLOT_SIGNATURES).unwrap();
+    let header = SignatureHeader {
+        creator: Bytes::from_static(b"nobody"),
+        nonce: Bytes::new(),
+    };
+    slot.signatures.push(MetadataSignature {
+        signature_header: header.encode_to_vec().into(),
+        signature: Bytes::new(),
+        identifier_header: Bytes::from_static(&[0xff]),
+    });
+    altered.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = slot.encode_to_vec().into();
+
+    let is_stored = chain.check(&SealedBlock::seal(&altered).unwrap()).is_ok();
+    let unreadable = Decision::of_block(&altered, ConfigSeq(0)).err();
+    assert!(
+        !is_stored || unreadable.is_none(),
+        "the altered block verifies, but no chain can start on it: {unreadable:?}"
+    );
 }
 
 #[test]
@@ -110,4 +165,23 @@ fn a_decision_survives_the_ledger() {
     };
     let refused = into_block(&decision.proposal, &[damaged]).unwrap_err();
     assert_eq!(refused, BadProposal::Unreadable { part: "signature" });
+}
+
+#[test]
+fn block_signed_by_one_orderer_has_no_view_metadata() {
+    let genesis = into_block(&genesis().proposal, &[]).unwrap();
+    let honest = crate::bft::testing::raft_config(&genesis);
+    let mut forged = honest.clone();
+    let metadata = ViewMetadata {
+        view_id: 7,
+        latest_sequence: 1000,
+        ..ViewMetadata::default()
+    };
+    let slot = Metadata {
+        value: block::orderer_metadata_value(BlockNumber(1), metadata.encode_to_vec().into()),
+        ..block::metadata(&honest, SLOT_SIGNATURES).unwrap()
+    };
+    forged.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = slot.encode_to_vec().into();
+    let proposal = |block| Decision::of_block(block, ConfigSeq(1)).unwrap().proposal;
+    assert_eq!(proposal(&forged), proposal(&honest));
 }

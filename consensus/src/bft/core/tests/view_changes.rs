@@ -30,6 +30,32 @@ fn two_dead_leaders_in_a_row_are_replaced() {
 }
 
 #[test]
+fn unsigned_metadata_does_not_block_view_change() {
+    let mut world = World::running(1..=4);
+    world.cut_off(4);
+    world.submit(1, request("a"));
+    world.ticks(1);
+    // 1 is faulty. It makes 4 fetch its copy of the block, in which a slot is altered, and goes silent.
+    world.node(1).blocks[1].metadata.as_mut().unwrap().metadata[2] = vec![1].into();
+    world.cut.remove(&(1, 4));
+    world.forge(1, 4, Content::HeartBeat(HeartBeat { view: 0, seq: 3 }));
+    world.run();
+    assert_eq!(world.node(4).height(), 2);
+    world.crash(1);
+    world.cut.clear();
+
+    let heights = |world: &mut World| [2, 3, 4].map(|id| world.node(id).height());
+    world.ticks(600 * SECOND);
+    for id in [2, 3, 4] {
+        world.crash(id);
+        world.start(id);
+    }
+    world.submit(3, request("b"));
+    world.ticks(600 * SECOND);
+    assert_eq!(heights(&mut world), [3; 3], "three honest members order nothing");
+}
+
+#[test]
 fn a_member_that_complains_alone_goes_on_voting() {
     let mut world = World::running(1..=4);
     world.cut.insert((1, 4));
@@ -375,4 +401,25 @@ fn evidence_for_a_view_that_its_leader_has_not_reached_is_kept() {
         assert_eq!(world.core(id).view().view, 1, "member {id}");
         assert!(!world.core(id).view().is_stopped, "member {id}");
     }
+}
+
+#[test]
+fn padded_signatures_do_not_block_view_change() {
+    use prost::Message as _;
+    use protos::block::{SLOT_SIGNATURES, metadata};
+
+    let mut world = World::running(1..=4);
+    world.submit(1, request("a"));
+    world.ticks(1);
+    world.crash(4);
+    let block = &mut world.node(4).blocks[1];
+    let mut slot = metadata(block, SLOT_SIGNATURES).unwrap();
+    slot.signatures.extend(vec![slot.signatures[0].clone(); 1000]);
+    block.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = slot.encode_to_vec().into();
+    world.start(4);
+
+    world.crash(1);
+    let ticket = world.submit(3, request("b"));
+    world.ticks(10 * SECOND);
+    assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(2)));
 }
