@@ -116,7 +116,9 @@ impl BftCore {
     }
 
     fn has_grounds(&mut self, ctx: &mut StepContext<'_>) -> bool {
-        let joins = self.config.speeds_up_view_change && self.asking_members() > self.config.faulty_max();
+        // Between views a member always follows f+1 others. By timeouts alone it would never catch up with members that are ahead.
+        let may_join = self.config.speeds_up_view_change || !self.is_in_view();
+        let joins = may_join && self.asking_members() > self.config.faulty_max();
         if joins || !self.is_in_view() {
             return joins;
         }

@@ -366,6 +366,51 @@ fn a_member_that_missed_a_view_change_learns_the_view_from_the_others() {
 }
 
 #[test]
+fn members_in_different_views_converge() {
+    /// 1 and 2 are faulty. They ask 3, 4 and 5 for the highest view, and send nothing else.
+    fn pass(world: &mut World, seconds: u64) {
+        for _ in 0..seconds * SECOND {
+            for (from, to) in [(1, 3), (1, 4), (1, 5), (2, 3), (2, 4), (2, 5)] {
+                let ask = ViewChange {
+                    next_view: u64::MAX,
+                    ..ViewChange::default()
+                };
+                world.forge(from, to, Content::ViewChange(ask));
+            }
+            world.ticks(1);
+        }
+    }
+
+    for speeds_up_view_change in [true, false] {
+        let mut world = World::with(&BftConfig {
+            view_change_timeout: Duration::from_secs(4),
+            speeds_up_view_change,
+            ..config(1..=7)
+        });
+        world.crash(1);
+        world.crash(2);
+        world.cut_off(6);
+        world.cut_off(7);
+        pass(&mut world, 140); // ten timeouts
+        world.cut.clear();
+        pass(&mut world, 800); // fifty more
+
+        let views = [3, 4, 5, 6, 7].map(|id| world.core(id).change.view);
+        assert!(
+            views.iter().all(|view| *view == views[0]),
+            "honest members are in views {views:?}, with speed_up_view_change: {speeds_up_view_change}"
+        );
+        world.submit(3, request("a"));
+        pass(&mut world, 60);
+        assert_eq!(
+            world.node(7).height(),
+            2,
+            "speed_up_view_change: {speeds_up_view_change}"
+        );
+    }
+}
+
+#[test]
 fn one_liar_cannot_call_for_a_view_change_or_a_sync() {
     let mut world = World::running(1..=4);
     world.ticks(1);
