@@ -1,6 +1,5 @@
 //! What is held against the invariants, as it happens.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -36,8 +35,6 @@ pub struct Invariants {
     pub told: Acknowledged,
     pub one_vote: OneVote,
     requests: Requests,
-    /// What each honest member has told of the view that it left last.
-    pub view_data: BTreeMap<usize, ViewData>,
     /// What was looked at last: one message goes to many.
     last_sent: (usize, Bytes, bool),
 }
@@ -52,7 +49,6 @@ impl Invariants {
             told: Acknowledged::of_requests(),
             one_vote: OneVote::default(),
             requests: Requests::default(),
-            view_data: BTreeMap::new(),
             last_sent: (0, Bytes::new(), false),
         }
     }
@@ -154,7 +150,6 @@ impl World {
             };
             leader.accepts(signed, &data, sender)?;
         }
-        self.invariants.view_data.insert(run.node, data);
         Ok(())
     }
 }

@@ -2,8 +2,6 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use configtx::bft::quorum;
-use consensus::bft::core::in_flight::{InFlight, in_flight};
 use protos::{BlockNumber, Height};
 
 use super::options::{NODES, Options};
@@ -25,8 +23,6 @@ const FRESH: usize = 5;
 pub struct Report {
     /// What was wrong first, if anything.
     pub violation: Option<Violation>,
-    /// The in-flight rule stays undecided (`docs/spec/bft.md` §3.8): no rule says which proposal must be finished.
-    pub stands_still: bool,
     /// Events that cores have stepped.
     pub events: u64,
     /// Of everything that happened.
@@ -56,7 +52,6 @@ pub fn run(seed: u64, plant: Plant, prints: bool) -> Report {
     };
     Report {
         violation,
-        stands_still: world.stands_still,
         events: world.trace.events,
         hash: world.trace.hash(),
         blocks: world.invariants.no_fork.chain().len(),
@@ -101,28 +96,16 @@ impl World {
     /// Goes on until all honest nodes are equal and nothing is pending.
     fn comes_to_rest(&mut self, when: &str) -> Holds {
         let end = self.now + SETTLE_TIMEOUT;
-        while !self.stands_still {
+        loop {
             self.run_until(self.now + PROBE_EVERY)?;
             let Some(unrest) = self.unrest() else {
                 return Ok(());
             };
-            if self.now < end {
-                continue;
-            }
-            if !self.is_undecided() {
+            if self.now >= end {
                 let seconds = SETTLE_TIMEOUT.0 / 1_000_000;
                 return Err(format!("liveness: {when}, {seconds} s without faults, {unrest}"));
             }
-            self.say(0, || "nobody can say which proposal must be finished");
-            self.stands_still = true;
         }
-        // What is pending now is nobody's fault.
-        for node in 0..NODES {
-            if let Some(run) = self.run_of(node) {
-                self.invariants.told.run_ended(run);
-            }
-        }
-        Ok(())
     }
 
     /// What is not as it should be in the end.
@@ -155,27 +138,6 @@ impl World {
         }
         let pending = self.invariants.told.counts().pending;
         (pending > 0).then(|| format!("{pending} submissions are pending"))
-    }
-
-    /// Whether what the honest members know leaves it undecided which proposal must be finished. Traitors may keep it so for ever.
-    fn is_undecided(&self) -> bool {
-        let known = self.honest().filter_map(|node| {
-            let process = self.nodes[node].process.as_ref()?;
-            process.member.as_ref()?;
-            self.invariants.view_data.get(&node)
-        });
-        let data: Vec<_> = known.cloned().collect();
-        let members = self.members();
-        data.len() >= quorum(members) && in_flight(&data, members) == InFlight::Undecided
-    }
-
-    /// How many members the newest config has.
-    fn members(&self) -> usize {
-        let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
-        let newest = processes
-            .map(|process| process.checks.rules())
-            .max_by_key(|rules| rules.number);
-        newest.map_or(0, |rules| rules.content.members.len())
     }
 
     /// What lies in the ledgers is what was written.

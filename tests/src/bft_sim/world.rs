@@ -100,8 +100,6 @@ pub struct World {
     pub(super) updates: u64,
     /// The node that lost its log, or more.
     pub(super) wiped: Option<usize>,
-    /// No rule says which proposal must be finished.
-    pub(super) stands_still: bool,
     pub(super) trace: Trace,
     pub(super) invariants: Invariants,
 }
@@ -148,7 +146,6 @@ impl World {
             envelopes: 0,
             updates: 0,
             wiped: None,
-            stands_still: false,
             trace: Trace::new(prints),
             invariants: Invariants::new(&genesis),
             genesis,

@@ -20,7 +20,6 @@ pub(crate) enum Plant {
 /// What came of a run.
 pub(crate) struct Outcome {
     pub(crate) violation: Option<String>,
-    pub(crate) stands_still: bool,
     pub(crate) events: u64,
     pub(crate) blocks: usize,
     pub(crate) hash: u64,
@@ -50,7 +49,6 @@ impl Kind {
                 let report = sim::run(seed, sim::Plant::Nothing, prints);
                 Outcome {
                     violation: report.violation,
-                    stands_still: false,
                     events: report.events,
                     blocks: report.blocks,
                     hash: report.hash,
@@ -61,7 +59,6 @@ impl Kind {
                 let report = bft_sim::run(seed, bft_sim::Plant::Nothing, prints);
                 Outcome {
                     violation: report.violation,
-                    stands_still: report.stands_still,
                     events: report.events,
                     blocks: report.blocks,
                     hash: report.hash,

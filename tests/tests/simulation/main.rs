@@ -91,8 +91,6 @@ struct Totals {
     kind: Kind,
     events: AtomicU64,
     blocks: AtomicUsize,
-    /// Seeds that stand still in the end, as BFT may.
-    standstills: AtomicU64,
 }
 
 impl Totals {
@@ -101,21 +99,16 @@ impl Totals {
             kind,
             events: AtomicU64::new(0),
             blocks: AtomicUsize::new(0),
-            standstills: AtomicU64::new(0),
         })
     }
 }
 
 impl Drop for Totals {
     fn drop(&mut self) {
-        let (events, blocks, standstills) = (
-            self.events.get_mut(),
-            self.blocks.get_mut(),
-            self.standstills.get_mut(),
-        );
+        let (events, blocks) = (self.events.get_mut(), self.blocks.get_mut());
         if *events > 0 {
             let name = self.kind.name();
-            eprintln!("all seeds of {name}: {events} events, {blocks} blocks, {standstills} stand still");
+            eprintln!("all seeds of {name}: {events} events, {blocks} blocks");
         }
     }
 }
@@ -132,9 +125,6 @@ fn seed(kind: Kind, number: u64, is_traced: bool, totals: &Arc<Totals>) -> Trial
         let outcome = kind.run(number, is_traced);
         totals.events.fetch_add(outcome.events, Ordering::Relaxed);
         totals.blocks.fetch_add(outcome.blocks, Ordering::Relaxed);
-        totals
-            .standstills
-            .fetch_add(outcome.stands_still.into(), Ordering::Relaxed);
         if is_traced {
             println!("{}, hash {:016x}", outcome.summary, outcome.hash);
         }

@@ -1,9 +1,11 @@
 //! `Evidence`: view data and new views, until the view starts or another one does.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protos::ConsenterId;
-use protos::wire::smartbftprotos::{NewView, SignedViewData, ViewData};
+use protos::wire::smartbftprotos::{NewView, Proposal, SignedViewData, ViewData};
+
+use super::in_flight::prepared;
 
 /// What members have sent for views that have not started here.
 #[derive(Debug, Default)]
@@ -16,6 +18,10 @@ pub(super) struct Evidence {
     pub(super) has_sent_new_view: bool,
     /// Others whose view data was counted when the outcome was undecided.
     pub(super) undecided_of: Option<usize>,
+    /// The leader has waited one resend interval for view data that decides the in-flight rule.
+    pub(super) has_waited: bool,
+    /// Members that have reported an invalid proposal as prepared. Their view data is ignored for this view.
+    discredited: BTreeSet<ConsenterId>,
     /// That of the view which this member leads, as long as nothing was decided since: some may have missed it.
     pub(super) sent_new_view: Option<NewView>,
 }
@@ -67,20 +73,34 @@ impl Evidence {
         self.undecided_of = None;
     }
 
-    /// View data that counts for this view and does not say what is in flight.
-    pub(super) fn undecided(&self, next_view: u64) -> impl Iterator<Item = (&SignedViewData, &ViewData)> {
-        let is_undecided = self.undecided_of.is_some() && !self.has_sent_new_view;
-        self.counting(next_view).filter(move |_| is_undecided)
+    pub(super) fn stop_waiting(&mut self) {
+        self.has_waited = true;
     }
 
-    /// What is for earlier views is of no use.
-    pub(super) fn forget_before(&mut self, view: u64) {
+    /// Leader: drops its unsent `NewView` for an invalid proposal, so that it chooses again.
+    pub(super) fn discredit_reporters(&mut self, proposal: &Proposal, next_view: u64) {
+        let reporters = self
+            .counting(next_view)
+            .filter(|(_, data)| prepared(data) == Some(proposal));
+        let reporters: Vec<_> = reporters.map(|(signed, _)| ConsenterId(signed.signer)).collect();
+        // Without another reporter the next choice would be the same.
+        self.has_sent_new_view = reporters.is_empty();
+        self.discredited.extend(reporters);
+        self.new_views
+            .retain(|_, received| received.next_view != next_view);
+        self.undecided_of = None;
+    }
+
+    /// Drops everything about earlier views.
+    pub(super) fn await_view(&mut self, view: u64) {
         self.view_data.retain(|_, received| received.next_view >= view);
         self.new_views.retain(|_, received| received.next_view >= view);
+        self.has_waited = false;
+        self.discredited.clear();
     }
 
     pub(super) fn entered(&mut self, view: u64) {
-        self.forget_before(view.saturating_add(1));
+        self.await_view(view.saturating_add(1));
         self.has_sent_data = false;
         self.has_sent_new_view = false;
     }
@@ -94,7 +114,8 @@ impl Evidence {
         let of_view = self
             .view_data
             .values()
-            .filter(move |received| received.next_view == next_view);
+            .filter(move |received| received.next_view == next_view)
+            .filter(|received| !self.discredited.contains(&ConsenterId(received.signed.signer)));
         of_view.filter_map(|received| match &received.verdict {
             Verdict::Counts(data) => Some((&received.signed, &**data)),
             Verdict::Open | Verdict::Refused => None,

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use protos::wire::smartbftprotos::{NewView, Proposal, SignedViewData, ViewData};
 use protos::{BlockNumber, ConsenterId, block};
 
-use super::in_flight::{InFlight, in_flight};
+use super::in_flight::{InFlight, in_flight, sole_prepared};
 use crate::bft::options::BftConfig;
 use crate::bft::proposal::{self, Decision, ExpectedBlock, view_metadata};
 use crate::bft::signature::{check_view_data, distinct_valid, read_view_data};
@@ -34,8 +34,8 @@ pub enum NewViewVerdict {
     Sync,
     /// The next block here, as above: deliver it, then judge the whole message again.
     BringsDecision(Decision),
-    /// Valid view data of a quorum that does not say what is in flight.
-    Undecided(Vec<ViewData>),
+    /// The in-flight rule is undecided, but only this proposal is prepared. The view starts once it is validated and finished.
+    Unvouched(Proposal),
     /// The view starts, once this is finished. Never [`InFlight::Undecided`].
     Start(InFlight),
 }
@@ -84,20 +84,21 @@ pub fn judge_new_view(
         let reason = format!("it has valid view data of {found} members, needs {quorum}: {refusal}");
         return NewViewVerdict::Refused(reason);
     }
-    match in_flight(&valid, config.members.len()) {
-        InFlight::Undecided => NewViewVerdict::Undecided(valid),
-        decided => start(decided, own),
-    }
-}
-
-fn start(in_flight: InFlight, own: &Decision) -> NewViewVerdict {
     let refused = |reason: &str| NewViewVerdict::Refused(reason.to_owned());
-    match in_flight {
-        InFlight::Finish(proposal) if proposal == own.proposal => NewViewVerdict::Start(InFlight::Nothing),
-        InFlight::Finish(proposal) if view_metadata(&proposal).latest_sequence != next_sequence(own) => {
-            refused("the proposal in flight is not the one that was decided here")
-        }
-        in_flight => NewViewVerdict::Start(in_flight),
+    let (proposal, is_vouched) = match (in_flight(&valid, config.members.len()), sole_prepared(&valid)) {
+        (InFlight::Nothing, _) => return NewViewVerdict::Start(InFlight::Nothing),
+        (InFlight::Finish(proposal), _) => (proposal, true),
+        (InFlight::Undecided, Some(proposal)) => (proposal.clone(), false),
+        (InFlight::Undecided, None) => return refused("it reports several prepared proposals"),
+    };
+    if proposal == own.proposal {
+        NewViewVerdict::Start(InFlight::Nothing)
+    } else if view_metadata(&proposal).latest_sequence != next_sequence(own) {
+        refused("the proposal in flight is not the one that was decided here")
+    } else if is_vouched {
+        NewViewVerdict::Start(InFlight::Finish(proposal))
+    } else {
+        NewViewVerdict::Unvouched(proposal)
     }
 }
 

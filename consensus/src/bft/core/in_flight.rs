@@ -16,13 +16,7 @@ pub enum InFlight {
 
 /// Judges the view data of a quorum of distinct members, all of them valid.
 pub fn in_flight(data: &[ViewData], members: usize) -> InFlight {
-    let last_sequences = data.iter().filter_map(|one| one.last_decision.as_ref());
-    let last_sequence = last_sequences.map(sequence).max().unwrap_or(0);
-    let reports: Vec<_> = data
-        .iter()
-        .filter_map(|one| Some((one.in_flight_proposal.as_ref()?, one.in_flight_prepared)))
-        .filter(|(proposal, _)| Some(sequence(proposal)) == last_sequence.checked_add(1))
-        .collect();
+    let reports = reports(data);
     let silent = data.len() - reports.len();
     let quorum = configtx::bft::quorum(members);
 
@@ -41,6 +35,34 @@ pub fn in_flight(data: &[ViewData], members: usize) -> InFlight {
     } else {
         InFlight::Undecided
     }
+}
+
+/// The only proposal that this view data reports as prepared; none if there are several.
+///
+/// If the data is that of a quorum, no other proposal can have been decided. Unlike with [`InFlight::Finish`], the proposal may
+/// be one that no correct member has validated.
+pub(super) fn sole_prepared(data: &[ViewData]) -> Option<&Proposal> {
+    let reports = reports(data).into_iter();
+    let mut prepared = reports.filter_map(|(proposal, is_prepared)| is_prepared.then_some(proposal));
+    let first = prepared.next()?;
+    prepared.all(|other| other == first).then_some(first)
+}
+
+/// The proposal that a member is locked on.
+pub(super) fn prepared(data: &ViewData) -> Option<&Proposal> {
+    data.in_flight_proposal
+        .as_ref()
+        .filter(|_| data.in_flight_prepared)
+}
+
+/// The proposals that follow the highest last decision, and whether each is prepared.
+fn reports(data: &[ViewData]) -> Vec<(&Proposal, bool)> {
+    let last_sequences = data.iter().filter_map(|one| one.last_decision.as_ref());
+    let last_sequence = last_sequences.map(sequence).max().unwrap_or(0);
+    data.iter()
+        .filter_map(|one| Some((one.in_flight_proposal.as_ref()?, one.in_flight_prepared)))
+        .filter(|(proposal, _)| Some(sequence(proposal)) == last_sequence.checked_add(1))
+        .collect()
 }
 
 fn sequence(proposal: &Proposal) -> u64 {

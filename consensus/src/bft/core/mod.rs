@@ -21,11 +21,11 @@
 //! | `view`, `votes` | the normal case: from a proposal to a decision |
 //! | `repeat` | votes that are sent again |
 //! | `delivery` | decided blocks on their way into the ledger |
-//! | `log` | what is written before messages are sent |
+//! | `log`, `promises` | records that are durable before messages are sent |
 //! | `monitor` | heartbeats: whether the leader is alive, and who is behind |
 //! | `view_change`, `new_view` | giving up a leader, and starting the next view |
 //! | `collected`, [`evidence`], [`in_flight`] | what members prove to each other on the way there |
-//! | `undecided` | what helps where these do not say what is in flight |
+//! | `finish`, `lock` | the proposal that a new view finishes; locks on prepared proposals |
 //! | `sync` | blocks and views of the other members |
 //! | `config` | new members and options |
 //! | `silence` | a member that may have forgotten votes |
@@ -46,17 +46,20 @@ mod config;
 mod delivery;
 pub mod event;
 pub mod evidence;
+mod finish;
 mod halt;
 pub mod history;
 pub mod in_flight;
 mod intake;
 mod limits;
+mod lock;
 mod log;
 mod monitor;
 mod new_view;
 mod nonces;
 mod open;
 mod pool;
+mod promises;
 mod propose;
 mod receive;
 mod repeat;
@@ -66,7 +69,6 @@ mod status;
 mod sync;
 #[cfg(test)]
 mod tests;
-mod undecided;
 mod view;
 mod view_change;
 mod votes;
@@ -110,6 +112,8 @@ pub struct BftCore {
     last: ViewMetadata,
     writing: Option<PendingBlock>,
     log: Log,
+    /// The highest decided sequence that the log showed at the start.
+    decided_by_log: u64,
     nonces: Nonces,
     pool: Pool,
     history: RequestHistory,

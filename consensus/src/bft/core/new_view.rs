@@ -2,7 +2,7 @@
 //! (`docs/spec/bft.md` §3.8).
 //!
 //! ```text
-//! members: ViewData ──> leader: a quorum ──> NewView ──> members: in flight ──> Commit ~~ a quorum ~~> WriteBlock ──┐
+//! members: ViewData ──> leader: a quorum ──> NewView ──> members: in flight ──> finish ───────────────> WriteBlock ──┐
 //!                                                          └── nothing ───────────────────────> the view starts <──┘
 //! ```
 //!
@@ -16,27 +16,31 @@ use protos::wire::smartbftprotos::{NewView, Proposal, SignedViewData, ViewData};
 
 use super::collected::{ReceivedNewView, ReceivedViewData, Verdict};
 use super::evidence::{NewViewVerdict, ViewDataVerdict, judge_new_view, judge_view_data};
-use super::in_flight::InFlight;
+use super::in_flight::{InFlight, in_flight, prepared};
 use super::send::send;
-use super::undecided::decisive;
-use super::view::{AcceptedProposal, Stage, proposed};
 use super::votes::Position;
 use super::{BftCore, Notice, StepContext};
-use crate::bft::proposal::{self, Decision, ExpectedBlock, view_metadata};
-use crate::bft::records::Record;
+use crate::bft::proposal::{Decision, view_metadata};
 use crate::bft::signature::{read_view_data, sign_view_data};
 
 impl BftCore {
     /// Goes one step on towards the next view. Returns false if it has to wait.
     pub(super) fn advance_view_change(&mut self, ctx: &mut StepContext<'_>) -> bool {
         let has_left = !self.is_in_view() && self.log.is_durable(self.change.left_by);
-        if !has_left || self.writing.is_some() || self.silence.is_some() {
+        if !has_left || self.writing.is_some() || self.silence.is_some() || self.lacks_blocks() {
             return false;
         }
-        if self.change.is_finishing {
+        if self.is_finishing() {
             return self.advance_votes(ctx);
         }
-        let leader = self.config.leader(self.change.view);
+        // A logged Prepare leaves before any view data, so that repeating it later is no new vote.
+        if self.send_prepare(ctx) {
+            return true;
+        }
+        if self.judges_are_busy() {
+            return false;
+        }
+        let leader = self.next_leader();
         if self.follow_new_view(leader, ctx) {
             return true;
         }
@@ -66,7 +70,7 @@ impl BftCore {
                 Vec::new()
             },
             in_flight_proposal: in_flight.map(|accepted| accepted.proposal.clone()),
-            in_flight_prepared: in_flight.is_some_and(|accepted| accepted.commit.is_some()),
+            in_flight_prepared: in_flight.is_some_and(|accepted| accepted.lock.is_some()),
         }
     }
 
@@ -173,33 +177,51 @@ impl BftCore {
         }
     }
 
-    /// Leader: starts the view once a quorum has said what it knows, and that tells what is in flight.
+    /// Leader: starts the view once the view data of a quorum shows which proposal may be decided, if any.
     fn send_new_view(&mut self, ctx: &mut StepContext<'_>) -> bool {
-        if self.change.evidence.has_sent_new_view {
+        let (next_view, evidence) = (self.change.view, &self.change.evidence);
+        let mut others: Vec<_> = evidence.counting(next_view).collect();
+        let count = others.len();
+        let is_unchanged = evidence.undecided_of == Some(count);
+        if evidence.has_sent_new_view || is_unchanged || count + 1 < self.config.quorum() {
             return false;
         }
-        let next_view = self.change.view;
         let own = self.own_view_data();
-        let counting: Vec<_> = self.change.evidence.counting(next_view).collect();
-        let count = counting.len();
-        if self.change.evidence.undecided_of == Some(count) {
-            return false;
+        let data: Vec<_> = iter::once(&own)
+            .chain(others.iter().map(|(_, data)| *data))
+            .cloned()
+            .collect();
+        let is_decided = in_flight(&data, self.config.members.len()) != InFlight::Undecided;
+        if !is_decided {
+            // Members of Fabric and of version 0.1.0 follow only a decided rule, so more view data gets some time to arrive.
+            let chosen = choose_prepared(&data, self.config.quorum()).filter(|_| evidence.has_waited);
+            let Some(chosen) = chosen else {
+                self.change.evidence.undecided_of = Some(count);
+                return false;
+            };
+            others.retain(|(_, data)| is_compatible(data, chosen));
         }
-        let Some(others) = decisive(&own, &counting, &self.config) else {
-            self.change.evidence.undecided_of = Some(count);
-            return false;
-        };
         let Some(own) = sign_view_data(&own, self.own, ctx.keys) else {
             return false;
         };
-        let message = NewView {
-            signed_view_data: iter::once(own).chain(others).collect(),
-        };
-        self.broadcast(Content::NewView(message.clone()), ctx);
+        let others = others.into_iter().map(|(signed, _)| signed.clone());
+        let signed_view_data = iter::once(own).chain(others).collect();
         self.change.evidence.has_sent_new_view = true;
-        self.change.evidence.sent_new_view = Some(message.clone());
-        self.keep_new_view(self.own, next_view, message);
+        self.keep_new_view(self.own, next_view, NewView { signed_view_data });
+        // Otherwise the leader validates the proposal first: a Byzantine member must not spoil every view with an invalid one.
+        if is_decided {
+            self.announce_new_view(ctx);
+        }
         true
+    }
+
+    /// Leader: broadcasts the `NewView` that it has put together.
+    pub(super) fn announce_new_view(&mut self, ctx: &mut StepContext<'_>) {
+        if let Some(own) = self.change.evidence.new_views.get(&self.own) {
+            let message = own.message.clone();
+            self.broadcast(Content::NewView(message.clone()), ctx);
+            self.change.evidence.sent_new_view = Some(message);
+        }
     }
 
     fn keep_new_view(&mut self, from: ConsenterId, next_view: u64, message: NewView) {
@@ -239,37 +261,15 @@ impl BftCore {
         received.is_judged = true;
         let own = &self.tip.decision;
         let verdict = judge_new_view(&received.message, next_view, own, &self.config, ctx.keys);
-        if let NewViewVerdict::Start(in_flight) = &verdict
-            && self.contradicts(in_flight)
-        {
-            let reason = "it contradicts an earlier one of this view".to_owned();
-            self.refuse(leader, reason, ctx);
-            return true;
-        }
         match verdict {
             NewViewVerdict::Refused(reason) => self.refuse(leader, reason, ctx),
             NewViewVerdict::Sync => self.want_sync(),
-            NewViewVerdict::Undecided(data) => self.withdraw_if_superseded(&data),
+            NewViewVerdict::Unvouched(proposal) => self.judge_unvouched(proposal, ctx),
             NewViewVerdict::BringsDecision(decision) => self.deliver_brought(leader, decision, ctx),
-            NewViewVerdict::Start(InFlight::Finish(proposal)) => return self.finish(leader, proposal, ctx),
+            NewViewVerdict::Start(InFlight::Finish(proposal)) => self.finish_vouched(proposal, ctx),
             NewViewVerdict::Start(_) => self.start_next_view(leader, ctx),
         }
         true
-    }
-
-    /// Whether this member has committed itself to finish a proposal before the next view starts.
-    pub(super) fn is_bound_to_finish(&self) -> bool {
-        let bound = self
-            .accepted
-            .as_ref()
-            .filter(|accepted| accepted.commit.is_some());
-        bound.is_some_and(|bound| bound.for_view == self.change.view && bound.at.view < self.change.view)
-    }
-
-    /// A leader that lies may have told this member before, even in an earlier run, that something else is in flight.
-    fn contradicts(&self, in_flight: &InFlight) -> bool {
-        let bound = self.accepted.as_ref().filter(|_| self.is_bound_to_finish());
-        bound.is_some_and(|bound| *in_flight != InFlight::Finish(bound.proposal.clone()))
     }
 
     fn start_next_view(&mut self, leader: ConsenterId, ctx: &mut StepContext<'_>) {
@@ -282,52 +282,18 @@ impl BftCore {
             self.change.evidence.sent_new_view = sent.map(|sent| sent.message);
         }
     }
+}
 
-    /// Votes for a proposal that some member may have decided already. The log says so first: should this member forget it,
-    /// the next view could decide another one.
-    /// Returns false if this member cannot sign. Then the new view is judged again later, as if it had not come yet.
-    fn finish(&mut self, leader: ConsenterId, proposal: Proposal, ctx: &mut StepContext<'_>) -> bool {
-        let metadata = view_metadata(&proposal);
-        let at = Position {
-            view: metadata.view_id,
-            sequence: metadata.latest_sequence,
-        };
-        let expected = ExpectedBlock {
-            metadata,
-            ..self.expected()
-        };
-        if let Err(reason) = proposal::check_block(&proposal, &expected) {
-            self.refuse(leader, reason.to_string(), ctx);
-            return true;
-        }
-        let mut accepted = AcceptedProposal {
-            at,
-            digest: proposal::digest(&proposal),
-            proposal,
-            requests: Vec::new(),
-            has_prepared: false,
-            commit: None,
-            for_view: self.change.view,
-            stage: Stage::Preparing,
-            sent_at: self.now,
-        };
-        let Some(commit) = accepted.sign_commit(self.own, &mut self.nonces, ctx.keys) else {
-            if let Some(received) = self.change.evidence.new_views.get_mut(&leader) {
-                received.is_judged = false;
-            }
-            return false;
-        };
-        self.change.is_finishing = true;
-        let records = [
-            proposed(at, &accepted.proposal, &accepted.digest),
-            Record::Commit(commit.clone()),
-            Record::ViewChange {
-                next_view: self.change.view.saturating_sub(1),
-            },
-        ];
-        accepted.stage = Stage::LoggingCommit(self.record(&records, true, ctx));
-        accepted.commit = Some(commit);
-        self.accepted = Some(accepted);
-        true
-    }
+/// A prepared proposal that a quorum of the view data is compatible with, the first entry included.
+fn choose_prepared(data: &[ViewData], quorum: usize) -> Option<&Proposal> {
+    let own = data.first()?;
+    data.iter().filter_map(prepared).find(|candidate| {
+        let compatible = data.iter().filter(|one| is_compatible(one, candidate));
+        is_compatible(own, candidate) && compatible.count() >= quorum
+    })
+}
+
+/// Whether a member is locked on no other proposal.
+fn is_compatible(data: &ViewData, proposal: &Proposal) -> bool {
+    prepared(data).is_none_or(|locked| locked == proposal)
 }

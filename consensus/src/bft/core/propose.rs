@@ -38,7 +38,7 @@ impl BftCore {
         if is_checked {
             self.accept(proposal, requests, ctx);
         } else {
-            self.judge(proposal, ctx);
+            self.judge(proposal, self.expected(), ctx);
         }
         self.batching.token += 1;
         self.batching.waits = true;
@@ -50,12 +50,8 @@ impl BftCore {
     }
 
     fn may_propose(&self) -> bool {
-        // An accepted proposal for this sequence, or a later one, comes first.
-        let next = self.position();
-        let is_bound = self
-            .accepted
-            .as_ref()
-            .is_some_and(|accepted| accepted.at == next || accepted.at.sequence > next.sequence);
+        let accepted = self.accepted.as_ref();
+        let is_bound = self.lacks_blocks() || accepted.is_some_and(|accepted| accepted.at == self.position());
         // One that ends leaves other members' requests to the next leader.
         let has_reason = self.run == RunState::Running || self.pool.has_any_of(self.own);
         let is_idle = self.writing.is_none() && !self.judges_are_busy();

@@ -74,7 +74,9 @@ impl BftCore {
 
     fn receive_prepare(&mut self, from: ConsenterId, vote: Prepare, ctx: &mut StepContext<'_>) {
         let (at, is_answer) = (position(vote.view, vote.seq), vote.assist);
-        let is_new = at.sequence > self.last.latest_sequence && self.votes.add_prepare(from, vote);
+        self.note_dissent(from, at, Some(&vote.digest));
+        let is_open = at.sequence > self.last.latest_sequence && at.view >= self.change.view;
+        let is_new = is_open && self.votes.add_prepare(from, vote);
         if !is_new && !is_answer {
             self.assist(from, at, ctx);
         }
@@ -100,12 +102,12 @@ fn position(view: u64, sequence: u64) -> Position {
     Position { view, sequence }
 }
 
-/// The view of a vote or proposal.
+/// The view of a vote or proposal. Answers and repetitions have none: members send them also after they have left the view.
 fn view_of(content: &Content) -> Option<u64> {
     match content {
         Content::PrePrepare(message) => Some(message.view),
-        Content::Prepare(vote) => Some(vote.view),
-        Content::Commit(vote) => Some(vote.view),
+        Content::Prepare(vote) if !vote.assist => Some(vote.view),
+        Content::Commit(vote) if !vote.assist => Some(vote.view),
         _ => None,
     }
 }

@@ -1,11 +1,11 @@
 //! Votes that are sent again, since members may have been away or restarted (`docs/spec/bft.md` §3.6).
 
 use protos::ConsenterId;
-use protos::wire::smartbftprotos::Commit;
 use protos::wire::smartbftprotos::message::Content;
+use protos::wire::smartbftprotos::{Commit, Prepare};
 
 use super::send::send;
-use super::view::{AcceptedProposal, Stage, pre_prepare, prepare};
+use super::view::{AcceptedProposal, Stage, pre_prepare};
 use super::votes::Position;
 use super::{BftCore, StepContext, ticks_of};
 
@@ -15,8 +15,9 @@ type SentVotes = [Option<Content>; 2];
 /// This member's votes for the last decided sequence. Laggards ask for them.
 #[derive(Debug)]
 pub(super) struct LastVotes {
-    at: Position,
-    digest: String,
+    /// The positions that the Commit and the Prepare name.
+    positions: [Position; 2],
+    prepare: Prepare,
     has_prepared: bool,
     commit: Option<Commit>,
     has_committed: bool,
@@ -25,20 +26,33 @@ pub(super) struct LastVotes {
 impl AcceptedProposal {
     pub(super) fn into_voted(self) -> LastVotes {
         LastVotes {
-            at: self.at,
-            digest: self.digest,
-            has_prepared: self.has_prepared,
-            commit: self.commit,
+            positions: self.positions(),
+            prepare: self.prepare(),
+            has_prepared: self.has_prepared(),
+            commit: self.commit().cloned(),
             has_committed: self.stage == Stage::Committing,
         }
     }
 
+    fn positions(&self) -> [Position; 2] {
+        [self.at, self.voted_at()]
+    }
+
     fn sent_votes(&self, assist: bool) -> SentVotes {
-        let sent = self.commit.as_ref().filter(|_| self.stage == Stage::Committing);
+        let sent = self.commit().filter(|_| self.stage == Stage::Committing);
         let commit = sent.map(|commit| repeated(commit, assist));
-        let prepare = self.has_prepared.then(|| prepare(self.at, &self.digest, assist));
+        let prepare = self
+            .has_prepared()
+            .then(|| repeated_prepare(&self.prepare(), assist));
         [prepare, commit]
     }
+}
+
+fn repeated_prepare(prepare: &Prepare, assist: bool) -> Content {
+    Content::Prepare(Prepare {
+        assist,
+        ..prepare.clone()
+    })
 }
 
 fn repeated(commit: &Commit, assist: bool) -> Content {
@@ -54,8 +68,11 @@ impl BftCore {
         if !self.monitor.may_repeat(from, at, self.now) {
             return;
         }
-        let current = self.accepted.as_ref().filter(|accepted| accepted.at == at);
-        let decided = self.voted.as_ref().filter(|voted| voted.at == at);
+        let current = self
+            .accepted
+            .as_ref()
+            .filter(|accepted| accepted.positions().contains(&at));
+        let decided = self.voted.as_ref().filter(|voted| voted.positions.contains(&at));
         let votes = match (current, decided) {
             (Some(accepted), _) => accepted.sent_votes(true),
             (None, Some(voted)) => self.decided_votes(voted),
@@ -68,14 +85,14 @@ impl BftCore {
 
     fn decided_votes(&self, voted: &LastVotes) -> SentVotes {
         // After a restart it is not known which were sent. None may follow in a view that was left.
-        let is_running = voted.at.view == self.change.view && self.silence.is_none();
+        let is_running = voted.prepare.view == self.change.view && self.silence.is_none();
         let has_prepared = voted.has_prepared || is_running;
         let commit = voted
             .commit
             .as_ref()
             .filter(|_| voted.has_committed || is_running);
         [
-            has_prepared.then(|| prepare(voted.at, &voted.digest, true)),
+            has_prepared.then(|| repeated_prepare(&voted.prepare, true)),
             commit.map(|commit| repeated(commit, true)),
         ]
     }
@@ -91,7 +108,7 @@ impl BftCore {
     /// Repeats what was sent for the proposal in flight, for members that have not answered it.
     pub(super) fn resend_votes(&mut self, ctx: &mut StepContext<'_>) {
         let every = ticks_of(self.config.resend_interval);
-        let is_finishing = self.change.is_finishing;
+        let is_finishing = self.is_finishing();
         let is_running = is_finishing || self.is_in_view();
         let position = self.position();
         let is_due = |accepted: &&AcceptedProposal| {
@@ -104,9 +121,9 @@ impl BftCore {
         };
         let at = accepted.at;
         let votes = accepted.sent_votes(false);
-        let leads = self.leads() && accepted.has_prepared;
+        let leads = self.leads() && accepted.has_prepared();
         for member in self.others() {
-            let has_prepared = self.votes.has_prepare(member, at);
+            let has_prepared = self.votes.has_prepare(member, accepted.voted_at());
             let has_answered = match accepted.stage {
                 Stage::Committing => self.votes.has_commit(member, at, accepted.for_view),
                 _ => has_prepared,

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 
 use protos::wire::common::Block;
 use protos::wire::smartbftprotos::message::Content;
-use protos::wire::smartbftprotos::{StateTransferRequest, StateTransferResponse, ViewMetadata};
+use protos::wire::smartbftprotos::{StateTransferRequest, StateTransferResponse};
 use protos::{BlockNumber, ConsenterId};
 
 use super::history::OrderedRequests;
 use super::send::send;
+use super::votes::Position;
 use super::{Action, BftCore, Notice, StepContext, Tip, ticks_of};
 use crate::bft::options::BftConfig;
-use crate::bft::records::Record;
 
 /// Ticks between two requests for states.
 const STATE_REQUEST_TICKS: u64 = 4;
@@ -155,6 +155,8 @@ impl BftCore {
             at: self.now,
         };
         self.sync.states.insert(from, state);
+        let State { view, sequence, .. } = state;
+        self.note_dissent(from, Position { view, sequence }, None);
         self.learn_from_states(ctx);
         // The last decided block may be with one member alone.
         if !self.is_in_view() && state.sequence > self.sequence() {
@@ -190,7 +192,7 @@ impl BftCore {
             .max();
         let later = view.filter(|view| *view > self.view.number && *view >= self.change.view);
         // It must not take part in a view that it has finished a proposal for, before that is decided.
-        let later = later.filter(|view| *view > self.change.view || !self.is_bound_to_finish());
+        let later = later.filter(|view| *view > self.change.view || !self.is_finishing());
         if let Some(view) = later {
             ctx.notice(Notice::ViewLearned { view });
             self.record_new_view(view, ctx);
@@ -210,7 +212,7 @@ impl BftCore {
         }
         // Nobody tells a member that it was removed.
         let is_alone = self.members().active.len() < self.config.quorum();
-        if is_alone && self.now > self.activity_ticks() {
+        if is_alone && self.now > self.activity_ticks() || self.lacks_blocks() {
             self.want_sync();
         }
     }
@@ -223,11 +225,7 @@ impl BftCore {
     /// Writes to the log that a view has begun after the last decided sequence. Returns the number of the write. What was in flight in the views before was not
     /// decided, and never will be.
     pub(super) fn record_new_view(&mut self, view: u64, ctx: &mut StepContext<'_>) -> u64 {
-        let record = Record::NewView(ViewMetadata {
-            view_id: view,
-            latest_sequence: self.last.latest_sequence,
-            ..ViewMetadata::default()
-        });
+        let record = self.view_started(view);
         self.accepted.take_if(|accepted| accepted.at.view < view);
         if self.silence.is_some() {
             return 0; // it leaves no trace that a later start could take for a log

@@ -8,6 +8,7 @@ use protos::ConsenterId;
 use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Proposal, Signature, ViewMetadata};
 
+use super::lock::Lock;
 use super::nonces::Nonces;
 use super::votes::Position;
 use super::{Action, BftCore, Notice, StepContext, ticks_of};
@@ -47,17 +48,18 @@ pub(super) struct ProposalCheck {
 /// The proposal that this member has accepted last, and is bound to.
 #[derive(Debug)]
 pub(super) struct AcceptedProposal {
+    /// The view and sequence in the proposal's metadata. Commits name them.
     pub(super) at: Position,
     pub(super) proposal: Proposal,
     /// Those in it; none if it was not judged in this run.
     pub(super) requests: Vec<RequestId>,
     pub(super) digest: String,
-    /// Its Prepare was sent. One that a new view makes this member finish gets none.
-    pub(super) has_prepared: bool,
-    /// Set once a quorum is prepared.
-    pub(super) commit: Option<Commit>,
-    /// The view that the Commit is made for.
+    /// The view that this member votes in: that of the proposal, or a later one that finishes it. Prepares name it.
     pub(super) for_view: u64,
+    /// Set once a quorum has prepared the proposal, in `for_view` or before.
+    pub(super) lock: Option<Lock>,
+    /// This member's newest Prepare for another proposal of this sequence.
+    pub(super) earlier: Option<Prepare>,
     pub(super) stage: Stage,
     /// Tick at which votes for it were last sent.
     pub(super) sent_at: u64,
@@ -90,12 +92,49 @@ impl View {
 }
 
 impl AcceptedProposal {
-    pub(super) fn sign_commit(
-        &self,
-        own: ConsenterId,
-        nonces: &mut Nonces,
-        keys: &dyn Keys,
-    ) -> Option<Commit> {
+    pub(super) fn new(at: Position, for_view: u64, proposal: Proposal) -> Self {
+        Self {
+            at,
+            digest: proposal::digest(&proposal),
+            proposal,
+            requests: Vec::new(),
+            for_view,
+            lock: None,
+            earlier: None,
+            stage: Stage::LoggingProposal(0),
+            sent_at: 0,
+        }
+    }
+
+    /// Whether the Prepare was sent in this run.
+    pub(super) fn has_prepared(&self) -> bool {
+        !matches!(self.stage, Stage::LoggingProposal(_))
+    }
+
+    /// The position that Prepares name.
+    pub(super) fn voted_at(&self) -> Position {
+        Position {
+            view: self.for_view,
+            sequence: self.at.sequence,
+        }
+    }
+
+    pub(super) fn prepare(&self) -> Prepare {
+        Prepare {
+            view: self.for_view,
+            seq: self.at.sequence,
+            digest: self.digest.clone(),
+            assist: false,
+        }
+    }
+
+    /// The Commit that counts in `for_view`.
+    pub(super) fn commit(&self) -> Option<&Commit> {
+        let lock = self.lock.as_ref().filter(|lock| lock.view == self.for_view);
+        lock.map(|lock| &lock.commit)
+    }
+
+    fn sign_commit(&self, own: ConsenterId, nonces: &mut Nonces, keys: &dyn Keys) -> Option<Commit> {
         let nonce = nonces.next(self.for_view);
         Some(Commit {
             view: self.at.view,
@@ -105,15 +144,6 @@ impl AcceptedProposal {
             assist: false,
         })
     }
-}
-
-pub(super) fn prepare(at: Position, digest: &str, assist: bool) -> Content {
-    Content::Prepare(Prepare {
-        view: at.view,
-        seq: at.sequence,
-        digest: digest.to_owned(),
-        assist,
-    })
 }
 
 impl BftCore {
@@ -132,10 +162,15 @@ impl BftCore {
 
     /// What the next proposal of the running view must have.
     pub(super) fn next_metadata(&self) -> ViewMetadata {
+        self.metadata_in(self.view.number)
+    }
+
+    /// The metadata of the next block, if it is proposed in `view`.
+    pub(super) fn metadata_in(&self, view: u64) -> ViewMetadata {
         let last = &self.last;
-        let is_first = last.latest_sequence == 0 || last.view_id != self.view.number;
+        let is_first = last.latest_sequence == 0 || last.view_id != view;
         ViewMetadata {
-            view_id: self.view.number,
+            view_id: view,
             latest_sequence: self.sequence(),
             decisions_in_view: if is_first {
                 0
@@ -160,27 +195,25 @@ impl BftCore {
 
     /// Goes one step on in the running view. Returns false if it has to wait.
     pub(super) fn advance_view(&mut self, ctx: &mut StepContext<'_>) -> bool {
-        if !self.is_in_view() || self.writing.is_some() || self.silence.is_some() {
+        if !self.is_in_view() || self.writing.is_some() || self.silence.is_some() || self.lacks_blocks() {
             return false;
         }
         match &self.accepted {
             Some(accepted) if accepted.at == self.position() => self.advance_votes(ctx),
-            // The ledger is behind the log: what this member has voted for up to there is not known.
-            Some(accepted) if accepted.at.sequence > self.sequence() => false,
             _ => self.judge_next(ctx),
         }
     }
 
     /// Judges the leader's proposal for the next sequence.
     fn judge_next(&mut self, ctx: &mut StepContext<'_>) -> bool {
-        if self.view.judging.is_some() || self.view.judges == JUDGES_MAX {
+        if self.judges_are_busy() {
             return false;
         }
         let message = self.votes.take_proposal(self.position());
         let Some(proposal) = message.and_then(|message| message.proposal) else {
             return false;
         };
-        self.judge(proposal, ctx);
+        self.judge(proposal, self.expected(), ctx);
         true
     }
 
@@ -188,14 +221,14 @@ impl BftCore {
         self.view.judging.is_some() || self.view.judges == JUDGES_MAX
     }
 
-    pub(super) fn judge(&mut self, proposal: Proposal, ctx: &mut StepContext<'_>) {
+    pub(super) fn judge(&mut self, proposal: Proposal, expected: ExpectedBlock, ctx: &mut StepContext<'_>) {
         self.view.last_token += 1;
         self.view.judges += 1;
         let token = self.view.last_token;
         ctx.push(Action::Judge {
             token,
             proposal: proposal.clone(),
-            expected: self.expected(),
+            expected,
         });
         self.view.judging = Some(ProposalCheck { token, proposal });
     }
@@ -211,9 +244,11 @@ impl BftCore {
         let Some(judging) = self.view.judging.take_if(|judging| judging.token == token) else {
             return;
         };
-        match result {
-            Ok(requests) => self.accept(judging.proposal, requests, ctx),
-            Err(reason) => self.refuse_proposal(&judging.proposal, reason, ctx),
+        match (result, self.is_in_view()) {
+            (Ok(requests), true) => self.accept(judging.proposal, requests, ctx),
+            (Err(reason), true) => self.refuse_proposal(&judging.proposal, reason, ctx),
+            (Ok(_), false) => self.finish_judged(judging.proposal, ctx),
+            (Err(reason), false) => self.reject_in_flight(&judging.proposal, reason, ctx),
         }
     }
 
@@ -239,19 +274,12 @@ impl BftCore {
         }
         self.view.proposed = requests.len();
         let at = self.position();
-        let digest = proposal::digest(&proposal);
-        let record = proposed(at, &proposal, &digest);
-        let write = self.record(&[record], true, ctx);
+        let accepted = AcceptedProposal::new(at, at.view, proposal);
+        let write = self.record(&accepted.records(), true, ctx);
         self.accepted = Some(AcceptedProposal {
-            at,
-            proposal,
             requests,
-            digest,
-            has_prepared: false,
-            commit: None,
-            for_view: at.view,
             stage: Stage::LoggingProposal(write),
-            sent_at: self.now,
+            ..accepted
         });
     }
 
@@ -261,32 +289,30 @@ impl BftCore {
             return false;
         };
         let pause = FINISH_TICKS.min(ticks_of(self.config.view_change_timeout / 4));
-        let waits = self.change.is_finishing && self.now < accepted.sent_at + pause;
+        let waits = self.is_finishing() && self.now < accepted.sent_at + pause;
         match accepted.stage {
-            Stage::LoggingProposal(write) => self.log.is_durable(write) && self.send_prepare(ctx),
+            Stage::LoggingProposal(_) => self.send_prepare(ctx),
             Stage::Preparing => self.commit_if_prepared(ctx),
             Stage::LoggingCommit(write) => !waits && self.log.is_durable(write) && self.send_commit(ctx),
             Stage::Committing => self.decide_if_committed(ctx),
         }
     }
 
-    fn send_prepare(&mut self, ctx: &mut StepContext<'_>) -> bool {
+    /// Sends the Prepare once its record is durable. Returns false if none is due.
+    pub(super) fn send_prepare(&mut self, ctx: &mut StepContext<'_>) -> bool {
         let leads = self.leads();
-        let Some(accepted) = &mut self.accepted else {
+        let is_due = |accepted: &&mut AcceptedProposal| matches!(accepted.stage, Stage::LoggingProposal(write) if self.log.is_durable(write));
+        let Some(accepted) = self.accepted.as_mut().filter(is_due) else {
             return false;
         };
         accepted.stage = Stage::Preparing;
-        accepted.has_prepared = true;
         accepted.sent_at = self.now;
         let at = accepted.at;
-        let (pre_prepare, prepare) = (
-            pre_prepare(at, &accepted.proposal),
-            prepare(at, &accepted.digest, false),
-        );
+        let (pre_prepare, prepare) = (pre_prepare(at, &accepted.proposal), accepted.prepare());
         if leads {
             self.broadcast(Content::PrePrepare(pre_prepare), ctx);
         }
-        self.broadcast(prepare, ctx);
+        self.broadcast(Content::Prepare(prepare), ctx);
         let sequence = at.sequence;
         ctx.notice(Notice::Prepared { sequence });
         true
@@ -297,11 +323,15 @@ impl BftCore {
         let Some(accepted) = &mut self.accepted else {
             return false;
         };
-        if accepted.commit.is_some() {
+        if accepted.commit().is_some() {
             accepted.stage = Stage::LoggingCommit(0); // it was logged before a restart
             return true;
         }
-        if self.votes.prepared(accepted.at, &accepted.digest) < others {
+        if self
+            .votes
+            .prepared((accepted.at, accepted.for_view), &accepted.digest)
+            < others
+        {
             return false;
         }
         let sequence = accepted.at.sequence;
@@ -310,7 +340,7 @@ impl BftCore {
         };
         let write = self.record(&[Record::Commit(commit.clone())], false, ctx);
         if let Some(accepted) = &mut self.accepted {
-            accepted.commit = Some(commit);
+            accepted.lock = Some(Lock::new(commit, accepted.for_view));
             accepted.stage = Stage::LoggingCommit(write);
         }
         ctx.notice(Notice::QuorumPrepared { sequence });
@@ -323,7 +353,7 @@ impl BftCore {
         };
         accepted.stage = Stage::Committing;
         accepted.sent_at = self.now;
-        if let Some(commit) = accepted.commit.clone() {
+        if let Some(commit) = accepted.commit().cloned() {
             self.broadcast(Content::Commit(commit), ctx);
         }
         true
@@ -345,10 +375,7 @@ impl BftCore {
         let mut signatures =
             self.votes
                 .committed((accepted.at, accepted.for_view), &accepted.digest, others, check);
-        let own = accepted
-            .commit
-            .as_ref()
-            .and_then(|commit| commit.signature.clone());
+        let own = accepted.commit().and_then(|commit| commit.signature.clone());
         let (Some(own), true) = (own, signatures.len() >= others) else {
             return false;
         };
@@ -379,19 +406,5 @@ pub(super) fn pre_prepare(at: Position, proposal: &Proposal) -> PrePrepare {
         seq: at.sequence,
         proposal: Some(proposal.clone()),
         prev_commit_signatures: Vec::new(),
-    }
-}
-
-/// The record of an accepted proposal.
-pub(super) fn proposed(at: Position, proposal: &Proposal, digest: &str) -> Record {
-    let prepare = Prepare {
-        view: at.view,
-        seq: at.sequence,
-        digest: digest.to_owned(),
-        assist: false,
-    };
-    Record::Proposed {
-        pre_prepare: pre_prepare(at, proposal),
-        prepare,
     }
 }

@@ -18,7 +18,6 @@ use super::collected::Evidence;
 use super::send::send;
 use super::votes::Position;
 use super::{BftCore, Notice, RunState, StepContext, ticks_of};
-use crate::bft::records::Record;
 
 /// The view-change timeout grows with each failure in a row, up to so many times its length.
 const TIMEOUTS_MAX: u64 = 4;
@@ -43,8 +42,6 @@ pub(super) struct ViewChange {
     pub(super) has_overdue: bool,
     /// The log write that says that the view before was left.
     pub(super) left_by: u64,
-    /// Members finish the accepted proposal before `view` starts.
-    pub(super) is_finishing: bool,
     pub(super) evidence: Evidence,
 }
 
@@ -65,7 +62,6 @@ impl ViewChange {
     pub(super) fn judge_again(&mut self) {
         self.evidence.judge_again();
         self.evidence.forget_sent();
-        self.is_finishing = false;
     }
 
     pub(super) fn retain_members(&mut self, is_member: impl Fn(ConsenterId) -> bool) {
@@ -91,6 +87,11 @@ impl BftCore {
     /// The leader of the running view.
     pub(super) fn leader(&self) -> ConsenterId {
         self.config.leader(self.view.number)
+    }
+
+    /// The leader of the view that this member is committed to.
+    pub(super) fn next_leader(&self) -> ConsenterId {
+        self.config.leader(self.change.view)
     }
 
     pub(super) fn leads(&self) -> bool {
@@ -176,7 +177,8 @@ impl BftCore {
         let every = ticks_of(self.config.resend_interval);
         if self.change.since.is_some() && self.now >= self.change.sent_at + every {
             self.send_ask(ctx);
-            self.show_undecided(ctx);
+            self.repeat_prepares(ctx);
+            self.change.evidence.stop_waiting();
             self.change.evidence.resend();
         }
     }
@@ -233,19 +235,19 @@ impl BftCore {
         let mut asked: Vec<_> = self.asked_lately().collect();
         asked.sort_unstable_by(|one, other| other.cmp(one));
         let view = asked[others - 1];
-        let left = Record::ViewChange {
-            next_view: view.saturating_sub(1),
-        };
-        let is_whole = self.accepted.is_none();
-        self.change.left_by = self.record(&[left], is_whole, ctx);
         let has_asked = self.change.is_asking && view == self.change.next();
         self.change.view = view;
+        self.change.left_by = if self.accepted.is_some() {
+            self.record(&[self.view_left()], false, ctx)
+        } else {
+            self.record_promises(ctx)
+        };
         self.change.is_asking = false;
         self.change.since = Some(self.now);
         self.change.judge_again();
-        self.change.evidence.forget_before(view);
+        self.change.evidence.await_view(view);
         self.view.judging = None;
-        self.votes.prune_proposals(view);
+        self.votes.prune_views(view);
         if !has_asked {
             self.send_ask(ctx);
         }
@@ -262,10 +264,9 @@ impl BftCore {
         self.change.since = None;
         self.change.failures = 0;
         self.change.bad_proposal = None;
-        self.change.is_finishing = false;
         self.change.evidence.entered(view);
         self.accepted.take_if(|accepted| accepted.at.view < view);
-        self.votes.prune_proposals(view);
+        self.votes.prune_views(view);
         self.start_view(ctx);
     }
 

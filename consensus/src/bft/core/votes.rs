@@ -2,7 +2,7 @@
 //!
 //! Members are not in step, so what is ahead of this one is kept as well, within bounds for each sender.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use protos::ConsenterId;
 use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Signature};
@@ -98,7 +98,7 @@ impl Votes {
         };
         let at = vote.position();
         match votes.iter_mut().find(|first| first.position() == at) {
-            Some(first) if first.for_view < for_view && first.commit.digest == vote.commit.digest => {
+            Some(first) if first.for_view < for_view => {
                 *first = vote;
                 true
             }
@@ -107,13 +107,31 @@ impl Votes {
         }
     }
 
-    /// Members that are prepared for this proposal.
-    pub(super) fn prepared(&self, at: Position, digest: &str) -> usize {
-        let first = |votes: &VecDeque<Prepare>| {
-            let vote = votes.iter().find(|vote| vote.position() == at);
-            vote.is_some_and(|vote| vote.digest == digest)
+    /// How many members have prepared this proposal in `for_view`.
+    ///
+    /// Members of Fabric and of version 0.1.0 finish a proposal without a Prepare. Their Commit stands in for it.
+    pub(super) fn prepared(&self, (at, for_view): (Position, u64), digest: &str) -> usize {
+        let voted_at = position(for_view, at.sequence);
+        let is_prepare = |vote: &Prepare| vote.position() == voted_at && vote.digest == digest;
+        let is_commit = |vote: &CommitVote| {
+            at.view < for_view
+                && vote.position() == at
+                && vote.for_view == for_view
+                && vote.commit.digest == digest
         };
-        self.prepares.values().filter(|votes| first(votes)).count()
+        let prepared = self
+            .prepares
+            .iter()
+            .filter(|(_, votes)| votes.iter().any(is_prepare));
+        let committed = self
+            .commits
+            .iter()
+            .filter(|(_, votes)| votes.iter().any(is_commit));
+        let members: BTreeSet<_> = prepared
+            .map(|(from, _)| from)
+            .chain(committed.map(|(from, _)| from))
+            .collect();
+        members.len()
     }
 
     pub(super) fn has_prepare(&self, from: ConsenterId, at: Position) -> bool {
@@ -179,9 +197,12 @@ impl Votes {
         }
     }
 
-    /// Drops proposals of views before this one.
-    pub(super) fn prune_proposals(&mut self, view: u64) {
+    /// Drops proposals and Prepares of views before this one.
+    pub(super) fn prune_views(&mut self, view: u64) {
         self.proposals.retain(|kept| kept.view >= view);
+        for votes in self.prepares.values_mut() {
+            votes.retain(|vote| vote.view >= view);
+        }
     }
 
     /// Drops the votes of those that are no members any more.

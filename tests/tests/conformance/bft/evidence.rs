@@ -128,7 +128,7 @@ pub(super) fn new_view(cases: &Value, findings: &mut Findings) -> Result<(), Str
                 NewViewVerdict::Refused(_) => break "refused".to_owned(),
                 NewViewVerdict::Sync => break "sync".to_owned(),
                 NewViewVerdict::Start(InFlight::Nothing) => break "nothing in flight".to_owned(),
-                NewViewVerdict::Undecided(_) | NewViewVerdict::Start(InFlight::Undecided) => {
+                NewViewVerdict::Unvouched(_) | NewViewVerdict::Start(InFlight::Undecided) => {
                     break "undecided".to_owned();
                 }
                 NewViewVerdict::Start(InFlight::Finish(proposal)) => {

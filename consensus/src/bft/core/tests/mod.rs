@@ -1,6 +1,8 @@
 //! Tests of the core: a few members in memory, each sentence a case. Faults by the thousand are the simulation's.
 
+mod adversary;
 mod configs;
+mod locks;
 mod ordering;
 mod others;
 mod restarts;

@@ -280,6 +280,38 @@ fn a_leader_that_proposed_two_things_cannot_keep_the_next_view_from_starting() {
 }
 
 #[test]
+fn quorum_recovers_from_lone_prepared_member() {
+    let mut world = World::running(1..=4);
+    // Only 1 gets the Prepares of view 0.
+    world.loses = |_, to, content| to != 1 && matches!(content, Content::Prepare(vote) if vote.view == 0);
+    world.submit(1, request("p"));
+    world.ticks(1);
+    assert_eq!([1, 2, 3, 4].map(|id| world.node(id).votes(1).len()), [2, 1, 1, 1]);
+
+    // The others start view 1 without it. Then their leader crashes, and they ask for view 2.
+    world.cut_off(1);
+    world.ticks(8 * SECOND);
+    assert_eq!([3, 4].map(|id| world.core(id).view().view), [1, 1]);
+    world.crash(2);
+    world.ticks(5 * SECOND);
+
+    // 1 hears these requests before it hears of view 1.
+    world.cut.clear();
+    world.loses = |_, _, content| matches!(content, Content::StateTransferResponse(_));
+    world.ticks(SECOND);
+    world.loses = |_, _, _| false;
+
+    world.ticks(600 * SECOND);
+    world.submit(3, request("a"));
+    world.ticks(600 * SECOND);
+    let heights = [1, 3, 4].map(|id| world.node(id).height());
+    assert!(
+        heights.iter().all(|height| *height > 1),
+        "three honest members order nothing: heights {heights:?}"
+    );
+}
+
+#[test]
 fn a_bad_proposal_makes_members_complain_and_stops_none_of_them() {
     let mut world = World::running(1..=4);
     let mut expected = world.core(2).expected();
@@ -326,6 +358,65 @@ fn a_proposal_that_is_judged_after_its_view_was_left_gets_no_vote() {
         .into_iter()
         .filter(|(_, view, _)| *view == 0);
     assert_eq!(former.count(), 0);
+}
+
+#[test]
+fn byzantine_leader_cannot_force_withdrawal() {
+    use protos::wire::smartbftprotos::{NewView, ViewData};
+
+    use crate::bft::signature::sign_view_data;
+    use crate::bft::testing::TestKeys;
+
+    for lies in [false, true] {
+        let mut world = World::running(1..=4);
+        let entry = request("invented").submission.envelope.into_entry();
+        let invented = build(&world.core(2).expected(), vec![entry]);
+        // 1 is prepared, 3 has accepted the proposal, 4 has nothing.
+        world.loses = |_, to, content| match content {
+            Content::PrePrepare(message) => message.view == 0 && to == 4,
+            Content::Prepare(vote) => vote.view == 0 && to != 1,
+            _ => false,
+        };
+        world.submit(1, request("p"));
+        world.ticks(1);
+        assert_eq!([1, 3, 4].map(|id| world.node(id).votes(1).len()), [2, 1, 0]);
+        world.crash(2); // it is faulty: what follows is sent in its name
+        world.ticks(12 * SECOND);
+        world.loses = |_, _, _| false;
+
+        let [of_3, of_4] = [3, 4].map(|id| {
+            let signed = world.node(id).sent.iter().find_map(|sent| match sent {
+                Content::ViewData(signed) => Some(signed.clone()),
+                _ => None,
+            });
+            signed.unwrap()
+        });
+        let data = ViewData {
+            next_view: 1,
+            last_decision: Some(world.node(3).tip().decision.proposal),
+            in_flight_proposal: Some(invented),
+            in_flight_prepared: true,
+            ..ViewData::default()
+        };
+        let of_2 = sign_view_data(&data, ConsenterId(2), &TestKeys(2)).unwrap();
+        if lies {
+            let signed_view_data = vec![of_2, of_3, of_4];
+            world.forge(2, 3, Content::NewView(NewView { signed_view_data }));
+        }
+
+        world.ticks(600 * SECOND);
+        for id in [1, 3, 4] {
+            world.crash(id);
+            world.start(id);
+        }
+        world.submit(3, request("a"));
+        world.ticks(600 * SECOND);
+        let heights = [1, 3, 4].map(|id| world.node(id).height());
+        assert!(
+            heights.iter().all(|height| *height > 1),
+            "three honest members order nothing: heights {heights:?}, with the lie: {lies}"
+        );
+    }
 }
 
 #[test]

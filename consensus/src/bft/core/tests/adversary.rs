@@ -1,0 +1,337 @@
+//! View changes against f Byzantine members that act at random.
+//!
+//! They see every message, sign anything, and tell each correct member something else, while links lose messages by kind and
+//! correct members restart. Then only the links between the correct members heal. Two properties must hold: no two proposals
+//! of one sequence get a quorum of signatures, and the correct members order again without help.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use protos::wire::smartbftprotos::{
+    Commit, NewView, PrePrepare, Prepare, Proposal, SignedViewData, StateTransferResponse, ViewChange,
+    ViewData,
+};
+
+use super::super::nonces::Nonces;
+use super::world::*;
+use crate::bft::proposal::ExpectedBlock;
+use crate::bft::signature::{made_for, read_view_data, sign_block, sign_view_data};
+use crate::bft::testing::TestKeys;
+
+const CHAOS_TICKS: u64 = 40 * SECOND;
+/// Enough for every member to lead twice, with the longest view-change timeout.
+const RECOVERY_TICKS: u64 = 120 * SECOND;
+
+thread_local! {
+    /// Selects the lossy links. [`World::loses`] is a plain function, so it cannot capture this.
+    static LOSS_SEED: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Loses Commits most often, so that views end with locked members and without a decision.
+fn loses(from: u64, to: u64, content: &Content) -> bool {
+    let (kind, percent) = match content {
+        Content::Commit(_) => (1, 90),
+        Content::Prepare(vote) if vote.assist => (2, 90),
+        Content::Prepare(_) => (3, 45),
+        Content::PrePrepare(_) | Content::NewView(_) | Content::ViewData(_) => (4, 25),
+        Content::StateTransferResponse(_) => (5, 90),
+        Content::HeartBeat(_) => (6, 100),
+        _ => (7, 10),
+    };
+    let link = (kind << 16) + (from << 8) + to;
+    Nonces::new(LOSS_SEED.get() ^ link).number() % 100 < percent
+}
+
+struct Run {
+    world: World,
+    random: Nonces,
+    quorum: usize,
+    correct: Vec<u64>,
+    byzantine: Vec<u64>,
+    /// All view data that correct members have signed, by view.
+    view_data: BTreeMap<u64, Vec<SignedViewData>>,
+    /// The correct signers of each sequence, digest and view.
+    signers: BTreeMap<(u64, String, u64), BTreeSet<u64>>,
+    /// The digest with a quorum of signatures, by sequence.
+    decided: BTreeMap<u64, String>,
+}
+
+impl Run {
+    fn new(seed: u64) -> Self {
+        let mut random = Nonces::new(seed);
+        let members = [4, 4, 5, 7][usize::try_from(random.number() % 4).unwrap()];
+        let config = BftConfig {
+            heartbeat_timeout: Duration::from_secs(2),
+            complain_timeout: Duration::from_secs(2),
+            view_change_timeout: Duration::from_secs(2),
+            resend_interval: Duration::from_millis(500),
+            ..config(1..=members)
+        };
+        let mut correct: Vec<_> = (1..=members).collect();
+        correct.sort_by_cached_key(|_| random.number());
+        let byzantine = correct.split_off(correct.len() - config.faulty_max());
+        let mut world = World::with(&config);
+        byzantine.iter().for_each(|id| world.crash(*id));
+        Self {
+            world,
+            random,
+            quorum: config.quorum(),
+            correct,
+            byzantine,
+            view_data: BTreeMap::new(),
+            signers: BTreeMap::new(),
+            decided: BTreeMap::new(),
+        }
+    }
+
+    fn chance(&mut self, percent: u64) -> bool {
+        self.random.number() % 100 < percent
+    }
+
+    fn index(&mut self, length: usize) -> usize {
+        usize::try_from(self.random.number() % length as u64).unwrap()
+    }
+
+    fn some_correct(&mut self) -> u64 {
+        let index = self.index(self.correct.len());
+        self.correct[index]
+    }
+
+    fn chaos(&mut self) -> Result<(), String> {
+        LOSS_SEED.set(self.random.number());
+        self.world.loses = loses;
+        let client = self.some_correct();
+        self.world.submit(client, request("during the faults"));
+        for _ in 0..=self.random.number() % CHAOS_TICKS {
+            if self.chance(10) {
+                LOSS_SEED.set(self.random.number());
+            }
+            if self.chance(5) {
+                self.restart_one();
+            }
+            self.tick(true)?;
+        }
+        Ok(())
+    }
+
+    fn restart_one(&mut self) {
+        let id = self.some_correct();
+        self.world.crash(id);
+        self.world.start(id);
+    }
+
+    fn recovery(&mut self) -> Result<(), String> {
+        self.world.loses = |_, _, _| false;
+        while self.chance(50) {
+            self.restart_one();
+        }
+        let (client, interferes) = (self.some_correct(), self.chance(50));
+        let ticket = self.world.submit(client, request("after the faults"));
+        for _ in 0..RECOVERY_TICKS {
+            if interferes {
+                self.interfere();
+            }
+            self.tick(false)?;
+            if matches!(self.world.node(client).told.get(&ticket), Some(Ok(_))) {
+                return Ok(());
+            }
+        }
+        Err("the correct members order nothing".to_owned())
+    }
+
+    fn tick(&mut self, is_chaos: bool) -> Result<(), String> {
+        if is_chaos {
+            self.interfere();
+            for to in self.correct.clone() {
+                self.mislead(to);
+            }
+        }
+        self.world.ticks(1);
+        self.observe()
+    }
+
+    /// Messages that never help: requests for later views, and invented view data.
+    fn interfere(&mut self) {
+        for from in self.byzantine.clone() {
+            let to = self.some_correct();
+            let view = self.world.core(to).change.view;
+            let ask = ViewChange {
+                next_view: view + 1,
+                ..ViewChange::default()
+            };
+            self.world.forge(from, to, Content::ViewChange(ask));
+            let leader = self.world.core(to).next_leader().0;
+            let signed = self.invented_view_data(from, to);
+            self.world.forge(from, leader, Content::ViewData(signed));
+        }
+    }
+
+    /// Proposals, new views, votes and states that are tailored to one member.
+    fn mislead(&mut self, to: u64) {
+        let leader = self.world.core(to).next_leader().0;
+        if self.byzantine.contains(&leader) && self.chance(40) {
+            let message = if self.world.core(to).is_in_view() {
+                self.pre_prepare(to)
+            } else {
+                self.new_view(to)
+            };
+            self.world.forge(leader, to, message);
+        }
+        let (prepares, commits, lies) = (self.chance(25), self.chance(2), self.chance(5));
+        for from in self.byzantine.clone() {
+            let core = self.world.core(to);
+            let mut messages = Vec::new();
+            if let Some(accepted) = &core.accepted {
+                messages.extend(prepares.then(|| Content::Prepare(accepted.prepare())));
+                messages.extend(commits.then(|| commit(accepted, from)));
+            }
+            if lies {
+                messages.extend(dissent(core));
+            }
+            for message in messages {
+                self.world.forge(from, to, message);
+            }
+        }
+    }
+
+    fn pre_prepare(&mut self, to: u64) -> Content {
+        let at = self.world.core(to).position();
+        Content::PrePrepare(PrePrepare {
+            view: at.view,
+            seq: at.sequence,
+            proposal: Some(self.invented_proposal(to, at.view)),
+            prev_commit_signatures: Vec::new(),
+        })
+    }
+
+    /// A random quorum of real and invented view data.
+    fn new_view(&mut self, to: u64) -> Content {
+        let view = self.world.core(to).change.view;
+        let mut entries = self.view_data.get(&view).cloned().unwrap_or_default();
+        entries.sort_by_cached_key(|_| self.random.number());
+        for from in self.byzantine.clone() {
+            entries.insert(0, self.invented_view_data(from, to));
+        }
+        let mut signers = BTreeSet::new();
+        entries.retain(|signed| signers.insert(signed.signer));
+        entries.truncate(self.quorum);
+        Content::NewView(NewView {
+            signed_view_data: entries,
+        })
+    }
+
+    /// View data of `from` that fits the view and the last block of member `like`.
+    fn invented_view_data(&mut self, from: u64, like: u64) -> SignedViewData {
+        let own = self.world.core(like).own_view_data();
+        let in_flight_proposal = match self.index(4) {
+            0 => None,
+            1 => {
+                let view = self.random.number() % (own.next_view + 2);
+                Some(self.invented_proposal(like, view))
+            }
+            _ => {
+                let other = self.some_correct();
+                self.world.core(other).own_view_data().in_flight_proposal
+            }
+        };
+        let data = ViewData {
+            in_flight_proposal,
+            in_flight_prepared: self.chance(80),
+            ..own
+        };
+        sign_view_data(&data, ConsenterId(from), &TestKeys(from)).unwrap()
+    }
+
+    /// One of three proposals for the next sequence of member `like`. The last one has a request twice, and is invalid.
+    fn invented_proposal(&mut self, like: u64, view: u64) -> Proposal {
+        let names: &[&str] = [&["a"][..], &["b"], &["c", "c"]][self.index(3)];
+        let entries = names
+            .iter()
+            .map(|name| request(name).submission.envelope.into_entry());
+        let core = self.world.core(like);
+        let expected = ExpectedBlock {
+            metadata: core.metadata_in(view),
+            ..core.expected()
+        };
+        build(&expected, entries.collect())
+    }
+
+    /// Collects the messages of the correct members, and checks their signatures for a fork.
+    fn observe(&mut self) -> Result<(), String> {
+        for id in self.correct.clone() {
+            for sent in std::mem::take(&mut self.world.node(id).sent) {
+                match sent {
+                    Content::ViewData(signed) => {
+                        let view = read_view_data(&signed).unwrap().next_view;
+                        self.view_data.entry(view).or_default().push(signed);
+                    }
+                    Content::Commit(commit) => self.signed(id, commit)?,
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn signed(&mut self, id: u64, commit: Commit) -> Result<(), String> {
+        let view = commit.signature.as_ref().and_then(made_for).unwrap();
+        let signers = self
+            .signers
+            .entry((commit.seq, commit.digest.clone(), view))
+            .or_default();
+        signers.insert(id);
+        let has_quorum = signers.len() + self.byzantine.len() >= self.quorum;
+        if has_quorum && *self.decided.entry(commit.seq).or_insert(commit.digest.clone()) != commit.digest {
+            return Err(format!("two proposals of sequence {} are decided", commit.seq));
+        }
+        Ok(())
+    }
+}
+
+fn commit(accepted: &AcceptedProposal, from: u64) -> Content {
+    let nonce = configtx::bft::nonce(accepted.for_view, 0);
+    Content::Commit(Commit {
+        view: accepted.at.view,
+        seq: accepted.at.sequence,
+        digest: accepted.digest.clone(),
+        signature: sign_block(&accepted.proposal, ConsenterId(from), nonce, &TestKeys(from)),
+        assist: false,
+    })
+}
+
+/// Claims that would release the lock of this member, if enough members made them.
+fn dissent(core: &BftCore) -> [Content; 2] {
+    let (view, sequence) = (core.change.view + 1, core.sequence());
+    let prepare = Prepare {
+        view,
+        seq: sequence,
+        digest: "0".repeat(64),
+        assist: true,
+    };
+    let state = StateTransferResponse {
+        view_num: view,
+        sequence,
+    };
+    [Content::Prepare(prepare), Content::StateTransferResponse(state)]
+}
+
+fn run_seeds(seeds: std::ops::Range<u64>) {
+    let failures = seeds.filter_map(|seed| {
+        let mut run = Run::new(seed);
+        let failure = run.chaos().and_then(|()| run.recovery()).err()?;
+        Some(format!("seed {seed}: {failure}"))
+    });
+    let failures: Vec<_> = failures.take(5).collect();
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn random_byzantine_members_neither_fork_nor_halt() {
+    run_seeds(0..300);
+}
+
+#[test]
+#[ignore = "takes minutes: cargo unit -- --ignored random_byzantine"]
+fn random_byzantine_members_with_many_seeds() {
+    run_seeds(300..20_000);
+}

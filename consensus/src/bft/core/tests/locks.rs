@@ -1,0 +1,252 @@
+//! Locks, and the proposals that new views finish. Member 4 is Byzantine: its messages are forged.
+
+use protos::wire::smartbftprotos::{
+    Commit, NewView, PrePrepare, Prepare, Proposal, SignedViewData, ViewData,
+};
+
+use super::world::*;
+use crate::bft::proposal::{ExpectedBlock, view_metadata};
+use crate::bft::signature::{sign_block, sign_view_data};
+use crate::bft::testing::TestKeys;
+use crate::raft::log::{EntryKind, LogEntry};
+
+/// A proposal for the first block.
+fn proposal(world: &World, view: u64, names: &[&'static str]) -> Proposal {
+    let expected = ExpectedBlock {
+        metadata: world.core(1).metadata_in(view),
+        ..world.core(1).expected()
+    };
+    let entries = names
+        .iter()
+        .map(|name| request(name).submission.envelope.into_entry());
+    build(&expected, entries.collect())
+}
+
+fn prepare(proposal: &Proposal, view: u64) -> Prepare {
+    Prepare {
+        view,
+        seq: 1,
+        digest: digest(proposal),
+        assist: false,
+    }
+}
+
+fn commit(proposal: &Proposal, signer: u64, for_view: u64) -> Commit {
+    let nonce = configtx::bft::nonce(for_view, 0);
+    Commit {
+        view: view_metadata(proposal).view_id,
+        seq: 1,
+        digest: digest(proposal),
+        signature: sign_block(proposal, ConsenterId(signer), nonce, &TestKeys(signer)),
+        assist: false,
+    }
+}
+
+fn accepted(proposal: &Proposal, for_view: u64) -> Record {
+    let pre_prepare = PrePrepare {
+        view: view_metadata(proposal).view_id,
+        seq: 1,
+        proposal: Some(proposal.clone()),
+        prev_commit_signatures: Vec::new(),
+    };
+    let prepare = prepare(proposal, for_view);
+    Record::Proposed { pre_prepare, prepare }
+}
+
+/// Restarts a member with these records, waiting for `view`.
+fn restart_with(world: &mut World, id: u64, mut records: Vec<Record>, view: u64) {
+    records.push(Record::ViewChange { next_view: view - 1 });
+    let entries = (1..).zip(records).map(|(index, record)| LogEntry {
+        index,
+        term: 0,
+        kind: EntryKind::Normal,
+        data: record.encode(),
+    });
+    world.crash(id);
+    world.node(id).log.entries = entries.collect();
+    world.start(id);
+}
+
+fn view_data(world: &World, signer: u64, next_view: u64, prepared: Option<&Proposal>) -> SignedViewData {
+    let data = ViewData {
+        next_view,
+        in_flight_proposal: prepared.cloned(),
+        in_flight_prepared: prepared.is_some(),
+        ..world.core(1).own_view_data()
+    };
+    sign_view_data(&data, ConsenterId(signer), &TestKeys(signer)).unwrap()
+}
+
+/// Members 1 to 3 wait for `view`, without any proposal.
+fn waiting_for(view: u64) -> World {
+    let mut world = World::running(1..=4);
+    world.crash(4);
+    for id in 1..=3 {
+        restart_with(&mut world, id, Vec::new(), view);
+    }
+    world
+}
+
+fn assert_first_block_is(world: &mut World, proposal: &Proposal) {
+    world.ticks(60 * SECOND);
+    let expected = into_block(proposal, &[]).unwrap().header;
+    for id in 1..=3 {
+        let header = world.node(id).blocks.get(1).map(|block| &block.header);
+        assert_eq!(header, Some(&expected), "member {id}");
+    }
+}
+
+#[test]
+fn conflicting_new_views_lock_no_member() {
+    let mut world = waiting_for(3);
+    for (to, name) in [(1, "a"), (2, "b")] {
+        let proposal = proposal(&world, 0, &[name]);
+        let signed_view_data = vec![
+            view_data(&world, 4, 3, Some(&proposal)),
+            view_data(&world, 1, 3, None),
+            view_data(&world, 2, 3, None),
+        ];
+        world.forge(4, to, Content::NewView(NewView { signed_view_data }));
+        world.forge(4, to, Content::Prepare(prepare(&proposal, 3)));
+    }
+    world.ticks(4 * SECOND);
+    for id in [1, 2] {
+        let kinds: Vec<_> = world.node(id).votes(1).into_iter().map(|vote| vote.0).collect();
+        assert_eq!(kinds, ["prepare"], "member {id}");
+    }
+    let ticket = world.submit(3, request("c"));
+    world.ticks(60 * SECOND);
+    assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(1)));
+}
+
+#[test]
+fn newer_prepares_release_an_older_lock() {
+    let mut world = waiting_for(9);
+    let [old, new] = ["old", "new"].map(|name| proposal(&world, 0, &[name]));
+    let locked = |proposal, id, view| {
+        vec![
+            accepted(proposal, view),
+            Record::Commit(commit(proposal, id, view)),
+        ]
+    };
+    restart_with(&mut world, 1, locked(&old, 1, 0), 9);
+    restart_with(&mut world, 2, locked(&new, 2, 3), 9);
+    // Member 3 prepared the new proposal in view 3, and the old one after that.
+    let earlier = Record::Proposed {
+        pre_prepare: PrePrepare::default(),
+        prepare: prepare(&new, 3),
+    };
+    restart_with(&mut world, 3, vec![earlier, accepted(&old, 7)], 9);
+    assert_first_block_is(&mut world, &new);
+}
+
+#[test]
+fn superseded_prepare_is_repeated_after_restart() {
+    let mut world = waiting_for(7);
+    let [first, second] = ["a", "b"].map(|name| proposal(&world, 0, &[name]));
+    restart_with(&mut world, 1, vec![accepted(&first, 3)], 7);
+    let signed_view_data = [4, 2, 3].map(|id| view_data(&world, id, 7, Some(&second).filter(|_| id == 4)));
+    let signed_view_data = signed_view_data.to_vec();
+    world.forge(4, 1, Content::NewView(NewView { signed_view_data }));
+    world.run();
+    world.crash(1);
+    world.node(1).sent.clear();
+    world.start(1);
+    world.ticks(2 * SECOND);
+    let expected = [("prepare", 3, digest(&first)), ("prepare", 7, digest(&second))];
+    assert_eq!(world.node(1).votes(1), expected.into());
+}
+
+#[test]
+fn one_dissenter_does_not_release_a_lock() {
+    let mut world = waiting_for(3);
+    let [locked, other] = ["a", "b"].map(|name| proposal(&world, 0, &[name]));
+    let records = vec![accepted(&locked, 0), Record::Commit(commit(&locked, 1, 0))];
+    restart_with(&mut world, 1, records, 3);
+    for view in [1, 2] {
+        world.forge(4, 1, Content::Prepare(prepare(&other, view)));
+    }
+    world.forge(2, 1, Content::Prepare(prepare(&locked, 1)));
+    world.forge(3, 1, Content::Prepare(prepare(&other, 0)));
+    assert!(world.core(1).own_view_data().in_flight_prepared);
+    world.forge(3, 1, Content::Prepare(prepare(&other, 2)));
+    assert!(!world.core(1).own_view_data().in_flight_prepared);
+}
+
+#[test]
+fn leader_skips_an_invalid_prepared_proposal() {
+    // Member 2 is Byzantine here, so that its report comes before the real one.
+    let mut world = waiting_for(4);
+    let (valid, invalid) = (proposal(&world, 0, &["a"]), proposal(&world, 0, &["b", "b"]));
+    world.crash(2);
+    let records = vec![accepted(&valid, 0), Record::Commit(commit(&valid, 4, 0))];
+    restart_with(&mut world, 4, records, 4);
+    let invented = view_data(&world, 2, 4, Some(&invalid));
+    world.forge(2, 1, Content::ViewData(invented));
+    world.ticks(10 * SECOND);
+    assert_eq!(world.core(1).view().view, 4);
+    assert_eq!(
+        world.node(1).blocks[1].header,
+        into_block(&valid, &[]).unwrap().header
+    );
+}
+
+#[test]
+fn proposal_of_a_future_view_is_not_finished() {
+    let mut world = waiting_for(3);
+    let proposal = proposal(&world, u64::MAX, &["a"]);
+    let signed_view_data = [4, 2, 3].map(|id| view_data(&world, id, 3, Some(&proposal).filter(|_| id == 4)));
+    let signed_view_data = signed_view_data.to_vec();
+    world.forge(4, 1, Content::NewView(NewView { signed_view_data }));
+    world.ticks(SECOND);
+    assert_eq!(world.node(1).votes(1), [].into());
+}
+
+#[test]
+fn commit_without_prepare_counts_when_finishing() {
+    // Member 4 finishes the proposal as members of Fabric do, and member 3 is down.
+    let mut world = waiting_for(1);
+    let proposal = proposal(&world, 0, &["a"]);
+    world.crash(3);
+    restart_with(&mut world, 1, vec![accepted(&proposal, 0)], 1);
+    let prepared = view_data(&world, 4, 1, Some(&proposal));
+    world.forge(4, 2, Content::ViewData(prepared));
+    for to in [1, 2] {
+        world.forge(4, to, Content::Commit(commit(&proposal, 4, 1)));
+    }
+    world.ticks(4 * SECOND);
+    assert_eq!([1, 2].map(|id| world.node(id).height()), [2, 2]);
+}
+
+#[test]
+fn standstill_of_version_0_1_0_ends_after_upgrade() {
+    // Its logs after a partition and a crash: one member is locked, and the others have started view 1 without the proposal.
+    let mut world = waiting_for(11);
+    let proposal = proposal(&world, 0, &["a"]);
+    let records = vec![accepted(&proposal, 0), Record::Commit(commit(&proposal, 1, 0))];
+    restart_with(&mut world, 1, records, 11);
+    assert_first_block_is(&mut world, &proposal);
+}
+
+#[test]
+fn member_that_lost_blocks_sends_no_view_data() {
+    let mut world = World::running(1..=4);
+    for name in ["a", "b"] {
+        world.submit(1, request(name));
+        world.ticks(1);
+    }
+    world.crash(4);
+    world.node(4).blocks.truncate(1);
+    world.node(4).is_fetching_slow = true;
+    world.start(4);
+    world.crash(1);
+    world.ticks(10 * SECOND);
+    let is_view_data = |sent: &Content| matches!(sent, Content::ViewData(_));
+    assert!(world.core(4).view().is_stopped);
+    assert!(!world.node(4).sent.iter().any(is_view_data));
+
+    world.node(4).is_fetching_slow = false;
+    let ticket = world.submit(3, request("c"));
+    world.ticks(10 * SECOND);
+    assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(3)));
+}
