@@ -57,6 +57,12 @@ pub trait Chain: Send + Sync {
         Box::pin(std::future::ready(self.receive(from, message)))
     }
 
+    /// The size of the largest consensus message under the current config. The node accepts such a message from a member even
+    /// if it exceeds `General.MaxRecvMsgSize`.
+    fn message_bytes_max(&self) -> usize {
+        0
+    }
+
     /// The state of the members, to check configs that change them.
     fn members(&self) -> Members {
         Members::default()

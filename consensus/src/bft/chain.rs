@@ -1,6 +1,6 @@
 //! `BftChain`: the [`Chain`] in front of the driver of one BFT channel.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::{BoxFuture, FutureExt};
@@ -31,6 +31,7 @@ pub(super) struct SharedState {
     /// Submissions dropped since the start.
     pub(super) dropped: AtomicU64,
     pub(super) inbox: Inbox,
+    pub(super) message_bytes_max: AtomicUsize,
     pub(super) ordered: OrderedRequests,
     pub(super) view: ClusterView,
     pub(super) state: Mutex<BftState>,
@@ -64,6 +65,7 @@ impl BftChain {
             life: Lifecycle::new(),
             dropped: AtomicU64::new(0),
             inbox: Inbox::default(),
+            message_bytes_max: AtomicUsize::new(core.message_bytes_max()),
             ordered: OrderedRequests::default(),
             view: ClusterView::default(),
             state: Mutex::new(core.state()),
@@ -144,6 +146,10 @@ impl Chain for BftChain {
             return std::future::ready(Err(ReceiveError::Stopped)).boxed();
         }
         self.shared.inbox.put_when_room(from, message).boxed()
+    }
+
+    fn message_bytes_max(&self) -> usize {
+        self.shared.message_bytes_max.load(Ordering::Relaxed)
     }
 
     fn members(&self) -> Members {

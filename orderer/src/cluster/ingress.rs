@@ -33,6 +33,8 @@ use crate::tls::Peer;
 /// Most messages in one batch.
 const BATCH_COUNT_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Upper bound of the bytes that a stream adds around a consensus message.
+const FRAMING_BYTES: usize = 64;
 /// Shortest time between two log lines with the same refusal. Tools may wait for the text after each start of a removed
 /// node, so not much longer (`docs/spec/dropin.md` §2).
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,7 +58,7 @@ pub struct Step {
 }
 
 impl Step {
-    /// Accepts messages of at most `recv_bytes_max` bytes until `stopping`.
+    /// Accepts messages until `stopping`: of at most `recv_bytes_max` bytes, or as large as a BFT channel needs them.
     ///
     /// Large messages have a memory budget of their own, and only while they are received: the memory of clients'
     /// envelopes is released by replication, which must not wait for it. After that, the inbox of each chain is
@@ -170,7 +172,6 @@ impl Step {
         let proven = node_auth::authenticate(first.unwrap_or_default(), peer.session.as_ref(), directory);
         let (channel, key) = proven.map_err(|why| self.refuse(Refusal::access_denied(&why), &origin))?;
         directory.heard_of(&key, Instant::now());
-        messages.set_bytes_max(self.recv_bytes_max);
         Ok(Stream {
             step: self.clone(),
             origin,
@@ -266,6 +267,10 @@ impl Stream {
         let mut looked_at = None;
         let mut leaderless = None;
         loop {
+            // The config may have changed. A `ViewChange` precedes the large messages on their stream, so they get a current limit.
+            if let Some(channel) = &self.channel {
+                messages.set_bytes_max(self.bytes_max(channel));
+            }
             let read = tokio::select! {
                 biased;
                 read = messages.next_batch(&mut batch, BATCH_COUNT_MAX, BATCH_BYTES_MAX) => read,
@@ -292,6 +297,14 @@ impl Stream {
             || Status::ok(""),
             |refusal| self.step.refuse(refusal, &self.origin),
         )
+    }
+
+    /// The node's limit, or the chain's if its protocol needs larger messages.
+    fn bytes_max(&self, channel: &str) -> usize {
+        let caller = self.step.cluster.directory.caller(channel, &self.key).ok();
+        let chain = caller.and_then(|(channel, _)| self.step.receivers.chain(&channel));
+        let needed = chain.map_or(0, |chain| chain.message_bytes_max());
+        self.step.recv_bytes_max.max(needed.saturating_add(FRAMING_BYTES))
     }
 
     /// Passes a batch on. That there is no leader is reported after the last message.

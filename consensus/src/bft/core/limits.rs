@@ -23,6 +23,12 @@ const FIELDS_MAX: usize = 256;
 /// A digest in hex.
 const DIGEST_BYTES: usize = 64;
 
+// Field numbers of `smartbftprotos.Message`.
+const PRE_PREPARE: u32 = 1;
+const COMMIT: u32 = 3;
+const VIEW_DATA: u32 = 5;
+const NEW_VIEW: u32 = 6;
+
 /// What the members of a channel may send each other.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
@@ -67,14 +73,19 @@ impl Limits {
             && bytes <= self.members.saturating_mul(VOTE_BYTES_MAX) / 2
     }
 
+    /// The size of the largest message that [`read`](Self::read) accepts: a `NewView` with view data of all members.
+    pub(super) fn message_bytes_max(&self) -> usize {
+        self.bytes_max(NEW_VIEW)
+    }
+
     fn bytes_max(&self, tag: u32) -> usize {
         let view_data = self.members.saturating_mul(VOTE_BYTES_MAX);
         let view_data = view_data.saturating_add(self.proposal_bytes.saturating_mul(2));
         match tag {
-            1 => self.proposal_bytes,
-            3 => VOTE_BYTES_MAX,
-            5 => view_data,
-            6 => view_data.saturating_mul(self.members),
+            PRE_PREPARE => self.proposal_bytes,
+            COMMIT => VOTE_BYTES_MAX,
+            VIEW_DATA => view_data,
+            NEW_VIEW => view_data.saturating_mul(self.members),
             _ => SMALL_BYTES_MAX,
         }
     }

@@ -22,6 +22,11 @@ impl BftCore {
         }
     }
 
+    /// The size of the largest consensus message that members can send under the current config.
+    pub fn message_bytes_max(&self) -> usize {
+        self.limits().message_bytes_max()
+    }
+
     pub(super) fn limits(&self) -> Limits {
         Limits::new(&self.config, self.tip.decision.proposal.payload.len())
     }

@@ -332,6 +332,8 @@ impl Driver {
         self.shared
             .view
             .publish(status, self.core.members(), self.core.load());
+        let bytes_max = self.core.message_bytes_max();
+        self.shared.message_bytes_max.store(bytes_max, Ordering::Relaxed);
         let mut state = self.shared.state.lock().unwrap_or_else(PoisonError::into_inner);
         *state = self.core.state();
     }

@@ -189,6 +189,24 @@ async fn a_request_is_worth_nothing_on_another_connection() {
 }
 
 #[tokio::test]
+async fn chain_limit_above_node_limit_applies_to_members() {
+    let mut members = Members::start().await;
+    let bytes_max = 2 * RECV_BYTES_MAX;
+    members.nodes[1].chains.set_message_bytes_max("ch", bytes_max);
+    let sender = members.nodes[2].join_bft("ch", &[&members.nodes[1]]);
+    let largest = vec![1; bytes_max];
+    sender
+        .send(ConsenterId(2), MessageKind::Append, consensus(&largest, b""))
+        .unwrap();
+    let (_, message) = members.nodes[1].next("ch").await;
+    assert_eq!(text_of(&message).len(), bytes_max);
+
+    let too_long = framed(&vec![0; bytes_max + 1024]).slice(..100);
+    let body = |session: &TlsSession| vec![members.opening(session, 2, "ch"), too_long.clone()];
+    assert_eq!(members.call(body).await.code(), Code::ResourceExhausted);
+}
+
+#[tokio::test]
 async fn garbage_of_one_member_ends_its_own_streams_only() {
     let mut members = Members::start().await;
     let sender = members.nodes[2].join_bft("ch", &[&members.nodes[1]]);

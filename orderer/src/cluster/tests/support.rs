@@ -301,6 +301,10 @@ impl Chains {
     pub(super) fn answer(&self, name: &str, answer: Result<(), ReceiveError>) {
         *self.chain_of(&channel(name)).answer.lock() = answer;
     }
+
+    pub(super) fn set_message_bytes_max(&self, name: &str, bytes: usize) {
+        *self.chain_of(&channel(name)).message_bytes_max.lock() = bytes;
+    }
 }
 
 impl Receivers for Chains {
@@ -315,6 +319,7 @@ struct Keeper {
     sender: mpsc::UnboundedSender<Received>,
     receiver: Mutex<Option<mpsc::UnboundedReceiver<Received>>>,
     answer: Mutex<Result<(), ReceiveError>>,
+    message_bytes_max: Mutex<usize>,
 }
 
 impl Default for Keeper {
@@ -324,6 +329,7 @@ impl Default for Keeper {
             sender,
             receiver: Mutex::new(Some(receiver)),
             answer: Mutex::new(Ok(())),
+            message_bytes_max: Mutex::new(0),
         }
     }
 }
@@ -335,6 +341,10 @@ impl Chain for Keeper {
 
     fn errored(&self) -> watch::Receiver<bool> {
         watch::channel(false).1
+    }
+
+    fn message_bytes_max(&self) -> usize {
+        *self.message_bytes_max.lock()
     }
 
     fn receive(&self, from: ConsenterId, message: ClusterMessage) -> Result<(), ReceiveError> {

@@ -21,6 +21,59 @@ fn judge(message: &NewView, own: &Decision, config: &BftConfig) -> NewViewVerdic
     judge_new_view(message, 1, own, config, &TestKeys(3))
 }
 
+/// The cluster service accepts messages up to the limit that the chain reports.
+#[test]
+fn largest_new_view_fits_receive_limit() {
+    use prost::Message as _;
+    use protos::wire::common::Envelope;
+    use protos::wire::smartbftprotos::Message;
+    use protos::wire::smartbftprotos::message::Content;
+
+    use crate::bft::core::limits::Limits;
+    use crate::bft::testing::{next, sign};
+
+    let full_after = |last: &Proposal, bytes: usize| {
+        let signature = vec![0; 71];
+        let envelope = Envelope {
+            payload: vec![0; bytes - signature.len()].into(),
+            signature: signature.into(),
+        };
+        proposal::build(&next(last), vec![envelope.encode_to_vec().into()])
+    };
+    let mut too_large = Vec::new();
+    // Members, and `absolute_max_bytes` in MiB: 10 is the default.
+    for (members, mib) in [(4, 10), (6, 10), (7, 10), (8, 10), (4, 16), (4, 17)] {
+        let config = BftConfig {
+            batch_bytes_max: mib << 20,
+            ..config(1..=members)
+        };
+        // A leader may include the view data of all members, not only of a quorum.
+        let signers = 1..=members;
+        let last = full_after(&genesis().proposal, mib << 20);
+        let receive_limit = Limits::new(&config, last.payload.len()).message_bytes_max();
+        let data = ViewData {
+            next_view: 1,
+            in_flight_proposal: Some(full_after(&last, mib << 20)),
+            last_decision_signatures: signers.clone().map(|id| sign(&last, id)).collect(),
+            last_decision: Some(last),
+            in_flight_prepared: true,
+        };
+        let raw_view_data = bytes::Bytes::from(data.encode_to_vec());
+        let signed = signers.map(|signer| SignedViewData {
+            signer,
+            signature: vec![0; 71].into(),
+            raw_view_data: raw_view_data.clone(),
+        });
+        let signed_view_data = signed.collect();
+        let content = Some(Content::NewView(NewView { signed_view_data }));
+        let bytes = Message { content }.encoded_len();
+        if bytes > receive_limit {
+            too_large.push(format!("{members} members, blocks of {mib} MiB: {bytes} bytes"));
+        }
+    }
+    assert!(too_large.is_empty(), "above the receive limit: {too_large:#?}");
+}
+
 #[test]
 fn a_decision_that_a_member_brings_must_be_the_next_block_and_proved() {
     let (own, config) = (genesis(), config(1..=4));
