@@ -22,24 +22,51 @@ const CHAOS_TICKS: u64 = 40 * SECOND;
 /// Enough for every member to lead twice, with the longest view-change timeout.
 const RECOVERY_TICKS: u64 = 120 * SECOND;
 
-thread_local! {
-    /// Selects the lossy links. [`World::loses`] is a plain function, so it cannot capture this.
-    static LOSS_SEED: Cell<u64> = const { Cell::new(0) };
+/// The faults of the network at one time.
+#[derive(Clone, Copy, Debug, Default)]
+struct Faults {
+    seed: u64,
+    /// If set, only this member receives Prepares, so that it locks alone.
+    favourite: Option<u64>,
+    /// A bit for each member that is cut off from everything but requests for views.
+    hidden: u64,
 }
 
-/// Loses Commits most often, so that views end with locked members and without a decision.
-fn loses(from: u64, to: u64, content: &Content) -> bool {
-    let (kind, percent) = match content {
-        Content::Commit(_) => (1, 90),
-        Content::Prepare(vote) if vote.assist => (2, 90),
-        Content::Prepare(_) => (3, 45),
-        Content::PrePrepare(_) | Content::NewView(_) | Content::ViewData(_) => (4, 25),
-        Content::StateTransferResponse(_) => (5, 90),
-        Content::HeartBeat(_) => (6, 100),
-        _ => (7, 10),
-    };
-    let link = (kind << 16) + (from << 8) + to;
-    Nonces::new(LOSS_SEED.get() ^ link).number() % 100 < percent
+thread_local! {
+    /// [`World::loses`] is a plain function, so it cannot capture this.
+    static FAULTS: Cell<Faults> = Cell::default();
+}
+
+impl Faults {
+    fn hides(self, id: u64) -> bool {
+        self.hidden & (1 << id) != 0
+    }
+
+    /// Gives the same result for a key until the seed changes.
+    fn happens(self, key: u64, percent: u64) -> bool {
+        Nonces::new(self.seed ^ key).number() % 100 < percent
+    }
+
+    fn passes_prepares(self, to: u64) -> bool {
+        self.favourite.is_none_or(|favourite| favourite == to)
+    }
+
+    /// Loses Commits most often, so that views end with locked members and without a decision.
+    fn loses(self, from: u64, to: u64, content: &Content) -> bool {
+        let is_targeted = self.favourite.is_some();
+        let (kind, percent) = match content {
+            Content::ViewChange(_) => (0, 10),
+            _ if self.hides(from) || self.hides(to) => return true,
+            Content::HeartBeat(_) => return true,
+            Content::Commit(_) => (1, 90),
+            Content::Prepare(vote) if vote.assist => (2, 90),
+            Content::StateTransferResponse(_) => (3, 90),
+            Content::Prepare(_) if is_targeted => return !self.passes_prepares(to),
+            Content::Prepare(_) => (4, 45),
+            _ => (5, if is_targeted { 5 } else { 25 }),
+        };
+        self.happens((kind << 16) + (from << 8) + to, percent)
+    }
 }
 
 struct Run {
@@ -98,13 +125,12 @@ impl Run {
     }
 
     fn chaos(&mut self) -> Result<(), String> {
-        LOSS_SEED.set(self.random.number());
-        self.world.loses = loses;
-        let client = self.some_correct();
+        self.world.loses = |from, to, content| FAULTS.get().loses(from, to, content);
+        let (client, is_targeted) = (self.some_correct(), self.chance(70));
         self.world.submit(client, request("during the faults"));
-        for _ in 0..=self.random.number() % CHAOS_TICKS {
-            if self.chance(10) {
-                LOSS_SEED.set(self.random.number());
+        for tick in 0..=self.random.number() % CHAOS_TICKS {
+            if tick == 0 || self.chance(15) {
+                self.change_faults(is_targeted);
             }
             if self.chance(5) {
                 self.restart_one();
@@ -112,6 +138,22 @@ impl Run {
             self.tick(true)?;
         }
         Ok(())
+    }
+
+    /// Targeted faults hide locked members, so that the others lock on something else.
+    fn change_faults(&mut self, is_targeted: bool) {
+        let mut faults = Faults {
+            seed: self.random.number(),
+            favourite: is_targeted.then(|| self.some_correct()),
+            hidden: 0,
+        };
+        for id in self.correct.clone() {
+            let is_locked = self.world.core(id).own_view_data().in_flight_prepared;
+            if is_targeted && is_locked && self.chance(75) {
+                faults.hidden |= 1 << id;
+            }
+        }
+        FAULTS.set(faults);
     }
 
     fn restart_one(&mut self) {
@@ -168,6 +210,10 @@ impl Run {
 
     /// Proposals, new views, votes and states that are tailored to one member.
     fn mislead(&mut self, to: u64) {
+        let faults = FAULTS.get();
+        if faults.hides(to) {
+            return;
+        }
         let leader = self.world.core(to).next_leader().0;
         if self.byzantine.contains(&leader) && self.chance(40) {
             let message = if self.world.core(to).is_in_view() {
@@ -177,7 +223,8 @@ impl Run {
             };
             self.world.forge(leader, to, message);
         }
-        let (prepares, commits, lies) = (self.chance(25), self.chance(2), self.chance(5));
+        let prepares = faults.passes_prepares(to) && self.chance(50);
+        let (commits, lies) = (self.chance(2), self.chance(5));
         for from in self.byzantine.clone() {
             let core = self.world.core(to);
             let mut messages = Vec::new();
@@ -208,7 +255,7 @@ impl Run {
     fn new_view(&mut self, to: u64) -> Content {
         let view = self.world.core(to).change.view;
         let mut entries = self.view_data.get(&view).cloned().unwrap_or_default();
-        entries.sort_by_cached_key(|_| self.random.number());
+        entries.sort_by_cached_key(|signed| (FAULTS.get().hides(signed.signer), self.random.number()));
         for from in self.byzantine.clone() {
             entries.insert(0, self.invented_view_data(from, to));
         }
