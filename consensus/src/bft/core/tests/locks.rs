@@ -141,6 +141,44 @@ fn newer_prepares_release_an_older_lock() {
 }
 
 #[test]
+fn started_view_releases_an_older_lock_after_restarts() {
+    let mut world = waiting_for(7);
+    let [old, new] = ["old", "new"].map(|name| proposal(&world, 0, &[name]));
+    let locked = |proposal, id, view| {
+        vec![
+            accepted(proposal, view),
+            Record::Commit(commit(proposal, id, view)),
+        ]
+    };
+    restart_with(&mut world, 1, locked(&old, 1, 0), 7);
+    restart_with(&mut world, 2, locked(&new, 2, 3), 7);
+    // Member 3 prepared the new proposal too, but started view 5 after that and so forgot it.
+    let started = world.core(3).view_started(5);
+    restart_with(&mut world, 3, vec![started], 7);
+    // It leaves a view, which rewrites its log, before anybody hears of view 5.
+    world.loses = |_, _, content| matches!(content, Content::StateTransferResponse(_));
+    world.ticks(25 * SECOND);
+    assert_eq!(world.core(3).change.view, 8);
+    world.crash(3);
+    world.start(3);
+    world.loses = |_, _, _| false;
+    assert_first_block_is(&mut world, &new);
+}
+
+#[test]
+fn commit_for_a_later_view_replaces_an_earlier_one() {
+    let mut world = waiting_for(1);
+    let [abandoned, finished] = ["a", "b"].map(|name| proposal(&world, 0, &[name]));
+    let records = vec![accepted(&finished, 0), Record::Commit(commit(&finished, 1, 0))];
+    restart_with(&mut world, 1, records, 1);
+    for to in [1, 2] {
+        world.forge(3, to, Content::Commit(commit(&abandoned, 3, 0)));
+    }
+    world.ticks(10 * SECOND);
+    assert_eq!([1, 2, 3].map(|id| world.node(id).height()), [2; 3]);
+}
+
+#[test]
 fn superseded_prepare_is_repeated_after_restart() {
     let mut world = waiting_for(7);
     let [first, second] = ["a", "b"].map(|name| proposal(&world, 0, &[name]));
