@@ -37,13 +37,13 @@ impl Promises {
                     earlier = Some(prepare);
                 }
                 Record::Proposed { pre_prepare, prepare } => {
-                    promises.accept(pre_prepare, &prepare, earlier.take())
+                    promises.accept(pre_prepare, &prepare, earlier.take());
                 }
                 Record::Commit(commit) => promises.lock(commit),
                 Record::NewView(metadata) => promises.start(&metadata),
                 // It is not known whether the next view has started.
                 Record::ViewChange { next_view: left } => {
-                    promises.view = promises.view.max(left.saturating_add(1))
+                    promises.view = promises.view.max(left.saturating_add(1));
                 }
             }
         }

@@ -98,7 +98,9 @@ impl Run {
         correct.sort_by_cached_key(|_| random.number());
         let byzantine = correct.split_off(correct.len() - config.faulty_max());
         let mut world = World::with(&config);
-        byzantine.iter().for_each(|id| world.crash(*id));
+        for id in &byzantine {
+            world.crash(*id);
+        }
         Self {
             world,
             random,
@@ -312,7 +314,7 @@ impl Run {
                         let view = read_view_data(&signed).unwrap().next_view;
                         self.view_data.entry(view).or_default().push(signed);
                     }
-                    Content::Commit(commit) => self.signed(id, commit)?,
+                    Content::Commit(commit) => self.signed(id, &commit)?,
                     _ => {}
                 }
             }
@@ -320,7 +322,7 @@ impl Run {
         Ok(())
     }
 
-    fn signed(&mut self, id: u64, commit: Commit) -> Result<(), String> {
+    fn signed(&mut self, id: u64, commit: &Commit) -> Result<(), String> {
         let view = commit.signature.as_ref().and_then(made_for).unwrap();
         let signers = self
             .signers
