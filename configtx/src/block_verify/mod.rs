@@ -9,18 +9,21 @@
 //! Blocks from other nodes (in catch-up, onboarding and clients) must pass all three. After a config block, the
 //! [`Bundle`] made from it is in force. Source: `docs/spec/rules.md` §2.
 
+mod signatures;
 #[cfg(test)]
 mod tests;
 
 use prost::Message;
-use protos::BlockNumber;
 use protos::block::{self, IllFormed, METADATA_SLOTS, MetadataError, SLOT_SIGNATURES};
-use protos::wire::common::{Block, BlockHeader, IdentifierHeader, MetadataSignature, SignatureHeader};
+use protos::wire::common::{Block, BlockHeader, Consenter, Metadata, Orderers};
+use protos::{BlockNumber, SealedBlock};
 
+use crate::Bundle;
+use crate::config_block::ConfigBlock;
 use crate::identity::SigningIdentity;
-use crate::keys::BLOCK_VALIDATION_PATH;
-use crate::policy::{PolicyError, SignedData};
-use crate::{Bundle, bft};
+use crate::keys::{BLOCK_VALIDATION_PATH, ORDERER, ORDERERS};
+use crate::policy::PolicyError;
+pub(crate) use signatures::SlotOutline;
 
 /// Why a block is not the next block of its channel.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -116,59 +119,60 @@ pub fn verify_content(block: &Block) -> Result<(), BlockVerifyError> {
 
 /// Checks that the block's signatures satisfy `BlockValidation` of `bundle`.
 pub fn verify_signatures(block: &Block, bundle: &Bundle) -> Result<(), BlockVerifyError> {
-    check_signatures(block, bundle, bundle)
+    proving_signatures(block, bundle).map(drop)
 }
 
-/// The same for a config block somewhere behind `bundle`, whose channel may have become one of BFT since. Its signers are
+/// The same, and returns slot 0 with only the signatures that count.
+pub(crate) fn proving_signatures(block: &Block, bundle: &Bundle) -> Result<Metadata, BlockVerifyError> {
+    // Signers may be named by number only if the capabilities allow it, or on a BFT channel, whose blocks have no others.
+    let by_number = bundle.capabilities().v3() || bundle.orderer().is_bft();
+    let consenters = by_number.then_some(&bundle.orderer().consenters[..]);
+    signatures::proof(block, bundle, consenters)
+}
+
+/// Checks the signatures of a config block somewhere behind `bundle`, whose channel may have migrated to BFT since. Its signers are
 /// then the consenters that it lists itself, and must satisfy the policy of `bundle` all the same.
 pub fn verify_later_config(block: &Block, bundle: &Bundle) -> Result<(), BlockVerifyError> {
-    let later = Bundle::from_block(block).ok();
-    let moved = later.filter(|later| later.orderer().is_bft() && !bundle.orderer().is_bft());
-    check_signatures(block, bundle, moved.as_ref().unwrap_or(bundle))
+    match listed_consenters(block).filter(|_| !bundle.orderer().is_bft()) {
+        Some(consenters) => signatures::proof(block, bundle, Some(&consenters)).map(drop),
+        None => verify_signatures(block, bundle),
+    }
 }
 
-/// `signers` has the consenters that signatures name by their numbers.
-fn check_signatures(block: &Block, bundle: &Bundle, signers: &Bundle) -> Result<(), BlockVerifyError> {
-    let header = header(block)?;
-    let number = BlockNumber(header.number);
-    let slot = block::metadata(block, SLOT_SIGNATURES)
-        .map_err(|source| BlockVerifyError::Metadata { number, source })?;
-    let mut collected = Vec::with_capacity(slot.signatures.len());
-    let mut views = Vec::with_capacity(slot.signatures.len());
-    for (index, one) in slot.signatures.iter().enumerate() {
-        let signer = signer(one, signers).map_err(|source| BlockVerifyError::SignatureHeader {
-            number,
-            index,
-            source,
-        })?;
-        if let Some(Signer {
-            identity,
-            header_bytes,
-            made_for,
-        }) = signer
-        {
-            let data = block::signed_bytes(&slot.value, header_bytes, header);
-            collected.push((identity, data, &one.signature));
-            views.push(made_for);
+/// The BFT consenters in a config block. Builds no [`Bundle`], which is too expensive for an unverified block.
+fn listed_consenters(block: &Block) -> Option<Vec<Consenter>> {
+    let root = ConfigBlock::read(block).ok()?.config.channel_group?;
+    let listed = root.groups.get(ORDERER)?.values.get(ORDERERS)?;
+    Some(Orderers::decode(listed.value.clone()).ok()?.consenter_mapping)
+}
+
+/// The form in which a verified block is stored: slot 0 is `proof`. With `is_bft` the other slots, which no signature covers, are
+/// rebuilt too. A block without such additions keeps its bytes.
+pub(crate) fn without_additions(
+    received: &SealedBlock,
+    mut block: Block,
+    proof: Metadata,
+    is_bft: bool,
+) -> Result<SealedBlock, block::SealError> {
+    let slots = block.metadata.clone();
+    match block::last_config(&block) {
+        Ok(last_config) if is_bft => {
+            block.metadata = None;
+            block::set_signatures(&mut block, last_config, proof.value, proof.signatures);
         }
-    }
-    let mut verdict = Ok(());
-    for places in bft::made_together(&views) {
-        let signatures = places.into_iter().map(|place| {
-            let (identity, data, signature) = &collected[place];
-            SignedData {
-                identity,
-                data,
-                signature,
+        _ if block::metadata(&block, SLOT_SIGNATURES).is_ok_and(|slot| slot == proof) => {}
+        _ => {
+            let slots = &mut block.metadata.get_or_insert_default().metadata;
+            if let Some(slot) = slots.get_mut(SLOT_SIGNATURES) {
+                *slot = proof.encode_to_vec().into();
             }
-        });
-        let signatures: Vec<_> = signatures.collect();
-        verdict = bundle.policies().evaluate(BLOCK_VALIDATION_PATH, &signatures);
-        if verdict.is_ok() {
-            break;
         }
     }
-    verdict.map_err(|source| BlockVerifyError::Signatures { number, source })
+    let is_padded = is_bft && block.encoded_len() != received.bytes().len();
+    if block.metadata == slots && !is_padded {
+        return Ok(received.clone());
+    }
+    SealedBlock::seal(&block)
 }
 
 /// Checks that a signature of `identity` alone satisfies `BlockValidation` of `bundle`, so that others accept the
@@ -185,42 +189,6 @@ pub fn accepts_signer(bundle: &Bundle, identity: &SigningIdentity) -> Result<(),
             reason: error.to_string(),
         }),
     }
-}
-
-/// The signer of a block, and the header bytes that the signature covers.
-struct Signer<'a> {
-    identity: Vec<u8>,
-    header_bytes: &'a [u8],
-    /// The view of a BFT channel, if the signature says it.
-    made_for: Option<u64>,
-}
-
-/// Finds the signer; none for an identifier that no consenter has.
-///
-/// Consenters may be identified by number only if the channel's capabilities allow it, or on a BFT channel, whose blocks have
-/// no other signatures. One block may have both kinds of header.
-fn signer<'a>(
-    signature: &'a MetadataSignature,
-    bundle: &Bundle,
-) -> Result<Option<Signer<'a>>, prost::DecodeError> {
-    let by_number = (bundle.capabilities().v3() || bundle.orderer().is_bft())
-        && signature.signature_header.is_empty()
-        && !signature.identifier_header.is_empty();
-    if !by_number {
-        let header = SignatureHeader::decode(signature.signature_header.clone())?;
-        return Ok(Some(Signer {
-            identity: header.creator.to_vec(),
-            header_bytes: &signature.signature_header,
-            made_for: None,
-        }));
-    }
-    let header = IdentifierHeader::decode(signature.identifier_header.clone())?;
-    let consenter = bundle.orderer().consenter(header.identifier);
-    Ok(consenter.map(|consenter| Signer {
-        identity: bft::serialized_identity(consenter),
-        header_bytes: &signature.identifier_header,
-        made_for: bft::made_for(&header.nonce),
-    }))
 }
 
 fn header(block: &Block) -> Result<&BlockHeader, BlockVerifyError> {

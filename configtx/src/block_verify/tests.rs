@@ -2,10 +2,11 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use protos::wire::common::{BlockMetadata, Metadata};
+use protos::wire::common::{BlockMetadata, IdentifierHeader, MetadataSignature, SignatureHeader};
 use serde::Deserialize;
 
 use super::*;
+use crate::bft;
 use crate::identity::SigningIdentity;
 
 fn vectors() -> PathBuf {
@@ -213,6 +214,42 @@ fn both_kinds_of_header_may_sign_one_bft_block() {
 }
 
 #[test]
+fn block_with_excess_signatures_is_rejected() {
+    let bundle = bundle("ecdsa/blocks/bft-four.block");
+    let mut taken = Vec::new();
+    for count in [1_000, 2_000, 4_000] {
+        // Behind a valid quorum, so that the first list satisfies the policy and the test stays short.
+        let mut block = block("ecdsa/blocksigs/bft-three.block");
+        let mut views = Vec::new();
+        rewrite_slot(&mut block, |slot| {
+            views.resize(slot.signatures.len(), None);
+            for view in 0..count {
+                let named = IdentifierHeader {
+                    identifier: 1,
+                    nonce: bft::nonce(view, 1).to_vec().into(),
+                };
+                let for_view = MetadataSignature {
+                    identifier_header: named.encode_to_vec().into(),
+                    ..MetadataSignature::default()
+                };
+                slot.signatures.extend([for_view, MetadataSignature::default()]);
+                views.extend([Some(view), None]);
+            }
+        });
+        if verify_signatures(&block, &bundle).is_ok() {
+            let places: usize = bft::made_together(&views).iter().map(Vec::len).sum();
+            taken.push(format!(
+                "{} signatures, a block of {} bytes, lists of {} bytes",
+                views.len(),
+                block.encoded_len(),
+                places * size_of::<usize>()
+            ));
+        }
+    }
+    assert!(taken.is_empty(), "verified to the end: {taken:#?}");
+}
+
+#[test]
 fn signatures_of_different_views_do_not_prove_a_block_together() {
     let bundle = bundle("ecdsa/blocks/bft-four.block");
     let verdict = |views: [u64; 3]| {
@@ -241,6 +278,37 @@ fn signatures_of_different_views_do_not_prove_a_block_together() {
         verdict([4, 3, 4]),
         Err(BlockVerifyError::Signatures { .. })
     ));
+}
+
+#[test]
+fn consenter_metadata_moved_into_signature_headers_is_rejected() {
+    for chain in ["bft-four", "raft-three"] {
+        let bundle = bundle(&format!("ecdsa/chain/{chain}/o1-000.block"));
+        let mut block = block(&format!("ecdsa/chain/{chain}/o1-001.block"));
+        rewrite_slot(&mut block, |slot| {
+            let kept = block::orderer_metadata_value(BlockNumber::GENESIS, Bytes::new());
+            let moved = slot.value.split_off(kept.len());
+            assert!(slot.value == kept && !moved.is_empty());
+            for one in &mut slot.signatures {
+                for header in [&mut one.identifier_header, &mut one.signature_header] {
+                    if !header.is_empty() {
+                        *header = [&moved[..], header].concat().into();
+                    }
+                }
+            }
+        });
+        let error = verify_signatures(&block, &bundle).unwrap_err();
+        assert!(matches!(error, BlockVerifyError::Signatures { .. }), "{error}");
+    }
+}
+
+#[test]
+fn excess_signatures_are_rejected_before_they_are_decoded() {
+    let error = changed(|block| {
+        let undecodable = [0x12, 0x02, 0x08, 0x01].repeat(1000);
+        block.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = undecodable.into();
+    });
+    assert!(error.to_string().contains("1000 signatures"), "{error}");
 }
 
 proptest! {

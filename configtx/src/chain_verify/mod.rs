@@ -15,11 +15,13 @@ use std::sync::Arc;
 
 use prost::Message;
 use protos::block::{self, Hash, MetadataError, SLOT_LAST_CONFIG, SealError, is_config_block};
-use protos::wire::common::{Block, LastConfig};
+use protos::wire::common::{Block, LastConfig, Metadata};
 use protos::{BlockNumber, ChannelId, SealedBlock};
 
 use crate::Bundle;
-use crate::block_verify::{BlockVerifyError, verify_content, verify_signatures};
+use crate::block_verify::{
+    BlockVerifyError, SlotOutline, proving_signatures, verify_content, verify_signatures, without_additions,
+};
 use crate::validator::{self, CommitError};
 
 /// What is wrong with a block at its place in a chain.
@@ -89,6 +91,13 @@ struct NewestConfig {
     is_certain: bool,
 }
 
+struct VerifiedBlock {
+    block: Block,
+    /// Slot 0 with the signatures that count; none for block 0.
+    proof: Option<Metadata>,
+    config: Option<Arc<Bundle>>,
+}
+
 /// A block that was checked against those before it, and what is left to be checked of it.
 #[derive(Debug)]
 pub struct CheckedBlock {
@@ -153,6 +162,24 @@ impl ChainVerifier {
 
     /// Checks `block` as the next one; returns the config in it. An error does not change the verifier.
     pub fn check(&mut self, block: &SealedBlock) -> Result<Option<Arc<Bundle>>, ChainError> {
+        self.verify(block).map(|verified| verified.config)
+    }
+
+    /// The same for a block that is to be stored. Also returns the block without the additions that any source can make: invalid,
+    /// repeated and foreign signatures, and on a BFT channel the content of unsigned slots.
+    pub fn check_for_storage(
+        &mut self,
+        block: &SealedBlock,
+    ) -> Result<(SealedBlock, Option<Arc<Bundle>>), ChainError> {
+        let verified = self.verify(block)?;
+        let stored = match verified.proof {
+            Some(proof) => without_additions(block, verified.block, proof, self.is_bft())?,
+            None => block.clone(),
+        };
+        Ok((stored, verified.config))
+    }
+
+    fn verify(&mut self, block: &SealedBlock) -> Result<VerifiedBlock, ChainError> {
         let number = block.number();
         if self.previous.is_none() && number != BlockNumber::GENESIS {
             return Err(ChainError::NotGenesis { number });
@@ -161,9 +188,9 @@ impl ChainVerifier {
         let decoded = block.decode()?;
         verify_content(&decoded)?;
         // Before the config, which costs more: so only valid signers can cause that cost.
-        if let Some(bundle) = self.in_force_before(number) {
-            verify_signatures(&decoded, &bundle)?;
-        }
+        let signers = self.in_force_before(number);
+        let proof = signers.map(|bundle| proving_signatures(&decoded, &bundle));
+        let proof = proof.transpose()?;
         let (mut after, mut faults) = (self.clone(), Vec::new());
         after.check_last_config(number, &decoded, &mut faults);
         let config = after.enter_config(number, &decoded, &mut faults);
@@ -172,7 +199,26 @@ impl ChainVerifier {
         }
         after.previous = Some((number, *block.hash()));
         *self = after;
-        Ok(config)
+        Ok(VerifiedBlock {
+            block: decoded,
+            proof,
+            config,
+        })
+    }
+
+    /// Assumes that `block`, which may follow a gap, is the next one. The checks of that block then show whether the known config
+    /// is still current. A config block proves nothing about that, so it must be the next block in fact.
+    pub fn jump_to(&mut self, block: &SealedBlock) {
+        let (number, next) = (block.number(), self.next());
+        let is_data = block.decode().is_ok_and(|block| !is_config_block(&block));
+        if let Ok(previous) = Hash::try_from(block.previous_hash())
+            && is_data
+            && number > next
+            && let Some(config) = &mut self.config
+        {
+            config.is_certain = true;
+            self.previous = Some((BlockNumber(number.0 - 1), previous));
+        }
     }
 
     /// Checks the next block and continues after it, whatever its faults. [`CheckedBlock::finish`] does the remaining
@@ -215,6 +261,16 @@ impl ChainVerifier {
         self.config.as_ref().map(|config| &config.bundle)
     }
 
+    /// Whether the next block needs the signatures of a BFT quorum.
+    pub fn is_bft(&self) -> bool {
+        self.bundle().is_some_and(|bundle| bundle.orderer().is_bft())
+    }
+
+    /// Number and header hash of the last block; none at the beginning, and behind a gap.
+    pub fn tip(&self) -> Option<(BlockNumber, Hash)> {
+        self.previous
+    }
+
     /// The block that is due.
     pub fn next(&self) -> BlockNumber {
         self.previous
@@ -255,11 +311,15 @@ impl ChainVerifier {
         if let Some(due) = due.filter(|due| *due != named) {
             faults.push(ChainError::LastConfig { number, named, due });
         }
-        let repeats = match block::metadata(block, SLOT_LAST_CONFIG) {
-            Ok(slot) => LastConfig::decode(slot.value).is_ok_and(|repeated| repeated.index == named.0),
-            Err(MetadataError::Missing { .. }) => true, // told with the number of slots
-            Err(MetadataError::Decode { .. }) => false,
-        };
+        let slots = block.metadata.as_ref();
+        // A missing slot is reported with the number of slots.
+        let repeats = slots
+            .and_then(|slots| slots.metadata.get(SLOT_LAST_CONFIG))
+            .is_none_or(|slot| {
+                let repeated =
+                    SlotOutline::decode(slot.clone()).and_then(|slot| LastConfig::decode(slot.value));
+                repeated.is_ok_and(|repeated| repeated.index == named.0)
+            });
         if !repeats {
             faults.push(ChainError::LastConfigs { number });
         }

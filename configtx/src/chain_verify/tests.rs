@@ -175,3 +175,78 @@ fn behind_a_gap_a_block_that_names_the_known_config_makes_it_certain_again() {
     taken.finish();
     assert!(taken.faults.is_empty(), "{:?}", taken.faults);
 }
+
+/// `block` after `change` of slot 0 and of the list of slots.
+fn altered(block: &SealedBlock, change: impl FnOnce(&mut Metadata, &mut Vec<Bytes>)) -> SealedBlock {
+    let mut block = block.decode().unwrap();
+    let slots = &mut block.metadata.as_mut().unwrap().metadata;
+    let mut first = Metadata::decode(slots[0].clone()).unwrap();
+    change(&mut first, slots);
+    slots[0] = first.encode_to_vec().into();
+    SealedBlock::seal(&block).unwrap()
+}
+
+/// Block 1 of `chain` as it is stored after it was received as `received`.
+fn stored(chain: &[SealedBlock], received: &SealedBlock) -> SealedBlock {
+    let mut verifier = ChainVerifier::default();
+    verifier.check(&chain[0]).unwrap();
+    verifier.check_for_storage(received).unwrap().0
+}
+
+#[test]
+fn unaltered_blocks_are_stored_byte_for_byte() {
+    for name in CHAINS {
+        let mut verifier = ChainVerifier::default();
+        for block in chain(name) {
+            assert_eq!(verifier.check_for_storage(&block).unwrap().0, block, "{name}");
+        }
+    }
+}
+
+#[test]
+fn invalid_repeated_and_foreign_signatures_are_not_stored() {
+    for name in ["ecdsa/chain/bft-four", "ecdsa/chain/raft-three"] {
+        let chain = chain(name);
+        let padded = altered(&chain[1], |slot, _| {
+            let invalid = MetadataSignature {
+                signature: Bytes::from_static(b"invalid"),
+                ..slot.signatures[0].clone()
+            };
+            let client = crate::testing::org1_admin();
+            let (creator, nonce) = (client.serialized().clone(), Bytes::from_static(b"nonce"));
+            let sign = |bytes: &[u8]| client.sign(bytes).into();
+            let mut foreign = block::signature(&slot.value, chain[1].header(), creator, nonce, sign);
+            foreign.identifier_header = Bytes::from_static(&[0xff]);
+            slot.signatures.extend_from_within(..);
+            slot.signatures.insert(0, invalid);
+            slot.signatures.insert(0, foreign);
+        });
+        assert_eq!(stored(&chain, &padded), chain[1], "{name}");
+    }
+}
+
+#[test]
+fn unsigned_content_of_a_bft_block_is_not_stored() {
+    let chain = chain("ecdsa/chain/bft-four");
+    let filled = altered(&chain[1], |_, slots| {
+        slots[2] = Bytes::from_static(b"x");
+        slots.push(Bytes::from_static(b"y"));
+    });
+    let unknown_field = [&chain[1].bytes()[..], &[0xfa, 0x01, 0x01, 0x7f]].concat();
+    for received in [filled, SealedBlock::from_bytes(unknown_field.into()).unwrap()] {
+        assert_eq!(stored(&chain, &received), chain[1]);
+    }
+}
+
+#[test]
+fn unsigned_last_config_slot_does_not_choose_the_config() {
+    let chain = chain("ecdsa/chain/bft-four");
+    let older = chain[1].decode().unwrap().metadata.unwrap().metadata[SLOT_LAST_CONFIG].clone();
+    let changed = altered(&chain[3], |_, slots| slots[SLOT_LAST_CONFIG] = older);
+    assert_eq!(block::last_config(&changed.decode().unwrap()), Ok(BlockNumber(2)));
+    let mut verifier = ChainVerifier::default();
+    verifier.check(&chain[0]).unwrap();
+    verifier.jump_to(&changed);
+    let error = verifier.check(&changed).unwrap_err();
+    assert!(matches!(error, ChainError::LastConfig { .. }), "{error}");
+}

@@ -125,18 +125,15 @@ impl Identity {
         self.der() == other.der() && self.msp_id() == other.msp_id()
     }
 
-    /// True when both count as one signer: the same, or two valid encodings of one certificate.
+    /// Equal for identities that count as one signer: the same, or two valid encodings of one certificate.
     ///
     /// Around the part that its issuer signed, a certificate can be written in several ways without the
     /// issuer's help. The reference would count each of them.
-    pub(crate) fn is_same_signer(&self, other: &Self) -> bool {
-        let is_twin = || {
-            self.msp_id() == other.msp_id()
-                && self.certificate.raw_tbs() == other.certificate.raw_tbs()
-                && self.validate().is_ok()
-                && other.validate().is_ok()
-        };
-        self.is_same(other) || is_twin()
+    pub(crate) fn signer_key(&self) -> (&str, &[u8]) {
+        match self.validate() {
+            Ok(()) => (self.msp_id(), self.certificate.raw_tbs()),
+            Err(_) => (self.msp_id(), self.der()),
+        }
     }
 
     /// A signature check, to be done alone or in a batch.

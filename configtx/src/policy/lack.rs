@@ -10,7 +10,7 @@ const LISTED_MAX: usize = 8;
 
 /// Why a signature does not count.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum RejectedSignature {
+pub(crate) enum RejectedSignature {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error("the signature does not verify")]
@@ -20,8 +20,7 @@ pub(super) enum RejectedSignature {
 impl Policy {
     /// Why `identities`, the valid ones of `given` signatures, do not satisfy it.
     pub(super) fn lack(&self, identities: &[Arc<Identity>], given: usize) -> String {
-        let mut asked = Vec::new();
-        self.add_principals(&mut asked);
+        let asked = self.principals();
         let is_unfit =
             |identity: &&Arc<Identity>| !asked.iter().any(|principal| identity.satisfies(principal));
         match identities.iter().find(is_unfit) {
@@ -31,6 +30,17 @@ impl Policy {
                 identities.len()
             ),
         }
+    }
+
+    /// Whether `identity` has any of the roles that the policy asks for.
+    pub(crate) fn names(&self, identity: &Identity) -> bool {
+        self.principals().iter().any(|one| identity.satisfies(one))
+    }
+
+    fn principals(&self) -> Vec<&Principal> {
+        let mut asked = Vec::new();
+        self.add_principals(&mut asked);
+        asked
     }
 
     /// Adds its principals, or those of its sub-policies.

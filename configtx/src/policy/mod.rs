@@ -18,13 +18,14 @@ mod signature;
 mod state;
 mod tree;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
 use crate::identity::{Identity, MspManager, Principal};
 
 use implicit::ImplicitMeta;
-use lack::RejectedSignature;
+pub(crate) use lack::RejectedSignature;
 use signature::SignaturePolicy;
 pub use state::{Asks, PolicyState, SignerName};
 pub use tree::{PolicyFault, PolicyTree, PolicyTreeError};
@@ -77,9 +78,19 @@ impl Policy {
     /// Verifies the signatures, each by itself, and evaluates over the identities behind the good ones.
     pub fn evaluate(&self, signed: &[SignedData<'_>]) -> Result<(), PolicyError> {
         let (accepted, uncounted) = accept(&self.msps, signed);
-        match uncounted {
-            Some(reason) if accepted.is_empty() => self.decide(&accepted, || reason.to_string()),
-            _ => self.decide(&accepted, || self.lack(&accepted, signed.len())),
+        self.evaluate_verified(&accepted, signed.len(), uncounted.as_ref())
+    }
+
+    /// Evaluates over the distinct signers behind the valid ones of `given` signatures. `rejected` is the fault of an invalid one.
+    pub(crate) fn evaluate_verified(
+        &self,
+        signers: &[Arc<Identity>],
+        given: usize,
+        rejected: Option<&RejectedSignature>,
+    ) -> Result<(), PolicyError> {
+        match rejected {
+            Some(reason) if signers.is_empty() => self.decide(signers, || reason.to_string()),
+            _ => self.decide(signers, || self.lack(signers, given)),
         }
     }
 
@@ -136,26 +147,36 @@ pub fn accepted_identities(msps: &MspManager, signed: &[SignedData<'_>]) -> Vec<
 
 /// The same, and why the last one that does not count does not.
 fn accept(msps: &MspManager, signed: &[SignedData<'_>]) -> (Vec<Arc<Identity>>, Option<RejectedSignature>) {
-    let mut accepted: Vec<Arc<Identity>> = Vec::new();
-    let mut uncounted = None;
+    let (mut valid, mut uncounted) = (Vec::new(), None);
     for one in signed {
-        let identity = match msps.identity(one.identity) {
-            Ok(identity) => identity,
-            Err(error) => {
-                uncounted = Some(error.into());
-                continue;
-            }
-        };
-        if accepted.iter().any(|known| known.is_same_signer(&identity)) {
-            continue;
-        }
-        if identity.verify(one.data, one.signature) {
-            accepted.push(identity);
-        } else {
-            uncounted = Some(RejectedSignature::Signature);
+        match verified_signer(msps, one) {
+            Ok(identity) => valid.push(identity),
+            Err(fault) => uncounted = Some(fault),
         }
     }
-    (accepted, uncounted)
+    (distinct_signers(valid), uncounted)
+}
+
+/// The first identity of each signer, in order.
+pub(crate) fn distinct_signers(identities: Vec<Arc<Identity>>) -> Vec<Arc<Identity>> {
+    if identities.len() < 2 {
+        return identities;
+    }
+    let mut seen = BTreeSet::new();
+    let distinct = identities.iter().filter(|&one| seen.insert(one.signer_key()));
+    distinct.cloned().collect()
+}
+
+/// The identity behind a valid signature.
+pub(crate) fn verified_signer(
+    msps: &MspManager,
+    signed: &SignedData<'_>,
+) -> Result<Arc<Identity>, RejectedSignature> {
+    let identity = msps.identity(signed.identity)?;
+    if !identity.verify(signed.data, signed.signature) {
+        return Err(RejectedSignature::Signature);
+    }
+    Ok(identity)
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ use protos::wire::common::{
 
 use crate::Bundle;
 use crate::identity::{Identity, MspManager};
-use crate::policy::{Policy, PolicyTree, SignedData, SignerName, accepted_identities};
+use crate::policy::{Policy, PolicyTree, SignerName, distinct_signers};
 use crate::tree::{Element, Key, Kind, MissingMember, Tree, check_key};
 use crate::unknown_field::{self, UnknownField};
 
@@ -169,24 +169,18 @@ impl Update {
     /// # Errors
     /// A signature's header does not decode, which spoils the whole update.
     pub fn signers(&self, msps: &MspManager) -> Result<Signers, UpdateError> {
-        let mut collected = Vec::with_capacity(self.signatures.len());
+        let mut valid = Vec::new();
         for (index, one) in self.signatures.iter().enumerate() {
             let header = SignatureHeader::decode(one.signature_header.clone())
                 .map_err(|source| UpdateError::SignatureHeader { index, source })?;
-            let message = [&one.signature_header[..], &self.signed[..]].concat();
-            collected.push((header.creator, message, &one.signature));
+            // Each message has a copy of the whole update, so only one exists at a time, and only for a readable identity.
+            let message = || [&one.signature_header[..], &self.signed[..]].concat();
+            let signer = msps.identity(&header.creator).ok();
+            valid.extend(signer.filter(|signer| signer.verify(&message(), &one.signature)));
         }
-        let signed: Vec<_> = collected
-            .iter()
-            .map(|(identity, data, signature)| SignedData {
-                identity,
-                data,
-                signature,
-            })
-            .collect();
         Ok(Signers {
-            given: signed.len(),
-            accepted: accepted_identities(msps, &signed),
+            given: self.signatures.len(),
+            accepted: distinct_signers(valid),
         })
     }
 

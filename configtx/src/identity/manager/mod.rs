@@ -1,10 +1,12 @@
 //! All MSPs of a channel.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use prost::Message as _;
 use protos::wire::common::MspPrincipal;
 use protos::wire::msp::MspConfig;
 
@@ -50,37 +52,31 @@ impl MspManager {
         level: MspLevel,
     ) -> Result<Self, MspManagerError> {
         let mut manager = Self::default();
-        let mut known: Vec<(String, MspConfig)> = Vec::new();
+        // Maps, since a config may have any number of organisations.
+        let mut by_settings = BTreeMap::<Vec<u8>, Msp>::new();
         for (org, config) in orgs {
-            let msp = manager.shared(&org, &config, &known, level)?;
+            let msp = match by_settings.entry(config.encode_to_vec()) {
+                Entry::Occupied(known) => known.get().clone(),
+                Entry::Vacant(new) => new.insert(manager.new_msp(&org, &config, level)?).clone(),
+            };
             manager.by_name.insert(msp.name().to_owned(), msp.clone());
-            manager.by_org.insert(org.clone(), msp);
-            known.push((org, config));
+            manager.by_org.insert(org, msp);
         }
         Ok(manager)
     }
 
-    /// The MSP of `config`: one set up before for the same settings, or a new one of a new name.
-    fn shared(
-        &self,
-        org: &str,
-        config: &MspConfig,
-        known: &[(String, MspConfig)],
-        level: MspLevel,
-    ) -> Result<Msp, MspManagerError> {
-        let twin = known.iter().find(|(_, settings)| settings == config);
-        if let Some(msp) = twin.and_then(|(other, _)| self.by_org.get(other)) {
-            return Ok(msp.clone());
-        }
+    /// Sets up an MSP, whose name must be new.
+    fn new_msp(&self, org: &str, config: &MspConfig, level: MspLevel) -> Result<Msp, MspManagerError> {
         let msp = Msp::new(config, level).map_err(|source| MspManagerError::Msp {
             org: org.to_owned(),
             source: Box::new(source),
         })?;
-        match self.by_org.iter().find(|(_, other)| other.name() == msp.name()) {
+        let known = self.by_name.get(msp.name());
+        match known.and_then(|known| self.orgs().find(|(_, other)| other.name() == known.name())) {
             None => Ok(msp),
             Some((first, _)) => Err(MspManagerError::Conflict {
                 msp_id: msp.name().to_owned(),
-                first: first.clone(),
+                first: first.to_owned(),
                 second: org.to_owned(),
             }),
         }
