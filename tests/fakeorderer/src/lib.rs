@@ -4,6 +4,7 @@
 //! data hashes and no signatures, unless a test [brings](FakeOrderer::start_with_blocks) signed ones.
 
 mod codec;
+mod signed_chain;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,6 +31,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use codec::RawCodec;
+pub use signed_chain::SignedChain;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
@@ -152,6 +154,13 @@ impl FakeOrderer {
             chain
         };
         chains.entry(channel.to_owned()).or_insert_with(new).clone()
+    }
+
+    /// Replaces the chain of `channel`.
+    pub fn set_blocks(&self, channel: &str, blocks: &[SealedBlock]) {
+        let chain = self.chain(channel);
+        *chain.blocks.lock() = blocks.to_vec();
+        chain.height.send_replace(blocks.len());
     }
 
     /// Of channel `test`.

@@ -9,12 +9,12 @@ use protos::{BlockNumber, SealedBlock, TxId};
 use tokio::sync::watch;
 
 use crate::blocks::{Blocks, FirstBlock};
-use crate::broadcast::BroadcastGroup;
-use crate::channel::{Channel, Rotation, StaleReads};
+use crate::broadcast::{Acknowledge, BroadcastAnswers, BroadcastGroup, BroadcastOptions, BroadcastSender};
+use crate::channel::{Channel, NodeError, Rotation, StaleReads};
 use crate::connection_file::ConnectionFileError;
 use crate::consensus::{ChannelCache, Consensus};
 use crate::envelope::{EnvelopeSigner, SignedEnvelope};
-use crate::submit::Submissions;
+use crate::submit::{Submissions, confirmed};
 use crate::{ConnectionFile, Error, Options, Receipt, Start, Transactions};
 
 /// The client of a channel, over any of its orderers.
@@ -107,6 +107,30 @@ impl Client {
         }
     }
 
+    /// Opens a stream to all orderers of a BFT channel; none for a channel of another type.
+    ///
+    /// At level [`Committed`](Acknowledge::Committed) more members must answer than may be faulty. If the connection file lists too
+    /// few for that, an envelope is acknowledged once it is in a block with the signatures of a quorum.
+    pub async fn bft_broadcast(
+        &self,
+        options: BroadcastOptions,
+    ) -> Result<Option<(BroadcastSender, BroadcastAnswers)>, Error> {
+        let channel = &self.channel;
+        let is_committed = options.acknowledge == Some(Acknowledge::Committed);
+        let consenters = match channel.certain_consensus().await {
+            Ok(Consensus::Bft { consenters }) => consenters,
+            // An identity that may write but not read is refused by all orderers.
+            Err(error) if is_committed && !matches!(error, NodeError::Refused { .. }) => {
+                return Err(error.into());
+            }
+            Ok(Consensus::CrashTolerant) | Err(_) => return Ok(None),
+        };
+        if is_committed && !channel.group.outnumbers_faulty(consenters) {
+            return confirmed::open(channel, consenters, options).await.map(Some);
+        }
+        Ok(Some(channel.group.open(consenters, options)))
+    }
+
     /// The height of the channel, as one orderer reports it; on a BFT channel one that an honest orderer has reached.
     pub async fn height(&self) -> Result<u64, Error> {
         if self.bft_consenters().await.is_some()
@@ -138,6 +162,15 @@ impl Client {
     pub async fn blocks(&self, first: u64) -> Result<Blocks, Error> {
         let first = FirstBlock::Number(BlockNumber(first));
         Blocks::open(self.channel.clone(), first, self.stale_reads).await
+    }
+
+    /// The same on a BFT channel, where no single orderer can forge these blocks; none on a channel of another type. For programs
+    /// that read from one orderer, which only the other types allow them to trust.
+    pub async fn bft_blocks(&self, first: u64) -> Result<Option<Blocks>, Error> {
+        match self.channel.certain_consensus().await? {
+            Consensus::Bft { .. } => self.blocks(first).await.map(Some),
+            Consensus::CrashTolerant => Ok(None),
+        }
     }
 }
 

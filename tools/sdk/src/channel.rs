@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use configtx::chain_verify::ChainError;
 use protos::SealedBlock;
 use protos::wire::common::Status;
 use tokio::sync::watch;
@@ -12,8 +13,11 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::broadcast::{BroadcastGroup, status_name};
 use crate::connection::{ConnectError, Connection, Target};
 use crate::consensus::ChannelCache;
-use crate::deliver::{DeliverError, DeliverStream, Position, Resume, Seek, explanation};
+use crate::deliver::{
+    BlockReader, DeliverError, DeliverService, DeliverStream, Position, Resume, Seek, explanation,
+};
 use crate::envelope::EnvelopeSigner;
+use crate::history::HistoryError;
 use crate::{Backoff, Error, Options};
 
 /// Pauses after rounds in which all orderers failed.
@@ -80,6 +84,21 @@ impl From<DeliverError> for NodeError {
     }
 }
 
+impl From<ChainError> for NodeError {
+    fn from(error: ChainError) -> Self {
+        Self::Untrusted(error.to_string())
+    }
+}
+
+impl From<HistoryError> for NodeError {
+    fn from(error: HistoryError) -> Self {
+        match error {
+            HistoryError::Deliver(error) => error.into(),
+            HistoryError::Chain(_) | HistoryError::NotAncestor { .. } => Self::Untrusted(error.to_string()),
+        }
+    }
+}
+
 impl From<NodeError> for Error {
     fn from(error: NodeError) -> Self {
         match error {
@@ -107,6 +126,10 @@ impl Channel {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
+    }
+
+    pub(crate) fn reader(&self, connection: &Connection) -> BlockReader {
+        BlockReader::new(connection.clone(), self.signer.clone(), DeliverService::Orderer)
     }
 
     /// One block, if it is there.

@@ -28,6 +28,7 @@
 //! | [`broadcast`] | submitting them to one node, many in flight |
 //! | [`deliver`] | fetching and following the blocks of one node |
 //! | [`verify`] | a chain's links, data hashes and signatures, checked block by block |
+//! | [`history`] | the same for parts of a chain, and for blocks from before a migration to BFT |
 //! | [`msp_folder`] | the identity that an MSP folder holds |
 //! | [`backoff`] | pauses between attempts |
 //! | `pkcs11` | with the feature `pkcs11`: keys in an HSM |
@@ -55,6 +56,7 @@ mod error;
 #[cfg(test)]
 mod fake_orderer;
 mod follow;
+pub mod history;
 pub mod msp_folder;
 mod options;
 #[cfg(feature = "admin")]

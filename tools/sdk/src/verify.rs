@@ -14,22 +14,8 @@ pub use configtx::chain_verify::ChainError as VerifyError;
 /// Checks a block that need not be the next one of `chain`, by its signatures under the config in force. A config block must follow
 /// the block before it. After an error, which is in words, `chain` is of no more use.
 pub fn check_after_gap(chain: &mut chain_verify::ChainVerifier, block: &SealedBlock) -> Result<(), String> {
-    if chain.next() != block.number() {
-        chain.skip();
-    }
-    let mut taken = chain.take(block);
-    let has_signers = taken.has_signers();
-    taken.finish();
-    if let Some(fault) = taken.faults.first() {
-        return Err(fault.to_string());
-    }
-    if !has_signers {
-        let number = block.number();
-        return Err(format!(
-            "block {number} does not name the config that it was made under"
-        ));
-    }
-    Ok(())
+    chain.jump_to(block);
+    chain.check(block).map(drop).map_err(|fault| fault.to_string())
 }
 
 /// Verifies the blocks of a chain in order.

@@ -2,18 +2,21 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use client::crypto::{self, KeyType, OrgKind, OrgSpec};
-use fakeorderer::{FakeOrderer, Faults};
+use fakeorderer::{FakeOrderer, Faults, SignedChain};
 use prost::Message as _;
 use protos::envelope::Opened;
 use protos::wire::common::{HeaderType, Metadata};
 use protos::{BlockNumber, SealedBlock};
+use sdk::broadcast::{Acknowledge, BroadcastGroup, BroadcastOptions};
 use sdk::connection::Target;
 use sdk::connection_file::{ConnectionFile, IdentityFiles, OrdererAddresses};
 use sdk::deliver::{DeliverStream, Position, Resume, Seek};
 use sdk::{Client, Error, Options};
+use tokio::time::timeout;
 
 /// The channel of the blocks.
 const CHANNEL: &str = "bft-four";
@@ -57,6 +60,10 @@ async fn orderer(faults: Faults, blocks: Vec<SealedBlock>) -> SocketAddr {
 }
 
 fn client(folder: &Path, orderers: &[SocketAddr], genesis: Option<&SealedBlock>) -> Client {
+    Client::new(&file(folder, orderers, genesis), OPTIONS).unwrap()
+}
+
+fn file(folder: &Path, orderers: &[SocketAddr], genesis: Option<&SealedBlock>) -> ConnectionFile {
     let org = OrgSpec::new(OrgKind::Peer, "org1.test", KeyType::Ed25519).with_users(1);
     let made = crypto::make(&folder.join("crypto"), &[org], SystemTime::now()).unwrap();
     let address = |address: &SocketAddr| OrdererAddresses {
@@ -68,7 +75,7 @@ fn client(folder: &Path, orderers: &[SocketAddr], genesis: Option<&SealedBlock>)
         std::fs::write(&path, block.bytes()).unwrap();
         path
     });
-    let file = ConnectionFile {
+    ConnectionFile {
         channel: CHANNEL.to_owned(),
         genesis,
         identity: IdentityFiles {
@@ -80,8 +87,7 @@ fn client(folder: &Path, orderers: &[SocketAddr], genesis: Option<&SealedBlock>)
         admin_tls: None,
         operations_tls: None,
         orderers: orderers.iter().map(address).collect(),
-    };
-    Client::new(&file, OPTIONS).unwrap()
+    }
 }
 
 /// A client of one that has other blocks, and of three others.
@@ -182,4 +188,207 @@ async fn data_is_a_transaction_for_peers_only_where_nothing_else_is_ordered() {
         type_of_data(chain_of("raft-three")).await,
         HeaderType::Message as i32
     );
+}
+
+/// Four orderers without blocks of the channel. Tests make the first one the faulty member.
+struct Members {
+    orderers: Vec<Arc<FakeOrderer>>,
+    addresses: Vec<SocketAddr>,
+    /// The genesis block, of type Raft.
+    raft: SignedChain,
+}
+
+impl Members {
+    async fn start(faults: &[Faults; 4]) -> Self {
+        let (mut orderers, mut addresses) = (Vec::new(), Vec::new());
+        for &faults in faults {
+            let (orderer, address) = FakeOrderer::start(faults, 1, None).await;
+            orderers.push(orderer);
+            addresses.push(address);
+        }
+        Self {
+            raft: SignedChain::raft(&addresses),
+            orderers,
+            addresses,
+        }
+    }
+
+    /// Blocks 1 to 3 are of Raft, block 4 migrates, and blocks 5 to 7 are of BFT.
+    fn migrated(&self) -> SignedChain {
+        let raft = self.raft.clone().with_data(3, "real");
+        raft.migrated().with_data(3, "real")
+    }
+
+    fn serve(&self, first: &[SealedBlock], others: &[SealedBlock]) {
+        self.orderers[0].set_blocks(CHANNEL, first);
+        for orderer in &self.orderers[1..] {
+            orderer.set_blocks(CHANNEL, others);
+        }
+    }
+
+    /// A client that lists the first `listed` members, and waits long enough for a loaded machine.
+    fn client(&self, listed: usize, has_genesis: bool, patience: Duration) -> Client {
+        let folder = tempfile::tempdir().unwrap();
+        let genesis = has_genesis.then_some(&self.raft.blocks[0]);
+        let options = Options {
+            patience,
+            ..Options::default()
+        };
+        Client::new(&file(folder.path(), &self.addresses[..listed], genesis), options).unwrap()
+    }
+}
+
+const PATIENT: Duration = Duration::from_mins(1);
+/// For tests that wait for the client to give up.
+const IMPATIENT: Duration = Duration::from_millis(300);
+const COMMITTED: BroadcastOptions = BroadcastOptions {
+    acknowledge: Some(Acknowledge::Committed),
+    in_flight_max: 8,
+};
+
+fn down() -> Faults {
+    Faults {
+        deliver_status: Some(503),
+        ..Faults::default()
+    }
+}
+
+/// Acknowledges the first envelope without ordering it.
+fn losing() -> Faults {
+    Faults {
+        lose: Some(0),
+        ..Faults::default()
+    }
+}
+
+async fn assert_delivers(client: &Client, expected: &[SealedBlock]) {
+    let mut blocks = client.blocks(expected[0].number().0).await.unwrap();
+    for expected in expected {
+        assert_eq!(blocks.next().await.unwrap().unwrap().hash(), expected.hash());
+    }
+}
+
+#[tokio::test]
+async fn member_that_hides_the_migration_cannot_forge_blocks() {
+    let members = Members::start(&[Faults::default(); 4]).await;
+    let real = members.migrated().blocks;
+    members.serve(&members.raft.clone().with_data(9, "forged").blocks, &real);
+    for (listed, has_genesis) in [(4, true), (4, false), (3, true), (2, true)] {
+        for first in [0, 2, 5, 7] {
+            let client = members.client(listed, has_genesis, PATIENT);
+            assert_delivers(&client, &real[first..]).await;
+            assert_eq!(client.bft_consenters().await, Some(4));
+        }
+    }
+}
+
+#[tokio::test]
+async fn member_that_shows_the_migration_cannot_forge_earlier_blocks() {
+    let members = Members::start(&[Faults::default(); 4]).await;
+    let real = members.migrated().blocks;
+    let forged = members.raft.clone().with_data(3, "forged").migrated().blocks;
+    // With and without blocks of BFT behind the migration.
+    for height in [real.len(), forged.len()] {
+        members.serve(
+            &[&forged[..], &real[forged.len()..height]].concat(),
+            &real[..height],
+        );
+        for first in [0, 2, 4] {
+            assert_delivers(&members.client(4, true, PATIENT), &real[first..height]).await;
+        }
+    }
+    members.serve(&[&forged[..], &real[forged.len()..]].concat(), &real);
+    let mut blocks = members.client(1, true, PATIENT).blocks(1).await.unwrap();
+    assert!(matches!(blocks.next().await, Err(Error::Untrusted { .. })));
+}
+
+#[tokio::test]
+async fn raft_is_not_believed_from_one_of_four_members() {
+    let members = Members::start(&[Faults::default(), down(), down(), down()]).await;
+    let forged = members.raft.clone().with_data(3, "forged").blocks;
+    members.serve(&forged, &forged);
+    for has_genesis in [true, false] {
+        let client = members.client(4, has_genesis, IMPATIENT);
+        let error = client.blocks(0).await.unwrap_err();
+        assert!(matches!(error, Error::Unavailable { .. }), "{error}");
+        client.bft_broadcast(COMMITTED).await.unwrap_err();
+    }
+}
+
+#[tokio::test]
+async fn raft_is_read_with_a_minority_down_or_one_node_listed() {
+    let members = Members::start(&[Faults::default(), down(), Faults::default(), Faults::default()]).await;
+    let raft = members.raft.clone().with_data(3, "real").blocks;
+    members.serve(&raft, &raft);
+    for listed in 1..=4 {
+        assert_delivers(&members.client(listed, true, PATIENT), &raft).await;
+    }
+}
+
+/// Lets the cached config of all clients expire.
+async fn outlive_cached_config() {
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(11)).await;
+    tokio::time::resume();
+}
+
+#[tokio::test]
+async fn client_that_knows_bft_never_returns_to_raft() {
+    let members = Members::start(&[Faults::default(); 4]).await;
+    let real = members.migrated().blocks;
+    members.serve(&real, &real);
+    let client = members.client(1, true, PATIENT);
+    assert_eq!(client.bft_consenters().await, Some(4));
+    members.serve(&members.raft.clone().with_data(9, "forged").blocks, &real);
+    outlive_cached_config().await;
+    assert_eq!(client.bft_consenters().await, Some(4));
+    let mut blocks = client.blocks(8).await.unwrap();
+    assert!(matches!(blocks.next().await, Err(Error::Untrusted { .. })));
+}
+
+#[tokio::test]
+async fn open_stream_learns_of_a_hidden_migration() {
+    let members = Members::start(&[Faults::default(); 4]).await;
+    let raft = members.raft.clone().with_data(3, "real");
+    members.serve(&raft.blocks, &raft.blocks);
+    let mut blocks = members.client(4, true, PATIENT).blocks(3).await.unwrap();
+    assert_eq!(blocks.next().await.unwrap().unwrap(), raft.blocks[3]);
+    outlive_cached_config().await;
+    let real = raft.clone().migrated().with_data(2, "real").blocks;
+    members.serve(&raft.with_data(5, "forged").blocks, &real);
+    for expected in &real[4..] {
+        assert_eq!(blocks.next().await.unwrap().unwrap(), *expected);
+    }
+}
+
+#[tokio::test]
+async fn one_success_of_two_listed_members_is_no_commit() {
+    let breaking = Faults {
+        break_at: Some(0),
+        ..Faults::default()
+    };
+    let members = Members::start(&[losing(), breaking, Faults::default(), Faults::default()]).await;
+    let folder = tempfile::tempdir().unwrap();
+    let targets = file(folder.path(), &members.addresses[..2], None).targets();
+    let (sender, mut answers) = BroadcastGroup::new(targets.unwrap()).open(4, COMMITTED);
+    sender.send("an envelope".into()).await.unwrap();
+    assert!(answers.next().await.unwrap_err().is_outcome_unknown());
+}
+
+#[tokio::test]
+async fn commit_with_one_listed_member_waits_for_the_block_with_the_payload() {
+    let members = Members::start(&[losing(); 4]).await;
+    let mut chain = members.migrated();
+    members.serve(&chain.blocks, &chain.blocks);
+    let client = members.client(1, true, PATIENT);
+    let (sender, mut answers) = client.bft_broadcast(COMMITTED).await.unwrap().unwrap();
+    let envelope = client.signer().transaction("an order".into()).bytes;
+    sender.send(envelope.clone()).await.unwrap();
+    timeout(IMPATIENT, answers.next()).await.unwrap_err();
+    // A member has added an unknown field.
+    chain.append([&envelope[..], &[0xfa, 0x01, 0x01, 0x7f]].concat().into());
+    members.serve(&chain.blocks, &chain.blocks);
+    assert_eq!(answers.next().await.unwrap(), Some(0));
+    drop(sender);
+    assert_eq!(answers.next().await.unwrap(), None);
 }

@@ -8,6 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use configtx::block_verify::BlockVerifyError;
+use configtx::chain_verify::ChainError;
+use protos::block::{Hash, is_config_block};
 use protos::{BlockNumber, SealedBlock};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -15,13 +18,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::channel::{Channel, NodeError, Rotation, StaleReads};
 use crate::connection::{Address, Connection};
-use crate::consensus::first_agreed;
+use crate::consensus::{CONFIG_TTL, Trust, first_agreed};
 use crate::cursor::Place;
 use crate::deliver::{DeliverStream, Position, Resume, Seek};
 use crate::{Backoff, Error};
 use check::BlockVerifier;
-
-pub(crate) use check::newest_config;
 
 /// Blocks that are read ahead. With the usual settings a block has 10 MB at most, and mostly far less.
 const AHEAD_MAX: usize = 4;
@@ -72,8 +73,8 @@ impl Blocks {
         stale_reads: StaleReads,
     ) -> Result<Self, Error> {
         let mut rotation = Rotation::new(&channel, stale_reads);
-        let (connection, next, check) = loop {
-            match begin(&channel, &rotation, &first, stale_reads).await {
+        let (connection, next, trust, check) = loop {
+            match begin(&channel, &rotation, &first).await {
                 Ok(begun) => break begun,
                 Err(error) => rotation.failed(&channel, error).await?,
             }
@@ -93,6 +94,8 @@ impl Blocks {
             connections,
             next,
             check,
+            previous: None,
+            trust_expires: trust_expiry(&trust),
             stream: None,
             followed_since: followed_since.clone(),
             is_stale: is_stale.clone(),
@@ -140,8 +143,7 @@ async fn begin(
     channel: &Arc<Channel>,
     rotation: &Rotation,
     first: &FirstBlock,
-    stale_reads: StaleReads,
-) -> Result<(Connection, BlockNumber, Option<BlockVerifier>), NodeError> {
+) -> Result<(Connection, BlockNumber, Trust, Option<BlockVerifier>), NodeError> {
     let connection = channel.connect(rotation.node()).await?;
     let number = match first {
         FirstBlock::Number(number) => *number,
@@ -151,11 +153,27 @@ async fn begin(
             newest.number().next()
         }
     };
-    let check = match channel.trusted_genesis(stale_reads).await? {
-        Some(genesis) => Some(BlockVerifier::before(channel, &connection, number, &genesis).await?),
-        None => None,
+    let trust = channel.trust().await?;
+    // A faulty orderer can claim any height, with a config in each block. An honest one has few after the newest known config.
+    let is_claimed = *first == FirstBlock::Next && trust.is_bft();
+    let time_max = if is_claimed {
+        channel.options.silence
+    } else {
+        Duration::MAX
     };
-    Ok((connection, number, check))
+    let check = timeout(
+        time_max,
+        BlockVerifier::before(number, &trust, channel, &connection),
+    )
+    .await;
+    let check =
+        check.map_err(|_| NodeError::Temporary("the newest block was not proven in time".to_owned()))??;
+    Ok((connection, number, trust, check))
+}
+
+/// When to ask again whether the channel has migrated to BFT. Never, if it is of that type.
+fn trust_expiry(trust: &Trust) -> Option<Instant> {
+    (!trust.is_bft()).then(|| Instant::now() + CONFIG_TTL)
 }
 
 /// Finds another orderer that has the next block, if it does not come although a quorum has acknowledged an envelope for it.
@@ -198,6 +216,9 @@ struct Reader {
     /// Where an earlier run ended, until that block is verified.
     place: Option<Place>,
     check: Option<BlockVerifier>,
+    /// Header hash of the last delivered block.
+    previous: Option<Hash>,
+    trust_expires: Option<Instant>,
     stream: Option<DeliverStream>,
     followed_since: FollowedSince,
     is_stale: Arc<AtomicBool>,
@@ -281,13 +302,47 @@ impl Reader {
             );
             return Err(NodeError::Untrusted(reason));
         }
-        if let Some(check) = &mut self.check {
-            check.next(&block)?;
-        }
+        self.verify(&block).await?;
+        self.previous = Some(*block.hash());
         self.place = None;
         self.next = block.number().next();
         self.rotation.succeeded(&self.channel);
         Ok(StreamEvent::Block(block))
+    }
+
+    async fn verify(&mut self, block: &SealedBlock) -> Result<(), NodeError> {
+        let connection = self.connection(self.rotation.node()).await?;
+        self.renew_trust(&connection).await?;
+        let Some(check) = &mut self.check else {
+            // The config may migrate the channel, and nothing else would show that to a stream without a verifier.
+            if self.previous.is_some() && block.decode().is_ok_and(|block| is_config_block(&block)) {
+                self.channel.expire_config();
+                self.trust_expires = Some(Instant::now());
+            }
+            return Ok(());
+        };
+        // A renewed verifier does not know the blocks that were delivered before it.
+        if self
+            .previous
+            .is_some_and(|previous| block.previous_hash() != previous)
+        {
+            let number = block.number();
+            return Err(ChainError::from(BlockVerifyError::PreviousHash { number }).into());
+        }
+        check.next(block, &self.channel, &connection).await
+    }
+
+    /// Switches to the rules of BFT if the channel has migrated, which the orderer of this stream could hide.
+    async fn renew_trust(&mut self, connection: &Connection) -> Result<(), NodeError> {
+        if self.trust_expires.is_none_or(|expires| Instant::now() < expires) {
+            return Ok(());
+        }
+        let trust = self.channel.trust().await?;
+        if trust.is_bft() {
+            self.check = BlockVerifier::before(self.next, &trust, &self.channel, connection).await?;
+        }
+        self.trust_expires = trust_expiry(&trust);
+        Ok(())
     }
 
     async fn open_stream(&mut self) -> Result<(), NodeError> {

@@ -68,6 +68,12 @@ pub struct BroadcastOptions {
     pub in_flight_max: usize,
 }
 
+impl BroadcastOptions {
+    fn window(self) -> usize {
+        self.in_flight_max.clamp(1, Semaphore::MAX_PERMITS)
+    }
+}
+
 impl Default for BroadcastOptions {
     fn default() -> Self {
         Self {
@@ -193,8 +199,7 @@ enum Answers {
 ///
 /// Must be called within a tokio runtime, which drives the stream.
 pub fn open(connection: &Connection, options: BroadcastOptions) -> (BroadcastSender, BroadcastAnswers) {
-    let in_flight_max = options.in_flight_max.clamp(1, Semaphore::MAX_PERMITS);
-    let (messages, queue) = mpsc::channel(in_flight_max);
+    let (messages, queue) = mpsc::channel(options.window());
     let mut request = Request::new(ReceiverStream::new(queue));
     if let Some(level) = options.acknowledge {
         let value = MetadataValue::from_static(level.as_str());
@@ -202,10 +207,29 @@ pub fn open(connection: &Connection, options: BroadcastOptions) -> (BroadcastSen
     }
     let connection = connection.clone();
     let opening = tokio::spawn(async move { connection.stream(PATH, request).await });
-    let window = Arc::new(Semaphore::new(in_flight_max));
+    halves(messages, Answers::Opening(opening))
+}
+
+/// A stream whose other end is a task, which receives the envelopes and sends a serialized answer to each.
+pub(crate) fn relay<F>(
+    options: BroadcastOptions,
+    run: impl FnOnce(mpsc::Receiver<Bytes>, mpsc::Sender<Bytes>) -> F,
+) -> (BroadcastSender, BroadcastAnswers)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let (messages, envelopes) = mpsc::channel(options.window());
+    let (answering, answers) = mpsc::channel(options.window());
+    let mut task = JoinSet::new();
+    task.spawn(run(envelopes, answering));
+    halves(messages, Answers::Group { answers, _task: task })
+}
+
+fn halves(messages: mpsc::Sender<Bytes>, stream: Answers) -> (BroadcastSender, BroadcastAnswers) {
+    let window = Arc::new(Semaphore::new(messages.max_capacity()));
     let sent = Arc::new(AtomicU64::new(0));
     let answers = BroadcastAnswers {
-        stream: Answers::Opening(opening),
+        stream,
         window: window.clone(),
         sent: sent.clone(),
         answered: 0,

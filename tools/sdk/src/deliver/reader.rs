@@ -62,11 +62,17 @@ impl BlockReader {
     /// # Errors
     /// [`DeliverError::Broken`] also if none comes within `time_max`.
     pub async fn one(&self, seek: Seek, time_max: Duration) -> Result<SealedBlock, DeliverError> {
-        let mut stream = self.stream(seek, Resume::NEVER);
+        self.stream(seek, Resume::NEVER).next_within(time_max).await
+    }
+}
+
+impl DeliverStream {
+    /// The next block, which must exist and arrive within `time_max`.
+    pub(crate) async fn next_within(&mut self, time_max: Duration) -> Result<SealedBlock, DeliverError> {
         let late = |_| DeliverError::Broken {
             source: Box::new(Status::deadline_exceeded(format!("no block within {time_max:?}"))),
         };
-        let block = timeout(time_max, stream.next()).await.map_err(late)??;
+        let block = timeout(time_max, self.next()).await.map_err(late)??;
         block.ok_or_else(|| DeliverError::Malformed {
             reason: "the node sent no block".to_owned(),
         })

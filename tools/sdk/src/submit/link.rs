@@ -97,7 +97,8 @@ impl Links {
             in_flight_max: self.channel.options.in_flight_max,
         };
         if let Some(Consensus::Bft { consenters }) = self.channel.consensus().await {
-            let stream = self.channel.group.open(consenters, options);
+            // A receipt rests on the block, so no number of answers has to prove it.
+            let stream = self.channel.group.open_unconfirmed(consenters, options);
             return Arc::new(Link::new(self.channel.clone(), None, stream));
         }
         let mut rotation = Rotation::new(&self.channel, StaleReads::Never);

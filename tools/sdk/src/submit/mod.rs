@@ -7,6 +7,7 @@
 //!
 //! On BFT channels the stream goes to all orderers. A receipt rests on the block alone, whose signatures were verified.
 
+pub(crate) mod confirmed;
 mod link;
 mod process;
 mod watch;
@@ -198,15 +199,15 @@ impl Submissions {
         progress: &mut Progress,
     ) -> Result<Receipt, Error> {
         // Before sending, so that no block is missed.
-        let mut expected = watch.expect(signed);
+        let mut expected = watch.expect(&signed.bytes);
         loop {
             let outcome = tokio::select! {
                 biased;
-                receipt = expected.found() => return receipt,
+                receipt = expected.found(signed.tx_id) => return receipt,
                 outcome = self.hand_over(&self.committed, signed, progress) => outcome?,
             };
             let Outcome::Lost(process) = outcome else {
-                return expected.found().await;
+                return expected.found(signed.tx_id).await;
             };
             let mut settle = self.channel.options.settle;
             if settle > SETTLE_WHEN_ENDED && process.has_ended().await {
@@ -214,7 +215,7 @@ impl Submissions {
             }
             // A leader may hold it for so long before it cuts a block.
             settle += self.channel.batch_timeout();
-            if let Some(receipt) = settled(watch, &mut expected, settle).await {
+            if let Some(receipt) = settled(watch, &mut expected, signed.tx_id, settle).await {
                 return receipt;
             }
             progress.may_be_ordered.store(false, Ordering::Relaxed);
@@ -265,6 +266,7 @@ impl Submissions {
 async fn settled(
     watch: &Watch,
     expected: &mut WatchGuard<'_>,
+    tx_id: TxId,
     settle: Duration,
 ) -> Option<Result<Receipt, Error>> {
     let lost = Instant::now();
@@ -275,7 +277,7 @@ async fn settled(
         }
         tokio::select! {
             biased;
-            receipt = expected.found() => return Some(receipt),
+            receipt = expected.found(tx_id) => return Some(receipt),
             () = sleep_until(due) => {}
         }
     }

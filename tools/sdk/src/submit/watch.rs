@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use prost::Message as _;
+use protos::wire::common::Envelope;
 use protos::{SealedBlock, TxId};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -13,13 +15,17 @@ use super::Receipt;
 use crate::Error;
 use crate::blocks::{Blocks, FirstBlock, FollowedSince};
 use crate::channel::{Channel, StaleReads};
-use crate::envelope::SignedEnvelope;
 
-/// Who waits for which envelope. A block holds an envelope as the bytes that were sent.
-type Waiters = Arc<Mutex<HashMap<Bytes, oneshot::Sender<TxLocation>>>>;
+/// The waiters for each payload. Any orderer can alter the rest of an envelope without invalidating it.
+type Waiters = Arc<Mutex<HashMap<Bytes, Vec<oneshot::Sender<TxLocation>>>>>;
+
+/// The payload of an envelope; the bytes themselves if they are no envelope.
+fn payload(envelope: &Bytes) -> Bytes {
+    Envelope::decode(envelope.clone()).map_or_else(|_| envelope.clone(), |envelope| envelope.payload)
+}
 
 #[derive(Clone, Copy, Debug)]
-struct TxLocation {
+pub(super) struct TxLocation {
     block: u64,
     index: usize,
 }
@@ -47,14 +53,13 @@ impl Watch {
     }
 
     /// Looks for an envelope in all blocks from now on.
-    pub(super) fn expect(&self, signed: &SignedEnvelope) -> WatchGuard<'_> {
-        let (sender, found) = oneshot::channel();
+    pub(super) fn expect(&self, envelope: &Bytes) -> WatchGuard<'_> {
+        let ((sender, found), payload) = (oneshot::channel(), payload(envelope));
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting.insert(signed.bytes.clone(), sender);
+        waiting.entry(payload.clone()).or_default().push(sender);
         WatchGuard {
             watch: self,
-            envelope: signed.bytes.clone(),
-            tx_id: signed.tx_id,
+            payload,
             found,
         }
     }
@@ -68,18 +73,21 @@ impl Watch {
 /// An envelope that is looked for until this is dropped.
 pub(super) struct WatchGuard<'a> {
     watch: &'a Watch,
-    envelope: Bytes,
-    tx_id: TxId,
+    payload: Bytes,
     found: oneshot::Receiver<TxLocation>,
 }
 
 impl WatchGuard<'_> {
-    /// Where it stands, once it is in a block.
-    pub(super) async fn found(&mut self) -> Result<Receipt, Error> {
-        let tx_id = self.tx_id;
-        match (&mut self.found).await {
-            Ok(TxLocation { block, index }) => Ok(Receipt { tx_id, block, index }),
-            Err(_) => Err(Error::Unknown {
+    /// Waits until it is in a block. None if the runtime is shutting down.
+    pub(super) async fn location(&mut self) -> Option<TxLocation> {
+        (&mut self.found).await.ok()
+    }
+
+    /// The same as a receipt.
+    pub(super) async fn found(&mut self, tx_id: TxId) -> Result<Receipt, Error> {
+        match self.location().await {
+            Some(TxLocation { block, index }) => Ok(Receipt { tx_id, block, index }),
+            None => Err(Error::Unknown {
                 tx_id,
                 reason: "the runtime is shutting down".to_owned(),
             }),
@@ -90,7 +98,13 @@ impl WatchGuard<'_> {
 impl Drop for WatchGuard<'_> {
     fn drop(&mut self) {
         let mut waiting = self.watch.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting.remove(&self.envelope);
+        self.found.close();
+        if let Some(senders) = waiting.get_mut(&self.payload) {
+            senders.retain(|sender| !sender.is_closed());
+            if senders.is_empty() {
+                waiting.remove(&self.payload);
+            }
+        }
     }
 }
 
@@ -111,7 +125,7 @@ fn tell(block: &SealedBlock, waiting: &Waiters) {
     }
     let entries = block.decode().ok().and_then(|block| block.data);
     for (index, entry) in entries.unwrap_or_default().data.iter().enumerate() {
-        if let Some(sender) = waiting.remove(entry) {
+        for sender in waiting.remove(&payload(entry)).unwrap_or_default() {
             let block = block.number().0;
             let _ = sender.send(TxLocation { block, index }); // whoever asked may have stopped waiting
         }

@@ -15,15 +15,15 @@ mod tally;
 mod tests;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
+use configtx::bft;
 use prost::Message as _;
 use protos::wire::common::Status;
-use tokio::sync::{Mutex, Semaphore, mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::{Answers, BroadcastAnswers, BroadcastOptions, BroadcastSender};
+use super::{Acknowledge, BroadcastAnswers, BroadcastOptions, BroadcastSender, relay};
 use crate::connection::{ConnectError, Connection, Target};
 use backlog::Backlog;
 use member::{DeliveryState, Member, Vote};
@@ -84,45 +84,48 @@ impl BroadcastGroup {
     /// Opens a stream to all, for channels with so many consenters. An envelope is acknowledged once a quorum of them has it, and
     /// refused once more refuse it than may lie. Orderers that have it already count as well.
     ///
-    /// At level [`Committed`](super::Acknowledge::Committed) it is in a durable block of a quorum.
+    /// At level [`Committed`](Acknowledge::Committed) more orderers must answer than may be faulty, however few the group has.
+    /// Otherwise the outcome is reported as unknown. [`Client::bft_broadcast`](crate::Client::bft_broadcast) waits for the block
+    /// instead.
     ///
     /// Must be called within a tokio runtime, which drives the stream.
     pub fn open(&self, consenters: usize, options: BroadcastOptions) -> (BroadcastSender, BroadcastAnswers) {
-        let in_flight_max = options.in_flight_max.clamp(1, Semaphore::MAX_PERMITS);
+        let mut tally = Tally::new(self.0.len(), consenters);
+        if options.acknowledge == Some(Acknowledge::Committed) {
+            tally.require(bft::faulty_max(consenters) + 1);
+        }
+        self.open_with(tally, options)
+    }
+
+    /// The same for callers that verify the blocks: at any level, faulty orderers alone may have acknowledged an envelope.
+    pub(crate) fn open_unconfirmed(
+        &self,
+        consenters: usize,
+        options: BroadcastOptions,
+    ) -> (BroadcastSender, BroadcastAnswers) {
+        self.open_with(Tally::new(self.0.len(), consenters), options)
+    }
+
+    /// Whether the group has so many correct orderers that their answers alone prove a commit.
+    pub(crate) fn outnumbers_faulty(&self, consenters: usize) -> bool {
+        self.0.len() > 2 * bft::faulty_max(consenters)
+    }
+
+    fn open_with(&self, tally: Tally, options: BroadcastOptions) -> (BroadcastSender, BroadcastAnswers) {
         let options = BroadcastOptions {
-            in_flight_max,
+            in_flight_max: options.window(),
             ..options
         };
-        let (messages, envelopes) = mpsc::channel(in_flight_max);
-        let (answers, answered) = mpsc::channel(in_flight_max);
-        let mut task = JoinSet::new();
-        task.spawn(run(self.clone(), consenters, options, envelopes, answers));
-        let window = Arc::new(Semaphore::new(in_flight_max));
-        let sent = Arc::new(AtomicU64::new(0));
-        let answers = BroadcastAnswers {
-            stream: Answers::Group {
-                answers: answered,
-                _task: task,
-            },
-            window: window.clone(),
-            sent: sent.clone(),
-            answered: 0,
-        };
-        (
-            BroadcastSender {
-                messages,
-                window,
-                sent,
-            },
-            answers,
-        )
+        relay(options, |envelopes, answers| {
+            run(self.clone(), tally, options, envelopes, answers)
+        })
     }
 }
 
 /// Passes envelopes on and answers them, up to the first refusal.
 async fn run(
     group: BroadcastGroup,
-    consenters: usize,
+    mut tally: Tally,
     options: BroadcastOptions,
     mut envelopes: mpsc::Receiver<Bytes>,
     answers: mpsc::Sender<Bytes>,
@@ -142,7 +145,6 @@ async fn run(
         };
         members.spawn(member.run());
     }
-    let mut tally = Tally::new(orderers.len(), consenters);
     let (mut counting, mut has_ended) = (Vec::new(), false);
     while !(has_ended && tally.is_empty()) {
         tokio::select! {

@@ -26,6 +26,8 @@ pub(super) struct Tally {
     orderers: usize,
     /// How many must accept an envelope.
     needed: usize,
+    /// How many may refuse an envelope without it being refused.
+    refusals_max: usize,
     /// Index of the oldest envelope without an answer.
     first: u64,
     open: VecDeque<Votes>,
@@ -53,12 +55,19 @@ impl Tally {
     /// For `orderers` of a channel with `consenters`. If some are not listed, those that are must do without as many faulty ones.
     pub(super) fn new(orderers: usize, consenters: usize) -> Self {
         let honest = orderers.saturating_sub(bft::faulty_max(consenters));
+        let needed = bft::quorum(consenters).min(honest).max(1);
         Self {
             orderers,
-            needed: bft::quorum(consenters).min(honest).max(1),
+            needed,
+            refusals_max: orderers.saturating_sub(needed),
             first: 0,
             open: VecDeque::new(),
         }
+    }
+
+    /// Raises the number of orderers that must accept an envelope, even above the number that there are.
+    pub(super) fn require(&mut self, needed: usize) {
+        self.needed = self.needed.max(needed);
     }
 
     /// Index of the oldest envelope without an answer.
@@ -121,7 +130,8 @@ impl Tally {
             });
         }
         let spare = self.orderers.saturating_sub(self.needed);
-        if votes.objections.len() <= spare {
+        let have_all_voted = votes.accepted + votes.objections.len() == self.orderers;
+        if votes.objections.len() <= spare && !have_all_voted {
             return None;
         }
         let mut refusals = votes
@@ -131,7 +141,7 @@ impl Tally {
                 Objection::Refused(answer) => Some(answer),
                 Objection::Unanswered(_) | Objection::Unreachable(_) => None,
             });
-        if refusals.clone().count() > spare {
+        if refusals.clone().count() > self.refusals_max {
             return refusals.next_back().cloned();
         }
         // Whoever has neither got it nor objected is still connecting, and may be sent it in a moment.
@@ -144,7 +154,7 @@ impl Tally {
         let reason = votes
             .objections
             .last()
-            .map_or("", |(_, objection)| match objection {
+            .map_or("too few orderers are listed", |(_, objection)| match objection {
                 Objection::Refused(answer) => &answer.info,
                 Objection::Unanswered(reason) | Objection::Unreachable(reason) => reason,
             });
@@ -204,6 +214,22 @@ mod tests {
             assert_eq!(answer(&mut tally), Some((Status::Success, String::new())));
             assert!(tally.is_empty());
         }
+    }
+
+    #[test]
+    fn commit_needs_more_answers_than_members_may_be_faulty() {
+        for (orderers, consenters, faulty) in [(2, 4, 1), (3, 7, 2), (4, 7, 2)] {
+            let mut tally = of(orderers, consenters);
+            tally.require(faulty + 1);
+            (0..faulty).for_each(|orderer| tally.accept(orderer, 0));
+            assert_eq!(answer(&mut tally), None);
+            tally.accept(faulty, 0);
+            assert_eq!(answer(&mut tally).unwrap().0, Status::Success);
+        }
+        let mut alone = of(1, 4);
+        alone.require(2);
+        alone.accept(0, 0);
+        assert!(answer(&mut alone).unwrap().1.starts_with(OUTCOME_UNKNOWN));
     }
 
     #[test]

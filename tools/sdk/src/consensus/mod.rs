@@ -1,8 +1,11 @@
 //! What clients must know of a channel's consensus. Raft orderers are trusted; of those of a BFT channel some may lie, and none
 //! is believed alone.
 
+mod config;
+mod survey;
+
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use configtx::bft;
@@ -12,12 +15,13 @@ use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use crate::blocks::newest_config;
-use crate::channel::{Channel, NodeError, StaleReads};
+use crate::channel::{Channel, NodeError};
 use crate::deliver::{Position, Seek};
+use config::ChannelConfig;
+pub(crate) use config::Trust;
 
 /// Lifetime of the cached config.
-const CONFIG_TTL: Duration = Duration::from_secs(10);
+pub(crate) const CONFIG_TTL: Duration = Duration::from_secs(10);
 /// One more orderer is asked when those before it have not answered for so long.
 const HEDGE_DELAY: Duration = Duration::from_millis(500);
 
@@ -32,23 +36,14 @@ pub(crate) enum Consensus {
 /// Cached answers of the orderers.
 #[derive(Debug, Default)]
 pub(crate) struct ChannelCache {
-    consensus: Mutex<Option<CachedConsensus>>,
+    config: Mutex<Option<CachedConfig>>,
     genesis: OnceCell<SealedBlock>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct CachedConsensus {
-    since: Instant,
-    reported: ConsensusConfig,
-}
-
-/// Consensus settings in an orderer's newest config.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct ConsensusConfig {
-    /// Number of the config block.
-    config: BlockNumber,
-    consensus: Consensus,
-    batch_timeout: Duration,
+#[derive(Clone, Debug)]
+struct CachedConfig {
+    expires: Instant,
+    config: ChannelConfig,
 }
 
 /// Two are the same if their hashes are: orderers may have other metadata.
@@ -61,106 +56,108 @@ impl PartialEq for Genesis {
     }
 }
 
+fn too_few() -> NodeError {
+    NodeError::Temporary("too few orderers answer to believe them".to_owned())
+}
+
 impl Channel {
-    fn known_consensus(&self) -> Option<CachedConsensus> {
-        let known = self.learned.consensus.lock();
-        *known.unwrap_or_else(PoisonError::into_inner)
+    fn cached(&self) -> MutexGuard<'_, Option<CachedConfig>> {
+        self.learned.config.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes the next use of the config ask the orderers.
+    pub(crate) fn expire_config(&self) {
+        if let Some(cached) = &mut *self.cached() {
+            cached.expires = Instant::now();
+        }
+    }
+
+    /// The newest config. Once it is of type BFT, it is never replaced by an older one.
+    async fn config(self: &Arc<Self>) -> Result<ChannelConfig, NodeError> {
+        let known = self.cached().clone();
+        if let Some(known) = known.as_ref().filter(|known| Instant::now() < known.expires) {
+            return Ok(known.config.clone());
+        }
+        let surveyed = self.survey(known.as_ref().map(|known| &known.config)).await;
+        let mut cached = self.cached();
+        let bft = cached.as_ref().map(|cached| cached.config.clone());
+        let config = match (surveyed, bft.filter(|known| known.trust.is_bft())) {
+            (Ok(config), Some(known)) if !config.trust.is_bft() || config.sequence < known.sequence => known,
+            (Ok(config), _) => config,
+            (Err(error), known) => return known.or_else(|| self.bft_genesis_config()).ok_or(error),
+        };
+        *cached = Some(CachedConfig {
+            expires: Instant::now() + CONFIG_TTL,
+            config: config.clone(),
+        });
+        Ok(config)
+    }
+
+    /// The config of the genesis block, if it is of type BFT: then all later ones are too.
+    fn bft_genesis_config(&self) -> Option<ChannelConfig> {
+        let chain = self.verifier_after(self.known_genesis()?).ok()?;
+        let bundle = Arc::clone(chain.bundle().filter(|_| chain.is_bft())?);
+        let trust = Trust::from_root(Some(chain));
+        Some(ChannelConfig::new(BlockNumber::GENESIS, Some(&bundle), trust))
     }
 
     /// The consensus by the newest config. None if no orderer tells, or too few do.
     pub(crate) async fn consensus(self: &Arc<Self>) -> Option<Consensus> {
-        let known = self.known_consensus();
-        if let Some(known) = known.filter(|known| known.since.elapsed() < CONFIG_TTL) {
-            return Some(known.reported.consensus);
+        Some(self.config().await.ok()?.consensus)
+    }
+
+    /// The same, but fails if the channel may be of type BFT although too few orderers answer to show it.
+    pub(crate) async fn certain_consensus(self: &Arc<Self>) -> Result<Consensus, NodeError> {
+        match self.config().await {
+            Err(_) if self.faulty_max() == 0 => Ok(Consensus::CrashTolerant),
+            config => Ok(config?.consensus),
         }
-        let ask = |node| {
-            let channel = Arc::clone(self);
-            async move { channel.consensus_at(node, known).await.ok() }
-        };
-        // Configs verified from a genesis block cannot be forged: one answer is enough.
-        let faulty = self.genesis.as_ref().map_or(self.faulty_max(), |_| 0);
-        let Some((node, reported)) = self.agreed(faulty, ask).await else {
-            return known.map(|known| known.reported.consensus);
-        };
-        self.preferred.store(node, Ordering::Relaxed);
-        let learned = CachedConsensus {
-            since: Instant::now(),
-            reported,
-        };
-        *self
-            .learned
-            .consensus
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(learned);
-        Some(reported.consensus)
+    }
+
+    /// What blocks are verified by. Fails like [`certain_consensus`](Self::certain_consensus).
+    pub(crate) async fn trust(self: &Arc<Self>) -> Result<Trust, NodeError> {
+        match self.config().await {
+            Err(_) if self.faulty_max() == 0 => {
+                let root = self.known_genesis().map(|genesis| self.verifier_after(genesis));
+                Ok(Trust::from_root(root.transpose()?))
+            }
+            config => Ok(config?.trust),
+        }
     }
 
     /// Batch timeout of the newest known config.
     pub(crate) fn batch_timeout(&self) -> Duration {
-        let known = self.known_consensus();
-        known.map_or(Duration::ZERO, |known| known.reported.batch_timeout)
+        let cached = self.cached();
+        cached
+            .as_ref()
+            .map_or(Duration::ZERO, |known| known.config.batch_timeout)
     }
 
     /// The type for data that is no transaction of Fabric. At such a transaction the peers of a channel end their event streams, and BFT
     /// orders nothing else.
     pub(crate) fn data_type(&self) -> HeaderType {
-        match self.known_consensus().map(|known| known.reported.consensus) {
+        match self.cached().as_ref().map(|known| known.config.consensus) {
             Some(Consensus::CrashTolerant) => HeaderType::Message,
             Some(Consensus::Bft { .. }) | None => HeaderType::EndorserTransaction,
         }
     }
 
-    /// The consensus by an orderer's newest config block.
-    async fn consensus_at(
-        &self,
-        node: usize,
-        known: Option<CachedConsensus>,
-    ) -> Result<ConsensusConfig, NodeError> {
-        let connection = self.connect(node).await?;
-        let known = known.map(|known| known.reported);
-        let (number, config) = newest_config(self, &connection, known.map(|known| known.config)).await?;
-        if let (None, Some(known)) = (&config, known.filter(|known| known.config == number)) {
-            return Ok(known);
-        }
-        let orderer = config.as_ref().map(|config| config.orderer());
-        let consensus = match orderer.filter(|orderer| orderer.is_bft()) {
-            Some(orderer) => Consensus::Bft {
-                consenters: orderer.consenters.len(),
-            },
-            None => Consensus::CrashTolerant,
-        };
-        Ok(ConsensusConfig {
-            config: number,
-            consensus,
-            batch_timeout: orderer.map_or(Duration::ZERO, |orderer| orderer.batch_timeout),
-        })
+    /// The genesis block of the connection file, or the one that the orderers have agreed on.
+    fn known_genesis(&self) -> Option<&SealedBlock> {
+        self.genesis.as_ref().or(self.learned.genesis.get())
     }
 
-    /// The block from which others are verified: that of the connection file. Without one, on a BFT channel, the block 0 that
-    /// more orderers have than may lie. None: blocks are not verified.
-    pub(crate) async fn trusted_genesis(
-        self: &Arc<Self>,
-        stale_reads: StaleReads,
-    ) -> Result<Option<SealedBlock>, NodeError> {
-        if self.genesis.is_some() {
-            return Ok(self.genesis.clone());
-        }
-        let too_few = || NodeError::Temporary("too few orderers answer to believe them".to_owned());
-        match self.consensus().await {
-            Some(Consensus::Bft { .. }) => {}
-            None if self.faulty_max() > 0 && stale_reads == StaleReads::Never => return Err(too_few()),
-            Some(Consensus::CrashTolerant) | None => return Ok(None),
-        }
+    /// The block 0 that more orderers have than may be faulty.
+    async fn agreed_genesis(self: &Arc<Self>) -> Result<&SealedBlock, NodeError> {
         let ask = |node| {
             let channel = Arc::clone(self);
             async move { channel.genesis_at(node).await.ok() }
         };
-        let agreed = async {
+        let agreed = || async {
             let agreed = self.agreed(self.faulty_max(), ask).await;
             agreed.map(|(_, Genesis(block))| block).ok_or_else(too_few)
         };
-        let genesis = self.learned.genesis.get_or_try_init(|| agreed).await?;
-        Ok(Some(genesis.clone()))
+        self.learned.genesis.get_or_try_init(agreed).await
     }
 
     async fn genesis_at(&self, node: usize) -> Result<Genesis, NodeError> {
@@ -169,7 +166,10 @@ impl Channel {
             best_effort: true,
             ..Seek::one(Position::Oldest)
         };
-        self.block(&connection, seek).await.map(Genesis)
+        let block = self.block(&connection, seek).await?;
+        // Equal hashes say nothing about the data and the metadata that came with the header.
+        self.verifier_after(&block)?;
+        Ok(Genesis(block))
     }
 
     /// The greatest height that not only liars can have reported, of those that come first. None if too few orderers answer.

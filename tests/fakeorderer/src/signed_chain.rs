@@ -1,0 +1,195 @@
+//! A signed chain that begins under Raft and can migrate to BFT, made with the keys of the vectors.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use configtx::compute_update::compute_update;
+use configtx::identity::SigningIdentity;
+use configtx::update::Update;
+use configtx::{Bundle, bft};
+use prost::Message;
+use protos::wire::common::{
+    Block, ChannelHeader, Config, ConfigEnvelope, ConfigGroup, ConfigSignature, ConfigUpdateEnvelope,
+    Envelope, Header, HeaderType, IdentifierHeader, MetadataSignature, OrdererAddresses, Orderers, Payload,
+    SignatureHeader,
+};
+use protos::{BlockNumber, SealedBlock, block};
+
+/// A chain of four consenters. A clone that grows differently is a fork; under Raft one member can make it.
+#[derive(Clone)]
+pub struct SignedChain {
+    pub blocks: Vec<SealedBlock>,
+    /// The config to migrate to.
+    bft_config: Config,
+    migration: Option<BlockNumber>,
+}
+
+impl SignedChain {
+    pub const CHANNEL: &str = "bft-four";
+
+    /// The genesis block alone. Its config has no addresses but those of the four `orderers`.
+    pub fn raft(orderers: &[SocketAddr]) -> Self {
+        let mut bft_config = config_of("bft-four");
+        let group = orderer_group(&mut bft_config);
+        let addresses = OrdererAddresses {
+            addresses: orderers.iter().map(ToString::to_string).collect(),
+        };
+        for org in group.groups.values_mut() {
+            org.values.get_mut("Endpoints").unwrap().value = addresses.encode_to_vec().into();
+        }
+        let listed = &mut group.values.get_mut("Orderers").unwrap().value;
+        let mut consenters = Orderers::decode(listed.clone()).unwrap();
+        assert_eq!(consenters.consenter_mapping.len(), orderers.len());
+        for (consenter, address) in consenters.consenter_mapping.iter_mut().zip(orderers) {
+            (consenter.host, consenter.port) = (address.ip().to_string(), address.port().into());
+        }
+        *listed = consenters.encode_to_vec().into();
+
+        let mut config = bft_config.clone();
+        let group = orderer_group(&mut config);
+        let raft = protos::wire::orderer::ConsensusType {
+            r#type: "etcdraft".to_owned(),
+            ..Default::default()
+        };
+        group.values.get_mut("ConsensusType").unwrap().value = raft.encode_to_vec().into();
+        let any_writer = group.policies["Writers"].clone();
+        group.policies.insert("BlockValidation".to_owned(), any_writer);
+        let mut genesis = block::next(BlockNumber::GENESIS, &[0; 32], vec![config_entry(config, None)]);
+        genesis.header.as_mut().unwrap().previous_hash = Bytes::new();
+        Self {
+            blocks: vec![SealedBlock::seal(&genesis).unwrap()],
+            bft_config,
+            migration: None,
+        }
+    }
+
+    /// Appends `count` blocks, each of one envelope with this data.
+    #[must_use]
+    pub fn with_data(mut self, count: usize, data: &'static str) -> Self {
+        let entry = envelope(HeaderType::EndorserTransaction, data.into()).encode_to_vec();
+        (0..count).for_each(|_| self.append(entry.clone().into()));
+        self
+    }
+
+    /// Appends the config block that changes the type to BFT.
+    #[must_use]
+    pub fn migrated(mut self) -> Self {
+        let raft = Bundle::from_block(&self.blocks[0].decode().unwrap()).unwrap();
+        let update = compute_update(Self::CHANNEL, raft.config(), &self.bft_config).unwrap();
+        let (update, admin) = (
+            update.encode_to_vec(),
+            identity("extra/admin-ord", "cert.pem", "key.pem"),
+        );
+        let header = SignatureHeader {
+            creator: admin.serialized().clone(),
+            nonce: Bytes::from_static(b"nonce"),
+        };
+        let header = header.encode_to_vec();
+        let signed = ConfigUpdateEnvelope {
+            signatures: vec![ConfigSignature {
+                signature: admin.sign(&[&header[..], &update].concat()).into(),
+                signature_header: header.into(),
+            }],
+            config_update: update.into(),
+        };
+        let signed = Bytes::from(signed.encode_to_vec());
+        let config = Update::read(signed.clone()).unwrap().apply(&raft).unwrap().config;
+        self.migration = Some(BlockNumber(self.blocks.len() as u64));
+        self.append(config_entry(
+            config,
+            Some(envelope(HeaderType::ConfigUpdate, signed)),
+        ));
+        self
+    }
+
+    /// Appends a block of one entry: with one signature under Raft, and with three under BFT.
+    pub fn append(&mut self, entry: Bytes) {
+        let tip = self.blocks.last().unwrap();
+        let number = tip.number().next();
+        let mut next = block::next(number, tip.hash(), vec![entry]);
+        let (header, last_config) = (next.header.clone().unwrap(), self.migration.unwrap_or_default());
+        let value = block::orderer_metadata_value(last_config, Bytes::new());
+        let by_number = |identifier| {
+            let nonce = bft::nonce(0, number.0).to_vec().into();
+            let named = IdentifierHeader { identifier, nonce }.encode_to_vec();
+            let signed = block::signed_bytes(&value, &named, &header);
+            MetadataSignature {
+                signature: consenter(identifier).sign(&signed).into(),
+                identifier_header: named.into(),
+                signature_header: Bytes::new(),
+            }
+        };
+        let signatures = if self.migration.is_some_and(|migration| migration < number) {
+            (1..=3).map(by_number).collect()
+        } else {
+            let (signer, nonce) = (consenter(4), Bytes::from_static(b"nonce"));
+            let sign = |bytes: &[u8]| signer.sign(bytes).into();
+            vec![block::signature(
+                &value,
+                &header,
+                signer.serialized().clone(),
+                nonce,
+                sign,
+            )]
+        };
+        block::set_signatures(&mut next, last_config, value, signatures);
+        self.blocks.push(SealedBlock::seal(&next).unwrap());
+    }
+}
+
+fn vectors() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../vectors/ecdsa")
+}
+
+fn config_of(channel: &str) -> Config {
+    let bytes = std::fs::read(vectors().join(format!("blocks/{channel}.block"))).unwrap();
+    let bundle = Bundle::from_block(&Block::decode(&bytes[..]).unwrap()).unwrap();
+    bundle.config().clone()
+}
+
+fn orderer_group(config: &mut Config) -> &mut ConfigGroup {
+    let root = config.channel_group.as_mut().unwrap();
+    root.groups.get_mut("Orderer").unwrap()
+}
+
+fn identity(folder: &str, certificate: &str, key: &str) -> SigningIdentity {
+    let read = |file| std::fs::read_to_string(vectors().join("crypto").join(folder).join(file)).unwrap();
+    SigningIdentity::new("OrdererMSP", &read(certificate), &read(key)).unwrap()
+}
+
+fn consenter(number: u32) -> SigningIdentity {
+    let name = format!("o{number}.ord.vec.test");
+    let folder = format!("ordererOrganizations/ord.vec.test/orderers/{name}/msp");
+    identity(&folder, &format!("signcerts/{name}-cert.pem"), "keystore/priv_sk")
+}
+
+fn config_entry(config: Config, last_update: Option<Envelope>) -> Bytes {
+    let config = ConfigEnvelope {
+        config: Some(config),
+        last_update,
+    };
+    let entry = envelope(HeaderType::Config, config.encode_to_vec().into());
+    entry.encode_to_vec().into()
+}
+
+/// Its signature is a placeholder, which no reader of blocks checks.
+fn envelope(kind: HeaderType, data: Bytes) -> Envelope {
+    let header = ChannelHeader {
+        r#type: kind as i32,
+        channel_id: SignedChain::CHANNEL.to_owned(),
+        ..ChannelHeader::default()
+    };
+    let header = Header {
+        channel_header: header.encode_to_vec().into(),
+        signature_header: Bytes::new(),
+    };
+    let payload = Payload {
+        header: Some(header),
+        data,
+    };
+    Envelope {
+        payload: payload.encode_to_vec().into(),
+        signature: Bytes::from_static(b"placeholder"),
+    }
+}

@@ -1,0 +1,142 @@
+//! The newest config of one orderer, and the blocks that it lets a client trust.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use configtx::Bundle;
+use configtx::chain_verify::ChainVerifier;
+use protos::{BlockNumber, ConfigSeq, SealedBlock};
+
+use super::Consensus;
+use crate::channel::{Channel, NodeError};
+use crate::deliver::{Position, Seek};
+use crate::history::{Milestones, advance, last_config};
+
+/// The starting points for the verification of blocks. Empty: blocks are not verified.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Trust {
+    /// After the block that proves all earlier ones: the genesis block, or after a migration the first block of BFT.
+    pub(super) root: Option<ChainVerifier>,
+    /// After the newest config block of a BFT channel, so that no later block is verified under an older config.
+    newest: Option<ChainVerifier>,
+}
+
+impl Trust {
+    pub(super) fn from_root(root: Option<ChainVerifier>) -> Self {
+        Self { root, newest: None }
+    }
+
+    /// Whether no single orderer can forge a block.
+    pub(crate) fn is_bft(&self) -> bool {
+        self.root.as_ref().is_some_and(ChainVerifier::is_bft)
+    }
+
+    /// The verifier to start from, for a stream that begins with block `first`.
+    pub(crate) fn before(&self, first: BlockNumber) -> Option<&ChainVerifier> {
+        let root = self.root.as_ref()?;
+        let is_between = |newest: &&ChainVerifier| (root.next()..=first).contains(&newest.next());
+        Some(self.newest.as_ref().filter(is_between).unwrap_or(root))
+    }
+}
+
+/// An orderer's newest config. One of type BFT is always verified.
+#[derive(Clone, Debug)]
+pub(super) struct ChannelConfig {
+    /// Number of the config block.
+    pub(super) number: BlockNumber,
+    pub(super) sequence: ConfigSeq,
+    pub(super) consensus: Consensus,
+    pub(super) batch_timeout: Duration,
+    pub(super) trust: Trust,
+    /// The orderer's last block is the one that migrates the channel to BFT. Raft wrote it, so one signature is all its proof.
+    pub(super) is_migrating: bool,
+}
+
+impl ChannelConfig {
+    /// Without a `bundle`, the orderer has no config that can be read.
+    pub(super) fn new(number: BlockNumber, bundle: Option<&Bundle>, trust: Trust) -> Self {
+        let orderer = bundle.map(Bundle::orderer);
+        let consensus = match orderer.filter(|orderer| orderer.is_bft()) {
+            Some(orderer) => Consensus::Bft {
+                consenters: orderer.consenters.len(),
+            },
+            None => Consensus::CrashTolerant,
+        };
+        Self {
+            number,
+            sequence: bundle.map_or(ConfigSeq(0), Bundle::sequence),
+            consensus,
+            batch_timeout: orderer.map_or(Duration::ZERO, |orderer| orderer.batch_timeout),
+            trust,
+            is_migrating: false,
+        }
+    }
+
+    /// The config at the end of `chain`, which began as `genesis`.
+    fn verified(
+        number: BlockNumber,
+        genesis: ChainVerifier,
+        chain: &ChainVerifier,
+        passed: Milestones,
+    ) -> Self {
+        let bundle = chain.bundle().map(|bundle| &**bundle);
+        if !chain.is_bft() {
+            return Self::new(number, bundle, Trust::from_root(Some(genesis)));
+        }
+        let root = Some(genesis)
+            .filter(ChainVerifier::is_bft)
+            .or(passed.first_quorum);
+        let is_migrating = root.is_none();
+        let trust = Trust {
+            root: root.or_else(|| Some(chain.clone())),
+            newest: passed.last_config,
+        };
+        Self {
+            is_migrating,
+            ..Self::new(number, bundle, trust)
+        }
+    }
+}
+
+impl Channel {
+    /// Fetches an orderer's newest config, unless that is `known`.
+    pub(super) async fn config_at(
+        self: &Arc<Self>,
+        node: usize,
+        known: Option<ChannelConfig>,
+    ) -> Result<ChannelConfig, NodeError> {
+        let connection = self.connect(node).await?;
+        let newest = self.newest(&connection, true).await?;
+        let number = last_config(&newest)?;
+        if let Some(known) = known.filter(|known| known.number == number && !known.is_migrating) {
+            return Ok(known);
+        }
+        let genesis = if let Some(genesis) = self.known_genesis() {
+            genesis
+        } else {
+            let seek = Seek {
+                best_effort: true,
+                ..Seek::one(Position::Number(number))
+            };
+            let block = self.block(&connection, seek).await?.decode().ok();
+            let bundle = block.and_then(|block| Bundle::from_block(&block).ok());
+            if !bundle.as_ref().is_some_and(|bundle| bundle.orderer().is_bft()) {
+                return Ok(ChannelConfig::new(number, bundle.as_ref(), Trust::default()));
+            }
+            self.agreed_genesis().await?
+        };
+        let genesis = self.verifier_after(genesis)?;
+        let (mut chain, reader) = (genesis.clone(), self.reader(&connection));
+        let passed = advance(&mut chain, newest.number(), &reader, self.options.silence).await?;
+        // The header that named `number` was not verified.
+        let number = passed.last_config.as_ref().and_then(ChainVerifier::tip);
+        let number = number.map_or(BlockNumber::GENESIS, |(number, _)| number);
+        Ok(ChannelConfig::verified(number, genesis, &chain, passed))
+    }
+
+    pub(super) fn verifier_after(&self, genesis: &SealedBlock) -> Result<ChainVerifier, NodeError> {
+        let mut chain = ChainVerifier::of(Some(self.signer.channel().clone()));
+        chain.check(genesis)?;
+        Ok(chain)
+    }
+}

@@ -1,0 +1,199 @@
+//! Verifies parts of a chain without reading all of its blocks. Clients and nodes use this alike.
+//!
+//! [`advance`] goes forward over the config blocks:
+//!
+//! ```text
+//! genesis ─signs─▶ last block under it ◀─link─ config block ─signs─▶ ... ─signs─▶ any later block
+//! ```
+//!
+//! [`Ancestry`] goes backward over the links. A block from before a migration to BFT has one signature, which any member can make
+//! at any time. It is proven only by the links that lead to it from a block that a quorum has signed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use configtx::chain_verify::{ChainError, ChainVerifier};
+use protos::block::{self, Hash};
+use protos::{BlockNumber, SealedBlock};
+
+use crate::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
+
+/// An [`Ancestry`] keeps so many consecutive hashes, and one hash in so many after them: 1 MB for 100 million blocks.
+const WINDOW_BLOCKS: u64 = 4096;
+
+/// Why a node's blocks prove nothing.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum HistoryError {
+    /// The node does not deliver a block.
+    #[error(transparent)]
+    Deliver(#[from] DeliverError),
+    /// A block does not verify.
+    #[error(transparent)]
+    Chain(#[from] ChainError),
+    /// A block is not among the ancestors of a trusted block.
+    #[error("block {number} is not part of the chain that leads to the trusted block {trusted}")]
+    NotAncestor {
+        /// The number of the block.
+        number: BlockNumber,
+        /// The number of the trusted block.
+        trusted: BlockNumber,
+    },
+}
+
+/// States of a verifier that [`advance`] has passed.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Milestones {
+    /// After the first verified block that a BFT quorum has signed.
+    pub first_quorum: Option<ChainVerifier>,
+    /// After the last config block.
+    pub last_config: Option<ChainVerifier>,
+}
+
+/// Moves `chain` forward to block `last`. Fetches two blocks for each config in between, each within `timeout`.
+pub async fn advance(
+    chain: &mut ChainVerifier,
+    last: BlockNumber,
+    reader: &BlockReader,
+    timeout: Duration,
+) -> Result<Milestones, HistoryError> {
+    let (mut steps, mut at) = (Vec::new(), last);
+    while at >= chain.next() && at != BlockNumber::GENESIS {
+        steps.push(at);
+        let named = last_config(&reader.one(header(at), timeout).await?)?;
+        // The number decreases in each step, whatever the node answers, so this ends.
+        at = named.min(BlockNumber(at.0 - 1));
+    }
+    let mut milestones = Milestones::default();
+    for number in steps.into_iter().rev() {
+        let seek = Seek {
+            headers_only: false,
+            ..header(number)
+        };
+        let block = reader.one(seek, timeout).await?;
+        let needs_quorum = chain.is_bft();
+        chain.jump_to(&block);
+        if chain.check(&block)?.is_some() {
+            milestones.last_config = Some(chain.clone());
+        }
+        if needs_quorum {
+            milestones.first_quorum.get_or_insert_with(|| chain.clone());
+        }
+    }
+    Ok(milestones)
+}
+
+/// The config block that `sealed` names. Not verified.
+pub(crate) fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, ChainError> {
+    let number = sealed.number();
+    block::last_config(&sealed.decode()?).map_err(|source| ChainError::NoLastConfig { number, source })
+}
+
+fn header(number: BlockNumber) -> Seek {
+    Seek {
+        headers_only: true,
+        best_effort: true,
+        ..Seek::one(Position::Number(number))
+    }
+}
+
+/// The header hashes of the blocks up to a trusted block. They are fetched as needed, from any node.
+#[derive(Clone, Debug)]
+pub struct Ancestry {
+    trusted: BlockNumber,
+    hashes: BTreeMap<BlockNumber, Hash>,
+}
+
+impl Ancestry {
+    /// Trusts the block with this number and header hash.
+    pub fn new((trusted, hash): (BlockNumber, Hash)) -> Self {
+        Self {
+            trusted,
+            hashes: BTreeMap::from([(trusted, hash)]),
+        }
+    }
+
+    /// Whether block `number` is the trusted block or comes before it.
+    pub fn covers(&self, number: BlockNumber) -> bool {
+        number <= self.trusted
+    }
+
+    /// Whether [`trace`](Self::trace) must be called before block `number` can be checked.
+    pub fn needs_trace(&self, number: BlockNumber) -> bool {
+        self.covers(number) && !self.hashes.contains_key(&number)
+    }
+
+    /// Checks that the header of `block` is that of the trusted block, or of a traced ancestor.
+    pub fn check(&self, block: &SealedBlock) -> Result<(), HistoryError> {
+        if self.hashes.get(&block.number()) == Some(block.hash()) {
+            return Ok(());
+        }
+        Err(self.not_ancestor(block.number()))
+    }
+
+    /// Learns the hashes from block `first` on, by following the headers up to the next known hash. Each header must arrive within
+    /// `timeout`. An error changes nothing. For ascending numbers, all calls together fetch each header about twice.
+    pub async fn trace(
+        &mut self,
+        first: BlockNumber,
+        reader: &BlockReader,
+        timeout: Duration,
+    ) -> Result<(), HistoryError> {
+        let next_known = self.hashes.range(first..).next();
+        let Some((&last, &expected)) = next_known.filter(|(number, _)| **number > first) else {
+            return Ok(());
+        };
+        let seek = Seek {
+            stop: Some(Position::Number(last)),
+            fail_if_missing: true,
+            ..header(first)
+        };
+        let mut headers = reader.stream(seek, Resume::NEVER);
+        let (mut traced, mut previous) = (Vec::new(), None::<Hash>);
+        for number in first.0..=last.0 {
+            let header = headers.next_within(timeout).await?;
+            if previous.is_some_and(|previous| header.previous_hash() != previous) {
+                return Err(self.not_ancestor(first));
+            }
+            previous = Some(*header.hash());
+            if number - first.0 < WINDOW_BLOCKS || number.is_multiple_of(WINDOW_BLOCKS) {
+                traced.push((BlockNumber(number), *header.hash()));
+            }
+        }
+        if previous != Some(expected) {
+            return Err(self.not_ancestor(first));
+        }
+        self.hashes = self.hashes.split_off(&first);
+        self.hashes.extend(traced);
+        Ok(())
+    }
+
+    fn not_ancestor(&self, number: BlockNumber) -> HistoryError {
+        let trusted = self.trusted;
+        HistoryError::NotAncestor { number, trusted }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::deliver::DeliverService;
+    use crate::fake_orderer::{FakeOrderer, Faults, signer, target};
+
+    #[tokio::test]
+    async fn ancestry_longer_than_its_window_proves_every_block() {
+        let (orderer, address) = FakeOrderer::start(Faults::default(), 2 * WINDOW_BLOCKS + 9, None).await;
+        let connection = target(address).connect().await.unwrap();
+        let reader = BlockReader::new(connection, signer(), DeliverService::Orderer);
+        let blocks = orderer.blocks();
+        let tip = blocks.last().unwrap();
+        let mut ancestry = Ancestry::new((tip.number(), *tip.hash()));
+        for block in &blocks[3..] {
+            let traced = ancestry.trace(block.number(), &reader, Duration::from_mins(1));
+            traced.await.unwrap();
+            ancestry.check(block).unwrap();
+            assert!(ancestry.hashes.len() as u64 <= WINDOW_BLOCKS + 3);
+        }
+    }
+}
