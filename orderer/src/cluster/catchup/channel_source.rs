@@ -57,6 +57,7 @@ impl ChannelSource {
             goal,
             endpoints: None,
             anchor: None,
+            is_bft: false,
         };
         async move { drive(job, &mut watcher).await }.boxed()
     }
@@ -163,13 +164,14 @@ impl BlockSource for ChannelSource {
     }
 
     fn find_fork(&self, other: Member) -> BoxFuture<'static, Option<Fork>> {
-        let endpoint = self.appender.bundle();
-        let endpoint = endpoint.and_then(|bundle| endpoint_of(&other, &bundle));
-        let (link, ledger) = (
-            endpoint.map(|endpoint| self.link(endpoint)),
-            Arc::clone(&self.appender),
-        );
-        async move { fork::find(&link?, &*ledger).await.ok()? }.boxed()
+        let Some(bundle) = self.appender.bundle() else {
+            return async { None }.boxed();
+        };
+        let link = endpoint_of(&other, &bundle).map(|endpoint| self.link(endpoint));
+        let sources = self.links(self.puller.sources(&bundle));
+        let sources: Vec<_> = sources.into_iter().map(Arc::new).collect();
+        let (ledger, limits) = (Arc::clone(&self.appender), self.puller.limits());
+        async move { fork::find(&link?, &*ledger, &sources, limits).await.ok()? }.boxed()
     }
 }
 

@@ -22,18 +22,20 @@ use futures::{FutureExt as _, StreamExt as _};
 use logging::limiter::LogLimiter;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 use sdk::deliver::DeliverStream;
-use tokio::task::JoinHandle;
+use sdk::history::Ancestry;
 use tokio::time::Instant;
 
 use super::endpoints::Endpoint;
 use super::link::{self, Link};
-use super::plan::{Action, Goal, Plan, SourceError, SourceId};
+use super::plan::{Action, Goal, Limits, Plan, SourceError, SourceId};
 use super::puller::Puller;
-use super::verifier::{Anchor, Verdict, Verifier};
-use super::{Appender, fork, report};
+use super::verifier::{Anchor, Verdict, VerifiedBlock, Verifier};
+use super::{Appender, fork, migration, report};
 
 /// Most log lines about fetched blocks in a second.
 const BLOCKS_SAID_MAX: u32 = 5;
+/// How often a fetch under Raft asks all sources whether the channel has migrated to BFT.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);
 
 pub struct Job {
     pub puller: Arc<Puller>,
@@ -44,6 +46,8 @@ pub struct Job {
     pub endpoints: Option<Vec<Endpoint>>,
     /// A block whose header is known to be right.
     pub anchor: Option<Anchor>,
+    /// The config at the anchor, or a later one, is of type BFT.
+    pub is_bft: bool,
 }
 
 pub trait Watcher: Send {
@@ -84,7 +88,9 @@ pub async fn drive(job: Job, watcher: &mut dyn Watcher) -> Result<(), WriteError
     let (tip, config) = (job.appender.tip(), job.appender.config_block()?);
     let newest = (tip.height.tip().unwrap_or_default(), tip.hash);
     let chain = ChainVerifier::after(newest, config, Arc::clone(&bundle));
-    let verifier = Verifier::new(chain, job.anchor);
+    let mut verifier = Verifier::new(chain, job.anchor);
+    let trusted = job.anchor.filter(|_| job.is_bft);
+    verifier.ancestry = trusted.map(|anchor| Ancestry::new((anchor.number, anchor.hash)));
     Driver::new(job, &bundle, verifier).run(watcher).await
 }
 
@@ -125,7 +131,9 @@ struct Driver {
     steps: FuturesUnordered<Step>,
     /// Taken while it verifies.
     verifier: Option<Verifier>,
-    verifying: Option<JoinHandle<(Verifier, Verdict)>>,
+    verifying: Option<BoxFuture<'static, (Verifier, Verdict)>>,
+    /// When to ask the sources again whether the channel has migrated to BFT.
+    discovery_due: Instant,
     writes: FuturesOrdered<BoxFuture<'static, WrittenBlock>>,
     /// A verdict that ends with a config block; reported to the plan once that config is in force.
     held: Option<(usize, Option<String>)>,
@@ -146,6 +154,7 @@ impl Driver {
             steps: FuturesUnordered::new(),
             verifier: Some(verifier),
             verifying: None,
+            discovery_due: Instant::now(),
             writes: FuturesOrdered::new(),
             held: None,
             comparing: None,
@@ -202,8 +211,8 @@ impl Driver {
             let wake = self.began + self.plan.wake(now);
             tokio::select! {
                 Some(step) = self.steps.next() => self.stepped(step),
-                verdict = join(&mut self.verifying) => self.judged(verdict),
-                fork = compared(&mut self.comparing) => {
+                verdict = finished(&mut self.verifying) => self.judged(verdict),
+                fork = finished(&mut self.comparing) => {
                     if let Some(fork) = fork {
                         return Err(fork.stops(self.job.appender.tip().next()));
                     }
@@ -279,10 +288,15 @@ impl Driver {
         });
     }
 
+    fn links(&self) -> Vec<Arc<Link>> {
+        self.slots.iter().map(|slot| Arc::clone(&slot.link)).collect()
+    }
+
     /// One at a time.
     fn find_fork(&mut self, id: SourceId) {
         let (link, ledger) = (Arc::clone(&self.slots[id.0].link), Arc::clone(&self.job.appender));
-        let compared = async move { fork::find(&link, &*ledger).await.ok().flatten() };
+        let (sources, limits) = (self.links(), self.job.puller.limits());
+        let compared = async move { fork::find(&link, &*ledger, &sources, limits).await.ok().flatten() };
         self.comparing.get_or_insert_with(|| compared.boxed());
     }
 
@@ -311,12 +325,15 @@ impl Driver {
     }
 
     fn verify(&mut self, run: Vec<SealedBlock>) {
-        if let Some(mut verifier) = self.verifier.take() {
-            self.verifying = Some(tokio::task::spawn_blocking(move || {
-                let verdict = verifier.run(run);
-                (verifier, verdict)
-            }));
+        let Some(verifier) = self.verifier.take() else {
+            return;
+        };
+        let limits = self.job.puller.limits();
+        let discovers = Instant::now() >= self.discovery_due;
+        if discovers {
+            self.discovery_due = Instant::now() + DISCOVERY_INTERVAL;
         }
+        self.verifying = Some(verify(verifier, run, self.links(), limits, discovers).boxed());
     }
 
     /// Gives valid blocks to the ledger, and reports to the plan unless a config must come into force first.
@@ -324,10 +341,15 @@ impl Driver {
         self.verifier = Some(verifier);
         let good = verdict.good.len();
         let fault = verdict.fault.map(|fault| fault.to_string());
-        let brings_config = verdict.good.last().is_some_and(|(_, config)| config.is_some());
-        for (block, config) in verdict.good {
+        let brings_config = verdict.good.last().is_some_and(|last| last.config.is_some());
+        for VerifiedBlock {
+            block,
+            config,
+            received_bytes: bytes,
+        } in verdict.good
+        {
             report::got(&self.channel, &block, &self.said);
-            let (number, bytes) = (block.number(), block.bytes().len());
+            let number = block.number();
             let appended = self.job.appender.append(block, config.clone());
             self.writes.push_back(
                 appended
@@ -394,24 +416,37 @@ async fn read(
     }
 }
 
-/// What came of the comparison under way; never, while there is none.
-async fn compared(comparing: &mut Option<BoxFuture<'static, Option<Fork>>>) -> Option<Fork> {
-    let Some(running) = comparing else {
+/// Waits for the running work, and clears it; never ready while there is none.
+async fn finished<T>(work: &mut Option<BoxFuture<'static, T>>) -> T {
+    let Some(running) = work else {
         return futures::future::pending().await;
     };
-    let fork = running.await;
-    *comparing = None;
-    fork
+    let result = running.await;
+    *work = None;
+    result
 }
 
-/// Waits for the running verification; for ever if there is none.
-async fn join(verifying: &mut Option<JoinHandle<(Verifier, Verdict)>>) -> (Verifier, Verdict) {
-    let Some(handle) = verifying else {
-        return futures::future::pending().await;
-    };
-    let joined = handle.await;
-    *verifying = None;
-    match joined {
+/// Verifies `run` on a blocking thread, after fetching the proof that blocks from before a migration need.
+async fn verify(
+    mut verifier: Verifier,
+    run: Vec<SealedBlock>,
+    links: Vec<Arc<Link>>,
+    limits: Limits,
+    discovers: bool,
+) -> (Verifier, Verdict) {
+    if !verifier.chain.is_bft() {
+        if discovers && verifier.ancestry.is_none() {
+            verifier.ancestry = migration::discover(&links, &verifier.chain, limits).await;
+        }
+        if let Some(ancestry) = &mut verifier.ancestry {
+            migration::trace(&links, ancestry, verifier.chain.next(), limits).await;
+        }
+    }
+    let joined = tokio::task::spawn_blocking(move || {
+        let verdict = verifier.run(run);
+        (verifier, verdict)
+    });
+    match joined.await {
         Ok(done) => done,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         // The runtime is shutting down.

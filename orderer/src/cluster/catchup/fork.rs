@@ -1,21 +1,34 @@
 //! Whether another orderer has another history of a channel. Its word proves nothing: two blocks of one number do, both
-//! with the signatures that the channel's config wants.
+//! with the signatures that the channel's config wants. Once the channel is of type BFT, those must be the signatures of a quorum.
+
+use std::sync::Arc;
 
 use configtx::Bundle;
 use configtx::block_verify::{verify_content, verify_signatures};
+use configtx::chain_verify::ChainVerifier;
 use consensus::block_source::Fork;
 use protos::block::last_config;
 use protos::wire::common::Block;
 use protos::{BlockNumber, SealedBlock};
 
-use super::Appender;
 use super::link::{Link, within};
-use super::plan::SourceError;
+use super::plan::{Limits, SourceError};
+use super::{Appender, migration};
 
 /// Finds the first block that differs, with a number of questions that grows as the number of digits of the height, and
-/// proves that it does. None where the chains are one, or nothing is proved.
-pub(super) async fn find(link: &Link, ledger: &dyn Appender) -> Result<Option<Fork>, SourceError> {
-    let search = Search { link, ledger };
+/// proves that it does. None where the chains are one, or nothing is proved. `sources` are all orderers of the channel.
+pub(super) async fn find(
+    link: &Link,
+    ledger: &dyn Appender,
+    sources: &[Arc<Link>],
+    limits: Limits,
+) -> Result<Option<Fork>, SourceError> {
+    let search = Search {
+        link,
+        ledger,
+        sources,
+        limits,
+    };
     let (theirs, ours) = (search.newest().await?, ledger.tip().height.tip());
     let last = ours.unwrap_or_default().min(theirs);
     // With another genesis block it is another channel of this name.
@@ -37,6 +50,8 @@ pub(super) async fn find(link: &Link, ledger: &dyn Appender) -> Result<Option<Fo
 struct Search<'a> {
     link: &'a Link,
     ledger: &'a dyn Appender,
+    sources: &'a [Arc<Link>],
+    limits: Limits,
 }
 
 impl Search<'_> {
@@ -66,12 +81,29 @@ impl Search<'_> {
             verify_signatures(&block, &config).map_err(|error| SourceError::BadBlock(error.to_string()))?;
         }
         let is_fork = theirs.number() == number && theirs.hash() != ours.hash();
-        Ok(is_fork.then(|| Fork {
+        let is_proven = is_fork && (config.orderer().is_bft() || !self.has_migrated().await?);
+        Ok(is_proven.then(|| Fork {
             number,
             own: *ours.hash(),
             other: *theirs.hash(),
             source: self.link.endpoint().address.to_string(),
         }))
+    }
+
+    /// Whether the channel is of type BFT by now, in this ledger or in that of any source.
+    async fn has_migrated(&self) -> Result<bool, SourceError> {
+        let bundle = self
+            .ledger
+            .bundle()
+            .ok_or_else(|| unreadable(&"the ledger is empty"))?;
+        if bundle.orderer().is_bft() {
+            return Ok(true);
+        }
+        let config = self.ledger.config_block().map_err(|error| unreadable(&error))?;
+        let chain = ChainVerifier::after((config, *self.own(config)?.hash()), config, bundle);
+        Ok(migration::discover(self.sources, &chain, self.limits)
+            .await
+            .is_some())
     }
 
     fn own(&self, number: BlockNumber) -> Result<SealedBlock, SourceError> {

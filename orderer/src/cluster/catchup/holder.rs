@@ -1,11 +1,13 @@
-//! Finds another orderer that serves some blocks, before this node deletes them.
+//! Finds other orderers that serve some blocks, before this node deletes them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use configtx::Bundle;
+use configtx::{Bundle, bft};
 use protos::BlockNumber;
 use protos::block::Hash;
 
+use super::endpoints::{Endpoint, endpoint_of, endpoints};
 use super::link::{Link, next, within};
 use super::plan::SourceError;
 use super::puller::Puller;
@@ -20,12 +22,42 @@ pub struct BlockRange {
     pub last: (BlockNumber, Hash),
 }
 
-/// The address of the first orderer that sends all their headers. It is asked for each: one that has pruned them still has some.
+/// The addresses of orderers that serve the blocks: one, or under BFT more than may be faulty. None if there are too few.
 pub async fn find(puller: Arc<Puller>, wanted: BlockRange) -> Option<String> {
-    for endpoint in puller.sources(&wanted.config) {
-        let link = Link::new(Arc::clone(&puller), endpoint, wanted.config.channel_id().clone());
-        if serves(&link, &wanted).await == Ok(true) {
-            return Some(link.endpoint().address.to_string());
+    let config = &wanted.config;
+    if !config.orderer().is_bft() {
+        return find_among(&puller, puller.sources(config), &wanted, 1).await;
+    }
+    let needed = bft::faulty_max(config.orderer().consenters.len()) + 1;
+    // The two lists are counted apart, since one node may be in both with different addresses and certificates.
+    if let Some(found) = find_among(&puller, endpoints(config), &wanted, needed).await {
+        return Some(found);
+    }
+    let members = puller.members(config);
+    let members = members.iter().filter_map(|member| endpoint_of(member, config));
+    find_among(&puller, members.collect(), &wanted, needed).await
+}
+
+/// The first `needed` orderers that send all headers. Each header is requested: an orderer that has pruned them still has some.
+async fn find_among(
+    puller: &Arc<Puller>,
+    candidates: Vec<Endpoint>,
+    wanted: &BlockRange,
+    needed: usize,
+) -> Option<String> {
+    let (mut holders, mut certificates) = (Vec::new(), BTreeSet::new());
+    for endpoint in candidates {
+        let link = Link::new(Arc::clone(puller), endpoint, wanted.config.channel_id().clone());
+        if serves(&link, wanted).await != Ok(true) {
+            continue;
+        }
+        // A node with two addresses counts once.
+        let shown = within(link.pull_timeout(), link.certificate()).await;
+        if shown.is_ok_and(|shown| shown.is_none_or(|shown| certificates.insert(shown))) {
+            holders.push(link.endpoint().address.to_string());
+        }
+        if holders.len() == needed {
+            return Some(holders.join(", "));
         }
     }
     None

@@ -8,8 +8,9 @@ use parking_lot::Mutex;
 use protos::wire::common::Status;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 use sdk::connection::Connection;
-use sdk::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use sdk::deliver::{BlockReader, DeliverError, DeliverService, DeliverStream, Position, Resume, Seek};
 use sdk::envelope::EnvelopeSigner;
+use sdk::history::HistoryError;
 use tonic::Code;
 
 use super::endpoints::Endpoint;
@@ -41,6 +42,20 @@ impl Link {
 
     pub fn endpoint(&self) -> &Endpoint {
         &self.endpoint
+    }
+
+    pub fn channel(&self) -> &ChannelId {
+        &self.channel
+    }
+
+    /// For the requests of [`sdk::history`].
+    pub async fn reader(&self) -> Result<BlockReader, SourceError> {
+        let connection = self.own_connection().await?;
+        Ok(BlockReader::new(
+            connection,
+            self.signer(),
+            DeliverService::Orderer,
+        ))
     }
 
     /// Asks for the newest header and takes its number. Not verified.
@@ -139,15 +154,17 @@ impl Link {
         Ok(connection)
     }
 
+    fn signer(&self) -> EnvelopeSigner {
+        EnvelopeSigner::new(Arc::clone(self.puller.identity()), self.channel.clone())
+    }
+
     fn stream(&self, connection: &Connection, seek: Seek) -> DeliverStream {
-        let identity = Arc::clone(self.puller.identity());
-        let signer = EnvelopeSigner::new(identity, self.channel.clone());
         // An orderer without a leader still serves its blocks.
         let seek = Seek {
             best_effort: true,
             ..seek
         };
-        DeliverStream::new(connection, signer, seek, Resume::NEVER)
+        DeliverStream::new(connection, self.signer(), seek, Resume::NEVER)
     }
 
     async fn only(&self, seek: Seek) -> Result<SealedBlock, SourceError> {
@@ -179,6 +196,15 @@ fn one(position: Position) -> Seek {
 /// The next block of a stream; none at its end.
 pub async fn next(stream: &mut DeliverStream) -> Result<Option<SealedBlock>, SourceError> {
     stream.next().await.map_err(|error| trouble(&error))
+}
+
+impl From<HistoryError> for SourceError {
+    fn from(error: HistoryError) -> Self {
+        match error {
+            HistoryError::Deliver(error) => trouble(&error),
+            error => Self::BadBlock(error.to_string()),
+        }
+    }
 }
 
 fn trouble(error: &DeliverError) -> SourceError {

@@ -18,6 +18,7 @@
 //! | [`endpoints`] | the orderers that a config lists |
 //! | [`channel_source`] | [`consensus::BlockSource`] |
 //! | `fork` | proof that another orderer has another history |
+//! | `migration` | proof for blocks from before a migration to BFT |
 //! | [`holder`] | who else has blocks that this node wants to prune |
 //! | [`appender`] | [`Appender`]: the seam to the channel's ledger |
 //! | `report` | log lines about sources |
@@ -31,6 +32,7 @@ pub mod endpoints;
 mod fork;
 pub mod holder;
 pub mod link;
+mod migration;
 pub mod plan;
 pub mod puller;
 pub(crate) mod report;

@@ -352,6 +352,16 @@ impl MemoryLedger {
         ledger
     }
 
+    /// Has these blocks, of any channel.
+    pub(crate) fn with_blocks(blocks: &[SealedBlock]) -> Arc<Self> {
+        let mut decoded = blocks.iter().map(|block| block.decode().unwrap());
+        let bundle = Bundle::from_block(&decoded.rfind(protos::block::is_config_block).unwrap()).unwrap();
+        Arc::new(Self {
+            channel: bundle.channel_id().clone(),
+            kept: Mutex::new((blocks.to_vec(), Some(Arc::new(bundle)))),
+        })
+    }
+
     pub(crate) fn blocks(&self) -> Vec<SealedBlock> {
         self.kept.lock().0.clone()
     }

@@ -6,6 +6,7 @@ use configtx::Bundle;
 use configtx::chain_verify::{ChainError, ChainVerifier};
 use protos::block::Hash;
 use protos::{BlockNumber, SealedBlock};
+use sdk::history::{Ancestry, HistoryError};
 
 /// Why a received block is not the next one.
 #[derive(Debug, thiserror::Error)]
@@ -16,6 +17,9 @@ pub enum VerifyError {
     /// This node knows another block with this number.
     #[error("header of block {number} is not that of the join block")]
     Anchor { number: BlockNumber },
+    /// It has only the signature of one member, and the channel has migrated to BFT without it.
+    #[error(transparent)]
+    History(#[from] HistoryError),
 }
 
 /// A block whose header is known to be right.
@@ -28,35 +32,55 @@ pub struct Anchor {
 /// Follows a chain. An error does not change its state.
 #[derive(Clone, Debug)]
 pub struct Verifier {
-    chain: ChainVerifier,
+    pub(super) chain: ChainVerifier,
     anchor: Option<Anchor>,
+    /// Proves the blocks before a migration to BFT, once the channel is known to be of that type.
+    pub(super) ancestry: Option<Ancestry>,
+}
+
+#[derive(Debug)]
+pub struct VerifiedBlock {
+    /// In the form to store, without the additions of its source.
+    pub block: SealedBlock,
+    /// The config in it.
+    pub config: Option<Arc<Bundle>>,
+    pub received_bytes: usize,
 }
 
 /// The result for several blocks.
 #[derive(Debug)]
 pub struct Verdict {
-    /// Valid blocks, each with the config in it.
-    pub good: Vec<(SealedBlock, Option<Arc<Bundle>>)>,
+    pub good: Vec<VerifiedBlock>,
     /// The fault of the block after them.
     pub fault: Option<VerifyError>,
 }
 
 impl Verifier {
     pub fn new(chain: ChainVerifier, anchor: Option<Anchor>) -> Self {
-        Self { chain, anchor }
+        Self {
+            chain,
+            anchor,
+            ancestry: None,
+        }
     }
 
-    /// Verifies blocks up to the first config block, included, or the first invalid one.
+    /// Verifies blocks up to the first config block, included, the first invalid one, or the first whose hash must be traced.
     pub fn run(&mut self, blocks: Vec<SealedBlock>) -> Verdict {
         let mut verdict = Verdict {
             good: Vec::with_capacity(blocks.len()),
             fault: None,
         };
         for block in blocks {
+            if self
+                .required_ancestry()
+                .is_some_and(|ancestry| ancestry.needs_trace(block.number()))
+            {
+                break;
+            }
             match self.check(&block) {
-                Ok(config) => {
-                    let is_config = config.is_some();
-                    verdict.good.push((block, config));
+                Ok(verified) => {
+                    let is_config = verified.config.is_some();
+                    verdict.good.push(verified);
                     if is_config {
                         break;
                     }
@@ -70,14 +94,29 @@ impl Verifier {
         verdict
     }
 
-    /// Verifies `block` as the next one; returns the config in it.
-    pub fn check(&mut self, block: &SealedBlock) -> Result<Option<Arc<Bundle>>, VerifyError> {
+    /// Verifies `block` as the next one.
+    fn check(&mut self, block: &SealedBlock) -> Result<VerifiedBlock, VerifyError> {
         let number = block.number();
-        match &self.anchor {
-            Some(anchor) if anchor.number == number && anchor.hash != *block.hash() => {
-                Err(VerifyError::Anchor { number })
-            }
-            _ => Ok(self.chain.check(block)?),
+        if self
+            .anchor
+            .is_some_and(|anchor| anchor.number == number && anchor.hash != *block.hash())
+        {
+            return Err(VerifyError::Anchor { number });
         }
+        if let Some(ancestry) = self.required_ancestry() {
+            ancestry.check(block)?;
+        }
+        let received_bytes = block.bytes().len();
+        let (block, config) = self.chain.check_for_storage(block)?;
+        Ok(VerifiedBlock {
+            block,
+            config,
+            received_bytes,
+        })
+    }
+
+    /// The ancestry that the next block must be part of, since its signatures do not prove it.
+    fn required_ancestry(&self) -> Option<&Ancestry> {
+        self.ancestry.as_ref().filter(|_| !self.chain.is_bft())
     }
 }

@@ -270,6 +270,7 @@ impl Work {
                 number: join.number(),
                 hash: *join.block.hash(),
             }),
+            is_bft: join.is_some_and(|join| join.config.orderer().is_bft()),
         };
         drive(job, self).await
     }

@@ -50,6 +50,7 @@ pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), String> {
         appender: gap.appender,
         goal: Goal::Through(gap.through),
         anchor: gap.anchor,
+        is_bft: gap.config.orderer().is_bft(),
     };
     let (trouble, seen) = watch::channel(None);
     let mut watcher = TroubleWatcher(trouble);

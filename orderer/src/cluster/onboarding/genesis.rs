@@ -62,6 +62,10 @@ fn check(block: SealedBlock, channel: &ChannelId) -> Result<Genesis, SourceError
     }
     let decoded = block.decode().map_err(|error| bad(&error))?;
     verify_content(&decoded).map_err(|error| bad(&error))?;
+    // The hash does not cover the metadata, and the ledger would look for its config in the block that they name.
+    if protos::block::last_config(&decoded) != Ok(BlockNumber::GENESIS) {
+        return Err(bad(&"it does not name itself as the newest config block"));
+    }
     let config = Bundle::from_block(&decoded).map_err(|error| bad(&error))?;
     if config.channel_id() != channel {
         return Err(bad(&format_args!("it is of channel {}", config.channel_id())));

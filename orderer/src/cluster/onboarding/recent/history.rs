@@ -5,7 +5,6 @@ use std::sync::Arc;
 use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
 use protos::{BlockNumber, SealedBlock, block};
-use sdk::verify::check_after_gap;
 
 use crate::cluster::catchup::link::{Link, within};
 
@@ -18,6 +17,8 @@ const LOOK_BACK_MAX: u64 = 16;
 pub(super) struct History {
     /// Ascending, from block 0 to the tip.
     pub(super) blocks: Vec<SealedBlock>,
+    /// Those that need only one signature: all but block 0 under Raft.
+    pub(super) signed_alone: Vec<SealedBlock>,
     pub(super) tip: SealedBlock,
     /// The config under which the tip was signed.
     pub(super) signers: Arc<Bundle>,
@@ -71,11 +72,19 @@ fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, Stri
     let mut history = History {
         tip: genesis.clone(),
         blocks: vec![genesis],
+        signed_alone: Vec::new(),
         signers: Arc::clone(&config),
         config,
     };
     for block in later {
-        check_after_gap(&mut chain, &block)?;
+        chain.jump_to(&block);
+        let has_quorum = chain.is_bft();
+        let (block, _) = chain
+            .check_for_storage(&block)
+            .map_err(|error| error.to_string())?;
+        if !has_quorum {
+            history.signed_alone.push(block.clone());
+        }
         history.signers = Arc::clone(&history.config);
         if let Some(config) = chain.bundle() {
             history.config = Arc::clone(config);

@@ -44,6 +44,12 @@ pub(super) async fn prove(
     at: Option<Anchor>,
 ) -> Result<Proof, String> {
     let tip = &history.tip;
+    // After a migration any member could forge these, and gaps separate them from the tip. Every node keeps them.
+    if at.is_none() && history.signers.orderer().is_bft() {
+        for block in &history.signed_alone {
+            by_majority(puller, block, &history.config).await?;
+        }
+    }
     match at {
         Some(at) if at.hash == *tip.hash() => Ok(Proof::Trusted),
         Some(_) => Err(format!(

@@ -1,0 +1,108 @@
+//! Proves blocks from before a migration to BFT. Their single signature proves nothing once members may be faulty, so they must
+//! be ancestors of a trusted block: the join block, the block after a gap, or a block that a quorum has signed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use configtx::bft;
+use configtx::chain_verify::ChainVerifier;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use protos::block::{self, Hash, SLOT_SIGNATURES};
+use protos::{BlockNumber, SealedBlock};
+use sdk::history::{Ancestry, advance};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::link::{Link, within};
+use super::plan::{Limits, SourceError};
+use super::report;
+
+/// How long to wait for late sources once more have answered than may be faulty.
+const LATE_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long sources may take to prove a migration, which needs a few requests for each config block.
+const PROOF_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Asks all sources whether the channel has migrated after the end of `chain`, and returns a block that a quorum has signed.
+pub(super) async fn discover(links: &[Arc<Link>], chain: &ChainVerifier, limits: Limits) -> Option<Ancestry> {
+    let mut asked = FuturesUnordered::new();
+    for link in links {
+        asked.push(async move { (link, within(limits.pull_timeout, link.newest()).await) });
+    }
+    let (start, mut proving, mut answers) = (Instant::now(), FuturesUnordered::new(), 0);
+    loop {
+        let timeout = if !proving.is_empty() {
+            PROOF_TIMEOUT
+        } else if asked.is_empty() || 2 * answers > links.len() {
+            return None;
+        } else if answers > bft::faulty_max(links.len()) {
+            LATE_ANSWER_TIMEOUT
+        } else {
+            limits.pull_timeout
+        };
+        tokio::select! {
+            Some((link, newest)) = asked.next() => match newest {
+                Ok(newest) if looks_like_bft(&newest) => {
+                    proving.push(first_quorum_block(link, chain.clone(), newest.number()));
+                }
+                Ok(_) => answers += 1,
+                Err(_) => {}
+            },
+            Some(proven) = proving.next() => {
+                if let Some(trusted) = proven {
+                    return Some(Ancestry::new(trusted));
+                }
+            }
+            () = sleep_until(start + timeout) => return None,
+        }
+    }
+}
+
+/// Only BFT names signers by number.
+fn looks_like_bft(sealed: &SealedBlock) -> bool {
+    let decoded = sealed.decode().ok();
+    let slot = decoded.and_then(|decoded| block::metadata(&decoded, SLOT_SIGNATURES).ok());
+    slot.is_some_and(|slot| {
+        slot.signatures
+            .iter()
+            .any(|one| !one.identifier_header.is_empty())
+    })
+}
+
+async fn first_quorum_block(
+    link: &Link,
+    mut chain: ChainVerifier,
+    newest: BlockNumber,
+) -> Option<(BlockNumber, Hash)> {
+    let reader = link.reader().await.ok()?;
+    let passed = advance(&mut chain, newest, &reader, link.pull_timeout()).await;
+    passed.ok()?.first_quorum?.tip()
+}
+
+/// Waits until some source has shown the headers that `ancestry` needs to check block `next`.
+pub(super) async fn trace(links: &[Arc<Link>], ancestry: &mut Ancestry, next: BlockNumber, limits: Limits) {
+    let mut is_first_round = true;
+    while ancestry.needs_trace(next) {
+        for link in links {
+            match trace_at(link, ancestry, next).await {
+                Ok(()) => return,
+                Err(SourceError::Itself) => {}
+                Err(error) => {
+                    if is_first_round {
+                        report::log(link.channel(), &link.endpoint().address, Some(&error));
+                    }
+                    link.reset();
+                }
+            }
+        }
+        is_first_round = false;
+        sleep(limits.retry_pause).await;
+    }
+}
+
+async fn trace_at(link: &Link, ancestry: &mut Ancestry, next: BlockNumber) -> Result<(), SourceError> {
+    let reader = within(link.pull_timeout(), link.reader()).await?;
+    Ok(ancestry.trace(next, &reader, link.pull_timeout()).await?)
+}
+
+#[cfg(test)]
+mod tests;

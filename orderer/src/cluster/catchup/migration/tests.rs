@@ -1,0 +1,136 @@
+//! A node among four members of a migrated channel, of which the first is faulty.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use configtx::Bundle;
+use consensus::{BlockSource as _, Member};
+use fakeorderer::{FakeOrderer, Faults, SignedChain};
+use protos::{BlockNumber, ConsenterId, SealedBlock};
+
+use crate::cluster::catchup::driver::{Job, NoWatcher, drive};
+use crate::cluster::catchup::holder::{self, BlockRange};
+use crate::cluster::catchup::plan::{Goal, Limits};
+use crate::cluster::catchup::testing::{MemoryLedger, in_time, limits};
+use crate::cluster::catchup::verifier::Anchor;
+use crate::cluster::catchup::{ChannelSource, Puller};
+use crate::testing;
+
+struct Members {
+    orderers: Vec<Arc<FakeOrderer>>,
+    first: Member,
+    /// Blocks 1 to 39 are of Raft, block 40 migrates, and blocks 41 and 42 are of BFT.
+    real: Vec<SealedBlock>,
+    /// Blocks of Raft that one member has made.
+    forged: Vec<SealedBlock>,
+}
+
+impl Members {
+    /// All serve the real chain.
+    async fn start() -> Self {
+        let (mut orderers, mut addresses) = (Vec::new(), Vec::new());
+        for _ in 0..4 {
+            let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
+            orderers.push(orderer);
+            addresses.push(address);
+        }
+        let raft = SignedChain::raft(&addresses);
+        let members = Self {
+            orderers,
+            first: Member {
+                id: ConsenterId(1),
+                host: addresses[0].ip().to_string(),
+                port: addresses[0].port(),
+                client_tls_cert: Bytes::new(),
+                server_tls_cert: Bytes::new(),
+                identity: None,
+            },
+            forged: raft.clone().with_data(50, "forged").blocks,
+            real: raft.with_data(39, "real").migrated().with_data(2, "real").blocks,
+        };
+        members.serve(0..4, &members.real);
+        members
+    }
+
+    fn serve(&self, places: std::ops::Range<usize>, blocks: &[SealedBlock]) {
+        for orderer in &self.orderers[places] {
+            orderer.set_blocks(SignedChain::CHANNEL, blocks);
+        }
+    }
+}
+
+fn puller() -> Arc<Puller> {
+    let limits = Limits {
+        pull_timeout: std::time::Duration::from_secs(20),
+        ..limits()
+    };
+    Arc::new(Puller::plain(Arc::new(testing::orderer()), limits))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_forged_under_the_raft_config_are_not_stored() {
+    let members = Members::start().await;
+    members.serve(0..1, &members.forged);
+    let join = Anchor {
+        number: BlockNumber(40),
+        hash: *members.real[40].hash(),
+    };
+    // Each fetch begins with a random source.
+    for anchor in [Some(join), None].repeat(5) {
+        let ledger = MemoryLedger::with_blocks(&members.real[..1]);
+        let job = Job {
+            puller: puller(),
+            appender: ledger.clone(),
+            goal: Goal::Through(BlockNumber(42)),
+            endpoints: None,
+            anchor,
+            is_bft: anchor.is_some(),
+        };
+        in_time(drive(job, &mut NoWatcher)).await.unwrap();
+        assert_eq!(ledger.blocks(), members.real);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn block_with_one_signature_proves_no_fork_under_bft() {
+    let members = Members::start().await;
+    members.serve(0..1, &members.forged);
+    // Also for a member that has missed the migration.
+    for height in [43, 20] {
+        let source = ChannelSource::new(puller(), MemoryLedger::with_blocks(&members.real[..height]));
+        assert_eq!(in_time(source.find_fork(members.first.clone())).await, None);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fetched_block_is_stored_without_unsigned_additions() {
+    let members = Members::start().await;
+    let mut altered = members.real[42].decode().unwrap();
+    altered.metadata.as_mut().unwrap().metadata[2] = Bytes::from_static(b"x");
+    let altered = [SealedBlock::seal(&altered).unwrap()];
+    members.serve(0..4, &[&members.real[..42], &altered].concat());
+    let ledger = MemoryLedger::with_blocks(&members.real[..41]);
+    let source = ChannelSource::new(puller(), ledger.clone());
+    in_time(source.catch_up(BlockNumber(42))).await.unwrap();
+    assert_eq!(ledger.blocks(), members.real);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pruning_under_bft_needs_more_holders_than_may_be_faulty() {
+    let members = Members::start().await;
+    members.serve(0..4, &members.forged);
+    let held = |config: usize| {
+        let config = Bundle::from_block(&members.real[config].decode().unwrap()).unwrap();
+        let wanted = BlockRange {
+            config: Arc::new(config),
+            first: BlockNumber(2),
+            last: (BlockNumber(30), *members.real[30].hash()),
+        };
+        in_time(Box::pin(holder::find(puller(), wanted)))
+    };
+    members.serve(0..1, &members.real);
+    assert!(held(0).await.is_some(), "one holder is enough under Raft");
+    assert_eq!(held(40).await, None);
+    members.serve(3..4, &members.real);
+    assert!(held(40).await.is_some());
+}
