@@ -163,6 +163,12 @@ impl BlockCopy {
         self.cut_bytes
     }
 
+    /// Whether the next block needs the signatures of a BFT quorum, so that no single orderer can forge it.
+    pub fn needs_quorum(&self) -> bool {
+        let verifier = self.verifier.as_ref();
+        verifier.is_some_and(|verifier| verifier.bundle().orderer().is_bft())
+    }
+
     /// Verifies `block` as the next one, and writes it. It is durable after [`sync`](Self::sync).
     pub fn append(&mut self, block: &SealedBlock) -> Result<(), AppendError> {
         match &mut self.verifier {

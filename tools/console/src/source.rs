@@ -14,7 +14,7 @@ use protos::wire::common::Status;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 use sdk::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
 use sdk::envelope::EnvelopeSigner;
-use sdk::{Connection, ConnectionFile, Target};
+use sdk::{Client, Connection, ConnectionFile, Options, Target};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -44,6 +44,8 @@ pub(crate) struct Source {
     preferred: AtomicUsize,
     cache: Mutex<BlockCache>,
     fetches: Semaphore,
+    /// Verifies blocks of BFT channels. None for peers.
+    client: Option<Client>,
 }
 
 #[derive(Debug)]
@@ -73,6 +75,16 @@ pub(crate) enum SourceError {
     Unavailable(String),
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConfirmError {
+    #[error("it is not part of the chain that a quorum has signed, so the node that delivered it is faulty")]
+    Forged,
+    #[error("not verified: {0}")]
+    Client(#[from] sdk::Error),
+    #[error("not verified: no node has proven it within {} s", ANSWER_TIME_MAX.as_secs())]
+    Timeout,
+}
+
 impl From<SourceError> for Refusal {
     fn from(error: SourceError) -> Self {
         match &error {
@@ -95,7 +107,15 @@ impl Source {
             target,
             connection: OnceCell::new(),
         };
+        // An unreadable genesis block is replaced by the one that the nodes agree on.
+        let without_genesis = ConnectionFile {
+            genesis: None,
+            ..file.clone()
+        };
+        let client = |file| Client::new(file, Options::default()).ok();
+        let client = client(file).or_else(|| client(&without_genesis));
         Ok(Self {
+            client: client.filter(|_| service == DeliverService::Orderer),
             nodes: file.targets()?.into_iter().map(node).collect(),
             signer: file.signer()?,
             service,
@@ -151,6 +171,25 @@ impl Source {
             .await?;
         self.cache.lock().insert(block.clone());
         Ok(block)
+    }
+
+    /// Checks that no single node has forged `block`, together with the config that it is verified by, if the channel is of type BFT.
+    pub(crate) async fn confirm(&self, block: &SealedBlock) -> Result<(), ConfirmError> {
+        let Some(client) = &self.client else {
+            return Ok(());
+        };
+        let _permit = self.fetches.acquire().await;
+        let compare = async {
+            let Some(mut blocks) = client.bft_blocks(block.number().0).await? else {
+                return Ok(());
+            };
+            let verified = blocks.next().await?;
+            let same = verified.filter(|verified| verified.hash() == block.hash());
+            same.map(drop).ok_or(ConfirmError::Forged)
+        };
+        timeout(ANSWER_TIME_MAX, compare)
+            .await
+            .unwrap_or(Err(ConfirmError::Timeout))
     }
 
     /// Header and metadata of a block; its data only if it is a config block.

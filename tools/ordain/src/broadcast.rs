@@ -11,7 +11,7 @@ use bytes::Bytes;
 use clap::ValueEnum;
 use client::ConnectionFile;
 use client::broadcast::{
-    self, Acknowledge, BroadcastAnswers, BroadcastError, BroadcastGroup, BroadcastOptions, BroadcastSender,
+    self, Acknowledge, BroadcastAnswers, BroadcastError, BroadcastOptions, BroadcastSender,
 };
 use client::envelope::EnvelopeSigner;
 use parking_lot::Mutex;
@@ -112,8 +112,7 @@ impl Args {
             acknowledge: self.acknowledge.map(Acknowledge::from),
             in_flight_max: self.in_flight.get(),
         };
-        let (consenters, kind) = channel_type(&connection).await?;
-        let (from, (sender, answers)) = open(&connection, consenters, options).await?;
+        let (from, kind, (sender, answers)) = open(&connection, options).await?;
         let pending = PendingEnvelopes::default();
         let source = Sender {
             signer,
@@ -139,39 +138,36 @@ impl Args {
     }
 }
 
-/// Opens a stream to the first reachable node, or on a BFT channel to all. Also returns the name of the other end.
+/// Opens a stream to the first reachable node, or on a BFT channel to all. Also returns the name of the other end, and the type of
+/// envelopes: peers end their event streams at a transaction that is not their own, but BFT orders nothing else.
 async fn open(
     file: &ConnectionFile,
-    consenters: Option<usize>,
     options: BroadcastOptions,
-) -> Result<(String, (BroadcastSender, BroadcastAnswers)), Failure> {
+) -> Result<(String, HeaderType, (BroadcastSender, BroadcastAnswers)), Failure> {
     let targets = file.targets()?;
-    if targets.len() > 1
-        && let Some(consenters) = consenters
+    // Without a readable genesis block one can still submit.
+    let without_genesis = ConnectionFile {
+        genesis: None,
+        ..file.clone()
+    };
+    let client = |file| sdk::Client::new(file, sdk::Options::default());
+    let client = client(file).or_else(|_| client(&without_genesis))?;
+    let opening = client.bft_broadcast(options);
+    let kind = match Wait::default()
+        .until("the type of the channel", opening)
+        .await??
     {
-        let names: Vec<String> = targets.iter().map(|target| target.address.to_string()).collect();
-        let from = format!("a quorum of {}", names.join(", "));
-        return Ok((from, BroadcastGroup::new(targets).open(consenters, options)));
-    }
+        Some(stream) if targets.len() > 1 || options.acknowledge == Some(Acknowledge::Committed) => {
+            let names: Vec<String> = targets.iter().map(|target| target.address.to_string()).collect();
+            let from = format!("a quorum of {}", names.join(", "));
+            return Ok((from, HeaderType::EndorserTransaction, stream));
+        }
+        Some(_) => HeaderType::EndorserTransaction,
+        None => HeaderType::Message,
+    };
     let reached = connect(&targets).await?;
     let stream = broadcast::open(&reached.connection, options);
-    Ok((reached.address.to_string(), stream))
-}
-
-/// How many consenters a BFT channel has, none for other channels; and the type of envelopes. At a transaction that is none of theirs
-/// peers end their event streams, and BFT orders nothing else.
-async fn channel_type(file: &ConnectionFile) -> Result<(Option<usize>, HeaderType), Failure> {
-    // Without a readable genesis block one can still submit.
-    let Ok(client) = sdk::Client::new(file, sdk::Options::default()) else {
-        return Ok((None, HeaderType::EndorserTransaction));
-    };
-    let consenters = Wait::default()
-        .until("the type of the channel", client.bft_consenters())
-        .await?;
-    Ok(match consenters {
-        None => (None, HeaderType::Message),
-        bft => (bft, HeaderType::EndorserTransaction),
-    })
+    Ok((reached.address.to_string(), kind, stream))
 }
 
 struct Sender {

@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::ConnectionFile;
 use client::deliver::{BlockReader, DeliverService, Position, Seek};
 use serde::Serialize;
-use transaction_index::{FillError, Location, TransactionIndex, fill, open_for};
+use transaction_index::{BlockSummary, FillError, Location, TransactionIndex, fill, open_for};
 
-use super::connect::{ReadArgs, connect, connect_to_read};
+use super::connect::{ReadArgs, Wait, connect, connect_to_read};
 use super::{Failure, output};
 
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
@@ -66,6 +67,12 @@ impl Args {
             Some(place) => place,
             None => search(&index, &reader, &self.id).await?,
         };
+        if service == DeliverService::Orderer {
+            let confirmed = confirm(&file, place, &self.id);
+            Wait::default()
+                .until("the proof of the block", confirmed)
+                .await??;
+        }
         let Location { block, envelope } = place;
         if self.json {
             return output::json(&SearchHit { block, envelope });
@@ -75,6 +82,30 @@ impl Args {
             None => format!("block {block}"),
         })
     }
+}
+
+/// Checks a hit against the verified block if the channel is of type BFT: the index has the blocks of one node, unverified.
+async fn confirm(file: &ConnectionFile, place: Location, id: &[u8; 32]) -> Result<(), Failure> {
+    let client = sdk::Client::new(file, sdk::Options::default())?;
+    let Some(mut blocks) = client.bft_blocks(place.block).await? else {
+        return Ok(());
+    };
+    let has_id = blocks.next().await?.is_some_and(|block| match place.envelope {
+        None => block.hash() == id,
+        Some(envelope) => {
+            let (_, ids) = BlockSummary::read(&block);
+            ids.iter()
+                .any(|(index, tx_id)| *index == envelope && tx_id.as_bytes() == id)
+        }
+    });
+    if has_id {
+        return Ok(());
+    }
+    let block = place.block;
+    Err(Failure::new(format!(
+        "a node has shown it in block {block}, but the verified block does not contain it"
+    ))
+    .hint("the node is faulty; ask another one with --orderer, and with an empty folder as --cache"))
 }
 
 /// Brings the index up to date, and looks again.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use configtx::Bundle;
 use configtx::block_verify::{verify_content, verify_link, verify_signatures};
 use prost::Message as _;
+use protos::SealedBlock;
 use protos::block::{self, SLOT_SIGNATURES};
 use protos::wire::common::{Block, IdentifierHeader, MetadataSignature, SignatureHeader};
 use serde::Serialize;
@@ -95,7 +96,7 @@ pub(crate) async fn block(app: &App, number: u64) -> Result<BlockView, Refusal> 
                 Ok(()) => Check::holds(format!("It names the hash of block {}.", number - 1)),
                 Err(error) => Check::fails(sentence(error)),
             },
-            check_signatures(&block, config),
+            check_signatures(app, &sealed, &block, config).await,
         ),
         Err(refusal) => {
             let text = format!(
@@ -129,8 +130,11 @@ fn first_block() -> (Check, Check) {
     )
 }
 
-fn check_signatures(block: &Block, (at, config): &ConfigAt) -> Check {
-    match verify_signatures(block, config) {
+async fn check_signatures(app: &App, sealed: &SealedBlock, block: &Block, (at, config): &ConfigAt) -> Check {
+    if let Err(error) = verify_signatures(block, config) {
+        return Check::fails(sentence(error));
+    }
+    match app.source.confirm(sealed).await {
         Ok(()) => Check::holds(format!("Signed by those who may, by the config of block {at}.")),
         Err(error) => Check::fails(sentence(error)),
     }

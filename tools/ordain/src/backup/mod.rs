@@ -1,5 +1,6 @@
 //! `ordain backup`
 
+mod migrated;
 mod pruned;
 
 use std::path::{Path, PathBuf};
@@ -15,6 +16,7 @@ use serde::Serialize;
 use super::connect::{ConnectionArgs, Wait, connect_to_read};
 use super::deliver::read_block;
 use super::{Failure, output};
+use migrated::ProvenBlocks;
 
 /// The copy is synced after so many bytes, which bounds what a crash can cost.
 const SYNC_BYTES: u64 = 32 << 20;
@@ -138,6 +140,8 @@ struct Node {
     connection: Connection,
     signer: EnvelopeSigner,
     name: String,
+    /// For all nodes of the connection file.
+    client: sdk::Client,
 }
 
 impl Node {
@@ -149,6 +153,7 @@ impl Node {
             connection: reached.connection,
             signer,
             name: reached.address.to_string(),
+            client: sdk::Client::new(file, sdk::Options::default())?,
         })
     }
 
@@ -212,6 +217,7 @@ impl Node {
         let bar = cli::progress::bar(last.0 - first.0 + 1, BAR);
         let mut stream = self.stream(Seek::range(Position::Number(first), Position::Number(last)));
         let (mut added, mut synced, mut wait) = (0, copy.bytes(), Wait::default());
+        let mut proven = ProvenBlocks::Unopened(self.client.clone());
         loop {
             let next = copy.next();
             let what = format_args!("block {next} from {}", self.name);
@@ -221,6 +227,9 @@ impl Node {
                 Err(error) => return Err(self.explain(error, next, newest).await),
             };
             check_genesis(genesis, &block)?;
+            if !copy.needs_quorum() {
+                proven.check(&block).await?;
+            }
             copy.append(&block)?;
             added += 1;
             bar.inc(1);

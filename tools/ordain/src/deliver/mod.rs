@@ -156,7 +156,7 @@ impl Args {
             format,
             save: self.save,
         };
-        let mut source = Source::open(&file, &reached, first, wait).await?;
+        let mut source = Source::open(&file, &reached, first, check.is_on(), wait).await?;
         let (mut due, mut count) = (first, 0);
         while last.is_none_or(|last| due <= last) {
             let block = source.next(due).await?;

@@ -19,20 +19,28 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Starts with block `first` from the orderer `reached`. Verifies nothing.
+    /// Starts with block `first` from the orderer `reached`. Verifies blocks only on a BFT channel, where one orderer cannot be
+    /// trusted; with `uses_genesis`, from the connection file's genesis block on.
     pub(super) async fn open(
         file: &ConnectionFile,
         reached: &ConnectedOrderer,
         first: BlockNumber,
+        uses_genesis: bool,
         mut wait: Wait,
     ) -> Result<Self, Failure> {
-        let mut file = ConnectionFile {
-            genesis: None,
-            ..file.clone()
-        };
+        let mut file = file.clone();
         file.orderers.rotate_left(reached.place);
-        let client = Client::new(&file, Options::default())?;
-        let blocks = wait.until("a connection", client.blocks(first.0)).await??;
+        let open = async {
+            if uses_genesis && file.genesis.is_some() {
+                let client = Client::new(&file, Options::default())?;
+                if let Some(blocks) = client.bft_blocks(first.0).await? {
+                    return Ok(blocks);
+                }
+            }
+            file.genesis = None;
+            Client::new(&file, Options::default())?.blocks(first.0).await
+        };
+        let blocks = wait.until("a connection", open).await??;
         Ok(Self {
             from: blocks.orderer().clone(),
             is_stale: reached.is_stale,

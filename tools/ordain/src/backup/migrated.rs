@@ -1,0 +1,48 @@
+//! Keeps forged blocks out of the copy of a channel that has migrated to BFT. The blocks before the migration have one signature,
+//! which any member can make.
+
+use protos::SealedBlock;
+use sdk::{Blocks, Client};
+
+use crate::Failure;
+use crate::connect::Wait;
+
+/// The blocks of the channel as the `sdk` proves them, from any orderer.
+pub(super) enum ProvenBlocks {
+    Unopened(Client),
+    Open(Blocks),
+    /// The channel is not of type BFT.
+    NotNeeded,
+}
+
+impl ProvenBlocks {
+    /// Checks that `block` is the channel's. Calls must be for consecutive blocks.
+    pub(super) async fn check(&mut self, block: &SealedBlock) -> Result<(), Failure> {
+        let number = block.number();
+        let next = async {
+            if let Self::Unopened(client) = self {
+                *self = client
+                    .bft_blocks(number.0)
+                    .await?
+                    .map_or(Self::NotNeeded, Self::Open);
+            }
+            match self {
+                Self::Open(blocks) => Ok(blocks
+                    .next()
+                    .await?
+                    .is_some_and(|proven| proven.hash() == block.hash())),
+                Self::Unopened(_) | Self::NotNeeded => Ok::<_, sdk::Error>(true),
+            }
+        };
+        if Wait::default()
+            .until(format_args!("the proof of block {number}"), next)
+            .await??
+        {
+            return Ok(());
+        }
+        Err(Failure::new(format!(
+            "block {number} of this node is not part of the chain that a quorum has signed"
+        ))
+        .hint("the node is faulty; name another one with --orderer"))
+    }
+}
