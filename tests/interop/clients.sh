@@ -26,6 +26,8 @@ committed() {
 
 python=$(dirname "$(lib/build.sh python)")
 node=$(dirname "$(lib/build.sh node)")
+works "the blocks that Python believes" env PYTHONPATH="$python/packages" "$python/../../interop-python/bin/python" lib/trust.py
+works "the blocks that Node.js believes" node lib/trust.js
 read -ra port <<<"$(node lib/free-ports.js 3)"
 works "a network" "$INTEROP_ORDAIN" network init "$network" \
     --nodes "127.0.0.1:${port[0]},127.0.0.1:${port[1]},127.0.0.1:${port[2]}"

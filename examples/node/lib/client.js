@@ -9,6 +9,7 @@ const { RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError } = 
 const { HeaderType, Message, Status, batchTimeout, encode, statusName } = require('./messages.js');
 const { CONNECT, IdleError, Orderer, SETTLE, SILENCE } = require('./orderer.js');
 const { transactionId } = require('./signer.js');
+const { Trust, faultyMax } = require('./trust.js');
 
 /** @typedef {import('./messages.js').Block} Block */
 /** @typedef {import('./cursor.js').Place} Place */
@@ -45,6 +46,9 @@ const FOR_EVER = Number.MAX_SAFE_INTEGER;
 class Client {
   #signer;
   #orderers;
+  #trust;
+  /** @type {Map<Orderer, number>} */
+  #avoidedUntil = new Map();
   #patience;
   #preferred = 0;
   /** @type {number} */
@@ -60,9 +64,12 @@ class Client {
    * @param {{ patience?: number }} [options]
    */
   constructor(connectionFile, { patience = 180_000 } = {}) {
-    const { signer, addresses, tls } = readConnectionFile(connectionFile);
+    const { signer, addresses, genesis, tls } = readConnectionFile(connectionFile);
     this.#signer = signer;
     this.#orderers = addresses.map((address) => new Orderer(address, tls));
+    this.#trust = new Trust(this.#orderers, genesis, (orderer, number) =>
+      orderer.block(this.#seek(number, number, true), SILENCE),
+    );
     this.#patience = patience;
   }
 
@@ -110,12 +117,16 @@ class Client {
     while (!transaction.isOrdered && !(await this.#finds(transaction, deadline))) {
       const node = this.#preferred;
       const answer = await this.#send(node, transaction);
-      if (answer.status === Status.SUCCESS) {
+      if (answer.status === Status.SUCCESS && !this.#trust.isBft) {
         transaction.isOrdered = true;
         break;
       }
       this.#preferred = (node + 1) % this.#orderers.length;
-      if (answer.status !== Status.SERVICE_UNAVAILABLE) {
+      if (answer.status === Status.SUCCESS) {
+        // One member's answer proves nothing: only the block does.
+        transaction.pendingUntil = Date.now() + SETTLE;
+        transaction.doubt = 'it was acknowledged, and is in no block with the signatures of a quorum yet';
+      } else if (answer.status !== Status.SERVICE_UNAVAILABLE) {
         refusals += 1;
         this.#checkRefusal(answer, transaction, refusals);
       } else if (!answer.pending) {
@@ -215,9 +226,11 @@ class Client {
    */
   async #isFound(transaction) {
     const { orderer, newest } = await this.#newest();
+    // Any orderer can alter the rest of an envelope without invalidating it.
+    const start = encode({ 1: new Message(transaction.envelope).bytes(1) });
     for (let number = transaction.firstBlock ?? 0; number <= newest.number; number += 1) {
       const block = await this.#block(orderer, number);
-      if (block.entries.some((entry) => entry.equals(transaction.envelope))) return true;
+      if (block.entries.some((entry) => entry.subarray(0, start.length).equals(start))) return true;
       transaction.firstBlock = number + 1;
     }
     return false;
@@ -230,12 +243,39 @@ class Client {
   #block(orderer, number) {
     const known = this.#recent.get(number);
     if (known) return known;
-    const block = orderer.block(this.#seek(number, number), STREAM);
+    const block = orderer.block(this.#seek(number, number), STREAM).then(async (fetched) => {
+      await this.#check(undefined, fetched, number, orderer);
+      return fetched;
+    });
     this.#recent.set(number, block);
     block.catch(() => this.#recent.delete(number));
     const [oldest] = this.#recent.keys();
     if (this.#recent.size > RECENT_MAX && oldest !== undefined) this.#recent.delete(oldest);
     return block;
+  }
+
+  /**
+   * Verifies the block that follows `previous`. After a fault on a BFT channel, other orderers are tried.
+   * @param {Block | undefined} previous
+   * @param {Block} block
+   * @param {number} number
+   * @param {Orderer} source
+   */
+  async #check(previous, block, number, source) {
+    try {
+      checkLink(previous, block, number);
+      await this.#trust.check(block, source);
+    } catch (error) {
+      if (!this.#trust.isBft || !(error instanceof Error)) throw error;
+      this.#avoidedUntil.set(source, Date.now() + STREAM);
+      if (this.#orderers.every((orderer) => this.#isAvoided(orderer))) throw error;
+      throw new UnavailableError(`${source.address}: ${error.message}`, { cause: error });
+    }
+  }
+
+  /** @param {Orderer} orderer */
+  #isAvoided(orderer) {
+    return Date.now() < (this.#avoidedUntil.get(orderer) ?? 0);
   }
 
   /** For how many milliseconds the channel may hold an envelope back before it cuts a block. */
@@ -262,7 +302,7 @@ class Client {
           );
         }
         for await (const block of orderer.deliver(this.#seek(number, FOR_EVER, !isOrdering), STREAM)) {
-          checkLink(previous, block, number);
+          await this.#check(previous, block, number, orderer);
           yield block;
           [previous, number, heard] = [block, number + 1, Date.now()];
         }
@@ -306,8 +346,16 @@ class Client {
       this.#orderers.map(async (orderer) => ({ orderer, newest: await orderer.block(request, CONNECT) })),
     );
     const found = answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
-    if (found.length) return found.reduce((best, other) => (other.newest.number > best.newest.number ? other : best));
     const errors = answers.flatMap((answer) => (answer.status === 'rejected' ? [answer.reason] : []));
+    if (found.length) {
+      const members = answers.length - errors.filter((error) => error instanceof RefusedError).length;
+      await this.#trust.learn(found, members);
+      const others = found.filter(({ orderer }) => !this.#isAvoided(orderer));
+      const usable = (others.length ? others : found).sort((a, b) => b.newest.number - a.newest.number);
+      // Faulty members may claim any height.
+      const chosen = usable[this.#trust.isBft ? Math.min(faultyMax(members), usable.length - 1) : 0];
+      if (chosen) return chosen;
+    }
     // Only what is passing makes it worth trying again.
     throw errors.find((error) => error instanceof UnavailableError) ?? errors[0];
   }

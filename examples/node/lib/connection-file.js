@@ -5,7 +5,7 @@ const { X509Certificate } = require('node:crypto');
 const { readFileSync } = require('node:fs');
 const { dirname, resolve } = require('node:path');
 const { FileError } = require('./errors.js');
-const { sha256 } = require('./messages.js');
+const { Block, sha256 } = require('./messages.js');
 const { Signer, readIdentity } = require('./signer.js');
 
 /**
@@ -19,6 +19,7 @@ const { Signer, readIdentity } = require('./signer.js');
 /**
  * @typedef {object} Settings
  * @property {string} channel
+ * @property {string} [genesis]
  * @property {{ msp_id: string, msp: string }} identity
  * @property {TlsFiles} [tls]
  * @property {{ address: string }[]} orderers
@@ -29,6 +30,7 @@ const { Signer, readIdentity } = require('./signer.js');
  * @typedef {object} Connection
  * @property {Signer} signer
  * @property {string[]} addresses
+ * @property {Block} [genesis]
  * @property {{ ca: Buffer, certificate: Buffer | null, key: Buffer | null, serverName?: string }} [tls]
  */
 
@@ -52,7 +54,7 @@ function readConnectionFile(path) {
  * @param {string} folder
  * @returns {Connection}
  */
-function open({ channel, identity, orderers, tls }, folder) {
+function open({ channel, genesis: genesisFile, identity, orderers, tls }, folder) {
   if (!channel || !identity?.msp_id || !identity.msp || !orderers?.length) {
     throw new Error('channel, identity with msp_id and msp, or orderers are missing');
   }
@@ -62,9 +64,10 @@ function open({ channel, identity, orderers, tls }, folder) {
   const certificate = read(tls?.certificate);
   const hash = certificate ? sha256(new X509Certificate(certificate).raw) : Buffer.alloc(0);
   const signer = new Signer(channel, readIdentity(identity.msp_id, resolve(folder, identity.msp)), hash);
-  if (!tls) return { signer, addresses };
+  const genesis = genesisFile ? new Block(readFileSync(resolve(folder, genesisFile))) : undefined;
+  if (!tls) return { signer, addresses, genesis };
   const ca = readFileSync(resolve(folder, tls.ca));
-  return { signer, addresses, tls: { ca, certificate, key: read(tls.key), serverName: tls.server_name } };
+  return { signer, addresses, genesis, tls: { ca, certificate, key: read(tls.key), serverName: tls.server_name } };
 }
 
 module.exports = { readConnectionFile };

@@ -157,25 +157,70 @@ class Block {
     this.previousHash = header.bytes(2);
     this.dataHash = header.bytes(3);
     this.entries = block.message(2).all(1);
-    const signatures = new Message(block.message(3).all(1)[0] ?? Buffer.alloc(0));
+    /** The first slot of the metadata: a value and its signatures. */
+    this.metadata = new Message(block.message(3).all(1)[0] ?? Buffer.alloc(0));
     /** Number of the config block in force. */
-    this.lastConfig = signatures.message(1).message(1).number(1);
+    this.lastConfig = this.metadata.message(1).message(1).number(1);
   }
 
-  /** SHA-256 of the header in DER, to which the next block links. */
+  /** SHA-256 of the header, to which the next block links. */
   hash() {
+    return sha256(this.headerBytes());
+  }
+
+  /** The header in DER. */
+  headerBytes() {
     let digits = this.number.toString(16);
     if (digits.length % 2) digits = `0${digits}`;
     // The top bit is the sign.
     if (digits[0] && digits[0] >= '8') digits = `00${digits}`;
     const fields = [der(0x02, Buffer.from(digits, 'hex')), der(0x04, this.previousHash), der(0x04, this.dataHash)];
-    return sha256(der(0x30, Buffer.concat(fields)));
+    return der(0x30, Buffer.concat(fields));
   }
 
   /** Whether the entries are those that the header names. */
   hasItsData() {
     return sha256(...this.entries).equals(this.dataHash);
   }
+
+  /** Whether its only entry is a config. */
+  isConfig() {
+    const [only, second] = this.entries;
+    if (!only || second) return false;
+    return new Message(only).message(1).message(1).message(1).number(1) === HeaderType.CONFIG;
+  }
+
+  /** Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries. */
+  isWellFormed() {
+    return this.isConfig() || this.entries.every(isEnvelope);
+  }
+}
+
+/** @param {Buffer} content */
+function isEnvelope(content) {
+  const envelope = new Message(content);
+  const start = encode({ 1: envelope.bytes(1), 2: envelope.bytes(2) });
+  const isSingle = envelope.all(1).length === 1 && envelope.all(2).length === 1;
+  return isSingle && content.subarray(0, start.length).equals(start);
+}
+
+/**
+ * The certificates of the consenters by id; empty unless the channel is of type BFT.
+ * @param {Block} configBlock
+ * @returns {Map<number, Buffer>}
+ */
+function bftConsenters(configBlock) {
+  const isBft = configBlock.isConfig() && ordererValue(configBlock, 'ConsensusType').bytes(1).toString() === 'BFT';
+  const listed = isBft ? ordererValue(configBlock, 'Orderers').all(1) : [];
+  const consenters = listed.map((content) => new Message(content));
+  return new Map(consenters.map((consenter) => [consenter.number(1), consenter.bytes(5)]));
+}
+
+/** @param {Block} configBlock @param {string} key */
+function ordererValue(configBlock, key) {
+  const envelope = new Message(configBlock.entries[0] ?? Buffer.alloc(0));
+  const channel = envelope.message(1).message(2).message(1).message(2);
+  return entry(entry(channel, 2, 'Orderer'), 3, key).message(2);
 }
 
 /**
@@ -183,12 +228,7 @@ class Block {
  * @param {Block} configBlock
  */
 function batchTimeout(configBlock) {
-  const envelope = new Message(configBlock.entries[0] ?? Buffer.alloc(0));
-  const channel = envelope.message(1).message(2).message(1).message(2);
-  const value = entry(entry(channel, 2, 'Orderer'), 3, 'BatchTimeout')
-    .message(2)
-    .bytes(1)
-    .toString();
+  const value = ordererValue(configBlock, 'BatchTimeout').bytes(1).toString();
   /** @type {Record<string, number>} */
   const units = { h: 3_600_000, m: 60_000, s: 1_000, ms: 1, us: 1e-3, µs: 1e-3, ns: 1e-6 };
   const parts = [...value.matchAll(/([\d.]+)(h|ms|m|s|us|µs|ns)/g)];
@@ -207,4 +247,4 @@ function entry(message, field, key) {
   return found ? found.message(2) : new Message(Buffer.alloc(0));
 }
 
-module.exports = { Block, HeaderType, Message, Status, batchTimeout, encode, sha256, statusName };
+module.exports = { Block, HeaderType, Message, Status, batchTimeout, bftConsenters, encode, sha256, statusName };

@@ -6,6 +6,7 @@ export type TlsFiles = {
 };
 export type Settings = {
     channel: string;
+    genesis?: string | undefined;
     identity: {
         msp_id: string;
         msp: string;
@@ -21,6 +22,7 @@ export type Settings = {
 export type Connection = {
     signer: Signer;
     addresses: string[];
+    genesis?: Block | undefined;
     tls?: {
         ca: Buffer;
         certificate: Buffer | null;
@@ -38,6 +40,7 @@ export type Connection = {
 /**
  * @typedef {object} Settings
  * @property {string} channel
+ * @property {string} [genesis]
  * @property {{ msp_id: string, msp: string }} identity
  * @property {TlsFiles} [tls]
  * @property {{ address: string }[]} orderers
@@ -47,6 +50,7 @@ export type Connection = {
  * @typedef {object} Connection
  * @property {Signer} signer
  * @property {string[]} addresses
+ * @property {Block} [genesis]
  * @property {{ ca: Buffer, certificate: Buffer | null, key: Buffer | null, serverName?: string }} [tls]
  */
 /**
@@ -56,3 +60,4 @@ export type Connection = {
  */
 export function readConnectionFile(path: string): Connection;
 import { Signer } from "./signer.js";
+import { Block } from "./messages.js";

@@ -6,12 +6,20 @@ export class Block {
     previousHash: Buffer<ArrayBufferLike>;
     dataHash: Buffer<ArrayBufferLike>;
     entries: Buffer<ArrayBufferLike>[];
+    /** The first slot of the metadata: a value and its signatures. */
+    metadata: Message;
     /** Number of the config block in force. */
     lastConfig: number;
-    /** SHA-256 of the header in DER, to which the next block links. */
+    /** SHA-256 of the header, to which the next block links. */
     hash(): NonSharedBuffer;
+    /** The header in DER. */
+    headerBytes(): Buffer<ArrayBuffer>;
     /** Whether the entries are those that the header names. */
     hasItsData(): boolean;
+    /** Whether its only entry is a config. */
+    isConfig(): boolean;
+    /** Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries. */
+    isWellFormed(): boolean;
 }
 export namespace HeaderType {
     let MESSAGE: number;
@@ -61,6 +69,12 @@ export namespace Status {
  * @param {Block} configBlock
  */
 export function batchTimeout(configBlock: Block): number;
+/**
+ * The certificates of the consenters by id; empty unless the channel is of type BFT.
+ * @param {Block} configBlock
+ * @returns {Map<number, Buffer>}
+ */
+export function bftConsenters(configBlock: Block): Map<number, Buffer>;
 /**
  * Writes a message, given by the numbers of its fields.
  * @param {Record<number, number | string | Uint8Array>} fields

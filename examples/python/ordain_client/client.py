@@ -16,6 +16,7 @@ from .errors import ClientError, RefusedError, UnavailableError, UnknownOutcomeE
 from .messages import Block, HeaderType, Message, Status, batch_timeout, encode, status_name
 from .orderer import CONNECT, SETTLE, SILENCE, Answer, IdleError, Orderer, only_block
 from .signer import transaction_id
+from .trust import Trust, faulty_max
 
 PAUSE = 0.2
 """Seconds between looks for something that is not there yet."""
@@ -66,6 +67,8 @@ class Client:
         file = ConnectionFile.read(Path(connection_file))
         self._signer = file.signer
         self._orderers = [Orderer(address, file.credentials, file.server_name) for address in file.addresses]
+        self._trust = Trust(self._orderers, file.genesis, self._block)
+        self._avoided_until: dict[Orderer, float] = {}
         self._patience = patience
         self._preferred = 0
         self._kind = HeaderType.MESSAGE
@@ -102,11 +105,15 @@ class Client:
         while not transaction.is_ordered and not self._finds(transaction, deadline):
             node = self._preferred
             answer = self._send(self._orderers[node], transaction)
-            if answer.status == Status.SUCCESS:
+            if answer.status == Status.SUCCESS and not self._trust.is_bft:
                 transaction.is_ordered = True
                 break
             self._preferred = (node + 1) % len(self._orderers)
-            if answer.status != Status.SERVICE_UNAVAILABLE:
+            if answer.status == Status.SUCCESS:
+                # One member's answer proves nothing: only the block does.
+                transaction.pending_until = time.monotonic() + SETTLE
+                transaction.doubt = "it was acknowledged, and is in no block with the signatures of a quorum yet"
+            elif answer.status != Status.SERVICE_UNAVAILABLE:
                 refusals += 1
                 self._check_refusal(answer, transaction, refusals)
             elif not answer.pending:
@@ -177,10 +184,30 @@ class Client:
         first = transaction.first_block or 0
         if first <= newest.number:
             for block in orderer.deliver(self._seek(first, newest.number), STREAM):
-                if transaction.envelope in block.entries:
+                self._check(None, block, first, orderer)
+                if _contains(block, transaction.envelope):
                     return True
-                transaction.first_block = block.number + 1
+                transaction.first_block = first = block.number + 1
         return False
+
+    def _check(self, previous: Block | None, block: Block, number: int, source: Orderer) -> None:
+        """Verifies the block that follows `previous`. After a fault on a BFT channel, other orderers are tried."""
+        try:
+            _check_link(previous, block, number)
+            self._trust.check(block, source)
+        except ClientError as error:
+            if not self._trust.is_bft:
+                raise
+            self._avoided_until[source] = time.monotonic() + STREAM
+            if all(map(self._is_avoided, self._orderers)):
+                raise
+            raise UnavailableError(f"{source.address}: {error}") from error
+
+    def _is_avoided(self, orderer: Orderer) -> bool:
+        return time.monotonic() < self._avoided_until.get(orderer, -math.inf)
+
+    def _block(self, orderer: Orderer, number: int) -> Block:
+        return only_block(orderer.deliver(self._seek(number, number, best_effort=True), SILENCE))
 
     def _batch_timeout(self) -> float:
         """For how many seconds the channel may hold an envelope back before it cuts a block."""
@@ -203,7 +230,7 @@ class Client:
                         "no orderer orders the channel at the moment; all blocks that they have were read"
                     )
                 for block in orderer.deliver(self._seek(number, FOR_EVER, best_effort=not is_ordering), STREAM):
-                    _check_link(previous, block, number)
+                    self._check(previous, block, number, orderer)
                     yield block
                     previous, number, heard = block, number + 1, time.monotonic()
             except IdleError:
@@ -254,7 +281,12 @@ class Client:
             except ClientError as error:
                 errors.append(error)
         if found:
-            return max(found.items(), key=lambda item: item[1].number)
+            members = len(self._orderers) - sum(isinstance(error, RefusedError) for error in errors)
+            self._trust.learn(found, members)
+            usable = [item for item in found.items() if not self._is_avoided(item[0])] or list(found.items())
+            usable.sort(key=lambda item: -item[1].number)
+            # Faulty members may claim any height.
+            return usable[min(faulty_max(members), len(usable) - 1) if self._trust.is_bft else 0]
         # Only what is passing makes it worth trying again.
         raise next((error for error in errors if isinstance(error, UnavailableError)), errors[0])
 
@@ -263,6 +295,12 @@ class Client:
         start, stop = (encode({1: b""} if number is None else {3: encode({1: number})}) for number in (first, last))
         seek = encode({1: start, 2: stop, 4: int(best_effort), 5: int(first is None)})
         return self._signer.envelope(HeaderType.DELIVER_SEEK_INFO, seek, secrets.token_bytes(24))
+
+
+def _contains(block: Block, envelope: bytes) -> bool:
+    """Compares payloads: any orderer can alter the rest of an envelope without invalidating it."""
+    start = encode({1: Message(envelope).bytes(1)})
+    return any(entry.startswith(start) for entry in block.entries)
 
 
 def _check_link(previous: Block | None, block: Block, number: int) -> None:

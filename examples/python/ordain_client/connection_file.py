@@ -12,6 +12,7 @@ from typing import Any
 import grpc
 
 from .errors import FileError
+from .messages import Block
 from .signer import Signer, read_identity
 
 
@@ -24,6 +25,7 @@ class ConnectionFile:
     credentials: grpc.ChannelCredentials | None
     """None: without TLS."""
     server_name: str | None
+    genesis: Block | None
 
     @classmethod
     def read(cls, path: Path) -> ConnectionFile:
@@ -53,4 +55,5 @@ class ConnectionFile:
         signer = Signer(
             settings["channel"], read_identity(identity["msp_id"], folder / identity["msp"]), certificate_hash
         )
-        return cls(signer, addresses, credentials, tls.get("server_name") if tls else None)
+        genesis = Block.read((folder / settings["genesis"]).read_bytes()) if settings.get("genesis") else None
+        return cls(signer, addresses, credentials, tls.get("server_name") if tls else None, genesis)

@@ -132,6 +132,8 @@ class Block:
     entries: list[bytes]
     last_config: int
     """Number of the config block in force."""
+    metadata: Message
+    """The first slot of the metadata: a value and its signatures."""
 
     @classmethod
     def read(cls, content: bytes) -> Block:
@@ -140,23 +142,56 @@ class Block:
         header = block.message(1)
         signatures = Message((block.message(3).all(1) or [b""])[0])
         last_config = signatures.message(1).message(1).number(1)
-        return cls(header.number(1), header.bytes(2), header.bytes(3), block.message(2).all(1), last_config)
+        entries = block.message(2).all(1)
+        return cls(header.number(1), header.bytes(2), header.bytes(3), entries, last_config, signatures)
 
     def hash(self) -> bytes:
-        """SHA-256 of the header in DER, to which the next block links."""
+        """SHA-256 of the header, to which the next block links."""
+        return hashlib.sha256(self.header_bytes()).digest()
+
+    def header_bytes(self) -> bytes:
+        """The header in DER."""
         number = self.number.to_bytes(self.number.bit_length() // 8 + 1, "big")
         content = _der(0x02, number) + _der(0x04, self.previous_hash) + _der(0x04, self.data_hash)
-        return hashlib.sha256(_der(0x30, content)).digest()
+        return _der(0x30, content)
 
     def has_its_data(self) -> bool:
         """Whether the entries are those that the header names."""
         return hashlib.sha256(b"".join(self.entries)).digest() == self.data_hash
 
+    def is_config(self) -> bool:
+        """Whether its only entry is a config."""
+        if len(self.entries) != 1:
+            return False
+        return Message(self.entries[0]).message(1).message(1).message(1).number(1) == HeaderType.CONFIG
+
+    def is_well_formed(self) -> bool:
+        """Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries."""
+        return self.is_config() or all(map(_is_envelope, self.entries))
+
+
+def _is_envelope(entry: bytes) -> bool:
+    envelope = Message(entry)
+    is_single = len(envelope.all(1)) == len(envelope.all(2)) == 1
+    return is_single and entry.startswith(encode({1: envelope.bytes(1), 2: envelope.bytes(2)}))
+
+
+def bft_consenters(config_block: Block) -> dict[int, bytes]:
+    """The certificates of the consenters by id; empty unless the channel is of type BFT."""
+    if not config_block.is_config() or _orderer_value(config_block, "ConsensusType").text(1) != "BFT":
+        return {}
+    consenters = map(Message, _orderer_value(config_block, "Orderers").all(1))
+    return {consenter.number(1): consenter.bytes(5) for consenter in consenters}
+
+
+def _orderer_value(config_block: Block, key: str) -> Message:
+    channel = Message(config_block.entries[0]).message(1).message(2).message(1).message(2)
+    return _entry(_entry(channel, 2, "Orderer"), 3, key).message(2)
+
 
 def batch_timeout(config_block: Block) -> float:
     """How long the orderers of a channel wait for more envelopes before they cut a block, in seconds."""
-    channel = Message(config_block.entries[0]).message(1).message(2).message(1).message(2)
-    value = _entry(_entry(channel, 2, "Orderer"), 3, "BatchTimeout").message(2).text(1)
+    value = _orderer_value(config_block, "BatchTimeout").text(1)
     seconds = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6, "\u00b5s": 1e-6, "ns": 1e-9}
     return sum(float(number) * seconds[unit] for number, unit in re.findall(r"([\d.]+)(h|ms|m|s|us|\u00b5s|ns)", value))
 

@@ -1,0 +1,182 @@
+'use strict';
+// Decides which blocks to believe. Raft orderers are trusted; no member of a BFT channel is believed alone.
+
+const { X509Certificate, verify } = require('node:crypto');
+const { UnavailableError, UntrustedError } = require('./errors.js');
+const { Message, bftConsenters } = require('./messages.js');
+
+/** @typedef {import('./messages.js').Block} Block */
+/** @typedef {Map<number, Buffer>} Consenters Certificates by id; empty unless the type is BFT. */
+
+/** A block may have so many signatures, or four for each consenter. */
+const SIGNATURES_MAX_FLOOR = 64;
+/** Start of a nonce that names the view of its signature. */
+const MADE_FOR = Buffer.from('for view');
+
+/**
+ * How many members of a BFT channel may be faulty.
+ * @param {number} members
+ */
+function faultyMax(members) {
+  return Math.floor(Math.max(members - 1, 0) / 3);
+}
+
+/**
+ * The state of a client's knowledge about the consensus of its channel.
+ * @template Node
+ */
+class Trust {
+  #nodes;
+  #genesis;
+  #fetch;
+  #mostConsenters;
+  /** @type {Map<Node, number>} */
+  #reported = new Map();
+  /** @type {Map<number, Consenters>} */
+  #proven = new Map();
+
+  /**
+   * @param {Node[]} nodes
+   * @param {Block | undefined} genesis
+   * @param {(node: Node, number: number) => Promise<Block>} fetch Resolves to the block with a number from a node.
+   */
+  constructor(nodes, genesis, fetch) {
+    this.#nodes = nodes;
+    this.#genesis = genesis;
+    this.#fetch = fetch;
+    this.#mostConsenters = genesis ? bftConsenters(genesis).size : 0;
+  }
+
+  /** Whether the genesis block or any node has shown a config of type BFT. That never changes back. */
+  get isBft() {
+    return this.#mostConsenters > 0;
+  }
+
+  /**
+   * Reads the configs that the newest blocks of some nodes name. `members` nodes may have the channel.
+   * @param {{ orderer: Node, newest: Block }[]} found
+   * @param {number} members
+   */
+  async learn(found, members) {
+    const results = await Promise.allSettled(
+      found.map(async ({ orderer, newest }) => {
+        if (this.isBft || this.#reported.get(orderer) === newest.lastConfig) return;
+        const consenters = bftConsenters(await this.#fetch(orderer, newest.lastConfig));
+        this.#mostConsenters = Math.max(this.#mostConsenters, consenters.size);
+        this.#reported.set(orderer, newest.lastConfig);
+      }),
+    );
+    const answers = results.filter((result) => result.status === 'fulfilled').length;
+    // A single member could hide a migration to BFT.
+    if (!this.isBft && answers <= faultyMax(members)) {
+      throw new UnavailableError(`too few orderers answer to believe them: ${answers} of ${members}`);
+    }
+  }
+
+  /**
+   * Rejects unless `block` is proven. `source` has delivered it, and is asked for the configs.
+   * @param {Block} block
+   * @param {Node} source
+   */
+  async check(block, source) {
+    if (!this.isBft) return;
+    try {
+      await this.#prove(block, source);
+    } catch (error) {
+      if (!(error instanceof RangeError)) throw error;
+      throw new UntrustedError(`block ${block.number} cannot be verified: ${error.message}`);
+    }
+  }
+
+  /** @param {Block} block @param {Node} source */
+  async #prove(block, source) {
+    if (!block.hasItsData() || !block.isWellFormed()) {
+      throw new UntrustedError(`block ${block.number} does not have the data that its header names`);
+    }
+    const consenters = await this.#signers(block, source);
+    if (consenters.size) {
+      if (!hasQuorum(block, consenters)) {
+        throw new UntrustedError(`block ${block.number} lacks the signatures of a quorum`);
+      }
+    } else if (block.number === 0 && this.#genesis) {
+      if (!block.hash().equals(this.#genesis.hash())) {
+        throw new UntrustedError('block 0 is not the genesis block of the connection file');
+      }
+    } else {
+      await this.#confirm(block);
+    }
+  }
+
+  /**
+   * The consenters of the proven config under which `block` was signed.
+   * @param {Block} block
+   * @param {Node} source
+   * @returns {Promise<Consenters>}
+   */
+  async #signers(block, source) {
+    if (block.number === 0) return new Map();
+    const naming = block.lastConfig < block.number ? block : await this.#fetch(source, block.number - 1);
+    const number = Math.min(naming.lastConfig, block.number - 1);
+    const known = this.#proven.get(number);
+    if (known) return known;
+    const config = await this.#fetch(source, number);
+    if (config.number !== number || !config.isConfig()) {
+      throw new UntrustedError(`block ${number} is named as a config block, and is none`);
+    }
+    await this.#prove(config, source);
+    const consenters = bftConsenters(config);
+    this.#proven.set(number, consenters);
+    return consenters;
+  }
+
+  /**
+   * Block 0 and blocks from before a migration have no quorum: more nodes must have them than may be faulty.
+   * @param {Block} block
+   */
+  async #confirm(block) {
+    const listed = this.#nodes.length;
+    const needed = Math.min(faultyMax(listed >= 4 ? listed : this.#mostConsenters) + 1, listed);
+    let [same, other] = [0, 0];
+    for (const node of this.#nodes) {
+      const theirs = await this.#fetch(node, block.number).catch(() => undefined);
+      if (theirs?.hash().equals(block.hash())) same += 1;
+      else if (theirs) other += 1;
+      if (same >= needed) return;
+    }
+    const Kind = other >= needed ? UntrustedError : UnavailableError;
+    throw new Kind(`${same} orderers confirm block ${block.number}, and ${needed} must`);
+  }
+}
+
+/**
+ * Whether a quorum of the consenters has signed the block in one view (docs/spec/bft.md).
+ * @param {Block} block
+ * @param {Consenters} consenters
+ */
+function hasQuorum(block, consenters) {
+  const signatures = block.metadata.all(2);
+  if (signatures.length > Math.max(SIGNATURES_MAX_FLOOR, 4 * consenters.size)) return false;
+  const valid = signatures.flatMap((content) => {
+    const signature = new Message(content);
+    const header = signature.message(3);
+    const [signer, nonce] = [header.number(1), header.bytes(2)];
+    const certificate = consenters.get(signer);
+    const signed = Buffer.concat([block.metadata.bytes(1), signature.bytes(3), block.headerBytes()]);
+    if (!certificate || !verifies(certificate, signed, signature.bytes(2))) return [];
+    const namesView = nonce.length >= 16 && nonce.subarray(0, 8).equals(MADE_FOR);
+    return [{ signer, view: namesView ? nonce.toString('hex', 8, 16) : undefined }];
+  });
+  const quorum = Math.ceil((consenters.size + faultyMax(consenters.size) + 1) / 2);
+  return valid.some(({ view }) => {
+    const together = valid.filter((other) => other.view === undefined || other.view === view);
+    return new Set(together.map(({ signer }) => signer)).size >= quorum;
+  });
+}
+
+/** @param {Buffer} certificate @param {Buffer} signed @param {Buffer} signature */
+function verifies(certificate, signed, signature) {
+  const key = new X509Certificate(certificate).publicKey;
+  return verify(key.asymmetricKeyType === 'ed25519' ? null : 'sha256', signed, key, signature);
+}
+
+module.exports = { Trust, faultyMax };

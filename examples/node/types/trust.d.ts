@@ -1,0 +1,40 @@
+export type Block = import("./messages.js").Block;
+/**
+ * Certificates by id; empty unless the type is BFT.
+ */
+export type Consenters = Map<number, Buffer>;
+/**
+ * The state of a client's knowledge about the consensus of its channel.
+ * @template Node
+ */
+export class Trust<Node> {
+    /**
+     * @param {Node[]} nodes
+     * @param {Block | undefined} genesis
+     * @param {(node: Node, number: number) => Promise<Block>} fetch Resolves to the block with a number from a node.
+     */
+    constructor(nodes: Node[], genesis: Block | undefined, fetch: (node: Node, number: number) => Promise<Block>);
+    /** Whether the genesis block or any node has shown a config of type BFT. That never changes back. */
+    get isBft(): boolean;
+    /**
+     * Reads the configs that the newest blocks of some nodes name. `members` nodes may have the channel.
+     * @param {{ orderer: Node, newest: Block }[]} found
+     * @param {number} members
+     */
+    learn(found: {
+        orderer: Node;
+        newest: Block;
+    }[], members: number): Promise<void>;
+    /**
+     * Rejects unless `block` is proven. `source` has delivered it, and is asked for the configs.
+     * @param {Block} block
+     * @param {Node} source
+     */
+    check(block: Block, source: Node): Promise<void>;
+    #private;
+}
+/**
+ * How many members of a BFT channel may be faulty.
+ * @param {number} members
+ */
+export function faultyMax(members: number): number;

@@ -1,0 +1,147 @@
+"""Decides which blocks to believe. Raft orderers are trusted; no member of a BFT channel is believed alone."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Generic, TypeVar
+
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.x509 import load_pem_x509_certificate
+
+from .errors import ClientError, UnavailableError, UntrustedError
+from .messages import Block, Message, bft_consenters
+
+SIGNATURES_MAX_FLOOR = 64
+"""A block may have so many signatures, or four for each consenter."""
+MADE_FOR = b"for view"
+"""Start of a nonce that names the view of its signature."""
+
+Node = TypeVar("Node")
+
+
+def faulty_max(members: int) -> int:
+    """How many members of a BFT channel may be faulty."""
+    return max(members - 1, 0) // 3
+
+
+class Trust(Generic[Node]):
+    """The state of a client's knowledge about the consensus of its channel."""
+
+    def __init__(self, nodes: Sequence[Node], genesis: Block | None, fetch: Callable[[Node, int], Block]) -> None:
+        """`fetch` returns the block with a number from a node."""
+        self._nodes = nodes
+        self._genesis = genesis
+        self._fetch = fetch
+        self._most_consenters = len(bft_consenters(genesis)) if genesis else 0
+        self._reported: dict[Node, int] = {}
+        self._proven: dict[int, Mapping[int, bytes]] = {}
+
+    @property
+    def is_bft(self) -> bool:
+        """Whether the genesis block or any node has shown a config of type BFT. That never changes back."""
+        return self._most_consenters > 0
+
+    def learn(self, newest: Mapping[Node, Block], members: int) -> None:
+        """Reads the configs that the newest blocks of some nodes name. `members` nodes may have the channel."""
+        answers, failure = 0, None
+        for node, block in newest.items():
+            try:
+                if not self.is_bft and self._reported.get(node) != block.last_config:
+                    consenters = bft_consenters(self._fetch(node, block.last_config))
+                    self._most_consenters = max(self._most_consenters, len(consenters))
+                    self._reported[node] = block.last_config
+                answers += 1
+            except (ClientError, ValueError) as error:
+                failure = error
+        # A single member could hide a migration to BFT.
+        if not self.is_bft and answers <= faulty_max(members):
+            raise UnavailableError(f"too few orderers answer to believe them: {failure or f'{answers} of {members}'}")
+
+    def check(self, block: Block, source: Node) -> None:
+        """Raises an error unless `block` is proven. `source` has delivered it, and is asked for the configs."""
+        if not self.is_bft:
+            return
+        try:
+            # Back to a proven config, then forward.
+            unproven = [(block, self._signing_config(block, source))]
+            while (number := unproven[-1][1]) is not None and number not in self._proven:
+                config = self._fetch(source, number)
+                if config.number != number or not config.is_config():
+                    raise UntrustedError(f"block {number} is named as a config block, and is none")
+                unproven.append((config, self._signing_config(config, source)))
+            for each, number in reversed(unproven):
+                self._prove(each, {} if number is None else self._proven[number])
+                if each.is_config():
+                    self._proven[each.number] = bft_consenters(each)
+        except ValueError as error:
+            raise UntrustedError(f"block {block.number} cannot be verified: {error}") from error
+
+    def _signing_config(self, block: Block, source: Node) -> int | None:
+        """The number of the config block under which `block` was signed; None for block 0."""
+        if block.number == 0:
+            return None
+        if block.last_config < block.number:
+            return block.last_config
+        return min(self._fetch(source, block.number - 1).last_config, block.number - 1)
+
+    def _prove(self, block: Block, consenters: Mapping[int, bytes]) -> None:
+        if not block.has_its_data() or not block.is_well_formed():
+            raise UntrustedError(f"block {block.number} does not have the data that its header names")
+        if consenters:
+            if not _has_quorum(block, consenters):
+                raise UntrustedError(f"block {block.number} lacks the signatures of a quorum")
+        elif block.number == 0 and self._genesis:
+            if block.hash() != self._genesis.hash():
+                raise UntrustedError("block 0 is not the genesis block of the connection file")
+        else:
+            self._confirm(block)
+
+    def _confirm(self, block: Block) -> None:
+        """Block 0 and blocks from before a migration have no quorum: more nodes must have them than may be faulty."""
+        listed = len(self._nodes)
+        needed = min(faulty_max(listed if listed >= 4 else self._most_consenters) + 1, listed)
+        same = other = 0
+        for node in self._nodes:
+            try:
+                is_same = self._fetch(node, block.number).hash() == block.hash()
+            except ClientError:
+                continue
+            same, other = same + is_same, other + (not is_same)
+            if same >= needed:
+                return
+        raise (UntrustedError if other >= needed else UnavailableError)(
+            f"{same} orderers confirm block {block.number}, and {needed} must"
+        )
+
+
+def _has_quorum(block: Block, consenters: Mapping[int, bytes]) -> bool:
+    """Whether a quorum of the consenters has signed the block in one view (docs/spec/bft.md)."""
+    signatures = block.metadata.all(2)
+    if len(signatures) > max(SIGNATURES_MAX_FLOOR, 4 * len(consenters)):
+        return False
+    by_view: dict[bytes | None, set[int]] = {None: set()}
+    for signature in map(Message, signatures):
+        header = signature.message(3)
+        signer, nonce = header.number(1), header.bytes(2)
+        signed = block.metadata.bytes(1) + signature.bytes(3) + block.header_bytes()
+        if signer in consenters and _verifies(consenters[signer], signed, signature.bytes(2)):
+            view = nonce[8:16] if nonce.startswith(MADE_FOR) and len(nonce) >= 16 else None
+            by_view.setdefault(view, set()).add(signer)
+    quorum = (len(consenters) + faulty_max(len(consenters)) + 2) // 2
+    return any(len(signers | by_view[None]) >= quorum for signers in by_view.values())
+
+
+def _verifies(certificate: bytes, signed: bytes, signature: bytes) -> bool:
+    key = load_pem_x509_certificate(certificate).public_key()
+    try:
+        if isinstance(key, ec.EllipticCurvePublicKey):
+            key.verify(signature, signed, ec.ECDSA(hashes.SHA256()))
+        elif isinstance(key, ed25519.Ed25519PublicKey):
+            key.verify(signature, signed)
+        else:
+            return False
+    except InvalidSignature:
+        return False
+    return True

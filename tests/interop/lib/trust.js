@@ -1,0 +1,54 @@
+'use strict';
+// trust.js : which blocks of the vectors examples/node believes from four members, of which the first is faulty.
+
+const assert = require('node:assert/strict');
+const { readFileSync, readdirSync } = require('node:fs');
+const { join } = require('node:path');
+const { test } = require('node:test');
+const { Block, Message, encode, sha256 } = require('../../../examples/node/lib/messages.js');
+const { Trust } = require('../../../examples/node/lib/trust.js');
+
+function chain(name) {
+  const folder = join(__dirname, '../../vectors/ecdsa/chain', name);
+  const files = readdirSync(folder).filter((file) => /^o1-\d+\.block$/.test(file));
+  return files.sort().map((file) => new Block(readFileSync(join(folder, file))));
+}
+
+const [bft, raft] = [chain('bft-four'), chain('raft-three')];
+
+function trust(first, others, genesis) {
+  return new Trust([0, 1, 2, 3], genesis, async (node, number) => (node ? others : first)[number]);
+}
+
+function altered(block, changes) {
+  return Object.assign(Object.create(Block.prototype), block, changes);
+}
+
+test('a block needs the signatures of a quorum', async () => {
+  const believing = trust(bft, bft, bft[0]);
+  for (const block of [...bft].reverse()) await believing.check(block, 0);
+  const slot = bft[3].metadata;
+  const [first, second] = slot.all(2).map((signature) => encode({ 2: signature }));
+  const metadata = new Message(Buffer.concat([encode({ 1: slot.bytes(1) }), first, second, second]));
+  await assert.rejects(believing.check(altered(bft[3], { metadata }), 0), /quorum/);
+});
+
+test('moved boundaries between entries are rejected', async () => {
+  const split = altered(bft[1], { entries: [Buffer.alloc(0), ...bft[1].entries] });
+  await assert.rejects(trust(bft, bft, bft[0]).check(split, 0), /data/);
+});
+
+test('Raft is not believed from one of four', async () => {
+  await assert.rejects(trust(raft, bft, raft[0]).learn([{ orderer: 0, newest: raft[1] }], 4), /too few/);
+});
+
+test('a block before a migration needs two of four', async () => {
+  const entries = [...raft[1].entries, ...raft[1].entries];
+  const forged = altered(raft[1], { entries, dataHash: sha256(...entries) });
+  const migrated = [...raft.slice(0, 2), ...bft.slice(2)];
+  const believing = trust([raft[0], forged], migrated, raft[0]);
+  const found = [forged, migrated.at(-1)].map((newest, orderer) => ({ orderer, newest }));
+  await believing.learn(found, 4);
+  await assert.rejects(believing.check(forged, 0), /1 orderers confirm block 1/);
+  await believing.check(raft[1], 1);
+});
