@@ -15,6 +15,7 @@
 //! | [`mining`] | suppliers | which relays are claimed |
 //! | [`sessions`] | suppliers | relays on disk, claims and proofs |
 //! | [`gateway`] | applications | requests on their way to suppliers |
+//! | [`asset`] | both | the asset that prices, stakes and limits apply to |
 //! | [`relay`] | both | what is signed |
 //! | [`piece`] | both | parts of an answer that are paid one by one |
 //! | [`channel`] | both | what they need of the ordering channel |
@@ -25,6 +26,7 @@
 // A module with parts is NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
+pub mod asset;
 pub mod channel;
 pub mod contracts;
 pub mod error;

@@ -20,7 +20,7 @@ use client::connection_file::{ConnectionFile, ConnectionFileError};
 use services::listeners::Settings;
 use services::member::UnknownChannels;
 
-pub(crate) use relay::{GatewayConfig, RelayConfig, is_url};
+pub(crate) use relay::{ASSET_METADATA, GatewayConfig, RelayConfig, is_url};
 
 /// Names the settings file.
 const VARIABLE: &str = "ORDAIN_AGENT_CONFIG";

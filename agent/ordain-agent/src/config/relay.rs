@@ -5,12 +5,14 @@ use std::path::PathBuf;
 
 use ::settings::{Assembly, Listen};
 use http::Uri;
-use relayer::gateway::GatewaySettings;
+use relayer::asset::Amount;
+use relayer::gateway::{GatewayAssets, GatewaySettings};
 use relayer::proxy::BackEndSettings;
 use relayer::{ListenerSettings, Timeouts};
 use services::Account;
 
-use super::amounts;
+/// Metadata of the call `RunGateway` that names the asset of its amounts.
+pub(crate) const ASSET_METADATA: &str = "ordain-asset";
 
 /// Settings of metered services on a channel.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,6 +21,8 @@ pub(crate) struct RelayConfig {
     pub(crate) listener: ListenerSettings,
     /// Services that this member sells, by name.
     pub(crate) services: BTreeMap<String, BackEndSettings>,
+    /// Services that have a lowest price, with the asset that the price names.
+    pub(crate) price_assets: BTreeMap<String, Option<String>>,
     /// PEM files with authorities of the servers behind these services, in addition to the system's.
     pub(crate) root_cas: Vec<PathBuf>,
     /// The gateway that starts with the agent.
@@ -30,7 +34,7 @@ pub(crate) struct RelayConfig {
     /// Names of gateways, and of web pages that may use them.
     pub(crate) hosts: Vec<String>,
     /// Claims above this amount are always challenged. For all gateways.
-    pub(crate) challenge_above: Option<u64>,
+    pub(crate) challenge_above: Option<Amount>,
     /// Most pieces of one answer that are paid. For all gateways.
     pub(crate) most_pieces: u64,
     /// The largest body of a request, in bytes. For all gateways.
@@ -41,16 +45,30 @@ pub(crate) struct RelayConfig {
 
 impl RelayConfig {
     /// Completes the settings of one gateway with those for all.
-    pub(crate) fn complete(&self, gateway: GatewaySettings) -> GatewaySettings {
-        GatewaySettings {
-            challenge_above: gateway.challenge_above.or(self.challenge_above),
+    pub(crate) fn complete(
+        &self,
+        gateway: GatewaySettings,
+        asset: Option<String>,
+    ) -> (GatewaySettings, GatewayAssets) {
+        let own = gateway.challenge_above.map(|value| Amount {
+            asset: asset.clone(),
+            value,
+        });
+        let challenge_above = own.or_else(|| self.challenge_above.clone());
+        let settings = GatewaySettings {
+            challenge_above: challenge_above.as_ref().map(|amount| amount.value),
             patience: self.timeouts,
             pieces_max: self.most_pieces,
             body_bytes_max: self.largest_request,
             calls_loopback: self.calls_loopback,
             hosts: self.hosts.clone(),
             ..gateway
-        }
+        };
+        let assets = GatewayAssets {
+            payment: asset,
+            challenge: challenge_above.and_then(|amount| amount.asset),
+        };
+        (settings, assets)
     }
 }
 
@@ -61,6 +79,8 @@ pub(crate) struct GatewayConfig {
     pub(crate) settings: GatewaySettings,
     /// Staked for each session; 0 if the user stakes.
     pub(crate) stake: u64,
+    /// The asset that its amounts name. None: the first asset seen for the service.
+    pub(crate) asset: Option<String>,
 }
 
 pub(super) fn relay(assembly: &mut Assembly<'_>) -> RelayConfig {
@@ -69,7 +89,8 @@ pub(super) fn relay(assembly: &mut Assembly<'_>) -> RelayConfig {
         ..ListenerSettings::new(assembly.listen("Relay.ListenAddress"))
     };
     let timeouts = timeouts(assembly);
-    let services = services(assembly, timeouts);
+    let mut services = services(assembly, timeouts);
+    let price_assets = lowest_prices(assembly, &mut services);
     if !services.is_empty() && listener.tls.is_none() && !listener.listen.is_loopback() {
         assembly.warn(format!(
             "Relay.TLS.Enabled is false and Relay.ListenAddress is {}: others on the way can read requests and responses",
@@ -79,12 +100,13 @@ pub(super) fn relay(assembly: &mut Assembly<'_>) -> RelayConfig {
     RelayConfig {
         listener,
         services,
+        price_assets,
         root_cas: assembly.paths("Relay.TLS.RootCAs"),
         gateway: gateway(assembly),
         supplier_root_cas: assembly.paths("Relay.Gateway.RootCAs"),
         calls_loopback: assembly.values.flag("Relay.Gateway.CallsLoopback"),
         hosts: assembly.values.list("Relay.Gateway.Hosts").to_vec(),
-        challenge_above: assembly.values.number_if_set("Relay.Gateway.ChallengeAbove"),
+        challenge_above: amount(assembly, "Relay.Gateway.ChallengeAbove"),
         most_pieces: assembly.values.number("Relay.Gateway.MostPieces"),
         largest_request: assembly.size("Relay.Gateway.LargestRequest"),
         timeouts,
@@ -112,16 +134,42 @@ fn services(assembly: &mut Assembly<'_>, timeouts: Timeouts) -> BTreeMap<String,
             assembly.problem("Relay.Services", format!("Relay.Services has {name} twice"));
         }
     }
-    let form = "SERVICE=AMOUNT is expected, such as weather=3";
-    for (name, price_min) in amounts(assembly, "Relay.LowestPrices", form) {
-        if let Some(service) = services.get_mut(&name) {
-            service.price_min = price_min;
+    services
+}
+
+/// Sets the lowest prices of `services`, and returns the assets that they name.
+fn lowest_prices(
+    assembly: &mut Assembly<'_>,
+    services: &mut BTreeMap<String, BackEndSettings>,
+) -> BTreeMap<String, Option<String>> {
+    const PATH: &str = "Relay.LowestPrices";
+    let mut assets = BTreeMap::new();
+    for text in assembly.values.list(PATH) {
+        let price = text.split_once('=');
+        let price = price.and_then(|(name, price)| Some((name.trim(), price.parse::<Amount>().ok()?)));
+        let Some((name, price)) = price.filter(|(name, _)| !name.is_empty()) else {
+            let form = "SERVICE=ASSET=AMOUNT is expected, such as weather=eur=3";
+            assembly.problem(PATH, format!("{PATH} has '{text}', but {form}"));
+            continue;
+        };
+        if let Some(service) = services.get_mut(name) {
+            service.price_min = price.value;
+            assets.insert(name.to_owned(), price.asset);
         } else {
-            let what = format!("Relay.LowestPrices has {name}, which Relay.Services does not have");
-            assembly.problem("Relay.LowestPrices", what);
+            assembly.problem(
+                PATH,
+                format!("{PATH} has {name}, which Relay.Services does not have"),
+            );
         }
     }
-    services
+    assets
+}
+
+/// None if the key is not set.
+fn amount(assembly: &mut Assembly<'_>, path: &str) -> Option<Amount> {
+    let text = Some(assembly.values.text(path)).filter(|text| !text.is_empty())?;
+    let invalid = |error| assembly.problem(path, format!("{path} is '{text}', but {error}"));
+    text.parse::<Amount>().map_err(invalid).ok()
 }
 
 fn timeouts(assembly: &mut Assembly<'_>) -> Timeouts {
@@ -144,6 +192,13 @@ fn timeouts(assembly: &mut Assembly<'_>) -> Timeouts {
 fn gateway(assembly: &mut Assembly<'_>) -> Option<GatewayConfig> {
     let listen = assembly.listen("Relay.Gateway.ListenAddress");
     let suppliers = suppliers(assembly);
+    let price_max = amount(assembly, "Relay.Gateway.HighestPrice");
+    let stake = amount(assembly, "Relay.Gateway.Stake");
+    let asset = Amount::common_asset(price_max.iter().chain(&stake)).unwrap_or_else(|error| {
+        let what = format!("Relay.Gateway.HighestPrice and Relay.Gateway.Stake: {error}");
+        assembly.problem("Relay.Gateway.Stake", what);
+        None
+    });
     let values = assembly.values;
     let service = values.text("Relay.Gateway.Service");
     if service.is_empty() {
@@ -160,10 +215,11 @@ fn gateway(assembly: &mut Assembly<'_>) -> Option<GatewayConfig> {
         listen,
         settings: GatewaySettings {
             suppliers,
-            price_max: values.number_if_set("Relay.Gateway.HighestPrice"),
+            price_max: price_max.map(|price| price.value),
             ..GatewaySettings::new(service)
         },
-        stake: values.number("Relay.Gateway.Stake"),
+        stake: stake.map_or(0, |stake| stake.value),
+        asset,
     })
 }
 
@@ -203,7 +259,7 @@ mod tests {
         let config = parse("").unwrap();
         let relay = &config.channels[0].relay;
         assert!(relay.services.is_empty() && relay.gateway.is_none());
-        assert_eq!((relay.challenge_above, relay.calls_loopback), (None, false));
+        assert_eq!((&relay.challenge_above, relay.calls_loopback), (&None, false));
         assert!(relay.listener.listen.is_loopback());
     }
 
@@ -251,7 +307,12 @@ Relay:
         assert_eq!(gateway.settings.service, "weather");
         assert_eq!(gateway.settings.suppliers, [account]);
         assert_eq!((gateway.settings.price_max, gateway.stake), (Some(5), 900));
-        assert_eq!(relay.challenge_above, Some(0), "each claim is challenged");
+        assert_eq!(gateway.asset, None);
+        assert_eq!(
+            relay.challenge_above,
+            "0".parse().ok(),
+            "each claim is challenged"
+        );
         assert_eq!(relay.supplier_root_cas, [Path::new("/etc/members.pem")]);
         assert_eq!(
             (relay.calls_loopback, relay.hosts),
@@ -260,11 +321,45 @@ Relay:
     }
 
     #[test]
+    fn every_amount_can_name_its_asset() {
+        let text = "
+Relay:
+  Services: ['a=http://a', 'b=http://b', 'c=http://c']
+  LowestPrices: ['a=gold=2', 'b=4']
+  Gateway: {Service: weather, HighestPrice: eur=5, Stake: eur=900, ChallengeAbove: usd=70}
+";
+        let relay = parse(text).unwrap().channels.remove(0).relay;
+        let named = |asset: &str| Some(asset.to_owned());
+        let expected = [("a".to_owned(), named("gold")), ("b".to_owned(), None)];
+        assert_eq!(relay.price_assets, expected.into());
+        assert_eq!(relay.services["a"].price_min, 2);
+        let gateway = relay.gateway.clone().unwrap();
+        assert_eq!(gateway.stake, 900);
+        let (settings, assets) = relay.complete(gateway.settings, gateway.asset);
+        assert_eq!(
+            (settings.price_max, settings.challenge_above),
+            (Some(5), Some(70))
+        );
+        assert_eq!((assets.payment, assets.challenge), (named("eur"), named("usd")));
+    }
+
+    #[test]
+    fn malformed_amounts_and_mixed_assets_are_reported() {
+        let told = problems("Relay: {Gateway: {HighestPrice: eur=5, Stake: gold=9, ChallengeAbove: 2.50}}");
+        for part in [
+            "name both eur and gold",
+            "Relay.Gateway.ChallengeAbove is '2.50', but ASSET=AMOUNT",
+        ] {
+            assert!(told.contains(part), "no {part:?} in {told}");
+        }
+    }
+
+    #[test]
     fn limits_of_time_and_size_hold_for_every_gateway() {
         let text = "Relay: {ConnectTime: 3s, AnswerTime: 4m, IdleTime: 5m, Gateway: {LargestRequest: 20 MB, MostPieces: 7}}";
         for (text, minutes, bytes, pieces) in [(text, 4, 20 << 20, 7), ("", 1, 4 << 20, 100)] {
             let relay = parse(text).unwrap().channels.remove(0).relay;
-            let gateway = relay.complete(GatewaySettings::new("model"));
+            let (gateway, _) = relay.complete(GatewaySettings::new("model"), None);
             assert_eq!(gateway.patience.answer, Duration::from_mins(minutes));
             assert_eq!(gateway.patience, relay.timeouts);
             assert_eq!((gateway.body_bytes_max, gateway.pieces_max), (bytes, pieces));

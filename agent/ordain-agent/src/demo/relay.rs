@@ -5,6 +5,7 @@
 //!                        └── challenges claims ──> channel <── claims, proofs ──┘
 //! ```
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Instant;
 
@@ -20,6 +21,7 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use indicatif::HumanCount;
 use prost::Message as _;
+use relayer::asset::Amount;
 use relayer::gateway::GatewaySettings;
 use relayer::proxy::BackEndSettings;
 use relayer::{ListenerSettings, Timeouts};
@@ -74,6 +76,7 @@ pub(super) async fn run(network: DemoNetwork) -> Result<(), Failure> {
     catch_up(&customer, &shop).await?;
     let gateways = Gateways::new(&customer, &config, None);
     let gateway = GatewayConfig {
+        asset: None,
         listen: loopback()?,
         settings: GatewaySettings::new(SERVICE),
         stake: STAKE,
@@ -158,7 +161,8 @@ fn config(url: &str) -> Result<RelayConfig, Failure> {
         supplier_root_cas: Vec::new(),
         calls_loopback: true,
         hosts: Vec::new(),
-        challenge_above: Some(0), // so that there is something to see
+        price_assets: BTreeMap::new(),
+        challenge_above: Some(Amount::default()), // so that there is something to see
         most_pieces: 1,
         largest_request: 1 << 20,
         timeouts: Timeouts::default(),

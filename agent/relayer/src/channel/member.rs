@@ -37,7 +37,6 @@ pub struct MemberChannel {
 impl MemberChannel {
     /// The channel of `member`, whose account opens sessions.
     pub fn new(member: &Member) -> Self {
-        let (replica, submitter) = (member.replica().clone(), member.submitter().clone());
         let buyer = member.clone();
         let open: Open = Arc::new(move |opening| {
             let member = buyer.clone();
@@ -49,6 +48,12 @@ impl MemberChannel {
                 Ok(member.order(relay::OPEN_SESSION, body, message).await?)
             })
         });
+        Self::with_open(member, open)
+    }
+
+    /// The channel of `member`, whose sessions `open` opens.
+    pub fn with_open(member: &Member, open: Open) -> Self {
+        let (replica, submitter) = (member.replica().clone(), member.submitter().clone());
         Self {
             member: Some(member.clone()),
             ..Self::of_parts(replica, submitter, open)
@@ -113,6 +118,13 @@ impl Channel for MemberChannel {
         let is_over = further.await.is_err();
         if is_over {
             std::future::pending::<()>().await; // the agent is stopping
+        }
+    }
+
+    async fn caught_up(&self) {
+        match &self.member {
+            Some(member) => member.payments().ready().await,
+            None => self.replica.catch_up(self.submitter.client()).await,
         }
     }
 

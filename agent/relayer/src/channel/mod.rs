@@ -51,6 +51,9 @@ pub trait Channel: Send + Sync {
     /// Waits for more than `height` blocks.
     async fn beyond(&self, height: u64);
 
+    /// Waits until the blocks that existed at the start have been read.
+    async fn caught_up(&self) {}
+
     /// A service with its price.
     fn service(&self, name: &str) -> Result<Option<Service>, ChannelError>;
 

@@ -10,7 +10,7 @@ use rand::seq::SliceRandom as _;
 use sdk::Backoff;
 use services::modules::relay::{CHALLENGE, NUMBERS};
 use services::wire::relay::relay_message::Kind;
-use services::wire::relay::{Challenge, OpenSession, RelayMessage, SessionHeader};
+use services::wire::relay::{Challenge, OpenSession, RelayMessage, Service, SessionHeader};
 use services::{Account, Code};
 use smst::Root;
 use tokio::time::{Instant, sleep_until};
@@ -75,6 +75,7 @@ impl Shared {
         may_open: bool,
     ) -> Result<bool, String> {
         let failed = |error: ChannelError| error.to_string();
+        self.asset.try_bind(&*self.channel).await.map_err(failed)?;
         self.refresh(now).await.map_err(failed)?;
         self.doubt(now, challenged).map_err(failed)?;
         if !may_open || !self.needs_session(now) {
@@ -114,6 +115,8 @@ impl Shared {
 
     fn session(&self, header: SessionHeader) -> Result<Session, ChannelError> {
         let is_too_dear = self.settings.price_max.is_some_and(|most| header.price > most);
+        // The order that opens a session names no asset, so the owner of the service can change it while the order is in flight.
+        let is_other_asset = !self.asset.allows(&header.asset);
         let mut lanes = Vec::new();
         for account in header
             .suppliers
@@ -126,7 +129,7 @@ impl Shared {
             let offer = self.channel.offer_of(&header.service, account)?;
             let piece = offer.as_deref().and_then(Piece::of_offer);
             let lane = SessionSupplier::new(self.supplier(account), numbers, piece);
-            if is_too_dear {
+            if is_too_dear || is_other_asset {
                 lane.leave();
             }
             lanes.push(Arc::new(lane));
@@ -183,21 +186,12 @@ impl Shared {
 
     /// Opens a session. False if it is no longer needed after suppliers were probed.
     async fn open(&self) -> Result<bool, String> {
-        let settings = &self.settings;
         let failed = |error: ChannelError| error.to_string();
         for lane in self.lasting_lanes() {
             self.find(lane.supplier.account).map_err(failed)?; // an unreachable one may have moved
         }
         let mut suppliers = self.choose_suppliers().map_err(failed)?;
-        let service = self.channel.service(&settings.service).map_err(failed)?;
-        let service =
-            service.ok_or("the channel has no such service; next: see `ordain-agent relay status`")?;
-        if settings.price_max.is_some_and(|most| service.price > most) {
-            return Err(format!(
-                "a request costs {} {}, which is more than this gateway pays; next: raise its highest price",
-                service.price, service.asset
-            ));
-        }
+        let service = self.acceptable_service()?;
         if self.are_too_many_idle() {
             return Err(format!(
                 "nobody takes requests in {IDLE_MAX} sessions, and another one would reserve still more money; next: wait until a \
@@ -210,6 +204,7 @@ impl Shared {
             if !self.needs_session(self.channel.now()) {
                 return Ok(false); // somebody is back
             }
+            self.acceptable_service()?; // it may have changed during the probes
         }
         if suppliers.is_empty() {
             let others = self.offering().map_err(failed)?;
@@ -234,6 +229,28 @@ impl Shared {
             )),
             code => Err(format!("the channel has refused the session: {code}")),
         }
+    }
+
+    /// The service, if its current asset and price are within the limits.
+    fn acceptable_service(&self) -> Result<Service, String> {
+        let service = self.channel.service(&self.settings.service);
+        let service = service.map_err(|error| error.to_string())?;
+        let (Some(service), Some(chosen)) = (service, self.asset.chosen()) else {
+            return Err("the channel has no such service; next: see `ordain-agent relay status`".to_owned());
+        };
+        let Service { asset, price, .. } = &service;
+        if asset != chosen {
+            return Err(format!(
+                "a request costs {price} {asset}, but this gateway pays only in {chosen}; next: to pay in {asset}, name it in the \
+                 gateway's stake and highest price, as {asset}=AMOUNT"
+            ));
+        }
+        if self.settings.price_max.is_some_and(|most| *price > most) {
+            return Err(format!(
+                "a request costs {price} {asset}, which is more than this gateway pays; next: raise its highest price"
+            ));
+        }
+        Ok(service)
     }
 
     fn opening(&self, suppliers: &[Arc<Supplier>]) -> OpenSession {
@@ -332,13 +349,14 @@ impl Shared {
         let is_ours = |challenger: &Bytes| *challenger == self.account.0[..];
         let is_done = claimed.challenges.iter().any(|asked| is_ours(&asked.challenger));
         let root = Root::from_bytes(&claimed.root);
-        let root = root.filter(|root| !is_done && root.count() > 0 && self.is_doubtful(root, lane));
+        let root = root.filter(|root| !is_done && root.count() > 0 && self.is_doubtful(header, root, lane));
         Ok(root.map(|root| root.count()))
     }
 
-    fn is_doubtful(&self, root: &Root, lane: &SessionSupplier) -> bool {
-        let above = self.settings.challenge_above;
-        root.count() > lane.numbers.signed() || above.is_some_and(|above| root.sum() > above)
+    fn is_doubtful(&self, header: &SessionHeader, root: &Root, lane: &SessionSupplier) -> bool {
+        let asset = self.challenge_asset.as_deref().or_else(|| self.asset.bound());
+        let is_above = |above| asset != Some(&header.asset) || root.sum() > above;
+        root.count() > lane.numbers.signed() || self.settings.challenge_above.is_some_and(is_above)
     }
 
     /// Challenges a claim with random numbers, which the supplier cannot predict.

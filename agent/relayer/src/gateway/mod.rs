@@ -58,6 +58,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
+use crate::asset::{Role, ServiceAsset};
 use crate::channel::{Channel, ChannelError};
 use crate::error::{OptionError, RelayError};
 use crate::web::body::{PartialBody, begin};
@@ -65,7 +66,7 @@ use crate::web::calls::Caller;
 use crate::web::listener::{Answer, Listener, ListenerSettings};
 use crate::web::{Body, FORWARDED_HOST, FORWARDED_PROTO, FlushCallback, text};
 use exchange::Failure;
-pub use options::GatewaySettings;
+pub use options::{GatewayAssets, GatewaySettings};
 use session::{ContactedSuppliers, Session, SessionSupplier};
 use supplier::{PROBE_INTERVAL, Supplier};
 
@@ -129,6 +130,8 @@ struct Shared {
     account: Account,
     records: Store,
     settings: GatewaySettings,
+    asset: ServiceAsset,
+    challenge_asset: Option<String>,
     /// When the gateway has started. Older sessions were used by an earlier one.
     first_beat: u64,
     caller: Caller,
@@ -144,8 +147,17 @@ struct Shared {
 }
 
 impl Relays {
-    /// Starts with the account's existing sessions. To be called on a runtime.
+    /// Starts with the account's existing sessions, and pays only in the first asset seen for the service. To be called on a runtime.
     pub fn start(parts: GatewayParts, settings: GatewaySettings) -> Result<Self, OptionError> {
+        Self::start_with_assets(parts, settings, GatewayAssets::default())
+    }
+
+    /// Like [`start`](Self::start), with named assets.
+    pub fn start_with_assets(
+        parts: GatewayParts,
+        settings: GatewaySettings,
+        assets: GatewayAssets,
+    ) -> Result<Self, OptionError> {
         if !(1..=SUPPLIERS_MAX).contains(&settings.suppliers_max) {
             return Err(OptionError {
                 name: "suppliers_max",
@@ -159,7 +171,14 @@ impl Relays {
                     reason: error.to_string(),
                 }
             })?;
+        let asset = ServiceAsset::open(&parts.records, Role::Buyer, &settings.service, assets.payment);
+        let asset = asset.map_err(|error| OptionError {
+            name: "records",
+            reason: error.to_string(),
+        })?;
         let shared = Arc::new(Shared {
+            asset,
+            challenge_asset: assets.challenge,
             account: parts.key.account(),
             first_beat: parts.channel.now().beat,
             channel: parts.channel,
@@ -237,6 +256,11 @@ impl Relays {
         let serving = listener.serve(front, self.0.over.clone());
         self.0.tasks.spawn(serving);
         Ok(address)
+    }
+
+    /// The asset in which the gateway pays.
+    pub fn asset(&self) -> &ServiceAsset {
+        &self.0.asset
     }
 
     /// The sessions that are not settled, the oldest first.

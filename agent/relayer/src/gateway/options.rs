@@ -8,6 +8,16 @@ use services::Account;
 use crate::web::calls::Timeouts;
 use crate::web::reach::AllowedTargets;
 
+/// The assets that the operator has named for a gateway's amounts. None: the first asset seen for the service
+/// ([`asset`](crate::asset)).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GatewayAssets {
+    /// The only asset in which the gateway pays, and that of [`GatewaySettings::price_max`].
+    pub payment: Option<String>,
+    /// The asset of [`GatewaySettings::challenge_above`]. Every claim in another asset is challenged.
+    pub challenge: Option<String>,
+}
+
 /// Settings of a gateway, which is for one service and one account.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GatewaySettings {

@@ -8,13 +8,16 @@ use arc_swap::ArcSwapOption;
 use async_trait::async_trait;
 use futures::StreamExt as _;
 use futures::stream::unfold;
+use parking_lot::Mutex;
 use services::watch::Ct;
 use services::wire::relay::{Relay, SessionHeader};
 use services::{Account, AccountKey};
 use tokio::sync::mpsc::{self, OwnedPermit};
+use tokio::task::JoinSet;
 
 use super::pieces::{PausedResponse, PausedResponses};
 use super::{RelayCounts, WAITING_MAX};
+use crate::asset::ServiceAsset;
 use crate::channel::Channel;
 use crate::contracts::{RelayerProxy, RelaysObservable, StartStop};
 use crate::error::RelayError;
@@ -31,6 +34,10 @@ pub struct Admission {
     meter: RelayMeter,
     /// The lowest price of each service.
     prices: BTreeMap<String, u64>,
+    /// The assets of these prices. A service without an entry is served for any asset.
+    assets: BTreeMap<String, ServiceAsset>,
+    /// Tasks that wait to bind the assets.
+    binding: Mutex<JoinSet<()>>,
     waiting_max: usize,
     /// The current stream of served relays.
     served: ArcSwapOption<mpsc::Sender<Arc<Relay>>>,
@@ -114,11 +121,19 @@ impl Admission {
             key,
             meter,
             prices,
+            assets: BTreeMap::new(),
+            binding: Mutex::default(),
             waiting_max: WAITING_MAX,
             served: ArcSwapOption::empty(),
             counts: RelayCounts::default(),
             paused: PausedResponses::default(),
         }
+    }
+
+    /// Serves these services only in sessions of their asset, from [`start`](StartStop::start) on.
+    #[must_use]
+    pub fn with_assets(self, assets: BTreeMap<String, ServiceAsset>) -> Self {
+        Self { assets, ..self }
     }
 
     pub(super) fn with_limits(self, waiting_max: usize, counts: RelayCounts) -> Self {
@@ -142,7 +157,12 @@ impl Admission {
         }
         let header = &session.header;
         let lowest = self.prices.get(&header.service);
-        if lowest.is_none_or(|lowest| header.price < *lowest) {
+        let asset = self.assets.get(&header.service);
+        if asset.is_some_and(|asset| asset.chosen().is_none()) {
+            return Err(RelayError::Busy); // the binding is being stored
+        }
+        let is_other_asset = asset.is_some_and(|asset| !asset.allows(&header.asset));
+        if is_other_asset || lowest.is_none_or(|lowest| header.price < *lowest) {
             return Err(RelayError::Service {
                 service: header.service.clone(),
                 price: header.price,
@@ -184,12 +204,19 @@ impl Admission {
     /// Ends the stream of served relays.
     pub(super) fn end(&self) {
         self.served.store(None);
+        self.binding.lock().abort_all();
     }
 }
 
 #[async_trait]
 impl StartStop for Admission {
     async fn start(&self, _ct: Ct) -> Result<(), RelayError> {
+        let mut binding = JoinSet::new();
+        for asset in self.assets.values() {
+            let (asset, channel) = (asset.clone(), Arc::clone(&self.channel));
+            binding.spawn(async move { asset.bind(&*channel).await });
+        }
+        *self.binding.lock() = binding;
         Ok(())
     }
 

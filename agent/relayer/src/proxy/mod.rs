@@ -34,6 +34,7 @@ use rustls::pki_types::CertificateDer;
 use services::AccountKey;
 use services::watch::Ct;
 
+use crate::asset::ServiceAsset;
 use crate::channel::Channel;
 use crate::contracts::{RelayServer, RelayerProxy, RelaysObservable, StartStop};
 use crate::error::{OptionError, RelayError};
@@ -136,6 +137,17 @@ impl HttpProxy {
         meter: RelayMeter,
         settings: RelayerProxySettings,
     ) -> Result<Self, OptionError> {
+        Self::with_assets(channel, key, meter, settings, BTreeMap::new())
+    }
+
+    /// Like [`new`](Self::new), but serves the services in `assets` only in sessions of their asset.
+    pub fn with_assets(
+        channel: Arc<dyn Channel>,
+        key: AccountKey,
+        meter: RelayMeter,
+        settings: RelayerProxySettings,
+        assets: BTreeMap<String, ServiceAsset>,
+    ) -> Result<Self, OptionError> {
         if settings.waiting_max == 0 {
             return Err(OptionError {
                 name: "waiting_max",
@@ -146,7 +158,7 @@ impl HttpProxy {
         let prices = services
             .clone()
             .map(|(name, service)| (name.clone(), service.price_min));
-        let admission = Admission::new(channel, key, meter, prices.collect());
+        let admission = Admission::new(channel, key, meter, prices.collect()).with_assets(assets);
         let admission = Arc::new(admission.with_limits(settings.waiting_max, settings.counts));
         let back_ends = services.map(|(name, service)| {
             let back_end = BackEnd::new(service, &settings.trusted)?;
@@ -194,6 +206,7 @@ impl StartStop for HttpProxy {
     /// Starts all servers. The first error stops those that run.
     async fn start(&self, ct: Ct) -> Result<(), RelayError> {
         let _one_at_a_time = self.running.lock().await;
+        self.admission.start(ct.clone()).await?;
         for (started, server) in self.servers.iter().enumerate() {
             if let Err(error) = server.start(ct.clone()).await {
                 // The error of the start is the relevant one.

@@ -34,6 +34,7 @@ const SHARE: u64 = 10_000;
 /// The module `relay`, but for money: a test says itself how a session ends.
 pub(crate) struct TestChannel {
     now: watch::Sender<ChainPosition>,
+    is_replaying: watch::Sender<bool>,
     state: Mutex<State>,
 }
 
@@ -49,6 +50,8 @@ struct State {
     balance: u64,
     /// Of sessions that are opened from now on, in place of [`BOND`].
     bond: Option<u64>,
+    /// Of the service, in place of [`ASSET`].
+    asset: Option<&'static str>,
     claims: BTreeMap<Part, Claimed>,
     outcomes: BTreeMap<Part, Settled>,
     kinds: Vec<&'static str>,
@@ -64,6 +67,7 @@ impl TestChannel {
     pub(crate) fn new() -> Arc<Self> {
         let channel = Self {
             now: watch::Sender::new(ChainPosition { height: 1, beat: 1 }),
+            is_replaying: watch::Sender::new(false),
             state: Mutex::default(),
         };
         channel.set_stake(supplier().account(), 100 * BOND, 0);
@@ -82,7 +86,7 @@ impl TestChannel {
             id: session_id(application().account(), state.next_order),
             application: application().account().to_bytes(),
             service: SERVICE.to_owned(),
-            asset: ASSET.to_owned(),
+            asset: state.asset.unwrap_or(ASSET).to_owned(),
             price: PRICE,
             bond: state.bond.unwrap_or(BOND),
             share,
@@ -112,6 +116,16 @@ impl TestChannel {
     /// Gives the supplier some money that is not staked.
     pub(crate) fn pay(&self, amount: u64) {
         self.state.lock().balance += amount;
+    }
+
+    /// Changes the asset of the service, as its owner can.
+    pub(crate) fn set_asset(&self, asset: &'static str) {
+        self.state.lock().asset = Some(asset);
+        self.next_block(None);
+    }
+
+    pub(crate) fn set_replaying(&self, is_replaying: bool) {
+        self.is_replaying.send_replace(is_replaying);
     }
 
     pub(crate) fn set_bond(&self, bond: u64) {
@@ -282,10 +296,15 @@ impl Channel for TestChannel {
         now.wait_for(|now| now.height > height).await.unwrap();
     }
 
+    async fn caught_up(&self) {
+        let mut is_replaying = self.is_replaying.subscribe();
+        is_replaying.wait_for(|is_replaying| !is_replaying).await.unwrap();
+    }
+
     fn service(&self, name: &str) -> Result<Option<Service>, ChannelError> {
         let service = Service {
             owner: Bytes::new(),
-            asset: ASSET.to_owned(),
+            asset: self.state.lock().asset.unwrap_or(ASSET).to_owned(),
             price: PRICE,
             bond: BOND,
         };

@@ -1,19 +1,22 @@
 //! `ordain-agent relay gateway`
 
 use cli::{Failure, output};
+use relayer::asset::Amount;
 
 use super::Relay;
 use crate::api::v1::{ChannelRequest, MeteredService, RunGatewayRequest};
-use crate::commands::arguments;
+use crate::config::ASSET_METADATA;
 
 /// Use a service of other members with any HTTP client, until Ctrl-C.
 ///
 /// Prints a URL of the agent's machine. Requests that come there are signed and go to the suppliers, which are paid for them. The
 /// settings `Relay.Gateway` do the same for as long as the agent runs.
+///
+/// The gateway pays in one asset: the one that its amounts name, or else the first one that the agent has seen for the service.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain-agent relay gateway weather --stake 5000
-  ordain-agent relay gateway weather --listen 127.0.0.1:9055 --highest-price 3
+  ordain-agent relay gateway weather --stake eur=5000
+  ordain-agent relay gateway weather --listen 127.0.0.1:9055 --highest-price eur=3
   curl http://127.0.0.1:9055/today                               in another terminal")]
 pub(super) struct Args {
     /// Name of the service.
@@ -25,32 +28,41 @@ pub(super) struct Args {
     #[arg(long, value_name = "ACCOUNT")]
     supplier: Vec<String>,
     /// Highest price of a request [default: any].
-    #[arg(long, value_name = "AMOUNT", default_value_t = 0, hide_default_value = true, value_parser = arguments::amount)]
-    highest_price: u64,
+    #[arg(long, value_name = "ASSET=AMOUNT")]
+    highest_price: Option<Amount>,
     /// Stake so much for each session, from the account's balance [default: what is staked already].
-    #[arg(long, value_name = "AMOUNT", default_value_t = 0, hide_default_value = true, value_parser = arguments::amount)]
-    stake: u64,
+    #[arg(long, value_name = "ASSET=AMOUNT")]
+    stake: Option<Amount>,
     /// Have suppliers show requests for each claim above this amount [default: only where a claim is too high].
-    #[arg(long, value_name = "AMOUNT", value_parser = arguments::amount)]
-    challenge_above: Option<u64>,
+    #[arg(long, value_name = "ASSET=AMOUNT")]
+    challenge_above: Option<Amount>,
 }
 
 impl Args {
     pub(super) async fn run(self, api: &mut Relay, channel: String) -> Result<(), Failure> {
+        let amounts = [&self.highest_price, &self.stake, &self.challenge_above];
+        let asset = Amount::common_asset(amounts.into_iter().flatten());
+        let asset = asset.map_err(|error| Failure::new(error.to_string()))?;
         let request = ChannelRequest {
             channel: channel.clone(),
         };
         let services = api.list_services(request).await?.into_inner().services;
         check_service(&self.service, &services)?;
-        let request = RunGatewayRequest {
+        let mut request = tonic::Request::new(RunGatewayRequest {
             channel,
             service: self.service.clone(),
             listen: self.listen,
             suppliers: self.supplier,
-            highest_price: self.highest_price,
-            stake: self.stake,
-            challenge_above: self.challenge_above,
-        };
+            highest_price: self.highest_price.map_or(0, |price| price.value),
+            stake: self.stake.map_or(0, |stake| stake.value),
+            challenge_above: self.challenge_above.map(|above| above.value),
+        });
+        if let Some(asset) = asset {
+            let unknown = |_| Failure::new(format!("unknown asset {asset:?}"));
+            request
+                .metadata_mut()
+                .insert(ASSET_METADATA, asset.parse().map_err(unknown)?);
+        }
         let mut running = api.run_gateway(request).await?.into_inner();
         if let Some(answer) = running.message().await? {
             output::line(answer.url)?;

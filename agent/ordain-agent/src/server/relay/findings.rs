@@ -18,6 +18,16 @@ pub(crate) struct Snapshot {
     sessions: Vec<Session>,
     /// Services in the settings.
     served: Vec<ServiceStatus>,
+    /// Services whose asset is not the one in which their gateway pays.
+    refused: Vec<RefusedService>,
+}
+
+#[derive(Clone, Debug)]
+struct RefusedService {
+    name: String,
+    asset: String,
+    /// The asset in which the gateway pays.
+    chosen: String,
 }
 
 /// A service that this member sells.
@@ -25,6 +35,8 @@ pub(crate) struct Snapshot {
 struct ServiceStatus {
     name: String,
     price_min: u64,
+    /// The asset of `price_min`. None: any.
+    price_asset: Option<String>,
     /// Its record on the channel.
     service: Option<Service>,
     is_offered: bool,
@@ -42,6 +54,11 @@ impl Snapshot {
                 ServiceStatus {
                     name: name.clone(),
                     price_min: settings.price_min,
+                    price_asset: relay
+                        .miner
+                        .as_ref()
+                        .and_then(|miner| miner.price_asset(name))
+                        .map(str::to_owned),
                     is_offered: relay::offer_of(state, name, account).is_some(),
                     staked: relay::staked(state, account, asset.unwrap_or_default()),
                     service,
@@ -49,7 +66,15 @@ impl Snapshot {
             });
             served.collect()
         })?;
+        let refused = relay.member.replica().read(|state| {
+            let refused = relay.gateways.assets().into_iter().filter_map(|(name, chosen)| {
+                let (asset, chosen) = (relay::service(state, &name)?.asset, chosen.chosen()?.to_owned());
+                (asset != chosen).then_some(RefusedService { name, asset, chosen })
+            });
+            refused.collect()
+        })?;
         Ok(Self {
+            refused,
             errors: relay.errors.clone(),
             sessions: relay.sessions()?,
             served,
@@ -62,7 +87,20 @@ impl Snapshot {
         let late = self.sessions.iter().filter(|session| session.is_late);
         let late = late.map(|session| late_step(place, session));
         let served = self.served.iter().filter_map(|served| served.findings(place));
-        errors.chain(late).chain(served).collect()
+        let refused = self.refused.iter().map(|refused| refused.finding(place));
+        errors.chain(late).chain(served).chain(refused).collect()
+    }
+}
+
+impl RefusedService {
+    fn finding(&self, place: &str) -> Finding {
+        let Self { name, asset, chosen } = self;
+        let what = format!(
+            "the service {name} is priced in {asset}, but its gateway pays only in {chosen} and opens no session"
+        );
+        let next =
+            format!("to pay in {asset}, write the gateway's stake and highest price as {asset}=AMOUNT");
+        Finding::warning(place, what, next)
     }
 }
 
@@ -103,6 +141,13 @@ impl ServiceStatus {
                 ),
                 format!("ordain-agent relay offer {name} URL"),
             )
+        } else if let Some(chosen) = self.price_asset.as_ref().filter(|chosen| *chosen != asset) {
+            (
+                format!(
+                    "the service {name} is priced in {asset}, but its lowest price is in {chosen}, so requests of new sessions are refused"
+                ),
+                format!("to sell for {asset}, put {name}={asset}=AMOUNT into Relay.LowestPrices"),
+            )
         } else if self.price_min > *price {
             (
                 format!(
@@ -137,6 +182,7 @@ mod tests {
         ServiceStatus {
             name: "weather".to_owned(),
             price_min: 3,
+            price_asset: Some("eur".to_owned()),
             service: Some(Service {
                 asset: "eur".to_owned(),
                 price: 3,
@@ -175,6 +221,10 @@ mod tests {
             price_min: 4,
             ..good()
         };
+        let other_asset = ServiceStatus {
+            price_asset: Some("gold".to_owned()),
+            ..good()
+        };
         let poor = ServiceStatus {
             staked: Staked {
                 total: 150,
@@ -186,6 +236,7 @@ mod tests {
             (unknown, "the channel has no such service"),
             (unlisted, "does not offer on the channel"),
             (cheap, "costs 3 eur, less than"),
+            (other_asset, "priced in eur, but its lowest price is in gold"),
             (poor, "49 eur are staked and free, less than the 50"),
         ] {
             let messages = messages(&snapshot(served));

@@ -13,6 +13,7 @@ use ::settings::Listen;
 use futures::future::join_all;
 use http_server::tls::roots;
 use parking_lot::Mutex;
+use relayer::asset::{Role, ServiceAsset};
 use relayer::channel::{Channel as _, ChannelError, MemberChannel, Open};
 use relayer::gateway::{ApplicationSession, GatewayParts, GatewaySettings};
 use relayer::{ListenerSettings, RelayMeter, Relays};
@@ -106,7 +107,7 @@ impl Gateways {
             if is_there {
                 continue;
             }
-            match self.start(GatewaySettings::new(&session.service), 0) {
+            match self.start(GatewaySettings::new(&session.service), 0, None) {
                 Ok(relays) => self.insert(session.service, relays, None),
                 Err(reason) => tracing::warn!("claims for {} are not looked at: {reason}", session.service),
             }
@@ -127,7 +128,7 @@ impl Gateways {
             ));
         }
         self.end(&service).await;
-        let relays = self.start(gateway.settings, gateway.stake)?;
+        let relays = self.start(gateway.settings, gateway.stake, gateway.asset)?;
         let served = relays.serve(&ListenerSettings::new(gateway.listen)).await;
         match served {
             Ok(address) => {
@@ -181,12 +182,19 @@ impl Gateways {
         self.running.lock().insert(service, gateway);
     }
 
-    fn start(&self, settings: GatewaySettings, stake: u64) -> Result<Relays, String> {
+    /// Starts a gateway without a listener. `asset` is the one that the operator has named.
+    pub(crate) fn start(
+        &self,
+        settings: GatewaySettings,
+        stake: u64,
+        asset: Option<String>,
+    ) -> Result<Relays, String> {
         let trusted = roots::read(&self.config.supplier_root_cas).map_err(|error| error.to_string())?;
         let buyer = Buyer {
             member: self.member.clone(),
             channel: MemberChannel::new(&self.member),
             stake,
+            asset: asset.clone(),
             meter: self.meter.clone(),
             sold: Arc::clone(&self.sold),
         };
@@ -195,12 +203,13 @@ impl Gateways {
             key: self.member.key().clone(),
             records: self.member.records().clone(),
         };
+        let (settings, assets) = self.config.complete(settings, asset);
         let settings = GatewaySettings {
             trusted,
             calls_loopback: self.config.calls_loopback || self.is_on_one_machine(),
-            ..self.config.complete(settings)
+            ..settings
         };
-        Relays::start(parts, settings).map_err(|error| error.to_string())
+        Relays::start_with_assets(parts, settings, assets).map_err(|error| error.to_string())
     }
 
     /// Whether the channel is one for trials: no other machine reaches its orderers, so all members are here.
@@ -221,6 +230,15 @@ impl Gateways {
             sessions.extend(gateway.relays.sessions()?);
         }
         Ok(sessions)
+    }
+
+    /// The services of gateways that accept requests, with the assets in which they pay.
+    pub(super) fn assets(&self) -> Vec<(String, ServiceAsset)> {
+        let running = self.running.lock();
+        let listening = running.iter().filter(|(_, gateway)| gateway.address.is_some());
+        listening
+            .map(|(service, gateway)| (service.clone(), gateway.relays.asset().clone()))
+            .collect()
     }
 
     /// Stops all gateways, and prevents new ones.
@@ -253,6 +271,8 @@ struct Buyer {
     channel: MemberChannel,
     /// Staked for each session.
     stake: u64,
+    /// The asset that the operator has named.
+    asset: Option<String>,
     /// None if it has served nothing.
     meter: Option<RelayMeter>,
     /// Services that the member sells.
@@ -262,18 +282,31 @@ struct Buyer {
 impl Buyer {
     /// A channel whose sessions this buyer opens.
     fn channel(self) -> MemberChannel {
-        let (replica, submitter) = (self.member.replica().clone(), self.member.submitter().clone());
+        let member = self.member.clone();
         let open: Open = Arc::new(move |opening| {
             let buyer = self.clone();
             Box::pin(async move { buyer.open(opening).await })
         });
-        MemberChannel::of_parts(replica, submitter, open)
+        MemberChannel::with_open(&member, open)
     }
 
     async fn open(&self, opening: OpenSession) -> Result<Code, ChannelError> {
         let Some(service) = self.channel.service(&opening.service)? else {
             return Ok(Code::Unknown);
         };
+        // The gateway has checked the asset, but a block may have changed it since.
+        let chosen = ServiceAsset::open(
+            self.member.records(),
+            Role::Buyer,
+            &opening.service,
+            self.asset.clone(),
+        )?;
+        if !chosen.allows(&service.asset) {
+            return Err(ChannelError(format!(
+                "the asset of the service has changed to {}",
+                service.asset
+            )));
+        }
         let (asset, bonds) = (&service.asset, self.bonds(&service.asset)?);
         if self.channel.rules() == RulesVersion::V1 {
             return self.open_with_all(opening, asset, bonds).await;

@@ -1,12 +1,14 @@
 //! The relay miner of a member: serves the services in the settings, and claims payment for served requests.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http_server::tls::roots;
-use relayer::channel::{Channel, MemberChannel};
+use relayer::asset::{Role, ServiceAsset};
+use relayer::channel::{Channel, ChannelError, MemberChannel};
 use relayer::mining::EveryRelay;
 use relayer::proxy::{HttpProxy, RelayCounts, RelayerProxySettings};
 use relayer::sessions::{
@@ -35,6 +37,8 @@ pub(crate) struct Miner {
     proxy: Arc<HttpProxy>,
     sessions: Arc<LoggedSessions>,
     meter: RelayMeter,
+    /// The assets of the lowest prices, by service.
+    assets: BTreeMap<String, ServiceAsset>,
 }
 
 impl Miner {
@@ -61,7 +65,14 @@ impl Miner {
         let key = member.key().clone();
         let meter = RelayMeter::new(Arc::clone(&channel), key.account());
         let settings = proxy_settings(config, counts)?;
-        let proxy = HttpProxy::new(Arc::clone(&channel), key.clone(), meter.clone(), settings);
+        let assets = price_assets(member, config).map_err(|error| error.to_string())?;
+        let proxy = HttpProxy::with_assets(
+            Arc::clone(&channel),
+            key.clone(),
+            meter.clone(),
+            settings,
+            assets.clone(),
+        );
         let proxy = Arc::new(proxy.map_err(|error| error.to_string())?);
         let parts = SessionsParts {
             channel,
@@ -84,11 +95,17 @@ impl Miner {
             proxy,
             sessions,
             meter,
+            assets,
         })
     }
 
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         self.proxy.addresses()
+    }
+
+    /// The asset of a service's lowest price, if it has one.
+    pub(super) fn price_asset(&self, service: &str) -> Option<&str> {
+        self.assets.get(service)?.chosen()
     }
 
     /// Knows the bonds that it needs.
@@ -111,6 +128,18 @@ impl Miner {
             }
         }
     }
+}
+
+fn price_assets(
+    member: &Member,
+    config: Option<&RelayConfig>,
+) -> Result<BTreeMap<String, ServiceAsset>, ChannelError> {
+    let named = config.iter().flat_map(|config| &config.price_assets);
+    let open = |(service, named): (&String, &Option<String>)| {
+        let asset = ServiceAsset::open(member.records(), Role::Supplier, service, named.clone())?;
+        Ok((service.clone(), asset))
+    };
+    named.map(open).collect()
 }
 
 fn proxy_settings(config: Option<&RelayConfig>, counts: &Counts) -> Result<RelayerProxySettings, String> {

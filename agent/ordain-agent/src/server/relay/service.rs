@@ -24,7 +24,7 @@ use crate::api::v1::{
     RelaySession, RunGatewayRequest, RunGatewayResponse, ServiceOffer, SetServiceRequest, StakeRequest,
     StakedAmount,
 };
-use crate::config::{GatewayConfig, is_url};
+use crate::config::{ASSET_METADATA, GatewayConfig, is_url};
 use crate::refusal::{accept, failed};
 use crate::server::channels::Channels;
 
@@ -150,9 +150,20 @@ impl Relay for Service {
     }
 
     async fn run_gateway(&self, request: Request<RunGatewayRequest>) -> Answer<Self::RunGatewayStream> {
+        let asset = request
+            .metadata()
+            .get(ASSET_METADATA)
+            .map(|asset| asset.to_str().map(str::to_owned));
+        let asset = asset
+            .transpose()
+            .map_err(|_| invalid(format!("{ASSET_METADATA} is not the name of an asset")))?;
         let request = request.into_inner();
         let gateways = Arc::clone(&self.channels.get(&request.channel)?.relay.gateways);
-        let opened = gateways.open_while_held(gateway(&request)?).await;
+        let gateway = GatewayConfig {
+            asset,
+            ..gateway(&request)?
+        };
+        let opened = gateways.open_while_held(gateway).await;
         let (address, guard) = opened.map_err(failed)?;
         let running = RunGatewayResponse {
             url: format!("http://{address}"),
@@ -232,6 +243,7 @@ fn gateway(request: &RunGatewayRequest) -> Result<GatewayConfig, Status> {
             ..GatewaySettings::new(&request.service)
         },
         stake: request.stake,
+        asset: None,
     })
 }
 

@@ -1,5 +1,6 @@
 //! Any HTTP client, the gateway, suppliers and a channel, over real connections.
 
+mod assets;
 mod links;
 mod lost;
 mod streams;
@@ -87,6 +88,10 @@ impl Market {
     }
 
     fn relays(&self, change: impl FnOnce(&mut GatewaySettings)) -> Relays {
+        self.relays_with_assets(GatewayAssets::default(), change)
+    }
+
+    fn relays_with_assets(&self, assets: GatewayAssets, change: impl FnOnce(&mut GatewaySettings)) -> Relays {
         let parts = GatewayParts {
             channel: Arc::clone(&self.channel) as _,
             key: application(),
@@ -96,7 +101,7 @@ impl Market {
         settings.opening_time = Duration::from_secs(2);
         settings.calls_loopback = true;
         change(&mut settings);
-        Relays::start(parts, settings).unwrap()
+        Relays::start_with_assets(parts, settings, assets).unwrap()
     }
 
     fn served(&self) -> Vec<u64> {
@@ -301,6 +306,9 @@ async fn without_a_session_the_client_learns_why() {
 async fn a_session_that_is_refused_is_ordered_less_and_less_often() {
     let market = Market::new(1).await;
     market.channel.refuse(Some(Code::Poor));
+    // Bound first, since the paused clock does not wait for the disk.
+    let asset = ServiceAsset::open(&market.records, Role::Buyer, SERVICE, None).unwrap();
+    asset.bind(&*market.channel).await;
     let relays = market.relays(|settings| settings.opening_time = Duration::from_mins(1));
     let until = Instant::now() + Duration::from_mins(2);
     while Instant::now() < until {

@@ -154,6 +154,30 @@ async fn a_session_below_the_lowest_price_is_not_served() {
     assert_eq!(setup.verify(&signed), Some("Service"));
 }
 
+#[tokio::test]
+async fn session_in_another_asset_than_the_lowest_price_is_refused() {
+    let (channel, folder) = (TestChannel::new(), tempfile::tempdir().unwrap());
+    let records = services::store::Store::open(&folder.path().join("own.redb")).unwrap();
+    let asset = ServiceAsset::open(&records, crate::asset::Role::Supplier, SERVICE, None).unwrap();
+    let meter = RelayMeter::new(Arc::clone(&channel) as _, supplier().account());
+    let settings = serving(&TestServer::start().await.url());
+    let assets = BTreeMap::from([(SERVICE.to_owned(), asset.clone())]);
+    let proxy =
+        HttpProxy::with_assets(Arc::clone(&channel) as _, supplier(), meter, settings, assets).unwrap();
+    let refusal = || {
+        let checked = proxy
+            .admission
+            .check(&sign(&channel.open(100), 0, (GET, "/"), b""));
+        checked.err().map(|error| error.refusal().unwrap().0)
+    };
+    assert_eq!(refusal(), Some("Busy"));
+    proxy.start(Ct::new()).await.unwrap();
+    wait_until("the asset is bound", async || asset.chosen().is_some()).await;
+    assert_eq!(refusal(), None);
+    channel.set_asset("gold");
+    assert_eq!(refusal(), Some("Service"));
+}
+
 /// Or it would get whole answers for the price of a piece.
 #[tokio::test]
 async fn a_gateway_that_knows_no_pieces_is_refused_where_they_are_paid() {
