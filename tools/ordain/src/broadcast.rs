@@ -20,7 +20,7 @@ use serde::Serialize;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 use super::Failure;
-use super::connect::{ConnectionArgs, NOTICE_DELAY, Wait, connect};
+use super::connect::{ConnectionArgs, NOTICE_DELAY, Wait, connect, lenient_client};
 use super::genesis::duration;
 use super::output;
 
@@ -145,13 +145,7 @@ async fn open(
     options: BroadcastOptions,
 ) -> Result<(String, HeaderType, (BroadcastSender, BroadcastAnswers)), Failure> {
     let targets = file.targets()?;
-    // Without a readable genesis block one can still submit.
-    let without_genesis = ConnectionFile {
-        genesis: None,
-        ..file.clone()
-    };
-    let client = |file| sdk::Client::new(file, sdk::Options::default());
-    let client = client(file).or_else(|_| client(&without_genesis))?;
+    let client = lenient_client(file)?;
     let opening = client.bft_broadcast(options);
     let kind = match Wait::default()
         .until("the type of the channel", opening)

@@ -9,7 +9,7 @@ use client::deliver::{BlockReader, DeliverService, Position, Seek};
 use serde::Serialize;
 use transaction_index::{BlockSummary, FillError, Location, TransactionIndex, fill, open_for};
 
-use super::connect::{ReadArgs, Wait, connect, connect_to_read};
+use super::connect::{ReadArgs, Wait, connect, connect_to_read, lenient_client};
 use super::{Failure, output};
 
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
@@ -86,7 +86,7 @@ impl Args {
 
 /// Checks a hit against the verified block if the channel is of type BFT: the index has the blocks of one node, unverified.
 async fn confirm(file: &ConnectionFile, place: Location, id: &[u8; 32]) -> Result<(), Failure> {
-    let client = sdk::Client::new(file, sdk::Options::default())?;
+    let client = lenient_client(file)?;
     let Some(mut blocks) = client.bft_blocks(place.block).await? else {
         return Ok(());
     };

@@ -195,3 +195,13 @@ impl NodeArgs {
         })
     }
 }
+
+/// A client for commands that also work if the genesis block of `file` cannot be read.
+pub(crate) fn lenient_client(file: &ConnectionFile) -> Result<sdk::Client, sdk::Error> {
+    let without_genesis = ConnectionFile {
+        genesis: None,
+        ..file.clone()
+    };
+    let client = |file| sdk::Client::new(file, sdk::Options::default());
+    client(file).or_else(|_| client(&without_genesis))
+}
