@@ -348,7 +348,7 @@ class Client {
     const found = answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
     const errors = answers.flatMap((answer) => (answer.status === 'rejected' ? [answer.reason] : []));
     if (found.length) {
-      const members = answers.length - errors.filter((error) => error instanceof RefusedError).length;
+      const members = answers.length - errors.filter(lacksChannel).length;
       await this.#trust.learn(found, members);
       const others = found.filter(({ orderer }) => !this.#isAvoided(orderer));
       const usable = (others.length ? others : found).sort((a, b) => b.newest.number - a.newest.number);
@@ -389,6 +389,14 @@ function shared(work, interval) {
     if (Date.now() - since >= interval) [since, answer] = [Date.now(), work()];
     return answer;
   };
+}
+
+/**
+ * An orderer that forbids reading still counts as a member: all correct ones do so during a migration.
+ * @param {unknown} error
+ */
+function lacksChannel(error) {
+  return error instanceof RefusedError && error.message.endsWith('NOT_FOUND');
 }
 
 /** @param {Block | undefined} previous @param {Block} block @param {number} number */

@@ -281,7 +281,7 @@ class Client:
             except ClientError as error:
                 errors.append(error)
         if found:
-            members = len(self._orderers) - sum(isinstance(error, RefusedError) for error in errors)
+            members = len(self._orderers) - sum(map(_lacks_channel, errors))
             self._trust.learn(found, members)
             usable = [item for item in found.items() if not self._is_avoided(item[0])] or list(found.items())
             usable.sort(key=lambda item: -item[1].number)
@@ -295,6 +295,11 @@ class Client:
         start, stop = (encode({1: b""} if number is None else {3: encode({1: number})}) for number in (first, last))
         seek = encode({1: start, 2: stop, 4: int(best_effort), 5: int(first is None)})
         return self._signer.envelope(HeaderType.DELIVER_SEEK_INFO, seek, secrets.token_bytes(24))
+
+
+def _lacks_channel(error: ClientError) -> bool:
+    """An orderer that forbids reading still counts as a member: all correct ones do so during a migration."""
+    return isinstance(error, RefusedError) and str(error).endswith(Status.NOT_FOUND.name)
 
 
 def _contains(block: Block, envelope: bytes) -> bool:

@@ -316,6 +316,19 @@ async fn raft_is_not_believed_from_one_of_four_members() {
 }
 
 #[tokio::test]
+async fn one_member_is_not_believed_while_the_others_forbid_reading() {
+    let forbidding = Faults {
+        deliver_status: Some(fakeorderer::FORBIDDEN),
+        ..Faults::default()
+    };
+    let members = Members::start(&[Faults::default(), forbidding, forbidding, forbidding]).await;
+    let forged = members.raft.clone().with_data(3, "forged").blocks;
+    members.serve(&forged, &forged);
+    let error = members.client(4, true, PATIENT).blocks(0).await.unwrap_err();
+    assert!(matches!(error, Error::Refused { .. }), "{error}");
+}
+
+#[tokio::test]
 async fn raft_is_read_with_a_minority_down_or_one_node_listed() {
     let members = Members::start(&[Faults::default(), down(), Faults::default(), Faults::default()]).await;
     let raft = members.raft.clone().with_data(3, "real").blocks;

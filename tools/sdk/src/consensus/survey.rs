@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 
 use configtx::bft;
 use configtx::chain_verify::ChainVerifier;
+use protos::wire::common::Status;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -26,10 +27,10 @@ struct Survey {
 }
 
 impl Survey {
-    /// The listed orderers that may be members: one that refuses to deliver the channel is none.
+    /// The listed orderers that may have the channel. Those that forbid reading count: all correct members do so during a migration.
     fn members(&self) -> usize {
-        let is_refusal = |error: &&NodeError| matches!(error, NodeError::Refused { .. });
-        self.listed - self.errors.iter().filter(is_refusal).count()
+        let lacks_channel = |error: &&NodeError| matches!(error, NodeError::Refused { status, .. } if *status == Status::NotFound as i32);
+        self.listed - self.errors.iter().filter(lacks_channel).count()
     }
 
     /// Answers that are still missing for a majority, which has at least one up-to-date orderer while the channel orders.
