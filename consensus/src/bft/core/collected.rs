@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protos::ConsenterId;
-use protos::wire::smartbftprotos::{NewView, Proposal, SignedViewData, ViewData};
+use protos::wire::smartbftprotos::{NewView, SignedViewData, ViewData};
 
 use super::in_flight::prepared;
+use crate::bft::signature::read_view_data;
 
 /// What members have sent for views that have not started here.
 #[derive(Debug, Default)]
@@ -24,6 +25,8 @@ pub(super) struct Evidence {
     discredited: BTreeSet<ConsenterId>,
     /// That of the view which this member leads, as long as nothing was decided since: some may have missed it.
     pub(super) sent_new_view: Option<NewView>,
+    /// The tick at which each member last got it again.
+    pub(super) repeated_at: BTreeMap<ConsenterId, u64>,
 }
 
 #[derive(Debug)]
@@ -78,16 +81,17 @@ impl Evidence {
     }
 
     /// Leader: drops its unsent `NewView` for an invalid proposal, so that it chooses again.
-    pub(super) fn discredit_reporters(&mut self, proposal: &Proposal, next_view: u64) {
-        let reporters = self
-            .counting(next_view)
-            .filter(|(_, data)| prepared(data) == Some(proposal));
-        let reporters: Vec<_> = reporters.map(|(signed, _)| ConsenterId(signed.signer)).collect();
-        // Without another reporter the next choice would be the same.
-        self.has_sent_new_view = reporters.is_empty();
+    pub(super) fn discredit_reporters(&mut self, own: ConsenterId) {
+        // The reporters may have sent other view data meanwhile.
+        let unsent = self.new_views.remove(&own).into_iter();
+        let entries = unsent.flat_map(|unsent| unsent.message.signed_view_data);
+        let reporters: Vec<_> = entries
+            .filter(|signed| read_view_data(signed).is_ok_and(|data| prepared(&data).is_some()))
+            .map(|signed| ConsenterId(signed.signer))
+            .collect();
+        // A leader that reported the proposal itself would choose it again.
+        self.has_sent_new_view = reporters.contains(&own);
         self.discredited.extend(reporters);
-        self.new_views
-            .retain(|_, received| received.next_view != next_view);
         self.undecided_of = None;
     }
 
@@ -108,6 +112,7 @@ impl Evidence {
     pub(super) fn retain_members(&mut self, is_member: impl Fn(ConsenterId) -> bool) {
         self.view_data.retain(|id, _| is_member(*id));
         self.new_views.retain(|id, _| is_member(*id));
+        self.repeated_at.retain(|id, _| is_member(*id));
     }
 
     pub(super) fn counting(&self, next_view: u64) -> impl Iterator<Item = (&SignedViewData, &ViewData)> {

@@ -79,7 +79,7 @@ impl BftCore {
             return;
         };
         self.note_ordered(writing.requests, ctx);
-        self.advance_tip(writing.tip);
+        self.advance_tip(writing.tip, ctx);
         self.view.has_decided = self.is_in_view();
         self.follow_last_block(ctx);
     }
@@ -103,7 +103,7 @@ impl BftCore {
     }
 
     /// The ledger has a new last block. What was kept for its sequence or an earlier one is of no use now.
-    pub(super) fn advance_tip(&mut self, tip: Tip) {
+    pub(super) fn advance_tip(&mut self, tip: Tip, ctx: &mut StepContext<'_>) {
         self.last = tip.decision.metadata();
         self.tip = tip;
         let decided = self.last.latest_sequence;
@@ -115,6 +115,7 @@ impl BftCore {
         self.votes.prune(decided);
         self.change.judge_again();
         self.monitor.progressed(self.now);
+        self.fall_back_to_last_block(ctx);
     }
 
     /// A block of a later view shows that this view has started.

@@ -32,7 +32,7 @@ impl BftCore {
         });
         match checked {
             Ok(_) => self.finish(proposal, ctx),
-            Err(reason) => self.reject_in_flight(&proposal, reason, ctx),
+            Err(reason) => self.reject_in_flight(reason, ctx),
         }
     }
 
@@ -41,7 +41,7 @@ impl BftCore {
         let metadata = self.metadata_in(view_metadata(&proposal).view_id);
         match self.expected_in_flight(metadata) {
             Ok(expected) => self.judge(proposal, expected, ctx),
-            Err(reason) => self.reject_in_flight(&proposal, reason, ctx),
+            Err(reason) => self.reject_in_flight(reason, ctx),
         }
     }
 
@@ -53,17 +53,10 @@ impl BftCore {
         self.finish(proposal, ctx);
     }
 
-    pub(super) fn reject_in_flight(
-        &mut self,
-        proposal: &Proposal,
-        reason: String,
-        ctx: &mut StepContext<'_>,
-    ) {
+    pub(super) fn reject_in_flight(&mut self, reason: String, ctx: &mut StepContext<'_>) {
         let from = self.next_leader();
         if from == self.own {
-            self.change
-                .evidence
-                .discredit_reporters(proposal, self.change.view);
+            self.change.evidence.discredit_reporters(from);
         }
         ctx.notice(Notice::BadProposal { from, reason });
     }

@@ -2,7 +2,7 @@
 
 use protos::wire::smartbftprotos::{Proposal, ViewData};
 
-use crate::bft::proposal::view_metadata;
+use crate::bft::proposal::{digest, view_metadata};
 
 /// What may have been decided without the members that start a view.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,12 +20,14 @@ pub fn in_flight(data: &[ViewData], members: usize) -> InFlight {
     let silent = data.len() - reports.len();
     let quorum = configtx::bft::quorum(members);
 
-    let prepared = reports.iter().filter(|(_, is_prepared)| *is_prepared);
-    for (candidate, _) in prepared.clone() {
-        let reporting = reports
-            .iter()
-            .filter(|(proposal, _)| proposal == candidate)
-            .count();
+    // Comparing digests keeps the cost linear in the size of the view data.
+    let digests: Vec<_> = reports.iter().map(|(proposal, _)| digest(proposal)).collect();
+    let prepared = reports
+        .iter()
+        .zip(&digests)
+        .filter(|((_, is_prepared), _)| *is_prepared);
+    for ((candidate, _), digest) in prepared.clone() {
+        let reporting = digests.iter().filter(|other| *other == digest).count();
         if reporting > configtx::bft::faulty_max(members) && silent + reporting >= quorum {
             return InFlight::Finish((*candidate).clone());
         }

@@ -39,10 +39,15 @@ impl BftCore {
     /// A correct member does either only if no other proposal was decided in an earlier view. So f+1 dissenters release the lock.
     /// The release is not logged: after a restart the lock is back, until they have repeated themselves.
     pub(super) fn note_dissent(&mut self, from: ConsenterId, at: Position, digest: Option<&str>) {
-        let Some(accepted) = &mut self.accepted else {
+        let next = self.sequence();
+        let Some(accepted) = self
+            .accepted
+            .as_mut()
+            .filter(|accepted| accepted.at.sequence == next)
+        else {
             return;
         };
-        if at.sequence != accepted.at.sequence || digest == Some(&accepted.digest) {
+        if at.sequence != next || digest == Some(&accepted.digest) {
             return;
         }
         // In the view of the lock this member is still voting.

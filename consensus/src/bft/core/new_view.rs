@@ -18,8 +18,7 @@ use super::collected::{ReceivedNewView, ReceivedViewData, Verdict};
 use super::evidence::{NewViewVerdict, ViewDataVerdict, judge_new_view, judge_view_data};
 use super::in_flight::{InFlight, in_flight, prepared};
 use super::send::send;
-use super::votes::Position;
-use super::{BftCore, Notice, StepContext};
+use super::{BftCore, Notice, StepContext, ticks_of};
 use crate::bft::proposal::{Decision, view_metadata};
 use crate::bft::signature::{read_view_data, sign_view_data};
 
@@ -112,14 +111,17 @@ impl BftCore {
         }
     }
 
-    /// Whoever sends view data for a view that was started has missed that.
+    /// A member that sends view data for a started view has missed the `NewView`.
     fn repeat_new_view(&mut self, from: ConsenterId, view: u64, ctx: &mut StepContext<'_>) {
         let sent = self.change.evidence.sent_new_view.as_ref();
         let Some(message) = sent.filter(|_| view == self.change.view) else {
             return;
         };
-        let at = Position { view, sequence: 0 };
-        if self.monitor.may_repeat(from, at, self.now) {
+        // A small request gets a large response, so a member gets no more of them than a correct one asks for.
+        let repeated_at = &mut self.change.evidence.repeated_at;
+        let every = ticks_of(self.config.resend_interval);
+        if repeated_at.get(&from).is_none_or(|at| self.now >= at + every) {
+            repeated_at.insert(from, self.now);
             send(from, Content::NewView(message.clone()), ctx);
         }
     }

@@ -12,13 +12,15 @@ use crate::bft::signature::made_for;
 /// The state that a log binds its member to.
 #[derive(Debug)]
 pub(super) struct Promises {
-    /// The last view that the member knows to have started.
+    /// The last view that the member knows to have started, for the sequence after the last block.
     pub(super) running: u64,
     /// The member votes in no view below this one.
     pub(super) view: u64,
     /// The highest sequence that the member knew to be decided.
     pub(super) decided: u64,
     pub(super) accepted: Option<AcceptedProposal>,
+    /// The sequence of the last block.
+    last_sequence: u64,
 }
 
 impl Promises {
@@ -29,6 +31,7 @@ impl Promises {
             view: last.view_id,
             decided: 0,
             accepted: None,
+            last_sequence: last.latest_sequence,
         };
         let mut earlier = None;
         for record in records {
@@ -51,7 +54,10 @@ impl Promises {
     }
 
     fn enter(&mut self, view: u64, decided: u64) {
-        self.running = self.running.max(view);
+        // After a later block, that block's view counts: see `BftCore::fall_back_to_last_block`.
+        if decided >= self.last_sequence {
+            self.running = self.running.max(view);
+        }
         self.view = self.view.max(view);
         self.decided = self.decided.max(decided);
     }

@@ -109,7 +109,7 @@ impl BftCore {
         };
         self.sync.not_before = self.now + self.sync.pause;
         if fetched > 0 {
-            self.advance_tip(tip);
+            self.advance_tip(tip, ctx);
             self.view.has_decided = false;
         }
         self.change.evidence.judge_again();
@@ -135,6 +135,10 @@ impl BftCore {
     }
 
     pub(super) fn send_state(&self, from: ConsenterId, ctx: &mut StepContext<'_>) {
+        // The running view belongs to a later sequence than the one that this member could name.
+        if self.lacks_blocks() {
+            return;
+        }
         let state = StateTransferResponse {
             view_num: self.view.number,
             sequence: self.told_sequence(),
@@ -173,6 +177,9 @@ impl BftCore {
 
     /// Fetches blocks if enough members are ahead, and enters the view that enough of them are in.
     fn learn_from_states(&mut self, ctx: &mut StepContext<'_>) {
+        if self.lacks_blocks() {
+            return;
+        }
         let enough = self.config.faulty_max() + 1;
         let next = self.sequence();
         let states: Vec<_> = self.fresh_states().collect();

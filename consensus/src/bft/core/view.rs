@@ -248,7 +248,7 @@ impl BftCore {
             (Ok(requests), true) => self.accept(judging.proposal, requests, ctx),
             (Err(reason), true) => self.refuse_proposal(&judging.proposal, reason, ctx),
             (Ok(_), false) => self.finish_judged(judging.proposal, ctx),
-            (Err(reason), false) => self.reject_in_flight(&judging.proposal, reason, ctx),
+            (Err(reason), false) => self.reject_in_flight(reason, ctx),
         }
     }
 

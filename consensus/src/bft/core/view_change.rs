@@ -254,6 +254,21 @@ impl BftCore {
         true
     }
 
+    /// Makes the view of a new block the running one, if the block is from an earlier view.
+    ///
+    /// The running view had started for the sequence of that block. It does not carry over: the block may bring other members, and
+    /// they may decide the next sequence in the block's view. This member still votes in no view below `change.view`.
+    pub(super) fn fall_back_to_last_block(&mut self, ctx: &mut StepContext<'_>) {
+        if self.last.view_id >= self.view.number || self.last.latest_sequence <= self.decided_by_log {
+            return;
+        }
+        self.view.number = self.last.view_id;
+        self.change.since.get_or_insert(self.now);
+        if self.silence.is_none() {
+            self.change.left_by = self.record_promises(ctx);
+        }
+    }
+
     /// Starts to work in a view, after the last block.
     pub(super) fn enter_view(&mut self, view: u64, ctx: &mut StepContext<'_>) {
         self.view.number = view;

@@ -1,80 +1,12 @@
 //! Locks, and the proposals that new views finish. Member 4 is Byzantine: its messages are forged.
 
-use protos::wire::smartbftprotos::{
-    Commit, NewView, PrePrepare, Prepare, Proposal, SignedViewData, ViewData,
-};
+use protos::wire::smartbftprotos::{NewView, PrePrepare, Proposal};
 
+use super::forging::*;
 use super::world::*;
-use crate::bft::proposal::{ExpectedBlock, view_metadata};
-use crate::bft::signature::{sign_block, sign_view_data};
-use crate::bft::testing::TestKeys;
-use crate::raft::log::{EntryKind, LogEntry};
 
-/// A proposal for the first block.
-fn proposal(world: &World, view: u64, names: &[&'static str]) -> Proposal {
-    let expected = ExpectedBlock {
-        metadata: world.core(1).metadata_in(view),
-        ..world.core(1).expected()
-    };
-    let entries = names
-        .iter()
-        .map(|name| request(name).submission.envelope.into_entry());
-    build(&expected, entries.collect())
-}
-
-fn prepare(proposal: &Proposal, view: u64) -> Prepare {
-    Prepare {
-        view,
-        seq: 1,
-        digest: digest(proposal),
-        assist: false,
-    }
-}
-
-fn commit(proposal: &Proposal, signer: u64, for_view: u64) -> Commit {
-    let nonce = configtx::bft::nonce(for_view, 0);
-    Commit {
-        view: view_metadata(proposal).view_id,
-        seq: 1,
-        digest: digest(proposal),
-        signature: sign_block(proposal, ConsenterId(signer), nonce, &TestKeys(signer)),
-        assist: false,
-    }
-}
-
-fn accepted(proposal: &Proposal, for_view: u64) -> Record {
-    let pre_prepare = PrePrepare {
-        view: view_metadata(proposal).view_id,
-        seq: 1,
-        proposal: Some(proposal.clone()),
-        prev_commit_signatures: Vec::new(),
-    };
-    let prepare = prepare(proposal, for_view);
-    Record::Proposed { pre_prepare, prepare }
-}
-
-/// Restarts a member with these records, waiting for `view`.
-fn restart_with(world: &mut World, id: u64, mut records: Vec<Record>, view: u64) {
-    records.push(Record::ViewChange { next_view: view - 1 });
-    let entries = (1..).zip(records).map(|(index, record)| LogEntry {
-        index,
-        term: 0,
-        kind: EntryKind::Normal,
-        data: record.encode(),
-    });
-    world.crash(id);
-    world.node(id).log.entries = entries.collect();
-    world.start(id);
-}
-
-fn view_data(world: &World, signer: u64, next_view: u64, prepared: Option<&Proposal>) -> SignedViewData {
-    let data = ViewData {
-        next_view,
-        in_flight_proposal: prepared.cloned(),
-        in_flight_prepared: prepared.is_some(),
-        ..world.core(1).own_view_data()
-    };
-    sign_view_data(&data, ConsenterId(signer), &TestKeys(signer)).unwrap()
+fn first_proposal(world: &World, view: u64, names: &[&'static str]) -> Proposal {
+    proposal(world, 1, view, names.iter().copied().map(request).collect())
 }
 
 /// Members 1 to 3 wait for `view`, without any proposal.
@@ -100,11 +32,11 @@ fn assert_first_block_is(world: &mut World, proposal: &Proposal) {
 fn conflicting_new_views_lock_no_member() {
     let mut world = waiting_for(3);
     for (to, name) in [(1, "a"), (2, "b")] {
-        let proposal = proposal(&world, 0, &[name]);
+        let proposal = first_proposal(&world, 0, &[name]);
         let signed_view_data = vec![
-            view_data(&world, 4, 3, Some(&proposal)),
-            view_data(&world, 1, 3, None),
-            view_data(&world, 2, 3, None),
+            view_data(&world, 4, 1, 3, Some(&proposal)),
+            view_data(&world, 1, 1, 3, None),
+            view_data(&world, 2, 1, 3, None),
         ];
         world.forge(4, to, Content::NewView(NewView { signed_view_data }));
         world.forge(4, to, Content::Prepare(prepare(&proposal, 3)));
@@ -122,13 +54,7 @@ fn conflicting_new_views_lock_no_member() {
 #[test]
 fn newer_prepares_release_an_older_lock() {
     let mut world = waiting_for(9);
-    let [old, new] = ["old", "new"].map(|name| proposal(&world, 0, &[name]));
-    let locked = |proposal, id, view| {
-        vec![
-            accepted(proposal, view),
-            Record::Commit(commit(proposal, id, view)),
-        ]
-    };
+    let [old, new] = ["old", "new"].map(|name| first_proposal(&world, 0, &[name]));
     restart_with(&mut world, 1, locked(&old, 1, 0), 9);
     restart_with(&mut world, 2, locked(&new, 2, 3), 9);
     // Member 3 prepared the new proposal in view 3, and the old one after that.
@@ -143,13 +69,7 @@ fn newer_prepares_release_an_older_lock() {
 #[test]
 fn started_view_releases_an_older_lock_after_restarts() {
     let mut world = waiting_for(7);
-    let [old, new] = ["old", "new"].map(|name| proposal(&world, 0, &[name]));
-    let locked = |proposal, id, view| {
-        vec![
-            accepted(proposal, view),
-            Record::Commit(commit(proposal, id, view)),
-        ]
-    };
+    let [old, new] = ["old", "new"].map(|name| first_proposal(&world, 0, &[name]));
     restart_with(&mut world, 1, locked(&old, 1, 0), 7);
     restart_with(&mut world, 2, locked(&new, 2, 3), 7);
     // Member 3 prepared the new proposal too, but started view 5 after that and so forgot it.
@@ -168,8 +88,8 @@ fn started_view_releases_an_older_lock_after_restarts() {
 #[test]
 fn commit_for_a_later_view_replaces_an_earlier_one() {
     let mut world = waiting_for(1);
-    let [abandoned, finished] = ["a", "b"].map(|name| proposal(&world, 0, &[name]));
-    let records = vec![accepted(&finished, 0), Record::Commit(commit(&finished, 1, 0))];
+    let [abandoned, finished] = ["a", "b"].map(|name| first_proposal(&world, 0, &[name]));
+    let records = locked(&finished, 1, 0);
     restart_with(&mut world, 1, records, 1);
     for to in [1, 2] {
         world.forge(3, to, Content::Commit(commit(&abandoned, 3, 0)));
@@ -181,9 +101,9 @@ fn commit_for_a_later_view_replaces_an_earlier_one() {
 #[test]
 fn superseded_prepare_is_repeated_after_restart() {
     let mut world = waiting_for(7);
-    let [first, second] = ["a", "b"].map(|name| proposal(&world, 0, &[name]));
+    let [first, second] = ["a", "b"].map(|name| first_proposal(&world, 0, &[name]));
     restart_with(&mut world, 1, vec![accepted(&first, 3)], 7);
-    let signed_view_data = [4, 2, 3].map(|id| view_data(&world, id, 7, Some(&second).filter(|_| id == 4)));
+    let signed_view_data = [4, 2, 3].map(|id| view_data(&world, id, 1, 7, Some(&second).filter(|_| id == 4)));
     let signed_view_data = signed_view_data.to_vec();
     world.forge(4, 1, Content::NewView(NewView { signed_view_data }));
     world.run();
@@ -198,13 +118,13 @@ fn superseded_prepare_is_repeated_after_restart() {
 #[test]
 fn one_dissenter_does_not_release_a_lock() {
     let mut world = waiting_for(3);
-    let [locked, other] = ["a", "b"].map(|name| proposal(&world, 0, &[name]));
-    let records = vec![accepted(&locked, 0), Record::Commit(commit(&locked, 1, 0))];
+    let [own, other] = ["a", "b"].map(|name| first_proposal(&world, 0, &[name]));
+    let records = locked(&own, 1, 0);
     restart_with(&mut world, 1, records, 3);
     for view in [1, 2] {
         world.forge(4, 1, Content::Prepare(prepare(&other, view)));
     }
-    world.forge(2, 1, Content::Prepare(prepare(&locked, 1)));
+    world.forge(2, 1, Content::Prepare(prepare(&own, 1)));
     world.forge(3, 1, Content::Prepare(prepare(&other, 0)));
     assert!(world.core(1).own_view_data().in_flight_prepared);
     world.forge(3, 1, Content::Prepare(prepare(&other, 2)));
@@ -215,11 +135,14 @@ fn one_dissenter_does_not_release_a_lock() {
 fn leader_skips_an_invalid_prepared_proposal() {
     // Member 2 is Byzantine here, so that its report comes before the real one.
     let mut world = waiting_for(4);
-    let (valid, invalid) = (proposal(&world, 0, &["a"]), proposal(&world, 0, &["b", "b"]));
+    let (valid, invalid) = (
+        first_proposal(&world, 0, &["a"]),
+        first_proposal(&world, 0, &["b", "b"]),
+    );
     world.crash(2);
-    let records = vec![accepted(&valid, 0), Record::Commit(commit(&valid, 4, 0))];
+    let records = locked(&valid, 4, 0);
     restart_with(&mut world, 4, records, 4);
-    let invented = view_data(&world, 2, 4, Some(&invalid));
+    let invented = view_data(&world, 2, 1, 4, Some(&invalid));
     world.forge(2, 1, Content::ViewData(invented));
     world.ticks(10 * SECOND);
     assert_eq!(world.core(1).view().view, 4);
@@ -232,8 +155,9 @@ fn leader_skips_an_invalid_prepared_proposal() {
 #[test]
 fn proposal_of_a_future_view_is_not_finished() {
     let mut world = waiting_for(3);
-    let proposal = proposal(&world, u64::MAX, &["a"]);
-    let signed_view_data = [4, 2, 3].map(|id| view_data(&world, id, 3, Some(&proposal).filter(|_| id == 4)));
+    let proposal = first_proposal(&world, u64::MAX, &["a"]);
+    let signed_view_data =
+        [4, 2, 3].map(|id| view_data(&world, id, 1, 3, Some(&proposal).filter(|_| id == 4)));
     let signed_view_data = signed_view_data.to_vec();
     world.forge(4, 1, Content::NewView(NewView { signed_view_data }));
     world.ticks(SECOND);
@@ -244,10 +168,10 @@ fn proposal_of_a_future_view_is_not_finished() {
 fn commit_without_prepare_counts_when_finishing() {
     // Member 4 finishes the proposal as members of Fabric do, and member 3 is down.
     let mut world = waiting_for(1);
-    let proposal = proposal(&world, 0, &["a"]);
+    let proposal = first_proposal(&world, 0, &["a"]);
     world.crash(3);
     restart_with(&mut world, 1, vec![accepted(&proposal, 0)], 1);
-    let prepared = view_data(&world, 4, 1, Some(&proposal));
+    let prepared = view_data(&world, 4, 1, 1, Some(&proposal));
     world.forge(4, 2, Content::ViewData(prepared));
     for to in [1, 2] {
         world.forge(4, to, Content::Commit(commit(&proposal, 4, 1)));
@@ -260,8 +184,8 @@ fn commit_without_prepare_counts_when_finishing() {
 fn standstill_of_version_0_1_0_ends_after_upgrade() {
     // Its logs after a partition and a crash: one member is locked, and the others have started view 1 without the proposal.
     let mut world = waiting_for(11);
-    let proposal = proposal(&world, 0, &["a"]);
-    let records = vec![accepted(&proposal, 0), Record::Commit(commit(&proposal, 1, 0))];
+    let proposal = first_proposal(&world, 0, &["a"]);
+    let records = locked(&proposal, 1, 0);
     restart_with(&mut world, 1, records, 11);
     assert_first_block_is(&mut world, &proposal);
 }

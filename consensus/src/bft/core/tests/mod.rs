@@ -2,6 +2,8 @@
 
 mod adversary;
 mod configs;
+mod evidence;
+mod forging;
 mod locks;
 mod ordering;
 mod others;

@@ -1,0 +1,97 @@
+//! Messages and log records that tests make in a member's name.
+
+use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Proposal, SignedViewData, ViewData};
+
+use super::world::*;
+use crate::bft::proposal::{ExpectedBlock, view_metadata};
+use crate::bft::signature::{sign_block, sign_view_data};
+use crate::bft::testing::TestKeys;
+use crate::raft::log::{EntryKind, LogEntry};
+
+/// A proposal for the next block of member `id`.
+pub(super) fn proposal(world: &World, id: u64, view: u64, requests: Vec<Request>) -> Proposal {
+    let expected = ExpectedBlock {
+        metadata: world.core(id).metadata_in(view),
+        ..world.core(id).expected()
+    };
+    let entries = requests
+        .into_iter()
+        .map(|request| request.submission.envelope.into_entry());
+    build(&expected, entries.collect())
+}
+
+pub(super) fn pre_prepare(proposal: &Proposal) -> PrePrepare {
+    let metadata = view_metadata(proposal);
+    PrePrepare {
+        view: metadata.view_id,
+        seq: metadata.latest_sequence,
+        proposal: Some(proposal.clone()),
+        prev_commit_signatures: Vec::new(),
+    }
+}
+
+pub(super) fn prepare(proposal: &Proposal, view: u64) -> Prepare {
+    Prepare {
+        view,
+        seq: view_metadata(proposal).latest_sequence,
+        digest: digest(proposal),
+        assist: false,
+    }
+}
+
+pub(super) fn commit(proposal: &Proposal, signer: u64, for_view: u64) -> Commit {
+    let (metadata, nonce) = (view_metadata(proposal), configtx::bft::nonce(for_view, 0));
+    Commit {
+        view: metadata.view_id,
+        seq: metadata.latest_sequence,
+        digest: digest(proposal),
+        signature: sign_block(proposal, ConsenterId(signer), nonce, &TestKeys(signer)),
+        assist: false,
+    }
+}
+
+/// View data of `signer`, with the last decision of member `like`.
+pub(super) fn view_data(
+    world: &World,
+    signer: u64,
+    like: u64,
+    next_view: u64,
+    prepared: Option<&Proposal>,
+) -> SignedViewData {
+    let data = ViewData {
+        next_view,
+        in_flight_proposal: prepared.cloned(),
+        in_flight_prepared: prepared.is_some(),
+        ..world.core(like).own_view_data()
+    };
+    sign_view_data(&data, ConsenterId(signer), &TestKeys(signer)).unwrap()
+}
+
+pub(super) fn accepted(proposal: &Proposal, for_view: u64) -> Record {
+    Record::Proposed {
+        pre_prepare: pre_prepare(proposal),
+        prepare: prepare(proposal, for_view),
+    }
+}
+
+/// The records of member `id` for a lock of `view`.
+pub(super) fn locked(proposal: &Proposal, id: u64, view: u64) -> Vec<Record> {
+    vec![
+        accepted(proposal, view),
+        Record::Commit(commit(proposal, id, view)),
+    ]
+}
+
+/// Restarts a member with these records, waiting for `view`.
+pub(super) fn restart_with(world: &mut World, id: u64, mut records: Vec<Record>, view: u64) {
+    records.push(Record::ViewChange { next_view: view - 1 });
+    let entries = (1..).zip(records).map(|(index, record)| LogEntry {
+        index,
+        term: 0,
+        kind: EntryKind::Normal,
+        data: record.encode(),
+    });
+    world.crash(id);
+    world.node(id).log.entries = entries.collect();
+    world.start(id);
+}
