@@ -1,9 +1,10 @@
 //! What a BFT consenter verifies with keys before it votes for another one's proposal (`docs/spec/rules.md` §3, §8.5).
 //!
-//! All consenters must come to one verdict, whenever they look. So, unlike at intake, the dates of a client's certificate
+//! All consenters must come to one verdict, whenever they look. So, unlike at intake, the dates of the signer's certificate
 //! do not matter, and neither does maintenance mode: an honest leader proposes what it took before.
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use configtx::config_block::ConfigBlock;
@@ -64,7 +65,8 @@ impl Rules {
     ) -> Result<(), ProcessError> {
         let opened = super::open(entry.clone())?;
         self.check_channel(&opened)?;
-        self.check_signed(&opened, proposer.now)?;
+        // A later view may have to finish this proposal after the signer's certificate has expired.
+        self.check_signed(&opened, SystemTime::UNIX_EPOCH)?;
         let block = Block {
             data: Some(BlockData {
                 data: vec![entry.clone()],

@@ -59,6 +59,29 @@ fn every_envelope_of_the_vectors_gets_its_status() {
 }
 
 #[test]
+fn config_proposal_stays_valid_after_its_signer_expires() {
+    let rules = rules_of(&Genesis::solo("ch").block());
+    let timeout = protos::wire::orderer::BatchTimeout {
+        timeout: "3s".to_owned(),
+    };
+    let update = testing::orderer_value(
+        rules.bundle(),
+        "BatchTimeout",
+        &timeout,
+        &testing::orderer_admin(),
+    );
+    let config = process_on(&rules, update).unwrap().envelope;
+    let in_a_thousand_years = Proposer {
+        identity: &testing::orderer(),
+        consenters: &consensus::consenters(None),
+        nonce: [7; 24],
+        members: &Members::default(),
+        now: SystemTime::now() + std::time::Duration::from_hours(1000 * 365 * 24),
+    };
+    rules.check_config(config.entry(), &in_a_thousand_years).unwrap();
+}
+
+#[test]
 fn texts_are_the_ones_clients_compare() {
     let rules = rules_of(&Genesis::solo("ch").block());
     let client = testing::client();
