@@ -16,7 +16,7 @@ use super::fields::first_field;
 use crate::chain::ReceiveError;
 use crate::transport::ClusterMessage;
 
-/// Most bytes of consensus messages that wait from one member. One larger message is accepted alone.
+/// Most bytes of consensus messages that wait from one member. One larger message is accepted on top.
 const MESSAGES_BYTES_MAX: usize = 32 << 20;
 /// The same for envelopes.
 const ENVELOPES_BYTES_MAX: usize = 8 << 20;
@@ -175,7 +175,7 @@ impl<T> Queue<T> {
     /// False if there is no room.
     pub(super) fn push(&mut self, item: T, bytes: usize, bytes_max: usize) -> bool {
         let bytes = bytes + MESSAGE_OVERHEAD_BYTES;
-        let has_room = self.is_empty() || self.bytes + bytes <= bytes_max;
+        let has_room = self.bytes + bytes <= bytes_max || bytes > bytes_max && self.bytes <= bytes_max;
         if has_room {
             self.items.push_back((item, bytes));
             self.bytes += bytes;
@@ -266,6 +266,13 @@ mod tests {
         let mut messages = Vec::new();
         inbox.take_messages(&mut messages);
         assert_eq!(messages, [(ONE, heartbeat(1)), (TWO, heartbeat(2))]);
+    }
+
+    #[test]
+    fn one_oversized_message_fits_behind_small_ones() {
+        let mut queue = Queue::default();
+        let pushed = [10, 5000, 5000].map(|bytes| queue.push((), bytes, 1000));
+        assert_eq!(pushed, [true, true, false]);
     }
 
     #[test]

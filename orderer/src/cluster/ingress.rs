@@ -5,6 +5,7 @@
 //! its TLS certificate, and each message names its channel. On `ClusterNodeService/Step` the first message says and proves
 //! both (`node_auth`). A fault ends its own stream only (`docs/spec/behaviour.md` §6.1).
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,6 +15,7 @@ use consensus::{Chain, ReceiveError};
 use http::header::USER_AGENT;
 use http::{HeaderMap, Request, Response};
 use hyper::body::Body;
+use parking_lot::Mutex;
 use protos::ChannelId;
 use tokio::sync::watch;
 use tonic::{Code, Status};
@@ -33,6 +35,8 @@ use crate::tls::Peer;
 /// Most messages in one batch.
 const BATCH_COUNT_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Memory for the large messages that one BFT member is sending. A larger message is received alone.
+const MEMBER_BUDGET_BYTES: u32 = 64 << 20;
 /// Upper bound of the bytes that a stream adds around a consensus message.
 const FRAMING_BYTES: usize = 64;
 /// Shortest time between two log lines with the same refusal. Tools may wait for the text after each start of a removed
@@ -54,6 +58,8 @@ pub struct Step {
     receivers: Arc<dyn Receivers>,
     recv_bytes_max: usize,
     budget: ReceiveBudget,
+    /// Each BFT member has its own: a Byzantine one could hold a shared budget with messages that it never completes.
+    member_budgets: Arc<Mutex<HashMap<CallerKey, ReceiveBudget>>>,
     stopping: watch::Receiver<bool>,
 }
 
@@ -74,6 +80,7 @@ impl Step {
             receivers,
             recv_bytes_max,
             budget: ReceiveBudget::default(),
+            member_budgets: Arc::default(),
             stopping,
         }
     }
@@ -172,12 +179,22 @@ impl Step {
         let proven = node_auth::authenticate(first.unwrap_or_default(), peer.session.as_ref(), directory);
         let (channel, key) = proven.map_err(|why| self.refuse(Refusal::access_denied(&why), &origin))?;
         directory.heard_of(&key, Instant::now());
+        messages.set_budget(self.budget_of(&key));
         Ok(Stream {
             step: self.clone(),
             origin,
             key,
             channel: Some(channel),
         })
+    }
+
+    fn budget_of(&self, member: &CallerKey) -> ReceiveBudget {
+        let mut budgets = self.member_budgets.lock();
+        budgets.retain(|_, budget| budget.is_shared());
+        let budget = budgets.entry(member.clone());
+        budget
+            .or_insert_with(|| ReceiveBudget::of_bytes(MEMBER_BUDGET_BYTES))
+            .clone()
     }
 
     /// The status that ends a stream, which is counted and logged.

@@ -147,14 +147,16 @@ impl Lane {
         }
     }
 
-    /// An empty queue accepts any message.
+    /// An empty queue accepts any message. One that exceeds the bound by itself also fits behind others: large view data directly
+    /// follows a small `ViewChange`.
     fn is_full(&self, state: &State, size: usize) -> bool {
         let (messages_max, bytes_max) = match self.kind {
             MessageKind::Heartbeat => (self.messages_max, usize::MAX),
             MessageKind::Append => (self.messages_max, APPEND_BYTES_MAX),
             MessageKind::Submit => (usize::MAX, SUBMIT_BYTES_MAX),
         };
-        let fits = state.queue.len() < messages_max && state.bytes + size <= bytes_max;
+        let has_room = state.bytes + size <= bytes_max || size > bytes_max && state.bytes <= bytes_max;
+        let fits = state.queue.len() < messages_max && has_room;
         !fits && !state.queue.is_empty()
     }
 

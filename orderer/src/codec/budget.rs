@@ -87,6 +87,11 @@ impl ReceiveBudget {
             .map_err(|_| Status::unavailable("the node is stopping"))
     }
 
+    /// Whether another clone exists.
+    pub fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.waiting) > 1
+    }
+
     /// True while a message waits.
     pub fn is_wanted(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0

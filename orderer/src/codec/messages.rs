@@ -86,6 +86,11 @@ where
         self.deframer.set_bytes_max(bytes_max);
     }
 
+    /// Takes the memory for large messages from `budget` from the next one on.
+    pub fn set_budget(&mut self, budget: ReceiveBudget) {
+        self.budget = budget;
+    }
+
     /// The next message; none at the client's half-close.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         let mut batch = Vec::with_capacity(1);

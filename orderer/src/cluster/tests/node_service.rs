@@ -207,6 +207,36 @@ async fn chain_limit_above_node_limit_applies_to_members() {
 }
 
 #[tokio::test]
+async fn incomplete_large_message_delays_no_other_member() {
+    let mut members = Members::start().await;
+    let announced = 300 << 20;
+    members.nodes[1].chains.set_message_bytes_max("ch", announced);
+    let mut prefix = bytes::BytesMut::new();
+    crate::codec::put_prefix(&mut prefix, announced);
+    let start: Bytes = [message(b"first"), prefix.freeze()].concat().into();
+    let connector = client(&members.world.authority, None);
+    let [byzantine, receiver, correct] = &mut members.nodes;
+    let (id, signer) = (ConsenterId(1), Arc::new(byzantine.identity()));
+    let body = |session: &TlsSession| {
+        let opening = NodeIdentity { id, signer }.opening(ConsenterId(2), &channel("ch"), session);
+        vec![opening.unwrap(), start]
+    };
+    let stalled = call_with(&[], receiver.address, &connector, NODE_STEP, body);
+    let delivered = async {
+        receiver.next("ch").await;
+        let sender = correct.join_bft("ch", &[receiver]);
+        let large = consensus(&vec![7; 1 << 20], b"");
+        sender.send(ConsenterId(2), MessageKind::Append, large).unwrap();
+        receiver.next("ch").await.0
+    };
+    tokio::select! {
+        biased;
+        status = stalled => panic!("the other member waited until the stream ended with {status}"),
+        from = delivered => assert_eq!(from, ConsenterId(3)),
+    }
+}
+
+#[tokio::test]
 async fn garbage_of_one_member_ends_its_own_streams_only() {
     let mut members = Members::start().await;
     let sender = members.nodes[2].join_bft("ch", &[&members.nodes[1]]);
