@@ -169,6 +169,12 @@ impl Node {
         self.raw.raft.raft_log.persisted
     }
 
+    /// Whether the last durable entry is of the current term.
+    pub(super) fn has_entry_of_current_term(&self) -> bool {
+        let last = self.window().place(self.persisted_index());
+        last.is_some_and(|last| last.term == self.term())
+    }
+
     pub(super) fn is_all_persisted(&self) -> bool {
         self.persisted_index() == self.last_index()
     }

@@ -51,6 +51,7 @@ impl RaftCore {
             VotingStatus::CommitUnknown => "this member started without a log and is waiting for a leader",
             VotingStatus::CatchingUp(index) => {
                 let have = self.node.persisted_index();
+                let index = index.max(have + 1); // it also needs an entry of the leader's term
                 return Some(format!(
                     "this member started without a log and cannot be elected yet: it has entry {have} of {index}"
                 ));

@@ -19,7 +19,7 @@ pub(super) enum VotingStatus {
     WithoutLog,
     /// There is a leader, whose commit index is not known yet.
     CommitUnknown,
-    /// It votes once its log holds this entry.
+    /// It votes once its log holds this entry, and an entry of the leader's term.
     CatchingUp(u64),
 }
 
@@ -93,10 +93,12 @@ impl RaftCore {
         self.persist_first(self.voting.identity_write(), ctx);
     }
 
-    /// Becomes a voter once the log has the required entries.
+    /// Becomes a voter once the log has the leader's commit index and an entry of the leader's term. A new leader's
+    /// commit index may be too low, but its first entry follows all entries that were committed in earlier terms.
     pub(super) fn become_voter(&mut self, ctx: &mut StepContext<'_>) {
         if let VotingStatus::CatchingUp(index) = self.voting.status
             && self.node.persisted_index() >= index
+            && self.node.has_entry_of_current_term()
             && !self.log.holds_snapshot()
         {
             self.set_voting_status(VotingStatus::Voter, ctx);

@@ -244,6 +244,64 @@ fn a_member_that_lost_everything_gets_no_leader_elected_and_says_what_to_do() {
     assert_eq!(world.names(wiped), [["a"]]);
 }
 
+#[test]
+fn wiped_member_cannot_undo_committed_block() {
+    let mut world = World::running(&[1, 2, 3]);
+    let wiped = world.leader().unwrap();
+    let others: Vec<_> = (1..=3).filter(|id| *id != wiped).collect();
+    let (holder, behind) = (others[0], others[1]);
+    world.cut_off(behind);
+    // Each of these blocks needs an append of its own.
+    world.order_large(wiped, "a", 100_000);
+    world.tick(2);
+
+    // The leader commits block 2 with `holder`, and tells its client. It loses its disk before it tells `holder`.
+    let ticket = world.submit_as(wiped, crate::testing::normal("acknowledged", 100_000, 0));
+    while world.sync(wiped) {}
+    while world.deliver() {}
+    world.cut.insert((wiped, holder));
+    world.run();
+    assert_eq!(world.told(wiped, ticket), Some(Ok(BlockNumber(2))));
+    wipe(&mut world, wiped);
+    world.cut.clear();
+
+    // `behind` elects `holder`, and is cut off again before it gets entries.
+    for _ in 0..10 * ELECTION {
+        if world.core(holder).leads() {
+            break;
+        }
+        world.step(holder, Event::Tick);
+        world.step(behind, Event::Tick);
+        while !world.core(holder).leads() && (world.sync(holder) || world.sync(behind) || world.deliver()) {}
+    }
+    assert!(world.core(holder).leads());
+    world.cut_off(behind);
+
+    // The wiped member joins again with the genesis block. `holder` crashes once that has block 1.
+    world.start(wiped).unwrap();
+    while world.names(wiped).is_empty() {
+        let works = [wiped, holder]
+            .into_iter()
+            .any(|id| world.sync(id) || world.write(id));
+        if !works && !world.deliver() {
+            world.step(holder, Event::Tick);
+        }
+    }
+    world.crash(holder);
+    world.cut.clear();
+    world.tick(5 * ELECTION);
+    if let Some(leader) = world.leader() {
+        world.submit(leader, "other");
+    }
+    world.tick(3);
+
+    world.start(holder).unwrap();
+    world.tick(5 * ELECTION);
+    for id in [1, 2, 3] {
+        assert_eq!(world.names(id)[1], ["acknowledged"], "block 2 of member {id}");
+    }
+}
+
 /// 7f6f75e keeps no such record, and goes on in later terms.
 #[test]
 fn a_candidate_that_does_not_know_who_took_part_claims_nothing() {
