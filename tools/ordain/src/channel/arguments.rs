@@ -52,7 +52,7 @@ pub(super) struct AdminArgs {
 }
 
 impl AdminArgs {
-    fn file(&self) -> Result<Option<ConnectionFile>, Failure> {
+    pub(super) fn file(&self) -> Result<Option<ConnectionFile>, Failure> {
         let file = connection_file(self.connection.as_deref(), self.admin.is_some());
         file.map_err(|failure| match &self.connection {
             Some(path) if !path.exists() && is_channel_name(path) => failure

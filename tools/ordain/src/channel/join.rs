@@ -69,6 +69,7 @@ impl Args {
         let content = check(read(&block)?, &block, self.channel.as_ref())?;
         let json = self.admin.json;
         wait_for_listeners(&self.admin.addresses()?, self.timeout).await;
+        let content = super::block_to_join::choose(content, self.admin.file()?).await;
         let (mut joined, mut had) = (0, None);
         for client in self.admin.clients().await? {
             let answer = if self.recent || self.at.is_some() {

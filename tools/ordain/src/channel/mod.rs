@@ -1,6 +1,7 @@
 //! `ordain channel`
 
 mod arguments;
+mod block_to_join;
 mod fetch;
 mod join;
 mod prune;
