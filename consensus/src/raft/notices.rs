@@ -127,9 +127,11 @@ impl Notices {
                 "Received msg to {}, my ID is probably wrong due to out of date, cowardly halting",
                 id.0
             ),
-            Notice::Refused { from, reason } => {
-                say!(warn, self, "Refused a message of consenter {}: {reason}", from.0);
-            }
+            Notice::Refused {
+                from,
+                reason,
+                is_repeated,
+            } => self.refused(*from, reason, *is_repeated),
             Notice::Dropped { reason } => say!(warn, self, "Submissions dropped: {reason}"),
             Notice::GivenUp { count, reason } => {
                 say!(
@@ -175,6 +177,14 @@ impl Notices {
     /// Why it is still unknown whether the channel exists.
     pub(super) fn channel_unknown(&self, text: &str) {
         say!(info, self, "{text}");
+    }
+
+    fn refused(&self, ConsenterId(from): ConsenterId, reason: &str, is_repeated: bool) {
+        if is_repeated {
+            say!(debug, self, "Refused a message of consenter {from}: {reason}");
+        } else {
+            say!(warn, self, "Refused a message of consenter {from}: {reason}");
+        }
     }
 
     fn type_changed(&self, BlockNumber(block): BlockNumber, kind: &str) {

@@ -10,6 +10,7 @@ use protos::wire::raftpb;
 use protos::{BlockNumber, ConsenterId};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 
+use super::core::Candidate;
 use super::log::Checkpoint;
 use super::node::window::block_number;
 use crate::transport::MessageKind;
@@ -61,6 +62,15 @@ pub(super) enum MessageClass {
 impl Incoming {
     pub(super) fn into_message(self) -> Message {
         self.message
+    }
+
+    /// The sender of a vote request.
+    pub(super) fn candidate(&self) -> Candidate {
+        Candidate {
+            id: ConsenterId(self.message.from),
+            last_index: self.message.index,
+            last_term: self.message.log_term,
+        }
     }
 
     /// Pre-vote responses commit the sender to nothing.

@@ -1,7 +1,7 @@
 //! What nodes ask of each other besides raft: whether the channel is new, what became of it, the newest config, and blocks.
 
 use configtx::block_verify::verify_block;
-use consensus::raft::core::Event;
+use consensus::raft::core::{Candidate, Event};
 use prost::Message as _;
 use protos::block::{Hash, is_config_block};
 use protos::wire::common::Block;
@@ -133,6 +133,21 @@ impl World {
         let event = Event::NewestConfig {
             number: newest.last_config,
             lists_this_node: Ok(is_listed),
+        };
+        self.step(run, event)
+    }
+
+    /// A candidate reports its height, if it can be reached.
+    pub(super) fn asks_candidate(&mut self, run: Run, candidate: Candidate, node: usize) -> Holds {
+        let responds = self.nodes[node].paused_until <= self.now && self.network.connects(run.node, node);
+        let height = self.height(node);
+        let Some(process) = self.process(run).filter(|_| responds) else {
+            return Ok(());
+        };
+        let event = Event::CandidateHeight {
+            candidate,
+            height,
+            last_config: process.last_config,
         };
         self.step(run, event)
     }

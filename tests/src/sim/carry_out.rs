@@ -128,6 +128,13 @@ impl World {
                 self.after(Micros::millis(5), Happening::AsksForNewestConfig(run));
                 Ok(())
             }
+            Action::FetchCandidateHeight { candidate, member } => {
+                let node = Material::get()
+                    .owner(&member.server_tls_cert)
+                    .ok_or("an unknown candidate")?;
+                self.after(Micros::millis(5), Happening::AsksCandidate(run, candidate, node));
+                Ok(())
+            }
             Action::ArmBatchTimer { token, after } => {
                 self.with_member(run, |member| member.timer = Some(token));
                 self.after(after.into(), Happening::BatchTimer(run, token));
@@ -141,8 +148,8 @@ impl World {
                 let mut tickets = tickets.into_iter();
                 tickets.try_for_each(|ticket| self.told.resolved(run, ticket, &outcome))
             }
-            // Whoever writes another block than the rest has failed already, and the channel stays one of raft.
-            Action::FindFork { .. } | Action::FindOtherType | Action::Notice(_) => Ok(()),
+            // The invariant `no_fork` detects forks.
+            Action::FindFork { .. } | Action::Notice(_) => Ok(()),
             Action::Errored(error) => Err(format!("node {} is broken: {error}", run.node)),
             Action::Broken { reason } => Err(format!("node {} is broken: {reason}", run.node)),
             Action::End(ended) => self.ends(run, &ended),

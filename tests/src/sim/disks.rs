@@ -76,6 +76,9 @@ impl World {
         let last = written.last().map(|(number, _)| *number);
         let writes: Vec<_> = written.into_iter().map(|(_, write)| write).collect();
         self.durable.synced(run.node, &writes);
+        if let Some(identity) = writes.iter().rev().find_map(|write| write.identity.as_ref()) {
+            self.nodes[run.node].voter_id = (identity.votes_from == 0).then_some(identity.id);
+        }
         if let (Some(number), true) = (last, self.plant != Plant::PersistedBeforeSync) {
             self.step(run, Event::Persisted { number })?;
         }

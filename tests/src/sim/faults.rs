@@ -154,6 +154,11 @@ impl World {
         self.nodes[node].joins_late = wipe == Wipe::AllAndLateJoin;
         self.nodes[node].is_not = None;
         self.nodes[node].synced = protos::Height(0);
+        if self.options.members == 1 {
+            // With a genesis block that lists only this node it would start a second chain (ADR 017).
+            let heights = self.nodes.iter().map(|other| other.synced);
+            self.nodes[node].join_height = heights.max().unwrap_or_default();
+        }
         self.nodes[node].disk = ledger::disk::SimDisk::new(self.chance.draw());
         Ok(())
     }
@@ -162,6 +167,11 @@ impl World {
         let node = run.node;
         let written = self.process(run).and_then(|process| process.newest_entry());
         self.crash(node)?;
+        let log = SimLog::open(&self.nodes[node].disk.copy().root(), None);
+        let identity = log.ok().and_then(|(_, state)| state.identity);
+        let Some(identity) = identity.filter(|own| own.id == id) else {
+            return Ok(()); // it has written no log under this id yet
+        };
         let root = self.nodes[node].disk.root();
         let is_lost = match wipe {
             Wipe::Entries => SimLog::make_unreadable(&root).map(|()| true),
@@ -172,8 +182,13 @@ impl World {
             self.say(node, || format!("has lost {wipe:?}"));
             self.wiped = Some(node);
             self.durable.wiped(node);
-            self.lost.insert(node, id);
-            self.votes.lost_log(node, id);
+            if wipe == Wipe::Log && identity.votes_from != 0 {
+                // A member that is still catching up may have an empty log, so it is like a wiped one (ADR 017).
+                self.votes.lost_all(node, id);
+            } else {
+                self.lost.insert(node, id);
+                self.votes.lost_log(node, id);
+            }
         }
         Ok(())
     }
@@ -196,11 +211,13 @@ impl World {
 
     /// As whom a node takes part that may lose what it promised: one in a run, where the others can go on without it.
     fn may_lose(&mut self, run: Run) -> Option<ConsenterId> {
-        let members = self.members();
         let id = self.member(run)?.id;
-        let all_went_on = members.iter().all(|member| self.height(*member).0 > 1);
-        let is_stable = !self.has_new_members && !self.is_returning() && all_went_on;
-        let may = self.wiped.is_none() && is_stable && members.len() >= 3 && members.contains(&run.node);
+        // A majority of the first members that has only the genesis block starts the channel again (ADR 017).
+        let all_have_blocks = self
+            .nodes
+            .iter()
+            .all(|node| node.runs == 0 || node.synced > Height(1));
+        let may = self.wiped.is_none() && !self.is_returning() && all_have_blocks && self.can_spare(run.node);
         may.then_some(id)
     }
 

@@ -19,7 +19,7 @@
 //! | [`carry_out`], [`disks`] | steps of the cores, and carrying out their actions; what is written |
 //! | [`taking_part`] | nodes that start, take part, end, follow |
 //! | [`streams`], [`asking`] | messages between them; what else they ask of each other |
-//! | [`faults`] | crashes, partitions, pauses, lost and damaged logs and ledgers, slow disks |
+//! | [`faults`], `spare` | crashes, partitions, pauses, lost and damaged logs and ledgers, slow disks |
 //! | [`workload`] | clients, and operators who change the config |
 //! | [`operations`] | what operators do in several steps: members off the list and back, all nodes restarted |
 //! | [`newcomer`], [`departure`] | a majority of which one member takes part for the first time, or for the last |
@@ -46,6 +46,7 @@ pub mod other_type;
 pub mod run;
 pub mod seed;
 mod show;
+mod spare;
 pub mod streams;
 pub mod taking_part;
 pub mod timeline;

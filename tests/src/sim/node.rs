@@ -46,6 +46,10 @@ pub struct Node {
     pub paused_until: Micros,
     /// It follows until it has what others have, even if its genesis block lists it.
     pub joins_late: bool,
+    /// It joined with a later block, and follows until its ledger has this height.
+    pub join_height: Height,
+    /// The id under which it has a complete log.
+    pub voter_id: Option<ConsenterId>,
     /// It was told that the channel knows it by another id than this.
     pub is_not: Option<ConsenterId>,
     /// Which of its TLS certificates it shows.

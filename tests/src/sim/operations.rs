@@ -106,7 +106,6 @@ impl World {
             members.len() > 1 && self.can_go(node, &members)
         };
         if is_safe {
-            self.has_new_members = true;
             let change = if on_list {
                 Change::Add(node)
             } else {

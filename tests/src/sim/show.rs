@@ -29,6 +29,7 @@ pub(super) fn action(action: &Action) -> String {
             "SetPeers {:?}",
             peers.iter().map(|peer| peer.id.0).collect::<Vec<_>>()
         ),
+        Action::FetchCandidateHeight { candidate, .. } => format!("FetchCandidateHeight {candidate:?}"),
         Action::WriteBlock { number, .. } => format!("WriteBlock {number}"),
         Action::WriteConfigBlock { number, .. } => format!("WriteConfigBlock {number}"),
         Action::Resolve { tickets, outcome } => {

@@ -72,6 +72,9 @@ impl World {
     /// Starts the chain, if the config in force lists this node and nothing speaks against it.
     pub(super) fn take_part(&mut self, run: Run) -> Holds {
         let node = run.node;
+        if self.height(node) < self.nodes[node].join_height {
+            return Ok(());
+        }
         let (is_not, shown) = (self.nodes[node].is_not, self.certificate(node));
         let Some(process) = self.process(run) else {
             return Ok(());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use consensus::raft::core::Candidate;
 use consensus::ticket::TimerToken;
 use consensus::{ClusterMessage, MessageKind};
 
@@ -41,6 +42,8 @@ pub enum Happening {
     AsksWhatBecame(Run, Hash),
     /// A node without a leader asks the others for their newest config.
     AsksForNewestConfig(Run),
+    /// A member without a log asks this node, a candidate, for its height.
+    AsksCandidate(Run, Candidate, usize),
     Starts(usize),
     /// Clients hand envelopes in.
     Burst,

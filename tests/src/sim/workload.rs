@@ -16,6 +16,7 @@ use super::config::consenters;
 use super::material::{ENVELOPES, Material, NODES, address};
 use super::node::Member;
 use super::seed::Micros;
+use super::spare::nodes_of;
 use super::timeline::{Happening, Run};
 use super::world::{Holds, World};
 use crate::invariants::acknowledged::identity;
@@ -124,7 +125,6 @@ impl World {
             3 if self.options.membership && members.contains(&node) => Change::Rotate(node),
             _ => Change::Batch,
         };
-        self.has_new_members |= matches!(change, Change::Add(_) | Change::Remove(_));
         let through = self.chance.index(NODES);
         self.ask_for(change, through)?;
         // Now and then two operators do not know of each other.
@@ -162,6 +162,7 @@ impl World {
             return Ok(());
         };
         self.updates += 1;
+        self.requested.push((self.newest_consenters()?, change));
         let Some(update) = Material::get().update(&config, &updated, self.updates) else {
             return Ok(());
         };
@@ -235,9 +236,7 @@ impl World {
 
     /// The nodes that the newest config lists.
     pub(super) fn members(&self) -> Vec<usize> {
-        let consenters = self.newest_consenters().unwrap_or_default();
-        let owner = |consenter: &Consenter| Material::get().owner(&consenter.server_tls_cert);
-        consenters.iter().filter_map(owner).collect()
+        nodes_of(&self.newest_consenters().unwrap_or_default())
     }
 
     /// As the node has them that is furthest.

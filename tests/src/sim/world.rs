@@ -6,6 +6,7 @@ use consensus::raft::core::Event;
 use consensus::raft::log::LogWrite;
 use ledger::disk::SimDisk;
 use protos::wire::common::Block;
+use protos::wire::etcdraft::Consenter;
 
 use super::config::Configs;
 use super::material::{Material, NODES, TICK_MILLIS};
@@ -14,6 +15,7 @@ use super::node::{Member, Node, Process};
 use super::seed::{Chance, Micros, Options};
 use super::timeline::{Fault, Happening, Run, Timeline};
 use super::trace::Trace;
+use super::workload::Change;
 use crate::invariants::Violation;
 use crate::invariants::acknowledged::Acknowledged;
 use crate::invariants::durable_first::DurableFirst;
@@ -76,8 +78,8 @@ pub struct World {
     /// Envelopes taken from the material so far.
     pub(super) envelopes: usize,
     pub(super) updates: u64,
-    /// Somebody was asked to add a member or take one out: until nobody knows when, a majority is not what it seems.
-    pub(super) has_new_members: bool,
+    /// Requested config changes, each with the consenters that it was computed from.
+    pub(super) requested: Vec<(Vec<Consenter>, Change)>,
     /// The node that lost its log, its newest blocks, or everything.
     pub(super) wiped: Option<usize>,
     /// The node that the channel was removed from last, and which height it had.
@@ -115,6 +117,8 @@ impl World {
             synced: protos::Height(0),
             paused_until: Micros(0),
             joins_late: false,
+            join_height: protos::Height(0),
+            voter_id: None,
             is_not: None,
             certificate: 0,
             is_older: false,
@@ -141,7 +145,7 @@ impl World {
             lost: BTreeMap::new(),
             envelopes: 0,
             updates: 0,
-            has_new_members: false,
+            requested: Vec::new(),
             wiped: None,
             removed: None,
             trace: Trace::new(prints),
@@ -188,7 +192,8 @@ impl World {
     /// The faults of this run, and how often they come.
     pub(super) fn fault_means(&self) -> Vec<(Fault, Micros)> {
         let options = &self.options;
-        let wipes = options.wipe.map(|_| Micros(options.safety.0 / 3));
+        // Only the first attempt that the channel can survive takes effect.
+        let wipes = options.wipe.map(|_| Micros(options.safety.0 / 6));
         let slow_disks = options.slow_disks.then_some(Micros::secs(3));
         let means = [
             (Fault::Crash, options.crashes),
@@ -233,6 +238,7 @@ impl World {
             | Happening::BlocksSynced(run)
             | Happening::AllSubmitted(run)
             | Happening::AsksForNewestConfig(run)
+            | Happening::AsksCandidate(run, ..)
             | Happening::BatchTimer(run, _)
             | Happening::Pull(run)
             | Happening::AsksWhetherNew(run)
@@ -264,6 +270,7 @@ impl World {
             Happening::AsksWhetherNew(run) => self.asks_whether_new(run),
             Happening::AsksWhatBecame(run, first) => self.asks_what_became(run, first),
             Happening::AsksForNewestConfig(run) => self.asks_for_newest_config(run),
+            Happening::AsksCandidate(run, candidate, node) => self.asks_candidate(run, candidate, node),
             Happening::Starts(node) => self.starts(node),
             Happening::Burst => self.burst(),
             Happening::Update => self.update(),

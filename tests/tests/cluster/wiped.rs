@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use client::participation::ChannelInfo;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
+use tests::fixture::cluster::deployment::local_addresses;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
@@ -80,6 +81,94 @@ pub(crate) async fn a_node_that_lost_its_log_does_not_vote_and_the_command_mends
     cluster.members[1].node.start();
     mend(&cluster, &oracle, 2).await;
     assert_counts(&mut cluster, &oracle).await;
+}
+
+/// The default `EvictionSuspicion`, so that no case can pass by waiting for it.
+fn with_default_suspicion(mut spec: ClusterSpec) -> ClusterSpec {
+    let variable = ("ORDERER_CONSENSUS_EVICTIONSUSPICION".to_owned(), "10m".to_owned());
+    spec.variables.push(variable);
+    spec
+}
+
+fn restart_wiped(cluster: &mut Cluster, node: usize) {
+    cluster.members[node].node.kill();
+    cluster.members[node].wipe();
+    cluster.launch(&[node]);
+}
+
+pub(crate) async fn wiped_member_catches_up_with_readded_leader() {
+    let mut cluster = Cluster::start(&with_default_suspicion(ClusterSpec::of(3))).await;
+    let oracle = oracle();
+    for node in [0, 1] {
+        cluster.remove(2, node).await;
+        cluster.until_follower(node).await;
+        cluster.add(2, node).await;
+        cluster.until_consenter(node).await;
+        cluster.orders(&cluster.all(), &oracle).await;
+    }
+    restart_wiped(&mut cluster, 2);
+    cluster.remove(0, 2).await;
+    cluster.join(&[2]).await;
+    cluster.until_follower(2).await;
+    cluster.add(0, 2).await;
+    cluster.until_consenter(2).await;
+    cluster.orders(&cluster.all(), &oracle).await;
+    assert_counts(&mut cluster, &oracle).await;
+}
+
+/// Grows a channel from node 0 to three members, then wipes node 0 and replaces its raft id.
+async fn with_founder_wiped(mut cluster: Cluster, oracle: &Oracle) -> Cluster {
+    cluster.launch(&[0, 1, 2]);
+    cluster.join(&[0, 1, 2]).await;
+    for node in [1, 2] {
+        cluster.add(0, node).await;
+        cluster.until_consenter(node).await;
+        cluster.orders(&[0, node], oracle).await;
+    }
+    restart_wiped(&mut cluster, 0);
+    cluster.remove(1, 0).await;
+    cluster.add(1, 0).await;
+    cluster
+}
+
+/// The genesis block has no address of another node, so the command must choose a later block.
+pub(crate) async fn wiped_founder_joins_with_newest_config_block() {
+    let spec = with_default_suspicion(ClusterSpec::of(1).with_spares(2));
+    let oracle = oracle();
+    let cluster = with_founder_wiped(Cluster::new(&spec), &oracle).await;
+    let genesis = cluster.folder().join("founder.block");
+    fs::write(&genesis, cluster.genesis_bytes()).expect("a block file");
+    let connection = cluster.connection_file_of("all", &[0, 1, 2]);
+    let admin = cluster.members[0].addresses().admin.to_string();
+    let (genesis, connection) = (genesis.display().to_string(), connection.display().to_string());
+    let output = cluster.ordain(&[
+        "channel",
+        "join",
+        "-b",
+        &genesis,
+        "-c",
+        &connection,
+        "--admin",
+        &admin,
+    ]);
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{printed}");
+    assert!(printed.contains("joining with config block"), "{printed}");
+    cluster.until_consenter(0).await;
+    cluster.assert_converged(&[0, 1, 2], &oracle).await;
+}
+
+/// The genesis block lists one consenter, but the endpoints of all nodes.
+pub(crate) async fn wiped_founder_finds_channel_at_other_endpoints() {
+    let mut spec = with_default_suspicion(ClusterSpec::of(1).with_spares(2));
+    spec.addresses = (0..3).map(|_| local_addresses()).collect();
+    spec.endpoints = Some(spec.addresses.iter().map(|node| node.client.clone()).collect());
+    let oracle = oracle();
+    let cluster = with_founder_wiped(Cluster::new(&spec), &oracle).await;
+    cluster.join(&[0]).await;
+    let height = cluster.equal_heights(&[1, 2], cluster.channel()).await;
+    cluster.until_height(0, height).await;
+    cluster.assert_converged(&[0, 1, 2], &oracle).await;
 }
 
 /// `docs/spec/dropin.md` §5: a stopped node whose snapshot folder was deleted, its log kept.

@@ -7,6 +7,7 @@ use protos::block::Hash;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
+use super::event::Candidate;
 use crate::chain::Ended;
 use crate::consenter::ConsenterMetadata;
 use crate::member::Member;
@@ -78,9 +79,12 @@ pub enum Action {
     /// Fetch the newest config block of other orderers; report [`Event::NewestConfig`](super::Event::NewestConfig) if
     /// one answers.
     FetchNewestConfig,
-    /// Look whether other orderers have a config of another consensus type; report
-    /// [`Event::OtherTypeFound`](super::Event::OtherTypeFound) if so.
-    FindOtherType,
+    /// Query the height of a candidate at its own address; report
+    /// [`Event::CandidateHeight`](super::Event::CandidateHeight) if it responds.
+    FetchCandidateHeight {
+        candidate: Candidate,
+        member: Member,
+    },
     /// Compare the ledger with that of a consenter whose messages contradict committed entries. Report
     /// [`Event::WriteFailed`](super::Event::WriteFailed) only if both have different signed blocks with the same
     /// number.
@@ -149,6 +153,8 @@ pub enum Notice {
     Refused {
         from: ConsenterId,
         reason: String,
+        /// Another refusal was reported shortly before.
+        is_repeated: bool,
     },
     /// Submissions that are not valid under the new config were dropped.
     Dropped {

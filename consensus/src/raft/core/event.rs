@@ -94,17 +94,31 @@ pub enum Event {
     /// Result of [`Action::FetchNewestConfig`](super::Action::FetchNewestConfig).
     NewestConfig {
         number: BlockNumber,
-        /// Whether this node's certificate is among its consenters; an error if the config cannot be read.
+        /// Whether this node's certificate is among its consenters; an error if the config cannot be read. True for
+        /// another consensus type.
         lists_this_node: Result<bool, String>,
     },
-    /// Result of [`Action::FindOtherType`](super::Action::FindOtherType): the number of that config block.
-    OtherTypeFound { number: BlockNumber },
+    /// Result of [`Action::FetchCandidateHeight`](super::Action::FetchCandidateHeight).
+    CandidateHeight {
+        candidate: Candidate,
+        height: Height,
+        /// The newest config block in this node's ledger.
+        last_config: BlockNumber,
+    },
     /// A block could not be written, or the channel has forked. The last event of a core.
     WriteFailed(WriteError),
     /// Start of a graceful shutdown. Envelopes accepted earlier may still be submitted.
     Halt,
     /// No more submissions follow: order pending envelopes, transfer leadership, and end.
     AllSubmitted,
+}
+
+/// A member that requests a vote, and the last entry of its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Candidate {
+    pub id: ConsenterId,
+    pub last_index: u64,
+    pub last_term: u64,
 }
 
 /// The parts of the config in force that a chain uses.

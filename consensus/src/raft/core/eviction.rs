@@ -8,22 +8,24 @@
 //! | the newest config of other orderers does not list it | as soon as it has the blocks up to that config |
 //! | the channel has another consensus type | after two election timeouts, so that the others can receive the block |
 //!
-//! It fetches the newest config after a long time without a leader: a member removed while it was down is not notified
-//! (`docs/spec/behaviour.md` §5.7). Sooner it looks whether the others have another consensus type: then no leader will come.
+//! Without a leader, a member fetches the newest config of the others: its own may be too old to recognize the leader,
+//! or the channel may have another consensus type. It does so every four election timeouts, and immediately if it has no
+//! log or a peer uses a newer id. A member removed while it was down is not notified. If it has a log, it acts on a config
+//! that does not list it only after `EvictionSuspicion` (`docs/spec/behaviour.md` §5.7).
 
 use protos::BlockNumber;
 
 use super::event::ConfigInForce;
-use super::{Action, Notice, RaftCore, StepContext, VotingStatus};
+use super::{Action, Notice, RaftCore, StepContext};
 use crate::chain::Ended;
 
 #[derive(Debug)]
 pub(super) struct Eviction {
-    /// Ticks without a leader after which it fetches the newest config.
+    /// Ticks without a leader after which it suspects that it was removed.
     suspicion_after: u64,
     asked_at: Option<u64>,
-    /// When it looked for another consensus type.
-    looked_at: Option<u64>,
+    /// When it last fetched the newest config without that suspicion.
+    refreshed_at: Option<u64>,
     /// The newest config does not list this member. It ignores all messages from then on, and writes nothing.
     is_evicted: bool,
     /// Tick at which it ends after a change of consensus type.
@@ -37,7 +39,7 @@ impl Eviction {
         Self {
             suspicion_after: suspicion_after.max(2 * election_ticks),
             asked_at: None,
-            looked_at: None,
+            refreshed_at: None,
             is_evicted: false,
             ends_at: None,
         }
@@ -57,16 +59,6 @@ impl Eviction {
         }
         is_due
     }
-
-    /// Whether a search for another consensus type is due: every `pause` ticks without a leader.
-    fn is_search_due(&mut self, now: u64, leaderless: u64, pause: u64) -> bool {
-        let has_looked = self.looked_at.is_some_and(|at| now - at < pause);
-        let is_due = !self.is_evicted && !has_looked && leaderless >= pause;
-        if is_due {
-            self.looked_at = Some(now);
-        }
-        is_due
-    }
 }
 
 impl RaftCore {
@@ -82,12 +74,20 @@ impl RaftCore {
             let leaderless = self.clock.time_of(leaderless);
             ctx.notice(Notice::SuspectingEviction { leaderless });
             ctx.push(Action::FetchNewestConfig);
-        } else if self
-            .shutdown
-            .eviction
-            .is_search_due(now, leaderless, 2 * wait_ticks)
-        {
-            ctx.push(Action::FindOtherType);
+        } else if self.voting.lacks_log() {
+            self.refresh_config(self.election_ticks(), ctx);
+        } else if leaderless >= 2 * wait_ticks {
+            self.refresh_config(2 * wait_ticks, ctx);
+        }
+    }
+
+    /// Fetches the newest config while there is no leader, at most once in `interval` ticks.
+    pub(super) fn refresh_config(&mut self, interval: u64, ctx: &mut StepContext<'_>) {
+        let (now, eviction) = (self.clock.now, &mut self.shutdown.eviction);
+        let is_due = eviction.refreshed_at.is_none_or(|at| now - at >= interval);
+        if is_due && !eviction.is_evicted && !self.tracker.has_leader() && !self.apply.is_pulling() {
+            eviction.refreshed_at = Some(now);
+            ctx.push(Action::FetchNewestConfig);
         }
     }
 
@@ -119,15 +119,17 @@ impl RaftCore {
         if self.tracker.has_leader() || self.shutdown.eviction.is_evicted {
             return;
         }
+        let is_suspecting =
+            self.tracker.leaderless_for(self.clock.now) >= self.shutdown.eviction.suspicion_after;
         match lists_this_node {
             Err(reason) => ctx.notice(Notice::UnusableConfig { number, reason }),
             Ok(true) => {
-                ctx.notice(Notice::StillMember { number });
-                // While it is unknown whether the channel was recreated, these may be blocks of another chain.
-                if self.voting.status != VotingStatus::CheckingIfRemoved {
-                    self.apply.set_behind(number);
+                if is_suspecting {
+                    ctx.notice(Notice::StillMember { number });
                 }
+                self.fetch_blocks_through(number, ctx);
             }
+            Ok(_) if !is_suspecting && !self.voting.lacks_log() => {}
             // The responding orderer may lag behind this member.
             Ok(_) if number <= self.apply.tip().number => {}
             Ok(_) if self.apply.is_busy() => {} // repeated later
@@ -136,15 +138,6 @@ impl RaftCore {
                 ctx.notice(Notice::Evicted { number });
                 self.pull_to_eviction(number, ctx);
             }
-        }
-    }
-
-    /// The others have a config of another consensus type. Fetches the blocks up to it, which ends this member.
-    pub(super) fn follow_to_other_type(&mut self, number: BlockNumber) {
-        // While it is unknown whether the channel was recreated, these may be blocks of another chain.
-        let may_be_recreated = self.voting.status == VotingStatus::CheckingIfRemoved;
-        if !self.tracker.has_leader() && !self.shutdown.eviction.is_evicted && !may_be_recreated {
-            self.apply.set_behind(number);
         }
     }
 

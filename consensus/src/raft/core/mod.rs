@@ -13,7 +13,7 @@
 //! | [`event`] | input: events and initial state |
 //! | [`action`] | output: actions and notices |
 //! | `open`, `resume`, `rejoin` | startup: with a new log, the existing one, or that of a removed channel |
-//! | `voting`, `seen_members` | whether this member may vote; members that have ever participated |
+//! | `voting`, `seen_members`, `candidates` | whether this member may vote; members that have ever participated |
 //! | `receive` | checks messages and passes them to raft |
 //! | `persist` | log writes, and messages held until these are durable |
 //! | `intake`, `pending` | envelopes of this node until they are seen in a block |
@@ -37,6 +37,7 @@ use protos::ChannelId;
 pub mod action;
 mod active;
 mod apply;
+mod candidates;
 mod compact;
 mod config_facts;
 pub mod event;
@@ -65,7 +66,7 @@ mod tests;
 mod voting;
 
 pub use action::{Action, Notice};
-pub use event::{ConfigInForce, Event, Origin, Start, Tip};
+pub use event::{Candidate, ConfigInForce, Event, Origin, Start, Tip};
 pub use intake::Intake;
 pub(super) use member::{read_change, write_change};
 pub use open::OpenError;
@@ -222,7 +223,11 @@ impl RaftCore {
                 number,
                 lists_this_node,
             } => self.compare_with_newest_config(number, lists_this_node, ctx),
-            Event::OtherTypeFound { number } => self.follow_to_other_type(number),
+            Event::CandidateHeight {
+                candidate,
+                height,
+                last_config,
+            } => self.compare_with_candidate(candidate, height, last_config, ctx),
             Event::WriteFailed(error) => self.fail(error, ctx),
             Event::TransferLeadership => self.transfer_leadership(ctx),
             Event::Halt => self.halt(),
@@ -280,7 +285,8 @@ impl RaftCore {
         if self.tracker.peers.drops_old(self.clock.now) {
             self.set_peers(ctx);
         }
-        let may_campaign = self.may_campaign();
+        // Voters without a log read a candidate's config from its ledger (`candidates`).
+        let may_campaign = self.may_campaign() && !self.apply.awaits_config();
         if self.node.tick(may_campaign) == TickResult::LostQuorum {
             self.tracker.has_lost_quorum = true;
             ctx.notice(Notice::QuorumLost);

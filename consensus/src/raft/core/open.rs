@@ -3,7 +3,6 @@
 //! | found | start |
 //! |---|---|
 //! | a log under this id | continues it. The log is lost if it is behind the ledger, unless blocks were fetched from other orderers |
-//! | none, genesis block, single member | the log of a new channel |
 //! | none, genesis block | checks whether the channel is new everywhere, and does not participate until then |
 //! | none, more blocks or a leader | receives entries. Votes once it has the leader's log, or before if it is known to be new (`seen_members`) |
 //! | one from before the channel was removed here | checks whether the others still have the channel (`rejoin`) |
@@ -15,6 +14,7 @@ use protos::block::data_hash;
 use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
 
 use super::apply::{ApplyItem, ApplyState};
+use super::candidates::VerifiedCandidates;
 use super::event::Start;
 use super::eviction::Eviction;
 use super::forwarding::ForwardQueue;
@@ -83,6 +83,12 @@ fn status_without_log(start: &Start) -> VotingStatus {
     } else {
         VotingStatus::WithoutLog
     }
+}
+
+/// Ids are never reused, so a higher one is newer.
+fn has_log_of_later_id(start: &Start) -> bool {
+    let identity = start.log.identity.as_ref();
+    match_log(start) == LogMatch::SameChain && identity.is_some_and(|identity| identity.id > start.id)
 }
 
 fn begin_here(start: &Start, settings: &Settings) -> Result<InitialState, OpenError> {
@@ -166,6 +172,8 @@ impl RaftCore {
                 SeenMembers::of(&start.log)
             },
             refused_vote: None,
+            verified: VerifiedCandidates::default(),
+            has_log_of_later_id: has_log_of_later_id(&start),
         };
         let clock = Clock {
             now: 0,
@@ -286,7 +294,6 @@ impl RaftCore {
             return self.lose(reason, ctx);
         }
         match self.voting.status {
-            VotingStatus::CheckingIfNew if self.members.ids == [self.node.id()] => self.bootstrap(ctx),
             VotingStatus::CheckingIfNew => ctx.push(Action::CheckIfNew),
             VotingStatus::CheckingIfRemoved => self.check_if_removed(ctx),
             _ => {}

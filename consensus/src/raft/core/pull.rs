@@ -7,7 +7,7 @@ use protos::wire::common::Block;
 use super::apply::{PullState, config_facts};
 use super::event::{ConfigInForce, Tip};
 use super::member::Membership;
-use super::{Action, Notice, RaftCore, StepContext};
+use super::{Action, Notice, RaftCore, StepContext, VotingStatus};
 use crate::raft::log::Checkpoint;
 use crate::support::WriteError;
 
@@ -29,6 +29,20 @@ impl RaftCore {
         self.node.missing = None;
         self.node.window_mut().set_voters(&snapshot.voters);
         self.set_peers(ctx);
+    }
+
+    /// Another orderer has block `number`: schedules fetching it if the ledger lacks it.
+    pub(super) fn fetch_blocks_through(&mut self, number: BlockNumber, ctx: &mut StepContext<'_>) {
+        // While it is unknown whether the channel was recreated, these may be blocks of another chain.
+        if number <= self.apply.tip().number || self.voting.status == VotingStatus::CheckingIfRemoved {
+            return;
+        }
+        if self.voting.has_log_of_later_id && self.log.is_foreign {
+            // A write would replace that log. A follower fetches the blocks without one.
+            return self.leave(ctx);
+        }
+        self.join_existing(ctx);
+        self.apply.set_behind(number);
     }
 
     /// Fetches blocks that others are known to have, once no write is open.
@@ -108,6 +122,9 @@ impl RaftCore {
         }
         self.node.applied_to(self.apply.index());
         self.note_durable();
+        if config.lists_this_node && !self.is_listed() {
+            return self.leave(ctx); // it was removed and added again, and restarts with its new id
+        }
         self.leave_if_replaced(config, ctx);
     }
 }

@@ -1,5 +1,7 @@
 //! Checks messages of other members, and passes them to raft.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use prost::Message as _;
 use protos::ConsenterId;
@@ -13,12 +15,16 @@ use crate::transport::ClusterMessage;
 
 /// Most rejections logged per tick.
 const NOTICES_MAX: u32 = 4;
+/// Shortest time between two warnings about rejections. A refused leader sends several messages a second.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     count: u64,
     /// Since the last tick.
     lately: u32,
+    /// Tick of the last warning.
+    warned_at: Option<u64>,
 }
 
 impl Refusals {
@@ -35,6 +41,15 @@ impl Refusals {
         self.count += 1;
         self.lately += 1;
         self.lately <= NOTICES_MAX
+    }
+
+    /// Whether a warning is due: at most one in `interval` ticks.
+    fn take_warning(&mut self, now: u64, interval: u64) -> bool {
+        let is_due = self.warned_at.is_none_or(|at| now - at >= interval);
+        if is_due {
+            self.warned_at = Some(now);
+        }
+        is_due
     }
 }
 
@@ -81,7 +96,7 @@ impl RaftCore {
                     self.suspect_fork(from, ctx);
                 }
                 self.update_seen_members(from, &incoming, taken_part);
-                if self.may_step(from, &incoming, ctx) {
+                if self.may_step(&incoming, ctx) {
                     self.node.step(incoming);
                 }
             }
@@ -99,6 +114,10 @@ impl RaftCore {
                 if refusal.contradicts() {
                     self.suspect_fork(from, ctx);
                 }
+                // The sender may have been removed and added again in a config that this member lacks.
+                if matches!(refusal, Refusal::WrongSender { claimed, .. } if claimed > from.0) {
+                    self.refresh_config(self.election_ticks(), ctx);
+                }
                 self.refuse(from, &refusal.to_string(), ctx);
             }
         }
@@ -107,13 +126,19 @@ impl RaftCore {
     /// Counts a rejected message, and logs the first ones.
     pub(super) fn refuse(&mut self, from: ConsenterId, reason: &str, ctx: &mut StepContext<'_>) {
         if self.tracker.refusals.add() {
+            let interval = self.clock.ticks_of(WARNING_INTERVAL);
+            let is_repeated = !self.tracker.refusals.take_warning(self.clock.now, interval);
             let reason = reason.to_owned();
-            ctx.notice(Notice::Refused { from, reason });
+            ctx.notice(Notice::Refused {
+                from,
+                reason,
+                is_repeated,
+            });
         }
     }
 
     /// Whether raft may process the message now. If not it is dropped; raft sends it again.
-    fn may_step(&mut self, from: ConsenterId, incoming: &Incoming, ctx: &mut StepContext<'_>) -> bool {
+    fn may_step(&mut self, incoming: &Incoming, ctx: &mut StepContext<'_>) -> bool {
         match incoming.class {
             MessageClass::Append | MessageClass::Heartbeat | MessageClass::Snapshot => {
                 let is_room = incoming.class == MessageClass::Heartbeat || self.apply.backlog() < BACKLOG_MAX;
@@ -123,7 +148,7 @@ impl RaftCore {
                 is_room
             }
             // A member that may have forgotten a vote must not vote.
-            MessageClass::VoteRequest => self.may_vote(from, ctx),
+            MessageClass::VoteRequest => self.may_vote(incoming.candidate(), ctx),
             // Our own vote must be durable before others are counted.
             MessageClass::VoteResponse => self.log.is_synced() && self.node.is_all_persisted(),
             MessageClass::TimeoutNow => self.may_campaign(),

@@ -105,7 +105,7 @@ impl RaftCore {
     }
 
     /// This node is new on an existing channel, or has lost its data.
-    fn join_existing(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn join_existing(&mut self, ctx: &mut StepContext<'_>) {
         if self.voting.status == VotingStatus::CheckingIfNew {
             self.voting.status = VotingStatus::WithoutLog;
             ctx.notice(Notice::ChannelHasBlocks);

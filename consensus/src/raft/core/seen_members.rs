@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! messages, active lists ─> SeenMembers ─> log        known to have never taken part ─> votes like any other
-//!            leader's word ──^  └──> told        anything else ─> no vote, unless the members are even in number
+//!            leader's word ──^  └──> told        anything else ─> no vote, but see `candidates`
 //! ```
 //!
 //! Source: ADR 017.
@@ -13,6 +13,7 @@
 use protos::ConsenterId;
 use protos::wire::etcdraft;
 
+use super::event::Candidate;
 use super::{Notice, RaftCore, StepContext, VotingStatus};
 use crate::raft::log::{LogState, LogWrite, TakenPart};
 use crate::raft::wire::{Incoming, MessageClass};
@@ -127,20 +128,20 @@ impl RaftCore {
     }
 
     /// A member that may have forgotten a vote does not vote, unless it is known to be new or the number of members is
-    /// even. Of 2k members, k others hold whatever this one has helped to commit or elect, and the remaining k - 1 are
-    /// no majority with it. Without this exception, a channel that grows from one to two members could not elect a
-    /// leader while the second is down (ADR 017).
-    pub(super) fn may_vote(&mut self, from: ConsenterId, ctx: &mut StepContext<'_>) -> bool {
+    /// even (`candidates`). It never votes for a log that ends before the newest block of its own ledger.
+    pub(super) fn may_vote(&mut self, candidate: Candidate, ctx: &mut StepContext<'_>) -> bool {
         match self.voting.status {
             VotingStatus::Voter => return true,
             VotingStatus::CheckingIfNew | VotingStatus::CheckingIfRemoved => return false, // not known yet
             VotingStatus::WithoutLog | VotingStatus::CommitUnknown | VotingStatus::CatchingUp(_) => {}
         }
+        let is_new = self.voting.seen_members.is_new(self.node.id());
         let is_even = self.members.ids.len().is_multiple_of(2);
-        if !is_even && !self.voting.seen_members.is_new(self.node.id()) {
-            if self.node.leader().is_none() && self.voting.refused_vote.replace(from).is_none() {
-                ctx.notice(Notice::VoteRefused(from));
-            }
+        if candidate.last_index < self.members.raft_index() || !(is_new || is_even) {
+            self.refuse_vote(candidate.id, ctx);
+            return false;
+        }
+        if !is_new && !self.verify_candidate(candidate, ctx) {
             return false;
         }
         self.voting.refused_vote = None;
@@ -148,6 +149,13 @@ impl RaftCore {
             self.set_voting_status(VotingStatus::CommitUnknown, ctx);
         }
         true
+    }
+
+    /// Logs the first refusal while there is no leader.
+    pub(super) fn refuse_vote(&mut self, candidate: ConsenterId, ctx: &mut StepContext<'_>) {
+        if self.node.leader().is_none() && self.voting.refused_vote.replace(candidate).is_none() {
+            ctx.notice(Notice::VoteRefused(candidate));
+        }
     }
 
     /// Whether vote requests tell new members that they are new. Only if too few others responded to the last request:

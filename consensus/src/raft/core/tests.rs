@@ -17,6 +17,7 @@ mod rejoin;
 mod saved;
 mod seeds;
 mod seen_members;
+mod wiped;
 
 use crate::raft::log::LogState;
 use configs::*;

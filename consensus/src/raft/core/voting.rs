@@ -2,10 +2,12 @@
 
 use protos::ConsenterId;
 
+use super::candidates::VerifiedCandidates;
 use super::event::Start;
 use super::seen_members::SeenMembers;
 use super::{Notice, RaftCore, StepContext};
 use crate::raft::log::{Identity, LogWrite};
+use crate::raft::node::window::LogPosition;
 
 /// Whether this member may vote and campaign, and what it waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +58,9 @@ pub(super) struct VotingState {
     pub(super) seen_members: SeenMembers,
     /// The last candidate that was refused a vote because this member may have voted already.
     pub(super) refused_vote: Option<ConsenterId>,
+    pub(super) verified: VerifiedCandidates,
+    /// The log on disk belongs to a later id than the ledger gives this node: the ledger has lost blocks.
+    pub(super) has_log_of_later_id: bool,
 }
 
 impl VotingState {
@@ -64,6 +69,14 @@ impl VotingState {
         !matches!(
             self.status,
             VotingStatus::CheckingIfNew | VotingStatus::CheckingIfRemoved | VotingStatus::WithoutLog
+        )
+    }
+
+    /// Whether this member started without a log on an existing channel, and has not caught up yet.
+    pub(super) fn lacks_log(&self) -> bool {
+        matches!(
+            self.status,
+            VotingStatus::WithoutLog | VotingStatus::CommitUnknown | VotingStatus::CatchingUp(_)
         )
     }
 
@@ -110,7 +123,15 @@ impl RaftCore {
         self.voting.status == VotingStatus::Voter
             && !self.apply.has_snapshot()
             && !self.log.holds_snapshot()
+            && !self.is_log_behind_ledger()
             && (!self.is_single_voter() || (self.log.is_synced() && self.node.is_all_persisted()))
+    }
+
+    /// Whether the ledger has fetched blocks that the log lacks. These are committed, so this member must not lead.
+    fn is_log_behind_ledger(&self) -> bool {
+        let window = self.node.window();
+        let is_behind = |last: LogPosition| last.number < self.apply.tip().number.0;
+        self.voting.identity.pulled != 0 && window.place(window.last()).is_some_and(is_behind)
     }
 
     /// Drops a voter that the config has removed but raft has not, if no leader can be elected: that member may have

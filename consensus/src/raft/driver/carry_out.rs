@@ -11,7 +11,7 @@ use protos::{BlockNumber, ConsenterId};
 use tokio::time::Instant;
 
 use super::Driver;
-use super::queries::ChannelQuery;
+use super::queries::{ChannelQuery, has_several_endpoints};
 use crate::batch_timer::BatchTimer;
 use crate::chain::ChainFailure;
 use crate::lifecycle::DriverExit;
@@ -85,7 +85,9 @@ impl Driver {
             Action::CheckIfNew => self.query_channel(None, &Bytes::new()),
             Action::CheckIfRemoved { first, members } => self.query_channel(Some(first), &members),
             Action::FetchNewestConfig => self.queries.fetch_newest_config(),
-            Action::FindOtherType => self.queries.find_other_type(),
+            Action::FetchCandidateHeight { candidate, member } => {
+                self.queries.fetch_candidate_height(candidate, member);
+            }
             Action::FindFork { with } => self.queries.find_fork(with),
             Action::ArmBatchTimer { token, after } => {
                 self.watch.pending(true);
@@ -117,6 +119,9 @@ impl Driver {
         let mut others = as_members(&others);
         while let Some(own) = self.support.own_place(&others) {
             others.remove(own);
+        }
+        if first.is_none() && others.is_empty() && !has_several_endpoints(&*self.support) {
+            return self.queries.skip_channel_query();
         }
         let question = ChannelQuery { others, first };
         self.queries.query_channel(question, self.notices.clone());

@@ -1,23 +1,24 @@
 //! Requests to other orderers. At most one of each kind runs; [`PeerQueries::answer`] returns their results.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use configtx::Bundle;
-use configtx::consensus_metadata::{Consenters, ETCDRAFT, consenters_of};
+use configtx::consensus_metadata::{Consenters, consenters_of};
 use futures::future::{BoxFuture, FutureExt};
-use protos::block::Hash;
+use protos::block::{Hash, last_config};
 use protos::wire::common::Block;
 use protos::{BlockNumber, Height};
 use tokio::time::sleep;
 
 use crate::block_source::{BlockSource, Fork, Heights, read_pulled};
 use crate::member::Member;
-use crate::raft::core::Event;
+use crate::raft::core::{Candidate, Event};
 use crate::raft::members::own_place;
 use crate::raft::notices::Notices;
 use crate::raft::opening::{NoConfig, config_in_force, tip};
-use crate::support::{ConsenterSupport, WriteError};
+use crate::support::{ConsenterSupport, WriteError, read_block};
 
 /// Pause between rounds of the channel query: it doubles from the first to the last.
 const QUERY_BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -38,8 +39,8 @@ pub(super) enum QueryResult {
     Pulled(Result<(Vec<Block>, BlockNumber), String>),
     /// The newest config block of other orderers, if one responded.
     NewestConfig(Option<Block>),
-    /// The newest config block of other orderers, if it has another consensus type.
-    OtherType(Option<BlockNumber>),
+    /// The height of a candidate, if it responded.
+    CandidateHeight(Candidate, Option<Height>),
     /// Proof of a fork, if there is one.
     Fork(Option<Fork>),
 }
@@ -51,7 +52,7 @@ pub(super) struct PeerQueries {
     waits_for: Arc<Mutex<Option<String>>>,
     blocks: Option<BoxFuture<'static, QueryResult>>,
     config: Option<BoxFuture<'static, QueryResult>>,
-    other_type: Option<BoxFuture<'static, QueryResult>>,
+    candidate: Option<BoxFuture<'static, QueryResult>>,
     fork: Option<BoxFuture<'static, QueryResult>>,
 }
 
@@ -63,7 +64,7 @@ impl PeerQueries {
             waits_for: Arc::default(),
             blocks: None,
             config: None,
-            other_type: None,
+            candidate: None,
             fork: None,
         }
     }
@@ -88,6 +89,11 @@ impl PeerQueries {
             }
         };
         self.channel = Some(asks.boxed());
+    }
+
+    /// Reports a new channel without a query, since the config names no other orderer.
+    pub(super) fn skip_channel_query(&mut self) {
+        self.channel = Some(std::future::ready(QueryResult::IsNew).boxed());
     }
 
     /// Why the channel query has no result yet; none if it is not running or in its first round.
@@ -119,13 +125,15 @@ impl PeerQueries {
     }
 
     /// Does nothing if the query is running.
-    pub(super) fn find_other_type(&mut self) {
-        let find = || {
-            let newest = self.source.newest_config();
-            let found = newest.map(|block| block.as_ref().and_then(number_of_other_type));
-            found.map(QueryResult::OtherType).boxed()
+    pub(super) fn fetch_candidate_height(&mut self, candidate: Candidate, member: Member) {
+        let fetch = || {
+            let heights = self.source.heights(vec![member]);
+            let height = heights.map(|heights| heights.consenters.first().copied().flatten());
+            height
+                .map(move |height| QueryResult::CandidateHeight(candidate, height))
+                .boxed()
         };
-        self.other_type.get_or_insert_with(find);
+        self.candidate.get_or_insert_with(fetch);
     }
 
     /// Does nothing if a comparison is running.
@@ -140,7 +148,7 @@ impl PeerQueries {
             answer = poll_query(&mut self.channel) => answer,
             answer = poll_query(&mut self.blocks) => answer,
             answer = poll_query(&mut self.config) => answer,
-            answer = poll_query(&mut self.other_type) => answer,
+            answer = poll_query(&mut self.candidate) => answer,
             answer = poll_query(&mut self.fork) => answer,
         }
     }
@@ -248,11 +256,34 @@ pub(super) fn newest_config(support: &dyn ConsenterSupport, block: &Block) -> Ev
     }
 }
 
-/// The number of a config block, if its consensus type is not raft.
-fn number_of_other_type(block: &Block) -> Option<BlockNumber> {
-    let bundle = Bundle::from_block(block).ok()?;
-    let number = BlockNumber(block.header.as_ref()?.number);
-    (bundle.orderer().consensus_type.kind != ETCDRAFT).then_some(number)
+/// None if the newest block of the ledger cannot be read.
+pub(super) fn candidate_height(
+    support: &dyn ConsenterSupport,
+    candidate: Candidate,
+    height: Height,
+) -> Option<Event> {
+    let newest = read_block(support, support.height().tip()?).ok()?;
+    Some(Event::CandidateHeight {
+        candidate,
+        height,
+        last_config: last_config(&newest).ok()?,
+    })
+}
+
+/// Whether the genesis block has more than one address for clients.
+pub(super) fn has_several_endpoints(support: &dyn ConsenterSupport) -> bool {
+    let genesis = read_block(support, BlockNumber::GENESIS).ok();
+    let Some(config) = genesis.and_then(|genesis| Bundle::from_block(&genesis).ok()) else {
+        return false;
+    };
+    let organizations = config.orderer().organizations.values();
+    let mut endpoints: BTreeSet<_> = organizations
+        .flat_map(|organization| &organization.endpoints)
+        .collect();
+    if endpoints.is_empty() {
+        endpoints.extend(&config.channel().orderer_addresses);
+    }
+    endpoints.len() > 1
 }
 
 fn lists_this_node(support: &dyn ConsenterSupport, block: &Block) -> Result<bool, String> {

@@ -38,8 +38,14 @@ impl Driver {
                 self.step(event);
             }
             // No result: the core repeats the query.
-            QueryResult::NewestConfig(None) | QueryResult::OtherType(None) | QueryResult::Fork(None) => {}
-            QueryResult::OtherType(Some(number)) => self.step(Event::OtherTypeFound { number }),
+            QueryResult::NewestConfig(None)
+            | QueryResult::CandidateHeight(_, None)
+            | QueryResult::Fork(None) => {}
+            QueryResult::CandidateHeight(candidate, Some(height)) => {
+                if let Some(event) = queries::candidate_height(&*self.support, candidate, height) {
+                    self.step(event);
+                }
+            }
             QueryResult::Fork(Some(fork)) => {
                 let next = self.support.height().next_number();
                 self.step(Event::WriteFailed(fork.stops(next)));

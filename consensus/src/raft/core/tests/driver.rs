@@ -4,7 +4,7 @@ use prost::Message;
 use protos::block;
 use protos::wire::common::Block;
 use protos::wire::etcdraft::BlockMetadata;
-use protos::{BlockNumber, ConsenterId};
+use protos::{BlockNumber, ConsenterId, Height};
 
 use super::world::*;
 
@@ -36,7 +36,7 @@ impl World {
                 }
                 Action::Notice(notice) => node.notices.push(notice),
                 Action::FetchNewestConfig => node.asks_for_config = true,
-                Action::FindOtherType => node.looks_for_type = true,
+                Action::FetchCandidateHeight { candidate, .. } => node.asks_candidate = Some(candidate),
                 Action::FindFork { with } => node.compared.push(with.id.0),
                 ended @ (Action::Errored(_) | Action::Broken { .. } | Action::End(_)) => {
                     node.ended = Some(ended);
@@ -61,7 +61,13 @@ impl World {
         if self.nodes[&id].core.is_none() {
             return false;
         }
-        self.ask(id) || self.ask_what_became(id) || self.sync(id) || self.write(id) || self.pull(id)
+        self.ask(id)
+            || self.ask_what_became(id)
+            || self.ask_for_config(id)
+            || self.ask_candidate(id)
+            || self.sync(id)
+            || self.write(id)
+            || self.pull(id)
     }
 
     /// The channel is new while everybody whom this node hears has one block.
@@ -105,6 +111,54 @@ impl World {
         };
         self.nodes.get_mut(&id).unwrap().asks_about = None;
         self.step(id, event);
+        true
+    }
+
+    fn responds(&self, other: u64, to: u64) -> bool {
+        other != to && self.nodes[&other].core.is_some() && !self.cut.contains(&(other, to))
+    }
+
+    fn last_config(&self, id: u64) -> BlockNumber {
+        let mut blocks = self.nodes[&id].ledger.iter();
+        BlockNumber(
+            blocks
+                .rposition(|(block, _)| block::is_config_block(block))
+                .unwrap() as u64,
+        )
+    }
+
+    fn ask_for_config(&mut self, id: u64) -> bool {
+        if !std::mem::take(&mut self.nodes.get_mut(&id).unwrap().asks_for_config) {
+            return false;
+        }
+        let others = self
+            .nodes
+            .keys()
+            .copied()
+            .filter(|other| self.responds(*other, id));
+        if let Some(source) = others.max_by_key(|other| self.last_config(*other)) {
+            let consenters = self.nodes[&source].config.consenters.clone();
+            let newest = Event::NewestConfig {
+                number: self.last_config(source),
+                lists_this_node: Ok(self.config(id, consenters, 0).lists_this_node),
+            };
+            self.step(id, newest);
+        }
+        true
+    }
+
+    fn ask_candidate(&mut self, id: u64) -> bool {
+        let Some(candidate) = self.nodes.get_mut(&id).unwrap().asks_candidate.take() else {
+            return false;
+        };
+        if self.responds(candidate.id.0, id) {
+            let height = Event::CandidateHeight {
+                candidate,
+                height: Height(self.nodes[&candidate.id.0].ledger.len() as u64),
+                last_config: self.last_config(id),
+            };
+            self.step(id, height);
+        }
         true
     }
 

@@ -72,6 +72,14 @@ fn a_member_that_was_removed_while_it_heard_nobody_asks_and_leaves_with_the_bloc
 }
 
 #[test]
+fn member_with_log_waits_for_eviction_suspicion() {
+    let (mut world, gone, _) = removed_unheard();
+    world.cut.retain(|(_, to)| *to != gone);
+    world.tick(10 * ELECTION);
+    assert_eq!(world.nodes[&gone].ended, None);
+}
+
+#[test]
 fn a_member_that_has_a_leader_again_does_not_look_at_the_newest_config() {
     let mut world = World::running(&[1, 2, 3]);
     let follower = world.follower();
@@ -151,9 +159,9 @@ fn a_member_that_missed_the_change_of_the_consensus_type_looks_for_it_and_ends_w
     for _ in 0..8 * ELECTION {
         world.step(late, Event::Tick);
     }
-    assert!(world.nodes[&late].looks_for_type);
+    assert!(world.nodes[&late].asks_for_config);
     let number = BlockNumber(1);
-    world.step(late, Event::OtherTypeFound { number });
+    world.hear_of_config(late, number);
     world.run();
     assert_eq!(world.nodes[&late].catch_up, Some(number));
     world.step(late, Event::CaughtUpToOtherType);

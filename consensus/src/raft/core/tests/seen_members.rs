@@ -345,6 +345,47 @@ fn one_that_was_away_is_not_elected_by_a_wiped_member_it_never_knew_while_anothe
 }
 
 #[test]
+fn wiped_member_ignores_genesis_member_count() {
+    for first in [&[1, 2, 3][..], &[1, 2]] {
+        let mut world = World::running(first);
+        let leader = world.leader().unwrap();
+        world.submit(leader, "a");
+        world.tick(2);
+        if first.len() == 2 {
+            world.reconfigure(leader, consenters(&[1, 2, 3]), "add 3");
+            world.tick(2);
+            world.join_behind(3, leader);
+            world.start(3).unwrap();
+        }
+        world.tick(2 * ELECTION);
+
+        // 1 and 3 order a block while 2 is down.
+        world.crash(2);
+        world.elect();
+        let ticket = world.submit(1, "acknowledged");
+        world.tick(2 * ELECTION);
+        assert!(matches!(world.told(1, ticket), Some(Ok(_))));
+
+        // 3 is down. 1 has a new disk, and joins with the genesis block. 2 comes back.
+        world.crash(3);
+        world.crash(1);
+        world.join(1, first);
+        world.start(1).unwrap();
+        world.start(2).unwrap();
+        world.tick(10 * ELECTION);
+        if let Some(leader) = world.leader() {
+            world.submit(leader, "other");
+            world.tick(3);
+        }
+        let (of_2, of_3) = (world.names(2), world.names(3));
+        assert!(
+            of_3.starts_with(&of_2),
+            "a fork, with the genesis block of {first:?}: 2 has {of_2:?}, 3 has {of_3:?}"
+        );
+    }
+}
+
+#[test]
 fn ids_that_were_seen_outlive_a_restart_and_a_flood_ends_in_knowing_nothing() {
     let mut world = World::running(&[1, 2, 3]);
     world.tick(2 * ELECTION);

@@ -52,8 +52,8 @@ pub(super) struct TestNode {
     pub(super) asks_about: Option<Hash>,
     /// It asks for the newest config of others.
     pub(super) asks_for_config: bool,
-    /// It looks whether others have another consensus type.
-    pub(super) looks_for_type: bool,
+    /// It asks for the height of this candidate.
+    pub(super) asks_candidate: Option<Candidate>,
     /// With whom it wanted its ledger compared.
     pub(super) compared: Vec<u64>,
     pub(super) peers: Vec<Peer>,
@@ -158,7 +158,7 @@ impl World {
             asks: false,
             asks_about: None,
             asks_for_config: false,
-            looks_for_type: false,
+            asks_candidate: None,
             compared: Vec::new(),
             peers: Vec::new(),
             runs: 0,

@@ -1,0 +1,265 @@
+//! Members whose ledger has an old config: after a wipe, or after a long absence.
+
+use super::*;
+use crate::raft::core::seen_members::SeenMembers;
+
+/// Only the genesis block of `genesis` is left on `id`.
+fn wipe(world: &mut World, id: u64, genesis: &[u64]) {
+    world.crash(id);
+    world.join(id, genesis);
+}
+
+/// Adds member `id` to the members below it, and starts it.
+fn grow(world: &mut World, id: u64) {
+    let leader = world.elect();
+    let members: Vec<_> = (1..=id).collect();
+    world.tick(ELECTION);
+    world.reconfigure(leader, consenters(&members), &format!("add {id}"));
+    world.tick(2);
+    world.join_behind(id, leader);
+    world.start(id).unwrap();
+    world.tick(2 * ELECTION);
+}
+
+/// Members 1 to 3, of which 1 and 2 are replaced by 4 and 5.
+fn others_replaced() -> World {
+    let mut world = World::running(&[1, 2, 3]);
+    grow(&mut world, 4);
+    grow(&mut world, 5);
+    for (gone, rest) in [(1, &[2, 3, 4, 5][..]), (2, &[3, 4, 5])] {
+        world.tick(ELECTION);
+        world.reconfigure(4, consenters(rest), &format!("remove {gone}"));
+        world.tick(3 * ELECTION);
+        world.crash(gone);
+        world.elect();
+    }
+    assert_eq!(world.metadata(4).consenter_ids, [3, 4, 5]);
+    world
+}
+
+#[test]
+fn wiped_member_fetches_newest_config_immediately() {
+    let mut world = others_replaced();
+    wipe(&mut world, 3, &[1, 2, 3]);
+    world.start(3).unwrap();
+    world.run();
+    world.tick(1);
+    assert_eq!(world.names(3), world.names(4));
+}
+
+#[test]
+fn wiped_member_leaves_immediately_if_removed() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(ELECTION);
+    world.reconfigure(1, consenters(&[1, 2]), "remove 3");
+    world.tick(3 * ELECTION);
+    wipe(&mut world, 3, &[1, 2, 3]);
+    world.start(3).unwrap();
+    world.run();
+    world.tick(1);
+    assert_eq!(world.nodes[&3].ended, Some(Action::End(Ended::NotMember)));
+    assert_eq!(world.names(3), [["config"]]);
+}
+
+#[test]
+fn log_of_later_id_survives_catching_up() {
+    let mut world = others_replaced();
+    let mut log = world.nodes[&3].log.clone();
+    log.identity.as_mut().unwrap().id = ConsenterId(9);
+    wipe(&mut world, 3, &[1, 2, 3]);
+    world.nodes.get_mut(&3).unwrap().log = log.clone();
+    world.start(3).unwrap();
+    world.run();
+    world.tick(1);
+    assert_eq!(world.nodes[&3].ended, Some(Action::End(Ended::NotMember)));
+    assert_eq!(world.nodes[&3].log, log);
+}
+
+/// A heartbeat of `from`, which calls itself `claimed`.
+fn heartbeat_as(world: &mut World, (from, claimed): (u64, u64), to: u64) {
+    let mut heartbeat = protos::wire::raftpb::Message {
+        from: claimed,
+        to,
+        term: 9,
+        ..Default::default()
+    };
+    heartbeat.set_type(protos::wire::raftpb::MessageType::Heartbeat);
+    let message = ClusterMessage::Consensus {
+        payload: prost::Message::encode_to_vec(&heartbeat).into(),
+        metadata: bytes::Bytes::new(),
+    };
+    let from = ConsenterId(from);
+    world.step(to, Event::Received { from, message });
+}
+
+#[test]
+fn newer_sender_id_triggers_fetch_and_one_warning() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.crash(3);
+    world.start(3).unwrap();
+    heartbeat_as(&mut world, (1, 4), 3);
+    assert!(world.nodes[&3].asks_for_config);
+    let warnings = |world: &World| {
+        let notices = world.nodes[&3].notices.iter();
+        let warnings = notices.filter(|notice| {
+            matches!(
+                notice,
+                Notice::Refused {
+                    is_repeated: false,
+                    ..
+                }
+            )
+        });
+        warnings.count()
+    };
+    for _ in 1..300 {
+        world.step(3, Event::Tick);
+        heartbeat_as(&mut world, (1, 4), 3);
+    }
+    assert_eq!(warnings(&world), 1);
+    world.step(3, Event::Tick);
+    heartbeat_as(&mut world, (1, 4), 3);
+    assert_eq!(warnings(&world), 2, "after 30 seconds");
+}
+
+#[test]
+fn wiped_founder_does_not_restart_a_grown_channel() {
+    let mut world = World::running(&[1]);
+    grow(&mut world, 2);
+    grow(&mut world, 3);
+    wipe(&mut world, 1, &[1]);
+    world.start(1).unwrap();
+    world.run();
+    assert!(!world.core(1).leads());
+    world.tick(1);
+    assert_eq!(world.names(1), [["config"], ["config"]]);
+}
+
+/// Restarts the members without their lists of seen members, like other implementations.
+fn restart_without_lists(world: &mut World, ids: &[u64]) {
+    for id in ids {
+        world.crash(*id);
+        world.nodes.get_mut(id).unwrap().log.taken_part = TakenPart::default();
+        world.start(*id).unwrap();
+    }
+}
+
+#[test]
+fn wiped_member_votes_when_member_count_is_even() {
+    for (members, up) in [(&[1, 2][..], &[2][..]), (&[1, 2, 3, 4], &[2, 3])] {
+        let mut world = World::running(members);
+        world.submit(1, "a");
+        world.tick(3);
+        for id in members {
+            world.crash(*id);
+        }
+        world.join(1, members);
+        world.start(1).unwrap();
+        restart_without_lists(&mut world, up);
+        world.elect();
+        world.submit(2, "b");
+        world.tick(3);
+        assert_eq!(world.names(1), [["a"], ["b"]]);
+    }
+}
+
+#[test]
+fn second_member_votes_without_being_known_as_new() {
+    let mut world = World::running(&[1]);
+    world.reconfigure(1, consenters(&[1, 2]), "add 2");
+    world.tick(3 * ELECTION);
+    restart_without_lists(&mut world, &[1]);
+    world.join_behind(2, 1);
+    world.start(2).unwrap();
+    assert_eq!(world.elect(), 1);
+}
+
+#[test]
+fn fourth_member_votes_once_two_others_campaign() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(ELECTION);
+    world.reconfigure(1, consenters(&[1, 2, 3, 4]), "add 4");
+    world.tick(3);
+    world.crash(3);
+    restart_without_lists(&mut world, &[1, 2]);
+    world.join_behind(4, 1);
+    world.start(4).unwrap();
+    world.elect();
+}
+
+/// The candidate has the config block of four members, but still counts votes among three.
+#[test]
+fn wiped_member_refuses_candidate_with_unapplied_member_change() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(ELECTION);
+    let (wiped, behind) = (world.leader().unwrap(), world.follower());
+    let holder = 6 - wiped - behind;
+    world.nodes.get_mut(&wiped).unwrap().is_ledger_slow = true;
+    world.reconfigure(wiped, consenters(&[1, 2, 3, 4]), "add 4");
+    world.tick(2);
+    assert_eq!(world.names(behind), [["config"]]);
+    world.crash(behind);
+    world.nodes.get_mut(&wiped).unwrap().is_ledger_slow = false;
+    world.run();
+    world.join_behind(4, wiped);
+    world.start(4).unwrap();
+    world.tick(2);
+    let ticket = world.submit(wiped, "acknowledged");
+    world.tick(2);
+    assert!(matches!(world.told(wiped, ticket), Some(Ok(_))));
+
+    world.crash(holder);
+    world.crash(4);
+    wipe(&mut world, wiped, &[1, 2, 3]);
+    world.start(wiped).unwrap();
+    world.start(behind).unwrap();
+    world.tick(10 * ELECTION);
+    assert_eq!(world.names(wiped), [["config"]]);
+    assert!(!world.core(behind).leads());
+    assert!(
+        world.nodes[&wiped]
+            .notices
+            .contains(&Notice::VoteRefused(ConsenterId(behind)))
+    );
+}
+
+/// The candidate was down whenever the wiped member participated, and so reports it as new.
+#[test]
+fn restored_member_refuses_candidate_behind_its_ledger() {
+    let mut world = World::of(&[1, 2, 3]);
+    for id in [1, 2] {
+        world.start(id).unwrap();
+    }
+    world.elect();
+    world.submit(1, "a");
+    world.tick(2 * ELECTION);
+    world.crash(2);
+    world.start(3).unwrap();
+    world.elect();
+    world.submit(1, "acknowledged");
+    world.tick(3);
+    world.crash(1);
+    world.crash(3);
+    world.join_behind(3, 1);
+    assert!(SeenMembers::of(&world.nodes[&2].log).is_new(ConsenterId(3)));
+    world.start(2).unwrap();
+    world.start(3).unwrap();
+    world.tick(10 * ELECTION);
+    assert!(!world.core(2).leads());
+}
+
+#[test]
+fn member_with_log_behind_ledger_does_not_campaign() {
+    let mut world = World::running(&[1, 2, 3]);
+    let (leader, behind) = (world.leader().unwrap(), world.follower());
+    world.cut_off(behind);
+    world.submit(leader, "a");
+    world.tick(3 * ELECTION);
+    assert!(world.core(behind).may_campaign());
+    world.cut.clear();
+    world.hear_of_config(behind, BlockNumber(1));
+    world.run();
+    assert!(!world.core(behind).may_campaign());
+    world.tick(3);
+    assert!(world.core(behind).may_campaign());
+}
