@@ -24,6 +24,16 @@ pub trait StoppedLog {
     /// # Errors
     /// In words.
     fn accept_copy(&self) -> Result<Vec<ChannelId>, String>;
+
+    /// Durably replaces a missing or incomplete log by one that starts after the ledger, so that the member votes again. The
+    /// operator vouches that no member has a later block. Returns false if the log is complete, or if the consensus type cannot
+    /// be repaired this way.
+    ///
+    /// # Errors
+    /// The log cannot be read or written.
+    fn accept_loss(&self, _end: &LedgerEnd<'_>) -> Result<bool, String> {
+        Ok(false)
+    }
 }
 
 /// The end of a channel's ledger, with its members.

@@ -4,13 +4,16 @@
 //! logs together, and vote at once.
 
 use bytes::Bytes;
+use configtx::identity::{Certificate, HashFamily};
 use prost::Message as _;
-use protos::block::{SLOT_SIGNATURES, metadata};
-use protos::wire::common::{Block, IdentifierHeader, OrdererBlockMetadata};
+use protos::wire::common::Block;
 use protos::wire::smartbftprotos::ViewMetadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 
+use super::reach::LogReach;
 use super::records::Record;
+use crate::member::{Member, MemberIdentity};
+use crate::raft::EngineLog;
 use crate::raft::ledger_only::StoppedEngine;
 use crate::raft::log::{EntryKind, Identity, LogEntry, LogState, LogWrite, RaftLog as _};
 use crate::stopped::{LedgerEnd, LogCheck, StoppedLog};
@@ -28,39 +31,37 @@ pub enum VoteHistory {
     Nothing,
 }
 
-/// Whether the newest records of member `own` are missing: its last blocks, oldest first, have a signature of it that they do not
-/// reach. The log's engine cannot tell damage at the end of its files from a crash in the middle of a write, and cuts there.
-pub fn is_truncated(log: &LogState, own: ConsenterId, newest: &[Block]) -> bool {
-    let is_own = log.identity.as_ref().is_some_and(|identity| identity.id == own);
-    let VoteHistory::Records(records) = kept(log) else {
-        return false;
+/// Whether one of the `newest` blocks has a signature of `own` for which the log has no record. The log's engine cannot tell
+/// corruption at the end of its files from a crash during a write, and truncates there. A log that is still that of Raft has no
+/// records at all.
+pub fn is_truncated(
+    log: &LogState,
+    own: &Member,
+    newest: &[Block],
+    verify: impl Fn(&MemberIdentity, &[u8], &[u8]) -> bool,
+) -> bool {
+    let records = match kept(log) {
+        VoteHistory::Records(records) => records,
+        VoteHistory::OtherType => Vec::new(),
+        VoteHistory::Copy | VoteHistory::Nothing => return false,
     };
-    let signed = newest.iter().rev().find_map(|block| signed_at(block, own));
-    is_own && signed > records.iter().map(place).max()
+    // No block of the ledger is beyond the ledger.
+    let reach = LogReach::from_records(&records, u64::MAX);
+    let mut blocks = newest.iter().rev();
+    blocks.any(|block| reach.lacks_vote_for(block, own, &verify))
 }
 
-/// View and sequence that a record reaches. They only rise, and so do those of blocks.
-fn place(record: &Record) -> (u64, u64) {
-    match record {
-        Record::Proposed { pre_prepare, .. } => (pre_prepare.view, pre_prepare.seq),
-        Record::Commit(commit) => (commit.view, commit.seq),
-        Record::NewView(metadata) => (metadata.view_id, metadata.latest_sequence),
-        // Nothing follows in the view that was left.
-        Record::ViewChange { next_view } => (*next_view, u64::MAX),
+/// Records that a log lacks votes. The evidence may not be among the newest blocks at the next start.
+pub(super) fn mark_incomplete(id: ConsenterId) -> LogWrite {
+    LogWrite {
+        identity: Some(Identity {
+            id,
+            lost: Some("the log lacks votes that this member has signed".to_owned()),
+            votes_from: 0,
+            pulled: 0,
+        }),
+        ..LogWrite::default()
     }
-}
-
-/// View and sequence of a block with a signature of this member. It has written its Commit before it gave that away.
-fn signed_at(block: &Block, own: ConsenterId) -> Option<(u64, u64)> {
-    let slot = metadata(block, SLOT_SIGNATURES).ok()?;
-    let mut signatures = slot.signatures.iter();
-    let is_signed = signatures.any(|signature| {
-        let signer = IdentifierHeader::decode(signature.identifier_header.clone());
-        signer.is_ok_and(|signer| u64::from(signer.identifier) == own.0)
-    });
-    let said = OrdererBlockMetadata::decode(slot.value).ok()?;
-    let decided = ViewMetadata::decode(said.consenter_metadata).ok()?;
-    is_signed.then_some((decided.view_id, decided.latest_sequence))
 }
 
 /// Reads a log.
@@ -112,6 +113,16 @@ pub(super) fn new_log(id: ConsenterId) -> LogWrite {
 /// The BFT logs of a stopped node; none if it has none.
 pub struct StoppedBft(pub StoppedEngine);
 
+impl StoppedBft {
+    fn log(&self) -> Result<&EngineLog, String> {
+        match &*self.0 {
+            Some(Ok(log)) => Ok(log),
+            Some(Err(error)) => Err(format!("the log cannot be opened: {error}")),
+            None => Err("the node has no log".to_owned()),
+        }
+    }
+}
+
 impl StoppedLog for StoppedBft {
     fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck {
         let log = match &*self.0 {
@@ -122,36 +133,37 @@ impl StoppedLog for StoppedBft {
                 Err(error) => return LogCheck::Loss(error.to_string()),
             },
         };
-        let is_new = end.number() == BlockNumber::GENESIS || end.own.is_none();
-        let (newest, others) = (std::slice::from_ref(end.newest), end.members.len() > 1);
         match kept(&log) {
-            VoteHistory::Nothing if is_new => LogCheck::Good,
-            VoteHistory::Nothing => LogCheck::Note(
-                "this node is a consenter without a log of its votes: it votes again once the others have decided another \
-                 block"
-                    .to_owned(),
-            ),
             VoteHistory::Copy => LogCheck::Loss(
-                "the log of its votes is a copy: it votes again once the others have decided another block; if all \
+                "the log of its votes is a copy: it votes again once the others have decided more blocks; if all \
                  members were moved or restored, use `orderer ledger accept-copy`"
                     .to_owned(),
             ),
-            VoteHistory::OtherType => LogCheck::Good,
-            VoteHistory::Records(_) if others && end.own.is_some_and(|own| is_truncated(&log, own.id, newest)) => LogCheck::Loss(
-                "the newest records are missing in the log of its votes: it votes again once the others have decided \
-                 another block"
+            VoteHistory::Nothing if lacks_votes(&log, end) => LogCheck::Note(
+                "this node is a consenter without a log of its votes: it votes again once the others have decided more \
+                 blocks"
                     .to_owned(),
             ),
+            _ if lacks_votes(&log, end) => LogCheck::Loss(
+                "the newest records are missing in the log of its votes: it votes again once the others have decided \
+                 more blocks"
+                    .to_owned(),
+            ),
+            VoteHistory::Nothing | VoteHistory::OtherType => LogCheck::Good,
             VoteHistory::Records(records) => judge_records(&records, end),
         }
     }
 
+    fn accept_loss(&self, end: &LedgerEnd<'_>) -> Result<bool, String> {
+        let found = self.log()?.load(end.channel).map_err(|error| error.to_string())?;
+        if !lacks_votes(&found, end) {
+            return Ok(false);
+        }
+        self.begin_anew(end).map(|_| true)
+    }
+
     fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, String> {
-        let log = match &*self.0 {
-            Some(Ok(log)) => log,
-            Some(Err(error)) => return Err(format!("the log cannot be opened: {error}")),
-            None => return Err("the node has no log".to_owned()),
-        };
+        let log = self.log()?;
         let own = end.own.ok_or("this node is not a consenter")?;
         let found = log.load(end.channel).map_err(|error| error.to_string())?;
         let decided = last_decision(end);
@@ -179,6 +191,30 @@ impl StoppedLog for StoppedBft {
             None => Ok(Vec::new()),
         }
     }
+}
+
+/// Whether this node is one of several members, and its log is missing, unreadable or truncated.
+fn lacks_votes(log: &LogState, end: &LedgerEnd<'_>) -> bool {
+    let Some(own) = end.own.filter(|_| end.members.len() > 1) else {
+        return false;
+    };
+    match kept(log) {
+        VoteHistory::Nothing => end.number() > BlockNumber::GENESIS || is_marked_lost(log),
+        _ => is_truncated(log, own, std::slice::from_ref(end.newest), verify_without_config),
+    }
+}
+
+/// Whether the log was found to be unreadable or incomplete. That is evidence of votes, whatever blocks there are.
+pub(super) fn is_marked_lost(log: &LogState) -> bool {
+    log.identity.as_ref().is_some_and(|own| own.lost.is_some())
+}
+
+/// Tries both hash families, since only the signer's MSP names the right one.
+fn verify_without_config(signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool {
+    Certificate::from_pem(&signer.certificate).is_ok_and(|certificate| {
+        let mut families = [HashFamily::Sha2, HashFamily::Sha3].into_iter();
+        families.any(|hash| certificate.public_key().verify(hash, message, signature))
+    })
 }
 
 /// The ledger may be behind the log, and never for long.
@@ -216,9 +252,9 @@ mod tests {
 
     use super::*;
     use crate::bft::proposal::{Decision, into_block};
-    use crate::bft::testing::{decide, genesis};
-    use crate::raft::EngineLog;
+    use crate::bft::testing::{TestKeys, config, decide, genesis};
     use crate::raft::log::{HardState, RaftLog, RetiredLogOrigin};
+    use crate::support::Keys as _;
 
     const OWN: ConsenterId = ConsenterId(3);
 
@@ -281,21 +317,21 @@ mod tests {
             };
             written([write])
         };
-        assert!(is_truncated(&log(commit(1)), OWN, &newest));
-        assert!(!is_truncated(&log(commit(1)), OWN, &newest[..1]));
+        let own = &config([OWN.0]).members[0];
+        let is_cut = |record, newest: &[Block]| {
+            is_truncated(&log(record), own, newest, |signer, message, signature| {
+                TestKeys(OWN.0).verify(signer, message, signature)
+            })
+        };
+        assert!(is_cut(commit(1), &newest));
+        assert!(!is_cut(commit(1), &newest[..1]));
+        assert!(!is_cut(commit(2), &newest), "others decided the third one");
         assert!(
-            !is_truncated(&log(commit(2)), OWN, &newest),
-            "others decided the third one"
-        );
-        assert!(
-            !is_truncated(&log(commit(1)), ConsenterId(2), &newest),
-            "it is of another member"
+            !is_truncated(&log(commit(1)), own, &newest, |_, _, _| false),
+            "the signatures are of another key"
         );
         let left = Record::ViewChange { next_view: 0 };
-        assert!(
-            !is_truncated(&log(left), OWN, &newest),
-            "it signs nothing more in that view"
-        );
+        assert!(!is_cut(left, &newest), "it signs nothing more in that view");
     }
 
     #[test]

@@ -21,6 +21,7 @@
 //! | [`consenter`] | [`BftConsenter`]: makes the chains of a node |
 //! | `opening` | what a chain begins with |
 //! | [`ledger_only`] | what a log says about votes; logs of stopped nodes |
+//! | `reach` | detects lost votes by own block signatures |
 //! | `chain`, `inbox`, `ordered` | the [`Chain`](crate::Chain) in front of a driver, and what both share |
 //! | `driver` | the task of a channel |
 //! | `fields` | what is known of a message before it is decoded |
@@ -39,6 +40,7 @@ mod opening;
 pub mod options;
 mod ordered;
 pub mod proposal;
+mod reach;
 pub mod records;
 pub mod request;
 pub mod signature;

@@ -331,8 +331,8 @@ impl Notices {
                 CHAIN,
                 self,
                 "This member has no usable log and may have forgotten votes: it votes again once the others have \
-                 decided sequence {until} or changed the view. If all members were moved or restored, stop them and use \
-                 `orderer ledger accept-copy`"
+                 decided sequence {until} or changed the view. On an idle channel, send envelopes until then. If the others \
+                 have no quorum, see `orderer ledger accept-copy --help`"
             ),
             Notice::VotesAgain => say!(info, CHAIN, self, "This member votes again"),
             _ => {}

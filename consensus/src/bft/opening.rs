@@ -14,7 +14,9 @@ use protos::{BlockNumber, ConsenterId};
 
 use super::core::history::{HISTORY_BYTES, data_bytes};
 use super::core::{Start, Tip};
-use super::ledger_only::{self, VoteHistory, is_truncated, kept, next_record};
+use super::ledger_only::{
+    self, VoteHistory, is_marked_lost, is_truncated, kept, mark_incomplete, next_record,
+};
 use super::members::members;
 use super::options::BftConfig;
 use super::proposal::Decision;
@@ -50,15 +52,25 @@ pub(super) fn open(
     let found = found.map_err(|error| unusable(error.to_string()))?;
     let newest_blocks = newest_blocks(support);
     let kept = kept(&found);
+    let has_lost_votes = config.members.len() > 1
+        && config.member(id).is_some_and(|own| {
+            is_truncated(&found, own, &newest_blocks, |signer, message, signature| {
+                support.verify(signer, message, signature)
+            })
+        });
+    if has_lost_votes {
+        // After a failure the next start finds the same evidence.
+        let _ = log.write(&[(support.channel_id().clone(), mark_incomplete(id))]);
+    }
     let may_have_forgotten = match kept {
-        VoteHistory::Records(_) => config.members.len() > 1 && is_truncated(&found, id, &newest_blocks),
-        VoteHistory::OtherType => false,
+        VoteHistory::Records(_) | VoteHistory::OtherType => has_lost_votes,
         // A copy is evidence that there was more. Alone, this member has promised nothing to anybody.
         VoteHistory::Copy => true,
         VoteHistory::Nothing if config.members.len() == 1 => false,
-        // A log that cannot be read is evidence of votes, whatever blocks there are.
-        VoteHistory::Nothing if found.identity.as_ref().is_some_and(|own| own.lost.is_some()) => true,
-        VoteHistory::Nothing => was_member_before(support, &newest).map_err(unusable)?,
+        // Before its first block as a member it has signed none. If it has lost its blocks too, the core finds the signatures.
+        VoteHistory::Nothing => {
+            is_marked_lost(&found) || was_member_before(support, &newest).map_err(unusable)?
+        }
     };
     let new_log = new_log(&found, &kept, id);
     let start = Start {

@@ -28,6 +28,7 @@ impl World {
                 return Ok(()); // it has crashed over the last one
             }
             self.takes_block(run, &block, false)?;
+            self.invariants.one_vote.fetched(run.node, &block);
             self.step(
                 run,
                 Event::Pulled {

@@ -9,6 +9,7 @@ use consensus::bft::ledger_only::{VoteHistory, is_truncated, kept};
 use consensus::bft::options::BftConfig;
 use consensus::bft::request::Request;
 use consensus::raft::log::{EnvelopeState, LogState, LogWrite, SavedEnvelope};
+use consensus::support::Keys as _;
 use consensus::{Ended, Submission};
 use protos::BlockNumber;
 
@@ -116,15 +117,16 @@ impl World {
         let newest_blocks: Vec<_> = blocks.map(|block| (**block).clone()).collect();
         let has_lost = self.nodes[node].is_traitor || self.wiped == Some(node);
         let is_whole = self.plant == Plant::Nothing && !has_lost;
-        if let Some(own) = config.own_id.filter(|_| is_whole) {
-            // While it was no member, another node may have signed under its id.
-            let mut signed_by_it = Vec::new();
-            for (before, block) in (0..).map(BlockNumber).zip(&newest_blocks) {
-                if ledger.rules_after(before)?.id_of(node) == Some(own) {
-                    signed_by_it.push(block.clone());
-                }
-            }
-            if is_truncated(state, own, &signed_by_it) {
+        if let Some(own) = config
+            .own_id
+            .and_then(|id| config.member(id))
+            .filter(|_| is_whole)
+        {
+            let checks = Checks::new(node, Arc::new(rules.clone()), 0);
+            let is_cut = is_truncated(state, own, &newest_blocks, |signer, message, signature| {
+                checks.verify(signer, message, signature)
+            });
+            if is_cut {
                 return Err(format!("node {node} takes its whole log for one that is cut off"));
             }
         }

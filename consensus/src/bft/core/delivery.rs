@@ -41,6 +41,7 @@ impl BftCore {
                 self.tip.number
             ));
         }
+        self.check_own_signature(&block, ctx);
         let hash = header_hash(header);
         let requests = if requests.is_empty() {
             OrderedRequests::of(&block)

@@ -1,6 +1,7 @@
 //! What a member writes to its log before it sends messages that depend on it (`docs/spec/bft.md` §3.11).
 
 use super::{Action, BftCore, StepContext};
+use crate::bft::reach::LogReach;
 use crate::bft::records::Record;
 use crate::raft::log::{EntryKind, Identity, LogEntry, LogWrite};
 
@@ -12,19 +13,21 @@ pub(super) struct Log {
     issued: u64,
     durable: u64,
     /// Nothing on disk counts: the first record replaces it.
-    is_new: bool,
+    pub(super) is_new: bool,
+    pub(super) reach: LogReach,
     /// The write that shows a later start that this member has forgotten nothing. Blocks are fetched after it, since without it
     /// they would be evidence of forgotten votes.
     pub(super) begun_by: u64,
 }
 
 impl Log {
-    pub(super) fn new(next_entry: u64, is_new: bool) -> Self {
+    pub(super) fn new(next_entry: u64, is_new: bool, reach: LogReach) -> Self {
         Self {
             next_entry: next_entry.max(1),
             issued: 0,
             durable: 0,
             is_new: is_new || next_entry <= 1,
+            reach,
             begun_by: 0,
         }
     }
@@ -52,6 +55,9 @@ impl BftCore {
     /// Appends records, which become durable together. `is_whole`: they say all that a restart needs, and the older ones
     /// may go.
     pub(super) fn record(&mut self, records: &[Record], is_whole: bool, ctx: &mut StepContext<'_>) -> u64 {
+        for record in records {
+            self.log.reach.extend(record);
+        }
         let first = self.log.next_entry;
         let entries = (first..).zip(records).map(|(index, record)| LogEntry {
             index,

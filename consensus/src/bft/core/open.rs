@@ -17,6 +17,7 @@ use super::view::View;
 use super::view_change::ViewChange;
 use super::votes::Votes;
 use super::{Action, BftCore, Start, StepContext};
+use crate::bft::reach::LogReach;
 use crate::chain::Ended;
 use crate::meter::BftCounts;
 use crate::raft::log::LogWrite;
@@ -27,6 +28,7 @@ impl BftCore {
     pub fn open(start: Start, keys: &dyn Keys) -> (Self, Vec<Action>) {
         let last = start.tip.decision.metadata();
         let has_records = !start.records.is_empty();
+        let reach = LogReach::from_records(&start.records, last.latest_sequence.saturating_add(1));
         let promises = Promises::read(start.records, &last);
         let is_member = start.config.own_id.is_some();
         let mut core = Self {
@@ -35,7 +37,7 @@ impl BftCore {
             config: start.config,
             tip: start.tip,
             last,
-            log: Log::new(start.next_record, start.may_have_forgotten),
+            log: Log::new(start.next_record, start.may_have_forgotten, reach),
             decided_by_log: promises.decided,
             nonces: Nonces::new(start.seed),
             pool: Pool::default(),
@@ -93,6 +95,9 @@ impl BftCore {
         }
         if self.config.syncs_on_start || self.lacks_blocks() || has_restored || self.silence.is_some() {
             self.want_sync();
+        }
+        if self.silence.is_some() {
+            self.ask_for_states(ctx);
         }
         if self.is_in_view() {
             self.start_view(ctx);

@@ -24,12 +24,7 @@ impl BftCore {
     /// Why this member cannot vote, or the channel does not order.
     fn trouble(&self) -> Option<String> {
         if self.silence.is_some() {
-            return Some(
-                "this member has no whole log of its own and may have forgotten votes: it votes again once the others have \
-                 ordered the next block, or have another leader; next: wait for that. It takes a quorum without this member, so \
-                 start those that are down. If all members were moved or restored, stop them and use orderer ledger accept-copy"
-                    .to_owned(),
-            );
+            return Some(self.silence_advice());
         }
         if self.is_in_view() {
             return self.lacks_quorum();
@@ -39,6 +34,22 @@ impl BftCore {
             "waiting for consenter {leader} to start view {view}, for which it needs {} consenters",
             self.config.quorum()
         ))
+    }
+
+    fn silence_advice(&self) -> String {
+        const CAUSE: &str = "this member has no complete log of its own and may have forgotten votes";
+        const VOUCH: &str = "stop this node, run `orderer ledger accept-copy`, and start it again";
+        let (members, quorum) = (self.config.members.len(), self.config.quorum());
+        if members == quorum {
+            return format!(
+                "{CAUSE}, and the channel has no quorum without it; next: if no member has or had more blocks, {VOUCH}"
+            );
+        }
+        format!(
+            "{CAUSE}: it votes again once the others have ordered more blocks, usually one or two; next: start members that \
+             are down, and on an idle channel send envelopes (ordain broadcast) until this message is gone. Do not stop or move \
+             another member before. If fewer than {quorum} members can vote, wait until all have the same height, then {VOUCH}"
+        )
     }
 
     fn lacks_quorum(&self) -> Option<String> {

@@ -86,6 +86,7 @@ impl BftCore {
         if number <= self.tip.number {
             return;
         }
+        self.check_own_signature(block, ctx);
         let first = self.sync.fetched.map_or(number, |(first, _)| first);
         self.sync.fetched = Some((first, number));
         let requests = OrderedRequests::of(block);
@@ -161,6 +162,7 @@ impl BftCore {
         self.sync.states.insert(from, state);
         let State { view, sequence, .. } = state;
         self.note_dissent(from, Position { view, sequence }, None);
+        self.note_state_in_silence(from, response);
         self.learn_from_states(ctx);
         // The last decided block may be with one member alone.
         if !self.is_in_view() && state.sequence > self.sequence() {

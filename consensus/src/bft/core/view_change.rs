@@ -147,7 +147,7 @@ impl BftCore {
     }
 
     /// The views that others ask for. A member repeats itself as long as it does.
-    fn asked_lately(&self) -> impl Iterator<Item = u64> {
+    pub(super) fn asked_lately(&self) -> impl Iterator<Item = u64> {
         let lately = ticks_of(self.config.view_change_timeout);
         let asked = self.change.asked.values();
         asked

@@ -91,3 +91,39 @@ async fn members_of_a_former_raft_channel_vote_at_once_and_order_what_its_chain_
     world.converge(&[1, 2, 3, 4], height).await;
     assert_exactly_once(&world.blocks(1), expected + 20);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stale_raft_log_prevents_voting_after_migration() {
+    let world = World::new(4);
+    let channel = ChannelId::parse("testchannel").unwrap();
+    let newest = raft_config(&world.ledger(1)[0]);
+    let write_raft_log = |id| {
+        let write = LogWrite {
+            saved: None,
+            ..raft_log("unused", &newest.encode_to_vec())
+        };
+        let log = open_log(&world.folder(id));
+        log.write(&[(channel.clone(), write)]).unwrap();
+    };
+    for id in world.ids() {
+        write_raft_log(id);
+        world.append(id, newest.clone());
+    }
+    // Without 3, each block has a signature of 4.
+    for id in [1, 2, 4] {
+        world.start(id);
+    }
+    submit(&world, 1, vec!["a".to_owned()]).await;
+    world.converge(&[1, 2, 4], 3).await;
+
+    // Its log is as it was before the migration, as after a cut, or from a snapshot of the log's disk.
+    world.stop(4).await;
+    std::fs::remove_dir_all(world.folder(4)).unwrap();
+    write_raft_log(4);
+    world.start(4);
+    let cluster = until("its status", || world.chain(4).status().cluster).await;
+    assert!(
+        cluster.trouble.is_some(),
+        "4 votes at once, although its log lacks its votes"
+    );
+}

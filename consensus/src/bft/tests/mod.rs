@@ -178,6 +178,36 @@ async fn a_member_whose_newest_votes_are_gone_is_silent_until_the_others_have_de
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn invalid_signature_does_not_silence_member() {
+    use protos::wire::common::{IdentifierHeader, MetadataSignature};
+
+    let world = World::started(4);
+    submit(&world, 1, vec!["a".to_owned()]).await;
+    world.converge(&[1, 2, 3, 4], 2).await;
+    world.stop(4).await;
+    submit(&world, 1, vec!["b".to_owned()]).await;
+    world.converge(&[1, 2, 3], 3).await;
+
+    // Catch-up takes this copy: the other three signatures satisfy the policy.
+    let mut block = world.ledger(1).remove(2);
+    let mut slot = metadata(&block, SLOT_SIGNATURES).unwrap();
+    let header = IdentifierHeader {
+        identifier: 4,
+        nonce: Bytes::new(),
+    };
+    slot.signatures.push(MetadataSignature {
+        identifier_header: header.encode_to_vec().into(),
+        ..MetadataSignature::default()
+    });
+    block.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = slot.encode_to_vec().into();
+    world.append(4, block);
+
+    world.start(4);
+    let cluster = until("its status", || world.chain(4).status().cluster).await;
+    assert_eq!(cluster.trouble, None, "the log of 4 is complete");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_and_envelopes_that_are_no_good_are_kept_out() {
     let world = World::started(4);
     let leader = world.chain(1);

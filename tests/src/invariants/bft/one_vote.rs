@@ -5,11 +5,14 @@
 //! Source: `docs/spec/bft.md` §3.5, §3.8, §3.11.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
+use bytes::Bytes;
 use configtx::bft::made_for;
 use prost::Message as _;
+use protos::block::{SLOT_SIGNATURES, metadata};
 use protos::der::{OCTET_STRING, Reader};
-use protos::wire::common::IdentifierHeader;
+use protos::wire::common::{Block, IdentifierHeader};
 use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{Commit, ViewData};
 
@@ -21,6 +24,10 @@ pub struct OneVote {
     votes: BTreeMap<(usize, Kind, u64, u64), String>,
     /// The lowest view that each member may still vote in.
     left: BTreeMap<usize, u64>,
+    /// The sender of each block signature.
+    signers: BTreeMap<Bytes, usize>,
+    /// The earlier votes of members that lost their disks and have seen no evidence of that yet.
+    forgotten: BTreeMap<usize, OneVote>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +45,9 @@ impl OneVote {
                 Ok(true)
             }
             Content::Commit(commit) => {
+                if let Some(signature) = &commit.signature {
+                    self.signers.insert(signature.value.clone(), node);
+                }
                 self.votes(
                     node,
                     Kind::Commit,
@@ -57,10 +67,38 @@ impl OneVote {
         }
     }
 
-    /// `node` has lost everything, and joins the channel as if it was new: it is one of those that may be faulty.
+    /// `node` has lost its log and its blocks, and joins the channel with the genesis block. It cannot tell that from a first
+    /// join, so it counts towards f until it has [fetched](Self::fetched) a block with one of its earlier signatures.
     pub fn lost_all(&mut self, node: usize) {
-        self.votes.retain(|(voter, ..), _| *voter != node);
-        self.left.remove(&node);
+        let earlier = Self {
+            votes: self
+                .votes
+                .extract_if(.., |(voter, ..), _| *voter == node)
+                .collect(),
+            left: self.left.remove_entry(&node).into_iter().collect(),
+            signers: self.signers.extract_if(.., |_, signer| *signer == node).collect(),
+            forgotten: BTreeMap::new(),
+        };
+        self.forgotten.insert(node, earlier);
+    }
+
+    /// Member `node` has fetched a block. If it signed that before it lost its disk, its earlier votes bind it again.
+    pub fn fetched(&mut self, node: usize, block: &Block) {
+        let Entry::Occupied(earlier) = self.forgotten.entry(node) else {
+            return;
+        };
+        let signatures = metadata(block, SLOT_SIGNATURES).unwrap_or_default().signatures;
+        let signers = &earlier.get().signers;
+        if !signatures
+            .iter()
+            .any(|stored| signers.contains_key(&stored.signature))
+        {
+            return;
+        }
+        let earlier = earlier.remove();
+        self.votes.extend(earlier.votes);
+        let left = self.left.entry(node).or_default();
+        *left = earlier.left.into_values().fold(*left, u64::max);
     }
 
     fn votes(
@@ -102,7 +140,9 @@ fn counts_in(commit: &Commit) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use protos::wire::smartbftprotos::{Prepare, SignedViewData};
+    use protos::BlockNumber;
+    use protos::wire::common::{Metadata, MetadataSignature};
+    use protos::wire::smartbftprotos::{Prepare, Signature, SignedViewData};
 
     use super::*;
 
@@ -135,5 +175,36 @@ mod tests {
         let error = votes.sent(0, &prepare(2, "a")).unwrap_err();
         assert!(error.contains("has left it for view 3"), "{error}");
         votes.sent(0, &prepare(3, "a")).unwrap();
+    }
+
+    #[test]
+    fn wiped_member_is_bound_again_by_its_fetched_signature() {
+        let value = Bytes::from_static(b"signed by 0");
+        let mut votes = OneVote::default();
+        let commit = Commit {
+            signature: Some(Signature {
+                value: value.clone(),
+                ..Signature::default()
+            }),
+            ..Commit::default()
+        };
+        for vote in [Content::Commit(commit), prepare(1, "a"), prepare(2, "a")] {
+            votes.sent(0, &vote).unwrap();
+        }
+        votes.lost_all(0);
+        let mut block = protos::block::next(BlockNumber(1), &[0; 32], Vec::new());
+        votes.fetched(0, &block);
+        votes.sent(0, &prepare(1, "b")).unwrap();
+
+        let slot = Metadata {
+            signatures: vec![MetadataSignature {
+                signature: value,
+                ..MetadataSignature::default()
+            }],
+            ..Metadata::default()
+        };
+        block.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = slot.encode_to_vec().into();
+        votes.fetched(0, &block);
+        votes.sent(0, &prepare(2, "b")).unwrap_err();
     }
 }

@@ -1,6 +1,6 @@
 //! Members that start on what is left of an earlier run.
 
-use protos::wire::smartbftprotos::PrePrepare;
+use protos::wire::smartbftprotos::{PrePrepare, StateTransferResponse};
 
 use super::world::*;
 
@@ -105,6 +105,54 @@ fn a_member_without_its_log_is_silent_until_the_others_have_decided_more() {
 }
 
 #[test]
+fn restored_member_does_not_vote_twice() {
+    let mut world = World::running(1..=4);
+    for name in ["a", "b", "c", "d"] {
+        world.submit(1, request(name));
+        world.ticks(1);
+    }
+    // 1 is faulty. It gives 4 one proposal for sequence 5 now, and another one later.
+    let [first, second] = ["first", "second"].map(|name| {
+        let entry = request(name).submission.envelope.into_entry();
+        Content::PrePrepare(PrePrepare {
+            view: 0,
+            seq: 5,
+            proposal: Some(build(&world.core(4).expected(), vec![entry])),
+            prev_commit_signatures: Vec::new(),
+        })
+    });
+    world.forge(1, 4, first);
+    world.run();
+    let voted = world.node(4).votes(5);
+    assert_eq!(voted.len(), 1);
+
+    // 4 starts on a copy that ends with block 1, and reaches nobody at first.
+    world.crash(4);
+    let node = world.node(4);
+    node.blocks.truncate(2);
+    node.log = crate::raft::log::LogState::default();
+    node.may_have_forgotten = true;
+    world.cut_off(4);
+    world.start(4);
+    world.ticks(30 * SECOND);
+    world.cut.clear();
+    world.ticks(20 * SECOND);
+    assert_eq!([2, 4].map(|id| world.node(id).height()), [5, 5]);
+
+    world.forge(1, 4, second);
+    world.run();
+    let notices = world.node(4).notices.clone();
+    let silence = notices
+        .iter()
+        .filter(|notice| matches!(notice, Notice::Silent { .. } | Notice::VotesAgain));
+    assert!(
+        world.node(4).votes(5) == voted,
+        "4 has prepared two proposals for view 0, sequence 5, after {:?}",
+        silence.collect::<Vec<_>>()
+    );
+}
+
+#[test]
 fn a_log_begins_before_the_first_vote() {
     let mut world = World::running(1..=4);
     for id in 1..=4 {
@@ -185,4 +233,147 @@ fn members_that_are_told_to_end_together_stay_in_their_view() {
     world.ticks(SECOND);
     assert_eq!(world.node(1).ended, Some(Ended::Halted));
     assert!((2..=4).all(|id| world.core(id).view().view == 0 && !world.core(id).view().is_stopped));
+}
+
+/// A channel with `count` blocks after genesis, each with a signature of 4.
+fn signed_by_4(count: usize) -> World {
+    let mut world = World::running(1..=4);
+    world.loses = |from, _, content| from == 3 && matches!(content, Content::Commit(_));
+    for name in ["a", "b", "c", "d"].into_iter().take(count) {
+        world.submit(1, request(name));
+        world.ticks(1);
+    }
+    world.loses = |_, _, _| false;
+    world
+}
+
+/// The leader's message with a proposal that 4 would accept now.
+fn proposal_for_4(world: &World, name: &'static str) -> Content {
+    let expected = world.core(4).expected();
+    let entry = request(name).submission.envelope.into_entry();
+    Content::PrePrepare(PrePrepare {
+        view: expected.metadata.view_id,
+        seq: expected.metadata.latest_sequence,
+        proposal: Some(build(&expected, vec![entry])),
+        prev_commit_signatures: Vec::new(),
+    })
+}
+
+/// Member 4 loses its log, and all blocks from `height` on.
+fn lose_disk_of_4(world: &mut World, height: usize, is_noticed: bool) {
+    world.crash(4);
+    let node = world.node(4);
+    node.blocks.truncate(height);
+    node.log = crate::raft::log::LogState::default();
+    node.may_have_forgotten = is_noticed;
+}
+
+fn order_two_blocks(world: &mut World) {
+    for name in ["y", "z"] {
+        world.submit(2, request(name));
+        world.ticks(15 * SECOND);
+    }
+}
+
+#[test]
+fn wiped_member_joined_with_genesis_does_not_vote_twice() {
+    let mut world = signed_by_4(3);
+    let [first, second] = ["first", "second"].map(|name| proposal_for_4(&world, name));
+    world.forge(1, 4, first);
+    world.run();
+    let voted = world.node(4).votes(4);
+    assert_eq!(voted.len(), 1);
+
+    lose_disk_of_4(&mut world, 1, false);
+    world.start(4);
+    world.ticks(5 * SECOND);
+    assert_eq!(world.node(4).height(), 4);
+    world.forge(1, 4, second);
+    world.run();
+    assert_eq!(world.node(4).votes(4), voted);
+    let identity = world.node(4).log.identity.clone().unwrap();
+    assert!(identity.lost.is_some(), "a restart must not end the silence");
+
+    order_two_blocks(&mut world);
+    assert_eq!(world.node(4).votes(5).len(), 2);
+    assert_eq!(world.node(4).log.identity.clone().unwrap().lost, None);
+}
+
+#[test]
+fn late_member_that_never_voted_is_not_silenced() {
+    let mut world = World::running(1..=4);
+    lose_disk_of_4(&mut world, 1, false);
+    order_two_blocks(&mut world);
+    world.start(4);
+    world.ticks(5 * SECOND);
+    world.crash(3);
+    let ticket = world.submit(1, request("a"));
+    world.ticks(SECOND);
+    assert_eq!(world.node(1).told[&ticket], Ok(BlockNumber(3)));
+}
+
+#[test]
+fn silent_member_sends_no_view_data() {
+    let mut world = signed_by_4(1);
+    lose_disk_of_4(&mut world, 2, true);
+    world.node(4).sent.clear();
+    world.start(4);
+    world.ticks(SECOND);
+    world.crash(1);
+    world.ticks(60 * SECOND);
+    let is_claim = |content: &Content| matches!(content, Content::ViewData(_) | Content::NewView(_));
+    assert!(!world.node(4).sent.iter().any(is_claim));
+    assert!(world.core(4).view().is_stopped);
+}
+
+#[test]
+fn silent_leader_votes_again_in_the_next_view() {
+    let mut world = signed_by_4(1);
+    world.crash(1);
+    world.node(1).log = crate::raft::log::LogState::default();
+    world.node(1).may_have_forgotten = true;
+    world.start(1);
+    world.ticks(20 * SECOND);
+    assert_eq!(world.core(1).view().view, 1);
+    assert!(!world.core(1).view().is_stopped);
+}
+
+#[test]
+fn view_that_was_starting_does_not_end_silence() {
+    let mut world = signed_by_4(1);
+    // All leave view 0, and view 1 does not start yet. Its leader could have shown 4 a NewView and a proposal.
+    world.loses = |_, _, content| matches!(content, Content::HeartBeat(_) | Content::ViewData(_));
+    world.ticks(6 * SECOND);
+    lose_disk_of_4(&mut world, 2, true);
+    world.start(4);
+    world.ticks(3 * SECOND);
+    world.loses = |_, _, _| false;
+    world.ticks(10 * SECOND);
+    assert_eq!(world.core(4).view().view, 1);
+    assert!(world.core(4).view().is_stopped);
+    order_two_blocks(&mut world);
+    assert!(!world.core(4).view().is_stopped);
+}
+
+#[test]
+fn false_state_neither_shortens_nor_prolongs_silence() {
+    for claimed in [0, u64::MAX] {
+        let mut world = signed_by_4(4);
+        lose_disk_of_4(&mut world, 2, true);
+        world.cut_off(4);
+        world.start(4);
+        world.ticks(30 * SECOND);
+        let state = StateTransferResponse {
+            view_num: claimed,
+            sequence: claimed,
+        };
+        world.forge(1, 4, Content::StateTransferResponse(state));
+        world.cut.retain(|(from, to)| ![from, to].contains(&&2));
+        world.ticks(20 * SECOND);
+        assert_eq!(world.node(4).height(), 5);
+        assert!(world.core(4).view().is_stopped, "{claimed}");
+        world.cut.clear();
+        order_two_blocks(&mut world);
+        assert!(!world.core(4).view().is_stopped, "{claimed}");
+    }
 }
