@@ -89,11 +89,16 @@ impl Heights {
     }
 }
 
+/// Why a core gives up pending envelopes at a gap in the fetched blocks. Submitting them again could order them twice.
+pub(crate) const MAYBE_PRUNED: &str = "they may be in a block that this node has pruned";
+
 /// Fetched blocks that are read at once.
 const PULLED_AT_ONCE_MAX: u64 = 32;
 
-/// Reads some of the blocks that a source has appended, from `first` on, as far as they are not pruned. Returns the number of the
-/// next one too.
+/// Reads some of the blocks that a source has appended, from `first` on. Returns the number of the next one too.
+///
+/// Blocks that are pruned and not archived are left out. The cores notice the gap by the next block's number: the newest block
+/// is never pruned.
 pub(crate) fn read_pulled(
     support: &dyn ConsenterSupport,
     BlockNumber(first): BlockNumber,

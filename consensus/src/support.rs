@@ -92,7 +92,7 @@ pub trait ConsenterSupport: Keys {
     /// The consenter's part of the config in force.
     fn consensus_metadata(&self) -> Bytes;
 
-    /// A durable block; none above the tip, or if it is pruned.
+    /// A durable block; none above the tip, or if it is pruned and the archive does not have it. May block on I/O.
     ///
     /// # Errors
     /// In words.

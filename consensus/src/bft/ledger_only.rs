@@ -32,7 +32,7 @@ pub enum VoteHistory {
 }
 
 /// Whether one of the `newest` blocks has a signature of `own` for which the log has no record. The log's engine cannot tell
-/// corruption at the end of its files from a crash during a write, and truncates there. A log that is still that of Raft has no
+/// corruption at the end of its files from a crash during a write, and truncates there. A leftover Raft log has no
 /// records at all.
 pub fn is_truncated(
     log: &LogState,

@@ -12,7 +12,7 @@ use protos::block::{header_hash, is_config_block, last_config};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
-use super::core::history::{HISTORY_BYTES, data_bytes};
+use super::core::history::HistoryWindow;
 use super::core::{Start, Tip};
 use super::ledger_only::{
     self, VoteHistory, is_marked_lost, is_truncated, kept, mark_incomplete, next_record,
@@ -82,7 +82,7 @@ pub(super) fn open(
         next_record: next_record(&found),
         may_have_forgotten,
         newest_blocks,
-        waiting: waiting(support, found.saved).map_err(unusable)?,
+        waiting: waiting(support, found.saved),
         halt_time: HALT_TIME_MAX,
         seed,
         config,
@@ -122,16 +122,23 @@ fn was_member_before(support: &dyn ConsenterSupport, newest: &Block) -> Result<b
 /// Those whose requests the core remembers.
 fn newest_blocks(support: &dyn ConsenterSupport) -> Vec<Block> {
     let mut blocks = Vec::new();
-    let mut bytes = 0;
+    let mut window = HistoryWindow::default();
     for number in (1..support.height().0).rev() {
         let block = match support.block(BlockNumber(number)) {
             Ok(Some(block)) => block,
-            Ok(None) => break, // it is pruned
+            // It was pruned before the channel used BFT, or by a version that did not keep these blocks.
+            Ok(None) => {
+                tracing::warn!(
+                    channel = %support.channel_id(),
+                    "Block [{number}] is pruned and not archived: an envelope in it or in an earlier block may be ordered again \
+                     if a client resends it"
+                );
+                break;
+            }
             // It is damaged, and is replaced while the chain runs. At worst one of its requests is ordered again.
             Err(_) => continue,
         };
-        bytes += data_bytes(&block);
-        if bytes > HISTORY_BYTES && !blocks.is_empty() {
+        if !window.includes(&block) {
             break;
         }
         blocks.push(block);
@@ -140,8 +147,9 @@ fn newest_blocks(support: &dyn ConsenterSupport) -> Vec<Block> {
     blocks
 }
 
-/// Accepted envelopes of the previous run that are in no block. Others may have ordered some since.
-fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Result<Vec<Request>, String> {
+/// Accepted envelopes of the previous run that are in no block. Others may have ordered some since, so all are dropped if a
+/// block cannot be searched.
+fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Vec<Request> {
     let mut waiting = BTreeMap::new();
     for (place, one) in left.envelopes.into_iter().enumerate() {
         let submission = Submission {
@@ -160,7 +168,17 @@ fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Result<Vec<R
         if waiting.is_empty() {
             break;
         }
-        let data = support.block(BlockNumber(number))?.and_then(|block| block.data);
+        let data = match read_block(support, BlockNumber(number)) {
+            Ok(block) => block.data,
+            Err(reason) => {
+                tracing::warn!(
+                    channel = %support.channel_id(),
+                    "Gave up on {} accepted envelopes that may be in a block that this node cannot search: {reason}",
+                    waiting.len()
+                );
+                return Vec::new();
+            }
+        };
         for entry in data.iter().flat_map(|data| &data.data) {
             if let Some(id) = RequestId::of(entry) {
                 waiting.remove(&id);
@@ -169,7 +187,7 @@ fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Result<Vec<R
     }
     let mut waiting: Vec<_> = waiting.into_values().collect();
     waiting.sort_by_key(|(place, _)| *place);
-    Ok(waiting.into_iter().map(|(_, request)| request).collect())
+    waiting.into_iter().map(|(_, request)| request).collect()
 }
 
 /// Why a BFT chain cannot work with the config in force.

@@ -141,12 +141,12 @@ fn a_chain_that_is_created_pruned_is_there_whole_or_not_at_all_and_goes_on() {
         let (disk, index) = (SimDisk::new(seed), Arc::default());
         let ledgers = factory(&disk, &index);
         disk.stop_after(seed % 60);
-        let is_done = ledgers.create_pruned(&channel(), &kept).is_ok();
+        let is_done = ledgers.create_pruned(&channel(), &kept, &[]).is_ok();
         disk.crash();
         let ledgers = factory(&disk, &index);
         if ledgers.channels().is_empty() {
             assert!(!is_done, "seed {seed}");
-            assert_eq!(ledgers.create_pruned(&channel(), &kept).unwrap(), Height(21));
+            assert_eq!(ledgers.create_pruned(&channel(), &kept, &[]).unwrap(), Height(21));
         } else {
             created += 1;
         }
@@ -302,7 +302,7 @@ impl Life {
         let kept = kept.filter(|block| life.stays(block.number().0, joined));
         let kept: Vec<_> = kept.cloned().collect();
         factory(&life.disk, &life.index)
-            .create_pruned(&channel(), &kept)
+            .create_pruned(&channel(), &kept, &[])
             .unwrap();
         life
     }

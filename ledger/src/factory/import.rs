@@ -15,7 +15,7 @@ use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 use super::removal::{has_entry, marked_channel, remove_folder};
 use super::{Channel, LedgerFactory};
 use crate::disk::Directory;
-use crate::store::{BlockStore, StoreError, WriteError};
+use crate::store::{AppendError, BlockStore, StoreError, WriteError};
 use crate::{kept, segment};
 
 /// How the name of an unfinished chain begins.
@@ -35,6 +35,8 @@ pub enum ImportError {
     /// The folder of the new chain cannot be used.
     #[error("importing channel {channel}: {source}")]
     Store { channel: ChannelId, source: StoreError },
+    #[error("importing channel {channel}: {source}")]
+    Append { channel: ChannelId, source: AppendError },
     /// The blocks cannot be made durable.
     #[error("importing channel {channel}: {source}")]
     Write { channel: ChannelId, source: WriteError },
@@ -54,12 +56,26 @@ impl LedgerFactory {
         self.begin_import_behind(channel, &[])
     }
 
-    /// Makes the chain of a channel that does not exist here as if it were pruned: it has only the blocks `kept`, and goes on behind
-    /// the last of them. After a crash the channel has all of them or none.
+    /// Makes the chain of a channel that does not exist here as if it were pruned: it has the single blocks `kept`, and `newest`
+    /// directly after the last of them. After a crash the channel has all of them or none.
     ///
-    /// They must be verified and ascending, and include those that [`BlockStore::prune`] keeps.
-    pub fn create_pruned(&self, channel: &ChannelId, kept: &[SealedBlock]) -> Result<Height, ImportError> {
-        self.begin_import_behind(channel, kept)?.finish()
+    /// They must be verified and ascending, and `kept` must include those that [`BlockStore::prune`] keeps.
+    pub fn create_pruned(
+        &self,
+        channel: &ChannelId,
+        kept: &[SealedBlock],
+        newest: &[SealedBlock],
+    ) -> Result<Height, ImportError> {
+        let mut incoming = self.begin_import_behind(channel, kept)?;
+        if let Some(store) = incoming.store() {
+            for block in newest {
+                store.append(block).map_err(|source| ImportError::Append {
+                    channel: channel.clone(),
+                    source,
+                })?;
+            }
+        }
+        incoming.finish()
     }
 
     fn begin_import_behind(

@@ -101,6 +101,25 @@ pub(crate) async fn members_that_were_all_moved_order_again_once_their_copies_ar
     cluster.assert_converged(&all, &oracle).await;
 }
 
+pub(crate) async fn bft_channel_with_two_lost_logs_orders_after_accept_copy() {
+    let oracle = oracle();
+    let mut cluster = Cluster::start(&ClusterSpec::bft(4)).await;
+    let (all, lost) = (cluster.all(), [2, 3]);
+    cluster.orders(&[0], &oracle).await;
+    cluster.equal_heights(&all, cluster.channel()).await;
+    cluster.stop(&lost);
+    for node in lost {
+        cluster.members[node].wipe_log();
+    }
+    cluster.launch(&lost);
+    let advice = cluster.channel_info(2, cluster.channel());
+    assert!(advice.contains("orderer ledger accept-copy"), "{advice}");
+    cluster.stop(&lost);
+    accept_copy(&cluster, &lost);
+    cluster.launch(&lost);
+    cluster.assert_converged(&all, &oracle).await;
+}
+
 /// An operator has vouched for an old copy. Both sides find the two histories and stop, with the first block that differs.
 pub(crate) async fn a_fork_that_came_about_all_the_same_stops_the_channel_where_it_is_proved() {
     let oracle = oracle();

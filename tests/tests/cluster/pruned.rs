@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use client::deliver::DeliverError;
+use client::genesis::ConsensusKind;
 use client::participation::BlockChoice;
 use protos::wire::common::Status;
 use tests::fixture::candidate::Program;
@@ -74,9 +75,17 @@ fn files(folder: &Path, part: &str) -> Vec<PathBuf> {
 
 async fn goes_on_with_archives(spec: ClusterSpec) {
     let (oracle, members): (_, Vec<_>) = (oracle(), (0..spec.members).collect());
+    let is_bft = spec.consensus == ConsensusKind::Bft;
     let mut cluster = start(archiving(spec.with_spares(1)), &members).await;
     cluster.grow(0, 6, &oracle).await;
     cluster.set_batch_count(0, 10).await;
+    if is_bft {
+        cluster.grow(0, 8, &oracle).await;
+        let pruned = cluster.ordain_at(0, &["channel", "prune", "fixture"]);
+        assert_has(&ended_with(0, &pruned), "keeps its newest 16 MB");
+        assert_eq!(cluster.until_pruned(0, 0).await.first_block, 0);
+        cluster.outgrow_bft_history(0, &oracle).await;
+    }
     let load = Load::start(&cluster, &members, &oracle, LoadSpec::default());
     for node in &members {
         cluster.until_pruned(*node, 15).await;
@@ -177,13 +186,17 @@ pub(crate) async fn a_lone_node_repairs_damaged_blocks_from_its_archive() {
     cluster.stop(&[0]);
     ended_with(0, &cluster.ledger_tool(0, &["verify"]));
 
-    // The objects alone are a copy of the chain.
+    // The objects alone are a copy of the chain, also if their ranges overlap.
     let objects = files(&archive(&cluster, 0).join("fixture"), ".blocks");
     let objects: Vec<_> = objects
         .iter()
         .map(|file| fs::read(file).expect("an object"))
         .collect();
-    fs::write(cluster.folder().join("joined"), objects.concat()).expect("a copy");
+    fs::write(
+        cluster.folder().join("joined"),
+        [objects[..3].concat(), objects[1..].concat()].concat(),
+    )
+    .expect("a copy");
     ended_with(
         0,
         &cluster.ledger_tool(0, &["import", "joined", "--location", "restored"]),

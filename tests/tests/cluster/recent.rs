@@ -144,12 +144,35 @@ pub(crate) async fn without_a_majority_only_a_hash_of_the_operator_proves_a_bloc
 pub(crate) async fn on_a_bft_channel_the_block_of_one_member_is_proof_enough() {
     let oracle = oracle();
     let mut cluster = with_history(ClusterSpec::bft(4), &oracle).await;
+    cluster.outgrow_bft_history(0, &oracle).await;
+    let tip = newest(&cluster, 0).await.number().0;
     cluster.stop(&[1, 2, 3]);
     join(&cluster, 4, &["--recent"]).expect("it joins");
+    let first = cluster.until_pruned(4, 1).await.first_block;
+    assert_eq!(first, tip - 4, "it needs five blocks to recognise duplicates");
     cluster.launch(&[1, 2, 3]);
     cluster.orders(&[0], &oracle).await;
     cluster.add_consenter(0, 4);
     assert_orders_without(&mut cluster, 4, &[1], &oracle).await;
+}
+
+pub(crate) async fn bft_member_that_joined_recent_recognises_duplicates() {
+    let oracle = oracle();
+    let mut cluster = with_history(ClusterSpec::bft(4), &oracle).await;
+    let envelope = cluster.signer().transaction(b"once"[..].into()).bytes;
+    oracle.sent(&envelope);
+    cluster.submit(0, envelope.clone()).await.expect("committed");
+    cluster.orders(&[0; 3], &oracle).await;
+    cluster.members[1].node.kill();
+    cluster.members[1].wipe();
+    cluster.launch(&[1]);
+    join(&cluster, 1, &["--recent"]).expect("it joins");
+    // A member that does not know the envelope would forward it or, as the leader, order it.
+    let height = cluster.equal_heights(&[0, 1], cluster.channel()).await;
+    cluster.members[2].node.kill();
+    cluster.members[3].node.kill();
+    cluster.submit(1, envelope).await.expect("known without a quorum");
+    assert_eq!(cluster.equal_heights(&[0, 1], cluster.channel()).await, height);
 }
 
 pub(crate) async fn a_crash_at_any_moment_leaves_a_channel_that_follows_or_none() {

@@ -14,6 +14,22 @@ use crate::bft::request::RequestId;
 /// Bytes of the newest blocks whose requests are remembered; at least those of one block.
 pub const HISTORY_BYTES: usize = 16 << 20;
 
+/// Finds the blocks of the history, going back from the newest one. A node must keep them on its disk.
+#[derive(Debug, Default)]
+pub struct HistoryWindow {
+    bytes: Option<usize>,
+}
+
+impl HistoryWindow {
+    /// Takes the next older block. Returns false if the history ends after it.
+    pub fn includes(&mut self, block: &Block) -> bool {
+        let is_newest = self.bytes.is_none();
+        let bytes = self.bytes.unwrap_or(0).saturating_add(data_bytes(block));
+        self.bytes = Some(bytes);
+        is_newest || bytes <= HISTORY_BYTES
+    }
+}
+
 /// The requests of one block.
 #[derive(Clone, Debug)]
 pub(super) struct OrderedRequests {

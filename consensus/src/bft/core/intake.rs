@@ -216,18 +216,24 @@ impl BftCore {
             }
         }
         self.counts.overdue += overdue.len() as u64;
-        self.expire(expired, ctx);
+        self.counts.expired += expired.len() as u64;
+        self.give_up(expired, "the channel did not order them in time", ctx);
         if self.leader() != self.own {
             self.share_overdue(&overdue, ctx);
             self.forward_again(late, ctx);
         }
     }
 
-    fn expire(&mut self, expired: Vec<RequestId>, ctx: &mut StepContext<'_>) {
-        let count = expired.len();
-        self.counts.expired += count as u64;
-        let reason = "the channel did not order them in time";
-        for id in expired {
+    /// Gives up all pending requests, including restored ones.
+    pub(super) fn give_up_all(&mut self, reason: &str, ctx: &mut StepContext<'_>) {
+        let restored = std::mem::take(&mut self.intake.restored);
+        let requests = self.pool.iter().map(|pending| &pending.request).chain(&restored);
+        self.give_up(requests.map(|request| request.id).collect(), reason, ctx);
+    }
+
+    fn give_up(&mut self, requests: Vec<RequestId>, reason: &str, ctx: &mut StepContext<'_>) {
+        let count = requests.len();
+        for id in requests {
             if let Some(pending) = self.pool.remove(&id) {
                 let reason = reason.to_owned();
                 ctx.resolve(pending.tickets, Err(TicketError::Unknown { reason }));

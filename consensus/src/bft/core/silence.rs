@@ -23,7 +23,7 @@ pub(super) struct Silence {
     goal: Option<Goal>,
 }
 
-/// What the others must get past.
+/// The point that the channel must pass before this member votes again.
 #[derive(Debug)]
 struct Goal {
     /// The highest position at which this member may have voted.

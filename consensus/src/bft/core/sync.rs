@@ -15,6 +15,7 @@ use super::send::send;
 use super::votes::Position;
 use super::{Action, BftCore, Notice, StepContext, Tip, ticks_of};
 use crate::bft::options::BftConfig;
+use crate::block_source::MAYBE_PRUNED;
 
 /// Ticks between two requests for states.
 const STATE_REQUEST_TICKS: u64 = 4;
@@ -85,6 +86,9 @@ impl BftCore {
         let number = BlockNumber(block.header.as_ref().map_or(0, |header| header.number));
         if number <= self.tip.number {
             return;
+        }
+        if number > self.sync.fetched.map_or(self.tip.number, |(_, last)| last).next() {
+            self.give_up_all(MAYBE_PRUNED, ctx);
         }
         self.check_own_signature(block, ctx);
         let first = self.sync.fetched.map_or(number, |(first, _)| first);

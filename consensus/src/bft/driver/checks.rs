@@ -11,6 +11,7 @@ use tokio::task::spawn_blocking;
 use crate::bft::core::Event;
 use crate::bft::proposal::{self, ExpectedBlock};
 use crate::bft::request::{Request, RequestId};
+use crate::chain::{Submission, SubmissionKind};
 use crate::consenter::Members;
 use crate::support::ConsenterSupport;
 
@@ -44,10 +45,17 @@ impl Checks {
         FORWARDED_MAX.saturating_sub(self.forwarded.len())
     }
 
+    /// The envelope must pass the checks of the intake too, such as expiry and maintenance mode. A proposal need not: they depend
+    /// on time and settings, and could depose an honest leader.
     pub(super) fn check_forwarded(&mut self, from: ConsenterId, request: Request, members: Members) {
         let entry = request.submission.envelope.entry().clone();
-        let checked = self.support.check_entries(vec![entry], members);
-        let event = checked.map(move |checked| checked.map(|()| Event::Forwarded { from, request }));
+        let checked = self.support.check_entries(vec![entry], members.clone());
+        let support = Arc::clone(&self.support);
+        let event = async move {
+            checked.await?;
+            check_at_intake(support, request.submission.clone(), members).await?;
+            Ok(Event::Forwarded { from, request })
+        };
         self.forwarded.push_back(event.boxed());
     }
 
@@ -59,6 +67,23 @@ impl Checks {
             else => std::future::pending().await,
         }
     }
+}
+
+async fn check_at_intake(
+    support: Arc<dyn ConsenterSupport>,
+    submission: Submission,
+    members: Members,
+) -> Result<(), String> {
+    let envelope = submission.envelope;
+    let checked = match submission.kind {
+        // Cheap: the creator's identity is cached by now, and the signature is not verified again.
+        SubmissionKind::Normal => support.revalidate_normal(&envelope),
+        SubmissionKind::Config => {
+            let checked = spawn_blocking(move || support.revalidate_config(&envelope, &members)).await;
+            checked.map_err(|error| error.to_string())?.map(drop)
+        }
+    };
+    checked.map_err(|error| error.reason)
 }
 
 async fn judge(

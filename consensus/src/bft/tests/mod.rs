@@ -1,6 +1,7 @@
 //! Whole chains, four to a cluster, over real logs.
 
 mod after_raft;
+mod repairs;
 mod world;
 
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use protos::wire::smartbftprotos::{HeartBeatResponse, Message};
 use protos::{ConfigSeq, ConsenterId};
 use tokio::time::timeout;
 
-use self::world::{World, normal, removal};
+use self::world::{World, config, normal, removal};
 use crate::chain::{Ended, EnqueueError, Phase, ReceiveError};
 use crate::testing::chains::{self, IN_TIME, assert_exactly_once, assert_found, names, until};
 use crate::ticket::{Outcome, TicketError};
@@ -303,4 +304,22 @@ async fn a_chain_tells_how_it_stands_and_how_it_ended() {
     assert_eq!(chain.status().phase, Phase::Halted);
     let late = chain.enqueue(normal("late")).await.unwrap_err();
     assert_eq!(late, EnqueueError::Halted);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn intake_checks_apply_to_forwarded_envelopes_not_proposals() {
+    let world = World::started(4);
+    for submission in [normal("expired client"), config("expired admin"), normal("good")] {
+        let forwarded = ClusterMessage::Submit {
+            envelope: submission.envelope,
+            config_seq: ConfigSeq(0),
+            mark: None,
+        };
+        let leader = world.chain(1);
+        leader.receive_when_room(ConsenterId(3), forwarded).await.unwrap();
+    }
+    world.converge(&[1, 2, 3, 4], 2).await;
+    // The leader's own intake has accepted this one a moment before it expired.
+    submit(&world, 1, vec!["expired since".to_owned()]).await;
+    assert_eq!(world.blocks(1).concat(), ["good", "expired since"]);
 }

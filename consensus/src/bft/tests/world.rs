@@ -48,6 +48,7 @@ pub(super) struct World {
 /// One orderer: what survives its restart, and the chain that runs now.
 struct Node {
     ledger: Mutex<Vec<Block>>,
+    pruned: Mutex<BTreeSet<u64>>,
     config: Mutex<Arc<Bundle>>,
     chain: Mutex<Option<Arc<dyn Chain>>>,
 }
@@ -67,6 +68,7 @@ impl World {
         let node = || {
             Arc::new(Node {
                 ledger: Mutex::new(vec![genesis.clone()]),
+                pruned: Mutex::default(),
                 config: Mutex::new(Arc::clone(&config)),
                 chain: Mutex::default(),
             })
@@ -177,6 +179,17 @@ impl World {
         self.node(id).append(block);
     }
 
+    /// The node cannot read this block any more.
+    pub(super) fn prune(&self, id: u64, number: u64) {
+        self.node(id).pruned.lock().unwrap().insert(number);
+    }
+
+    /// Leaves a stopped node with the genesis block alone.
+    pub(super) fn wipe(&self, id: u64) {
+        fs::remove_dir_all(self.folder(id)).unwrap();
+        self.node(id).ledger.lock().unwrap().truncate(1);
+    }
+
     pub(super) fn ledger(&self, id: u64) -> Vec<Block> {
         self.node(id).ledger.lock().unwrap().clone()
     }
@@ -255,14 +268,17 @@ pub(super) fn normal(name: &str) -> Submission {
 
 /// A config that removes a member.
 pub(super) fn removal(id: u64) -> Submission {
-    let name = format!("{REMOVE}{id}");
-    let update = envelope(&name, HeaderType::ConfigUpdate, Bytes::new());
+    config(&format!("{REMOVE}{id}"))
+}
+
+pub(super) fn config(name: &str) -> Submission {
+    let update = envelope(name, HeaderType::ConfigUpdate, Bytes::new());
     let config = ConfigEnvelope {
         config: None,
         last_update: Some(WireEnvelope::decode(update.entry().clone()).unwrap()),
     };
     Submission {
-        envelope: envelope(&name, HeaderType::Config, config.encode_to_vec().into()),
+        envelope: envelope(name, HeaderType::Config, config.encode_to_vec().into()),
         kind: SubmissionKind::Config,
         config_seq: ConfigSeq(0),
     }
@@ -339,17 +355,26 @@ fn sign(certificate: &Bytes, message: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&Sha256::digest([&certificate[..], message].concat()))
 }
 
+/// Names that begin with `expired` stand for envelopes that the intake refuses, although a proposal may have them.
+fn check_at_intake(envelope: &Envelope) -> Result<(), RevalidateError> {
+    let reason = name(envelope.entry());
+    if reason.starts_with("expired") {
+        return Err(RevalidateError { reason });
+    }
+    Ok(())
+}
+
 impl Revalidate for Support {
     fn config_seq(&self) -> ConfigSeq {
         self.node.config().sequence()
     }
 
-    fn revalidate_normal(&self, _: &Envelope) -> Result<(), RevalidateError> {
-        Ok(())
+    fn revalidate_normal(&self, envelope: &Envelope) -> Result<(), RevalidateError> {
+        check_at_intake(envelope)
     }
 
     fn revalidate_config(&self, envelope: &Envelope, _: &Members) -> Result<Envelope, RevalidateError> {
-        Ok(envelope.clone())
+        check_at_intake(envelope).map(|()| envelope.clone())
     }
 }
 
@@ -393,6 +418,9 @@ impl ConsenterSupport for Support {
     }
 
     fn block(&self, BlockNumber(number): BlockNumber) -> Result<Option<Block>, String> {
+        if self.node.pruned.lock().unwrap().contains(&number) {
+            return Ok(None);
+        }
         Ok(self.ledger().get(usize::try_from(number).unwrap()).cloned())
     }
 

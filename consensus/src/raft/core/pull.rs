@@ -89,6 +89,7 @@ impl RaftCore {
     /// Searches a fetched block for envelopes of this node.
     pub(super) fn match_pulled(&mut self, block: &Block, ctx: &mut StepContext<'_>) {
         let number = BlockNumber(block.header.as_ref().map_or(0, |header| header.number));
+        self.give_up_unsearched(number, ctx);
         let facts = config_facts(block);
         let tickets = self.match_block(block, number, facts.as_ref());
         ctx.resolve(tickets, Ok(number));

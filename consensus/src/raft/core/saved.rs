@@ -8,9 +8,12 @@
 
 use std::collections::BTreeMap;
 
+use protos::BlockNumber;
+
 use super::forwarding::ForwardedEnvelope;
 use super::pending::Arrival;
 use super::{Notice, RaftCore, StepContext};
+use crate::block_source::MAYBE_PRUNED;
 use crate::chain::{Submission, SubmissionKind};
 use crate::raft::log::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes};
 
@@ -108,6 +111,23 @@ impl RaftCore {
             self.drop_all(&vec![None; waiting], reason.to_owned(), ctx);
             self.persist(clear_saved(), ctx);
         }
+    }
+
+    /// Gives up forwarded envelopes if blocks before the fetched block `number` were pruned before they were searched.
+    pub(super) fn give_up_unsearched(&mut self, number: BlockNumber, ctx: &mut StepContext<'_>) {
+        if number <= self.apply.seen().next() {
+            return;
+        }
+        let pending = self.pending.iter();
+        let unknown = pending.filter(|(_, one)| one.forwarded_at.is_some_and(|at| at.next() < number));
+        let places: Vec<_> = unknown.map(|(place, _)| place).collect();
+        let mut tickets = Vec::new();
+        for place in &places {
+            self.forwarding.note_seen(*place); // so that it is not retransmitted
+            tickets.extend(self.pending.remove(*place).and_then(|one| one.ticket));
+        }
+        ctx.notice_given_up(places.len(), MAYBE_PRUNED);
+        ctx.unknown(tickets, MAYBE_PRUNED);
     }
 
     fn restore_one(&mut self, one: SavedEnvelope) {

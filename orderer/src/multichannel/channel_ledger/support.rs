@@ -146,7 +146,7 @@ impl ConsenterSupport for ChannelLedger {
     }
 
     fn block(&self, number: BlockNumber) -> Result<Option<Block>, String> {
-        let read = Appender::block(self, number)?;
+        let read = Appender::block(self, number)?.or_else(|| self.view.retention().read_pruned(number));
         let decoded = read.map(|sealed| sealed.decode()).transpose();
         decoded.map_err(|error| error.to_string())
     }

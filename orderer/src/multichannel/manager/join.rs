@@ -116,7 +116,8 @@ impl Manager {
                 "a solo channel cannot be joined at a recent block: two nodes would order it, each by itself";
             return Err(JoinError::Refused(reason.to_owned()));
         }
-        let created = self.ledgers.create_pruned(name, &recent.blocks);
+        let (single, consecutive) = recent.split();
+        let created = self.ledgers.create_pruned(name, single, consecutive);
         created.map_err(|error| internal(&error))?;
         let open = || {
             let store = self

@@ -199,6 +199,18 @@ impl ChannelRetention {
         }
     }
 
+    /// A pruned block from the archive. Blocks the calling thread, which may be running a task.
+    pub(super) fn read_pruned(&self, number: BlockNumber) -> Option<SealedBlock> {
+        if self.archive.is_none() || number >= self.reader.first() {
+            return None;
+        }
+        // The client of a bucket has its own runtime, which must not be entered from a task.
+        std::thread::scope(|scope| {
+            let reading = std::thread::Builder::new().spawn_scoped(scope, || self.read(number, 1));
+            reading.ok()?.join().ok()?.pop()
+        })
+    }
+
     /// Later listings are left to whoever prunes: one that ran beside it could miss the segment that goes.
     fn list_once(&self, archive: &ChannelArchive) -> Result<(), ArchiveError> {
         let is_listed = || self.is_listed.load(Ordering::Acquire);

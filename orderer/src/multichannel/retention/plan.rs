@@ -44,10 +44,14 @@ pub(super) fn outside(files: &[SegmentFile], window: Window) -> usize {
     last.map_or(0, |last| last + 1)
 }
 
-/// How many of the oldest `files` may go, and who keeps more from going. What a consenter lacks stays as long as it answers,
+/// How many of the `due` oldest `files` may go, and who keeps more from going. What a consenter lacks stays as long as it answers,
 /// and else for another window.
-pub(super) fn may_go(files: &[SegmentFile], window: Window, others: &[Consenter]) -> (usize, Option<String>) {
-    let due = outside(files, window);
+pub(super) fn may_go(
+    files: &[SegmentFile],
+    due: usize,
+    window: Window,
+    others: &[Consenter],
+) -> (usize, Option<String>) {
     let allowed = |other: &Consenter| {
         let has = files.partition_point(|file| file.segment.end <= BlockNumber(other.height));
         if other.answers {
@@ -120,7 +124,7 @@ mod tests {
 
     #[test]
     fn what_a_consenter_lacks_stays_while_it_answers_and_else_for_another_window() {
-        let may_go = |others: &[Consenter]| may_go(&files(), Window::Blocks(20), others);
+        let may_go = |others: &[Consenter]| may_go(&files(), 8, Window::Blocks(20), others);
         assert_eq!(may_go(&[other(80, true), other(99, false)]), (8, None));
         let (count, named) = may_go(&[other(100, true), other(29, true)]);
         assert_eq!(count, 2);

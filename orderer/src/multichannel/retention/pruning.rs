@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use consensus::bft::core::history::{HISTORY_BYTES, HistoryWindow};
 use consensus::{ConsenterSupport as _, Member};
 use ledger::Segment;
 use ledger::archive::{ArchiveError, ChannelArchive};
@@ -118,7 +119,16 @@ impl Pruning {
         let window = request.window.or(node.window).ok_or(PruneError::NoWindow)?;
         let _work = node.work.try_lock_for(WAIT_MAX).ok_or(PruneError::Busy)?;
         self.end = Instant::now() + TURN_TIME;
-        self.prune(window, request)
+        let files = self.files();
+        let is_history_due = self.due(&files, window)? < plan::outside(&files, window);
+        let mut report = self.prune(window, request)?;
+        if is_history_due {
+            report.held_back.get_or_insert_with(|| {
+                let megabytes = HISTORY_BYTES >> 20;
+                format!("a BFT channel keeps its newest {megabytes} MB of blocks, to recognise duplicate envelopes")
+            });
+        }
+        Ok(report)
     }
 
     /// Does what the settings ask for. Blocks.
@@ -174,9 +184,9 @@ impl Pruning {
 
     fn prune(&self, window: Window, request: PruneRequest) -> Result<PruneReport, PruneError> {
         let files = self.files();
-        let is_due = plan::outside(&files, window) > 0;
-        let others = if is_due { self.consenters()? } else { Vec::new() };
-        let (count, held_back) = plan::may_go(&files, window, &others);
+        let due = self.due(&files, window)?;
+        let others = if due > 0 { self.consenters()? } else { Vec::new() };
+        let (count, held_back) = plan::may_go(&files, due, window, &others);
         let from = self.view.reader().first();
         let mut report = PruneReport {
             from,
@@ -209,6 +219,24 @@ impl Pruning {
             tracing::info!(target: LOGGER, "channel {channel}: pruned blocks {from} to {last}; {copy} has them");
         }
         Ok(report)
+    }
+
+    /// How many of the oldest `files` are outside of the window, and have no block that a BFT member needs to recognise duplicates.
+    /// A follower keeps those too, since it may become a member.
+    fn due(&self, files: &[SegmentFile], window: Window) -> Result<usize, PruneError> {
+        let outside = plan::outside(files, window);
+        if outside == 0 || !self.view.rules().bundle().orderer().is_bft() {
+            return Ok(outside);
+        }
+        let (reader, mut history) = (self.view.reader(), HistoryWindow::default());
+        for number in (reader.first().0..reader.height().0).rev().map(BlockNumber) {
+            let block = reader.get(number).map_err(ledger::PruneError::from)?;
+            let block = block.and_then(|block| block.decode().ok());
+            if block.is_some_and(|block| !history.includes(&block)) {
+                return Ok(files[..outside].partition_point(|file| file.segment.end <= number.next()));
+            }
+        }
+        Ok(0)
     }
 
     /// Answers who else has its blocks.

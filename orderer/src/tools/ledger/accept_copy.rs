@@ -1,8 +1,16 @@
-//! `orderer ledger accept-copy`: an operator vouches for a data folder that was moved or restored.
+//! `orderer ledger accept-copy`: an operator vouches for a data folder that was moved or restored, or that has lost BFT logs.
+
+use std::error::Error;
 
 use cli::Failure;
+use configtx::Bundle;
+use consensus::stopped::LedgerEnd;
+use consensus::{ConsenterMetadata, consenters};
+use ledger::LedgerFactory;
+use protos::{ChannelId, block};
 
 use super::folder::FolderArguments;
+use super::members::OwnKey;
 use super::say;
 use crate::multichannel::consenters::StoppedLogs;
 use crate::server::foreign;
@@ -10,17 +18,22 @@ use crate::server::foreign;
 pub(super) const TEACHING: &str = "\
 A node votes only on the data folder that it has written itself. On a copy of it (cp, rsync, tar, a restored backup) it
 only follows: an old copy has forgotten votes and blocks, and could undo what was committed. This command makes the copy
-count as the original, for all channels of the node.
+count as the original, for all channels of the node. It also starts a new log for each BFT channel whose log is lost or
+incomplete.
 
 DANGER: committed envelopes are lost if the copy is old. Use the command only if the node was stopped when the folder was
 copied, and has not run since. If all members are restored, their copies must be from one time at which all were stopped.
-In doubt, or if the other members run, remove this node from the consenters and add it again instead.
+On a Raft channel, in doubt or if the other members run, remove this node from the consenters and add it again instead.
+
+A BFT member needs the command only if the others have no quorum without it; otherwise it recovers as they order blocks.
+First let all members run until they have the same height. The member may then contradict a vote that it has forgotten, so it
+counts as faulty until the next block is ordered.
 
 Examples:
   orderer ledger accept-copy
   orderer ledger accept-copy --config /etc/ordain/orderer.yaml
 
-Exit status: 0 done, or it was no copy; 1 invalid command line, the node runs, or something cannot be read or written.";
+Exit status: 0 done, or nothing to do; 1 invalid command line, the node runs, or something cannot be read or written.";
 
 /// What `orderer ledger accept-copy` can be told.
 #[derive(Clone, Debug, clap::Args)]
@@ -39,15 +52,59 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let what = format!("a node runs on {}", folder.location.display());
         return Err(Failure::new(what).hint("stop it, then run the command again"));
     }
-    let accepted = StoppedLogs::open(config).and_then(|logs| logs.accept_copy());
-    let channels = accepted.map_err(Failure::new)?;
+    // From here on the lock of the logs does that.
+    let logs = StoppedLogs::open(config).map_err(Failure::new)?;
+    drop(usage);
+    let (ledgers, own) = (
+        folder.open()?,
+        OwnKey::read(&config.general).map_err(Failure::new)?,
+    );
+    let mut channels = logs.accept_copy().map_err(Failure::new)?;
+    for channel in folder.channels()? {
+        match accept_loss(&ledgers, &logs, &own, &channel) {
+            Ok(true) if !channels.contains(&channel) => channels.push(channel),
+            Ok(_) => {}
+            Err(error) => eprintln!("warning: cannot check channel {channel} for a lost BFT log: {error}"),
+        }
+    }
     for channel in &channels {
         say(format!(
             "channel {channel}: this node votes again from its next start on"
         ));
     }
     if channels.is_empty() {
-        say("nothing to do: no channel was found to be copied");
+        say("nothing to do: no channel was found to be copied, and no BFT log is lost");
     }
     Ok(())
+}
+
+/// Starts a new log if this node is a BFT member of `channel` and has lost votes. Returns whether it did.
+fn accept_loss(
+    ledgers: &LedgerFactory,
+    logs: &StoppedLogs,
+    own: &OwnKey,
+    channel: &ChannelId,
+) -> Result<bool, Box<dyn Error>> {
+    let store = ledgers.open_channel(channel)?;
+    let reader = store.reader();
+    let Some(newest) = reader.tip()? else {
+        return Ok(false);
+    };
+    let newest = newest.decode()?;
+    let config = reader.get(block::last_config(&newest)?)?;
+    let config = Bundle::from_block(&config.ok_or("its config block is missing")?.decode()?)?;
+    let orderer = config.orderer();
+    let Some(log) = logs.of(&orderer.consensus_type.kind).filter(|_| orderer.is_bft()) else {
+        return Ok(false);
+    };
+    let metadata = block::orderer_metadata(&newest)?.unwrap_or_default();
+    let metadata = ConsenterMetadata(metadata.consenter_metadata);
+    let members = consenters(None).members(&config, &metadata)?.unwrap_or_default();
+    Ok(log.accept_loss(&LedgerEnd {
+        channel,
+        newest: &newest,
+        metadata: &metadata,
+        members: &members,
+        own: own.among(&members),
+    })?)
 }

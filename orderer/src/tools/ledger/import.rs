@@ -11,6 +11,7 @@ use protos::SealedBlock;
 
 use super::folder::{FolderArguments, speed};
 use super::members::{MemberArguments, OwnKey, describe};
+use super::overlap::Overlap;
 use super::records::{Records, RecordsError};
 use super::reference::{self, ReferenceArguments};
 use super::staging::{ImportReport, refused, take, tell};
@@ -18,7 +19,7 @@ use super::{damaged, progress};
 
 pub(super) const TEACHING: &str = "\
 Imports copies that `orderer ledger export` or `ordain backup` created, or block files of a Fabric orderer. Several
-files must continue each other, and the first block must be block 0. All links, data hashes and signatures are
+files must continue each other, and the first block must be block 0. They may overlap, as the objects of an archive do. All links, data hashes and signatures are
 verified under the channel's own configs. The channel is imported completely or not at all; a channel that has blocks
 already is refused. Stop the node first: at its next start it has the channel, as if it had joined.
 
@@ -137,6 +138,7 @@ fn read_genesis(path: &Path) -> Result<SealedBlock, Failure> {
 struct Copies {
     records: Vec<Records<Box<dyn Read>>>,
     bytes: u64,
+    overlap: Overlap,
 }
 
 impl Copies {
@@ -157,7 +159,11 @@ impl Copies {
             bytes += len;
             records.push(Records::new(Box::new(file) as Box<dyn Read>, name));
         }
-        Ok(Self { records, bytes })
+        Ok(Self {
+            records,
+            bytes,
+            overlap: Overlap::default(),
+        })
     }
 
     fn bytes(&self) -> u64 {
@@ -167,11 +173,14 @@ impl Copies {
     fn next(&mut self, bar: &ProgressBar) -> Result<Option<SealedBlock>, Failure> {
         while let Some(current) = self.records.last_mut() {
             let before = current.offset();
-            if let Some(block) = current.next().map_err(broken)? {
-                bar.inc(current.offset() - before);
+            let Some(block) = current.next().map_err(broken)? else {
+                self.records.pop();
+                continue;
+            };
+            bar.inc(current.offset() - before);
+            if !self.overlap.is_repeated(&block)? {
                 return Ok(Some(block));
             }
-            self.records.pop();
         }
         Ok(None)
     }

@@ -16,11 +16,12 @@
 //! | `verify`, `witnesses` | `orderer ledger verify`; what the index and the raft log say of a chain |
 //! | `problem` | what was found, in words and as JSON |
 //! | `records` | a portable copy as it is read |
+//! | `overlap` | skips blocks that several copies have |
 //! | `export`, `import` | the commands of these names |
 //! | `staging` | a chain on its way into a folder |
 //! | `members` | this node among a channel's members, and the raft log it begins with |
 //! | `reference` | `import --fabric`: channels of a reference orderer |
-//! | `accept_copy` | accepts a data folder that was moved or restored |
+//! | `accept_copy` | accepts a data folder that was moved or restored, or has lost BFT logs |
 //!
 //! Kept here: verify and export never write into the data folder. A channel that is imported is there as a whole, every
 //! block verified, or not at all.
@@ -32,6 +33,7 @@ mod export;
 mod folder;
 mod import;
 mod members;
+mod overlap;
 mod pipeline;
 mod problem;
 mod records;
@@ -84,7 +86,7 @@ enum Action {
     /// Import a channel from a copy, or from the data folder of a Fabric orderer
     #[command(after_help = import::TEACHING)]
     Import(import::Arguments),
-    /// Let a node vote again whose data folder was moved or restored
+    /// Let a node vote again whose data folder was moved or restored, or whose BFT log is lost
     #[command(after_help = accept_copy::TEACHING)]
     AcceptCopy(accept_copy::Arguments),
 }

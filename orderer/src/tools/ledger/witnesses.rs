@@ -27,8 +27,8 @@ pub(super) const NEXT_INDEX: &str = "nothing is lost: stop the node and delete t
                                      start builds it again from the blocks; then check the disk for other damage";
 const NEXT_RAFT_LOG: &str = "such a member must not vote and only follows: remove it from the channel's consenters and add it again; an only \
      member begins a new log when it starts (docs/operating/recover.md)";
-const NEXT_BFT_LOG: &str = "start the node: it takes part again once the other consenters have decided another block; if all of them \
-                            were restored, see docs/operating/recover.md";
+const NEXT_BFT_LOG: &str = "start the node: it takes part again once the other consenters have ordered more blocks; if they have \
+                            no quorum without it, see docs/operating/recover.md#bft-members";
 const NEXT_MARKER: &str =
     "delete the file, or replace it by a config block of the channel, before the next start";
 

@@ -342,7 +342,12 @@ fn silent_leader_votes_again_in_the_next_view() {
 fn view_that_was_starting_does_not_end_silence() {
     let mut world = signed_by_4(1);
     // All leave view 0, and view 1 does not start yet. Its leader could have shown 4 a NewView and a proposal.
-    world.loses = |_, _, content| matches!(content, Content::HeartBeat(_) | Content::ViewData(_));
+    world.loses = |_, _, content| {
+        matches!(
+            content,
+            Content::HeartBeat(_) | Content::Commit(_) | Content::ViewData(_)
+        )
+    };
     world.ticks(6 * SECOND);
     lose_disk_of_4(&mut world, 2, true);
     world.start(4);
@@ -376,4 +381,17 @@ fn false_state_neither_shortens_nor_prolongs_silence() {
         order_two_blocks(&mut world);
         assert!(!world.core(4).view().is_stopped, "{claimed}");
     }
+}
+
+#[test]
+fn pending_requests_are_given_up_at_a_pruned_block() {
+    let mut world = World::running(1..=4);
+    world.cut_off(4);
+    let ticket = world.submit(4, request("y"));
+    order_two_blocks(&mut world);
+    let block = world.node(1).blocks[2].clone();
+    world.step(4, Event::Pulled { block });
+    let outcome = &world.node(4).told[&ticket];
+    assert!(matches!(outcome, Err(TicketError::Unknown { .. })), "{outcome:?}");
+    assert_eq!(world.core(4).load().pending, 0);
 }

@@ -220,6 +220,23 @@ fn a_node_that_is_put_back_on_the_list_goes_on_under_its_new_id() {
     world.assert_no_fork();
 }
 
+#[test]
+fn saved_envelopes_are_given_up_if_blocks_are_pruned() {
+    let (mut world, leader) = put_back();
+    world.start(4).unwrap();
+    // The driver skips pruned blocks, here the one with "ordered".
+    let (block, _) = world.nodes[&4].ledger.last().cloned().unwrap();
+    world.step(4, Event::Pulled { block });
+    world.submit(4, "new");
+    world.tick(3 * ELECTION);
+    assert_eq!(
+        world.names(leader).concat(),
+        ["ordered", "config", "config", "new"]
+    );
+    let is_warning = |notice: &Notice| matches!(notice, Notice::GivenUp { count: 2, .. });
+    assert!(world.nodes[&4].notices.iter().any(is_warning));
+}
+
 /// The log may be an old copy, whose envelopes were ordered long ago.
 #[test]
 fn what_a_damaged_log_says_was_left_is_dropped_and_told() {

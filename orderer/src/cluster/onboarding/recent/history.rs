@@ -6,6 +6,7 @@ use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
 use protos::{BlockNumber, SealedBlock, block};
 
+use super::newest;
 use crate::cluster::catchup::link::{Link, within};
 
 /// The blocks are held in memory until all are proven. This is enough for 500 configs behind blocks of 2 MB.
@@ -24,14 +25,33 @@ pub(super) struct History {
     pub(super) signers: Arc<Bundle>,
     /// The config in force after it.
     pub(super) config: Arc<Bundle>,
+    /// The channel uses BFT, and the orderer lacks some of its [newest] blocks.
+    pub(super) lacks_newest: bool,
 }
 
 /// The error says what is wrong with the orderer.
 pub(super) async fn fetch(link: &Link, genesis: &SealedBlock, tip: BlockNumber) -> Result<History, String> {
     let mut blocks = walk_back(link, tip).await?;
     blocks.reverse();
+    let history = verify_off_task(genesis, blocks).await?;
+    if !history.config.orderer().is_bft() {
+        return Ok(history);
+    }
+    let newest = newest::fetch(link, &history.tip).await?;
+    let mut blocks: Vec<_> = history.blocks.into_iter().skip(1).chain(newest.blocks).collect();
+    blocks.sort_by_key(SealedBlock::number);
+    blocks.dedup_by_key(|block| block.number());
+    Ok(History {
+        lacks_newest: !newest.is_complete,
+        // Hashes link the added blocks to the tip.
+        signed_alone: history.signed_alone,
+        ..verify_off_task(genesis, blocks).await?
+    })
+}
+
+async fn verify_off_task(genesis: &SealedBlock, later: Vec<SealedBlock>) -> Result<History, String> {
     let genesis = genesis.clone();
-    let verified = tokio::task::spawn_blocking(move || verify(genesis, blocks)).await;
+    let verified = tokio::task::spawn_blocking(move || verify(genesis, later)).await;
     verified.map_err(|error| error.to_string())?
 }
 
@@ -75,6 +95,7 @@ fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, Stri
         signed_alone: Vec::new(),
         signers: Arc::clone(&config),
         config,
+        lacks_newest: false,
     };
     for block in later {
         chain.jump_to(&block);

@@ -9,9 +9,11 @@
 //! | module | holds |
 //! |---|---|
 //! | `history` | the blocks from one orderer, each verified under the config before it |
+//! | `newest` | on a BFT channel, also the blocks by which a member recognises duplicates |
 //! | `proof` | why the tip is the channel's, although one orderer alone may have signed it |
 
 mod history;
+mod newest;
 mod proof;
 #[cfg(test)]
 mod tests;
@@ -42,10 +44,25 @@ const COMPARE_TIME: Duration = Duration::from_millis(500);
 /// What a ledger begins with.
 #[derive(Debug)]
 pub struct RecentBlocks {
-    /// Ascending: blocks 0 and 1, each config block with the one before it, and the tip.
+    /// Ascending: blocks 0 and 1, each config block with the one before it, and the tip; on a BFT channel also the newest blocks.
     pub blocks: Vec<SealedBlock>,
     /// The config in force after the tip.
     pub config: Arc<Bundle>,
+    /// The orderer lacks some of the newest blocks of a BFT channel, so another one is preferred.
+    lacks_newest: bool,
+}
+
+impl RecentBlocks {
+    /// The blocks that a pruned ledger stores singly, and the consecutive ones with which its first segment begins.
+    pub fn split(&self) -> (&[SealedBlock], &[SealedBlock]) {
+        if !self.config.orderer().is_bft() {
+            return (&self.blocks, &[]);
+        }
+        let mut pairs = self.blocks.windows(2);
+        let last_gap = pairs.rposition(|pair| pair[0].number().next() != pair[1].number());
+        // The segment links to the block before it.
+        self.blocks.split_at(last_gap.map_or(0, |gap| gap + 2))
+    }
 }
 
 /// Fetches from the orderers that `join` lists. The tip is `at`, or else the newest block of one of them.
@@ -67,11 +84,13 @@ pub async fn fetch(puller: Arc<Puller>, join: JoinBlock, at: Option<Anchor>) -> 
         join: &join,
         at,
         troubles: BTreeMap::new(),
+        incomplete: None,
     };
-    match timeout(TIME_MAX, search.run(&links)).await {
-        Ok(Some(found)) => Ok(found),
-        Ok(None) => Err(search.explain("no recent block is proven")),
-        Err(_) => Err(search.explain(&format!("no recent block is proven within {TIME_MAX:?}"))),
+    let searched = timeout(TIME_MAX, search.run(&links)).await;
+    match (searched, search.incomplete.take()) {
+        (Ok(Some(found)), _) | (_, Some(found)) => Ok(found),
+        (Ok(None), None) => Err(search.explain("no recent block is proven")),
+        (Err(_), None) => Err(search.explain(&format!("no recent block is proven within {TIME_MAX:?}"))),
     }
 }
 
@@ -81,6 +100,8 @@ struct Search<'a> {
     at: Option<Anchor>,
     /// Each reason, with the orderers that were of no use for it.
     troubles: BTreeMap<String, Vec<String>>,
+    /// The best result that lacks some of the newest blocks. It is used if no orderer has them.
+    incomplete: Option<RecentBlocks>,
 }
 
 impl Search<'_> {
@@ -101,6 +122,7 @@ impl Search<'_> {
             answers.sort_by_key(|(_, newest)| Reverse(newest.as_ref().ok().copied()));
             for (place, newest) in answers {
                 match self.try_source(&links[place], newest, &genesis).await {
+                    Ok(found) if found.lacks_newest => self.note_incomplete(found),
                     Ok(found) => return Some(found),
                     Err(reason) => self.note(&links[place], reason),
                 }
@@ -155,7 +177,13 @@ impl Search<'_> {
         Ok(RecentBlocks {
             blocks: history.blocks,
             config: history.config,
+            lacks_newest: history.lacks_newest,
         })
+    }
+
+    fn note_incomplete(&mut self, found: RecentBlocks) {
+        let known = self.incomplete.take().into_iter().chain([found]);
+        self.incomplete = known.max_by_key(|found| found.blocks.len());
     }
 
     fn note(&mut self, link: &Link, reason: String) {

@@ -1,0 +1,102 @@
+//! Members that have lost their log, their disk or old blocks.
+
+use std::sync::Arc;
+
+use protos::block::orderer_metadata;
+use protos::{BlockNumber, ChannelId, ConsenterId};
+
+use super::submit;
+use super::world::{World, normal};
+use crate::bft::{StoppedBft, testing};
+use crate::consenter::ConsenterMetadata;
+use crate::raft::log::{EnvelopeState, LogWrite, RaftLog as _, SavedEnvelope, SavedEnvelopes};
+use crate::stopped::{LedgerEnd, StoppedLog as _};
+use crate::testing::chains::{open_log, until};
+
+fn channel() -> ChannelId {
+    ChannelId::parse("testchannel").unwrap()
+}
+
+async fn order(world: &World, id: u64, name: &str) {
+    let outcomes = submit(world, id, vec![name.to_owned()]).await;
+    assert!(outcomes[0].is_ok(), "{outcomes:?}");
+}
+
+/// Runs the BFT part of `orderer ledger accept-copy` on a stopped member. Returns whether it started a new log.
+fn vouch(world: &World, id: u64) -> bool {
+    let newest = world.ledger(id).pop().unwrap();
+    let metadata = orderer_metadata(&newest).unwrap().unwrap().consenter_metadata;
+    let members = testing::config(1..=4).members;
+    let log = StoppedBft(Arc::new(Some(Ok(open_log(&world.folder(id))))));
+    let end = LedgerEnd {
+        channel: &channel(),
+        newest: &newest,
+        metadata: &ConsenterMetadata(metadata),
+        members: &members,
+        own: members.iter().find(|member| member.id == ConsenterId(id)),
+    };
+    log.accept_loss(&end).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wiped_member_is_silent_across_restarts_until_vouched_for() {
+    let world = World::new(4);
+    // Without 3, each block has a signature of 4.
+    for id in [1, 2, 4] {
+        world.start(id);
+    }
+    for name in ["a", "b"] {
+        order(&world, 1, name).await;
+    }
+    world.converge(&[1, 2, 4], 3).await;
+    world.stop(4).await;
+    world.wipe(4);
+    for _ in 0..2 {
+        world.start(4);
+        let trouble = || world.chain(4).status().cluster?.trouble;
+        let advice = until("its silence", trouble).await;
+        assert!(advice.contains("accept-copy"), "{advice}");
+        world.stop(4).await;
+    }
+    assert!(vouch(&world, 4));
+    assert!(!vouch(&world, 4), "its new log is complete");
+    world.start(4);
+    order(&world, 1, "c").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn saved_envelope_in_pruned_block_is_not_ordered_again() {
+    let world = World::started(4);
+    for name in ["a", "b"] {
+        order(&world, 1, name).await;
+    }
+    world.converge(&[1, 2, 3, 4], 3).await;
+    let submission = normal("a");
+    let saved = SavedEnvelopes {
+        envelopes: vec![SavedEnvelope {
+            envelope: submission.envelope,
+            kind: submission.kind,
+            config_seq: submission.config_seq,
+            number: None,
+            forwarded_at: Some(BlockNumber(0)),
+            state: EnvelopeState::Pending,
+        }],
+        ..SavedEnvelopes::default()
+    };
+    for id in world.ids() {
+        world.stop(id).await;
+        world.prune(id, 1);
+    }
+    let write = LogWrite {
+        saved: Some(Box::new(saved)),
+        ..LogWrite::default()
+    };
+    open_log(&world.folder(4)).write(&[(channel(), write)]).unwrap();
+    world.start(4);
+    assert_eq!(world.chain(4).load().pending, 0);
+    for id in [1, 2, 3] {
+        world.start(id);
+    }
+    order(&world, 4, "c").await;
+    assert_eq!(world.blocks(4).concat(), ["a", "b", "c"]);
+}

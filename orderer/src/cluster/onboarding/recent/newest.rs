@@ -1,0 +1,80 @@
+//! Fetches the newest blocks of a BFT channel. A member needs them to recognise envelopes that clients send again.
+
+use consensus::bft::core::history::{HISTORY_BYTES, HistoryWindow};
+use protos::{BlockNumber, SealedBlock};
+
+use crate::cluster::catchup::link::{Link, next, within};
+use crate::cluster::catchup::plan::SourceError;
+
+/// Most blocks in one request.
+const RANGE_BLOCKS_MAX: u64 = 1024;
+/// A range with more bytes is requested again in halves: older blocks may be far larger than newer ones.
+const RANGE_BYTES_MAX: usize = 2 * HISTORY_BYTES;
+
+pub(super) struct NewestBlocks {
+    /// Consecutive and descending, from the block before the tip. Not verified.
+    pub(super) blocks: Vec<SealedBlock>,
+    /// False if the orderer lacks some of them.
+    pub(super) is_complete: bool,
+}
+
+/// Goes back from `tip` through the first block outside of the history, but not to block 0.
+pub(super) async fn fetch(link: &Link, tip: &SealedBlock) -> Result<NewestBlocks, String> {
+    let mut window = HistoryWindow::default();
+    let mut includes = |block: &SealedBlock| {
+        let decoded = block.decode();
+        let decoded = decoded.map_err(|error| format!("block {}: {error}", block.number()))?;
+        Ok::<_, String>(window.includes(&decoded))
+    };
+    includes(tip)?;
+    let (mut blocks, mut end, mut count) = (Vec::new(), tip.number().0, 1);
+    let mut is_complete = true;
+    'ranges: while end > 1 {
+        let first = end.saturating_sub(count).max(1);
+        let range = match fetch_range(link, BlockNumber(first), BlockNumber(end - 1)).await {
+            Ok(Some(range)) => range,
+            Ok(None) | Err(SourceError::NotFound) if count > 1 => {
+                count /= 2;
+                continue;
+            }
+            Ok(None) | Err(SourceError::NotFound) => {
+                is_complete = false;
+                break;
+            }
+            Err(error) => return Err(format!("blocks {first} to {}: {error}", end - 1)),
+        };
+        for block in range.into_iter().rev() {
+            let is_last = !includes(&block)?;
+            blocks.push(block);
+            if is_last {
+                break 'ranges;
+            }
+        }
+        (end, count) = (first, RANGE_BLOCKS_MAX.min(2 * count));
+    }
+    Ok(NewestBlocks { blocks, is_complete })
+}
+
+/// None if several blocks together exceed [`RANGE_BYTES_MAX`].
+async fn fetch_range(
+    link: &Link,
+    first: BlockNumber,
+    last: BlockNumber,
+) -> Result<Option<Vec<SealedBlock>>, SourceError> {
+    let mut stream = within(link.pull_timeout(), link.open(first, Some(last))).await?;
+    let (mut blocks, mut bytes) = (Vec::new(), 0);
+    for due in (first.0..=last.0).map(BlockNumber) {
+        let block = within(link.pull_timeout(), next(&mut stream)).await?;
+        let block = block.ok_or(SourceError::NotFound)?;
+        if block.number() != due {
+            let got = block.number();
+            return Err(SourceError::OutOfTurn { due, got });
+        }
+        bytes += block.bytes().len();
+        if bytes > RANGE_BYTES_MAX && first < last {
+            return Ok(None);
+        }
+        blocks.push(block);
+    }
+    Ok(Some(blocks))
+}
