@@ -223,9 +223,9 @@ impl BftCore {
         if is_lost || self.sync.asked_at.is_none_or(|at| self.now >= at + every) {
             self.ask_for_states(ctx);
         }
-        // Nobody tells a member that it was removed.
+        // Nobody tells a member that it was removed, or that its join block has outdated ids.
         let is_alone = self.members().active.len() < self.config.quorum();
-        if is_alone && self.now > self.activity_ticks() || self.lacks_blocks() {
+        if is_alone && self.now > self.activity_ticks().min(ANSWER_TICKS) || self.lacks_blocks() {
             self.want_sync();
         }
     }

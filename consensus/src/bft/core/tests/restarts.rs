@@ -395,3 +395,18 @@ fn pending_requests_are_given_up_at_a_pruned_block() {
     assert!(matches!(outcome, Err(TicketError::Unknown { .. })), "{outcome:?}");
     assert_eq!(world.core(4).load().pending, 0);
 }
+
+#[test]
+fn unanswered_member_fetches_blocks_before_the_heartbeat_timeout() {
+    let mut world = World::with(&BftConfig {
+        heartbeat_timeout: Duration::from_mins(1),
+        ..config(1..=4)
+    });
+    order_two_blocks(&mut world);
+    lose_disk_of_4(&mut world, 1, false);
+    // As if its id in the genesis block were no longer valid.
+    world.loses = |from, to, _| from == 4 || to == 4;
+    world.start(4);
+    world.ticks(5 * SECOND);
+    assert_eq!(world.node(4).height(), 3);
+}
