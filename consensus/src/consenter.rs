@@ -105,6 +105,12 @@ pub trait MetadataValidator: Send + Sync {
     fn validate_for_ordering(&self, _change: &ConfigChange<'_>) -> Result<(), MetadataError> {
         Ok(())
     }
+
+    /// Replaces [`validate_for_ordering`](Self::validate_for_ordering) for a config that another member proposes. Override it
+    /// to omit rules that not all members apply at intake: rejecting a proposal deposes its leader.
+    fn validate_proposal(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
+        self.validate_for_ordering(change)
+    }
 }
 
 /// A config to be checked, and the state of the channel.

@@ -9,7 +9,7 @@
 //! | refuses more than the reference ([`IntakeRefusal`]) | yes | never: it would fork |
 //!
 //! The processor checks the consenter's part of §8.3 and the maintenance step (§8.4), since it has the consenters and
-//! the wrapped envelope.
+//! the wrapped envelope. Last of all, and only at intake, it verifies the [`consenters`] against the MSPs.
 
 use bytes::Bytes;
 use prost::Message;
@@ -27,6 +27,7 @@ use crate::unknown_field::UnknownField;
 use crate::unreadable::{self, Unreadable};
 use crate::update::{Update, UpdateError};
 
+pub mod consenters;
 #[cfg(test)]
 mod tests;
 

@@ -7,7 +7,7 @@ use configtx::bft::{self, BftOptionsError};
 use configtx::consensus_metadata::BFT;
 use configtx::identity::Certificate;
 use configtx::keys::{BLOCK_VALIDATION, BLOCK_VALIDATION_PATH, ORDERER};
-use protos::address::host_port;
+use configtx::validator::consenters::{address, new_shared_key};
 use protos::wire::common::{Consenter, Policy};
 use protos::wire::orderer::smartbft::options::Rotation;
 
@@ -73,13 +73,23 @@ impl MetadataValidator for BftValidator {
         }
         check_ids(change.new)?;
         if change.old.is_none() {
-            self.validate_for_ordering(change)?;
+            self.validate_proposal(change)?;
         }
         Ok(())
     }
 
     /// Also of a channel that becomes one of BFT: until now another type has judged its configs.
     fn validate_for_ordering(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
+        self.validate_proposal(change)?;
+        match change.old.and_then(|old| new_shared_key(old, change.new)) {
+            Some(fault) => Err(MetadataError::Settings {
+                reason: fault.to_string(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    fn validate_proposal(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
         check_ids(change.new)?;
         check_agreement(change.new)?;
         Ok(check_keys(change)?)
@@ -113,10 +123,6 @@ fn check_keys(change: &ConfigChange<'_>) -> Result<(), BftMetadataError> {
         Some(address) => Err(BftMetadataError::Ed25519 { address }),
         None => Ok(()),
     }
-}
-
-fn address(consenter: &Consenter) -> String {
-    host_port(&consenter.host, consenter.port)
 }
 
 /// What every config of a BFT channel must have for its consenters to agree on blocks.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use configtx::Bundle;
 use configtx::block_verify::accepts_signer;
 use configtx::maintenance::MaintenanceError;
+use configtx::validator::consenters::check_identity;
 use consensus::{ConsenterMetadata, Member, Transport};
 use ledger::BlockReader;
 use parking_lot::Mutex;
@@ -78,10 +79,14 @@ impl NodeContext {
         if config.orderer().is_bft() {
             // It was recognised by its key, and signs by its number.
             let members = Member::listed(config);
-            let listed = &members[self.place_by_enrolment(&members)?]
-                .identity
-                .as_ref()?
-                .msp_id;
+            let entry = members[self.place_by_enrolment(&members)?].identity.as_ref()?;
+            let listed = &entry.msp_id;
+            if let Err(problem) = check_identity(config, listed, &entry.certificate) {
+                return Some(format!(
+                    "{IDENTITY_REFUSED}: {problem}{NEXT}correct its consenter entry or the MSP in the channel's config: \
+                     docs/operating/bft.md#wrong-identities"
+                ));
+            }
             return (listed != own).then(|| {
                 format!(
                     "{IDENTITY_REFUSED}: it knows its key as one of {listed}, not of {own}. Once this node lags, the others refuse it \
@@ -141,6 +146,9 @@ impl NodeContext {
             return Ok(checked);
         };
         let reason = match self.role(config) {
+            Ok(ConfiguredRole::Consenter(place)) if self.has_other_tls_place(config, place) => {
+                "the enrolment certificate of this node is in the entry of another consenter".to_owned()
+            }
             Ok(role) if role.orders() => {
                 warn_of_missing_capability(config);
                 return Ok(checked);
@@ -152,6 +160,12 @@ impl NodeContext {
             new: config.orderer().consensus_type.kind.clone(),
             reason,
         }))
+    }
+
+    /// Whether the entry with this node's TLS key is not the one at `place`.
+    fn has_other_tls_place(&self, config: &Bundle, place: usize) -> bool {
+        let members = self.members(config).ok().flatten().unwrap_or_default();
+        matches!(self.cluster.own_place(&members), Ok(Some(by_tls)) if by_tls != place)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! AdmittedUpdate -> new config -> consenter's metadata -> wrapped, signed by this node -> filters again -> maintenance step
-//!          -> what the consenter asks before ordering -> ValidEnvelope
+//!          -> the consenter's checks before ordering -> consenter entries against the MSPs -> ValidEnvelope
 //! ```
 //!
 //! Tools rely on this order: an update with several faults is refused for the first. The steps and their statuses are those
@@ -14,6 +14,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use configtx::encode::encode_config_envelope;
 use configtx::identity::SigningIdentity;
+use configtx::validator::consenters::{self, ConsenterError};
 use configtx::validator::{Proposal, ProposeError, propose_config_update};
 use configtx::{Bundle, maintenance};
 use consensus::{
@@ -64,6 +65,9 @@ pub enum UpdateRefusal {
     /// The consenter refuses its metadata.
     #[error("consensus metadata update for channel config update is invalid: {0}")]
     Metadata(#[from] MetadataError),
+    /// A consenter entry is not valid under the MSPs of the new config.
+    #[error("invalid consenter mapping: {0}")]
+    Entry(#[from] ConsenterError),
 }
 
 impl AdmittedUpdate {
@@ -86,7 +90,15 @@ impl AdmittedUpdate {
         let current = self.rules.bundle();
         let next = self.next_config(proposer)?;
         let envelope = self.wrap(&next.bundle, proposer)?;
-        self.check_step(&next, proposer)?;
+        self.check_maintenance(&next)?;
+        self.validator(&next.bundle, proposer)?
+            .validate_for_ordering(&self.change(&next.bundle, proposer))
+            .map_err(ProcessError::Consensus)?;
+        // The Raft validator has verified its own entries.
+        if next.bundle.orderer().is_bft() {
+            consenters::check_update(current, &next.bundle, proposer.now)
+                .map_err(|error| self.refusal(error.into()))?;
+        }
         let kind = |bundle: &Bundle| bundle.orderer().consensus_type.kind.clone();
         let is_other_type = kind(&next.bundle) != kind(current);
         Ok(ValidEnvelope {
@@ -97,10 +109,13 @@ impl AdmittedUpdate {
         })
     }
 
-    /// The config that it leads to, if that may be ordered.
+    /// The config that it leads to, if another member may propose it. Omits the checks that apply only at intake.
     pub(super) fn config(&self, proposer: &Proposer<'_>) -> Result<Bundle, ProcessError> {
         let next = self.next_config(proposer)?;
-        self.check_step(&next, proposer)?;
+        self.check_maintenance(&next)?;
+        self.validator(&next.bundle, proposer)?
+            .validate_proposal(&self.change(&next.bundle, proposer))
+            .map_err(ProcessError::Consensus)?;
         Ok(next.bundle)
     }
 
@@ -114,13 +129,9 @@ impl AdmittedUpdate {
         Ok(next)
     }
 
-    /// Checks the maintenance step, and what the consensus type that the config names asks of it.
-    fn check_step(&self, next: &Proposal, proposer: &Proposer<'_>) -> Result<(), ProcessError> {
+    fn check_maintenance(&self, next: &Proposal) -> Result<(), ProcessError> {
         maintenance::check(self.rules.bundle(), &next.bundle, &next.update)
-            .map_err(ProcessError::MaintenanceStep)?;
-        self.validator(&next.bundle, proposer)?
-            .validate_for_ordering(&self.change(&next.bundle, proposer))
-            .map_err(ProcessError::Consensus)
+            .map_err(ProcessError::MaintenanceStep)
     }
 
     /// Metadata validator of the consensus type in `config`.

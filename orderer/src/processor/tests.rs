@@ -193,3 +193,30 @@ fn a_remembered_signer_still_has_to_sign() {
     *forged.last_mut().unwrap() ^= 1;
     assert_eq!(status_of(&process_on(&rules, forged.into())), Status::Forbidden);
 }
+
+#[test]
+fn invalid_consenter_entry_is_rejected_at_intake_only() {
+    let genesis = std::fs::read(testing::vectors().join("blocks/bft-four.block")).unwrap();
+    let rules = rules_of(&Block::decode(&genesis[..]).unwrap());
+    let mut consenter_mapping = rules.bundle().orderer().consenters.clone();
+    consenter_mapping[1].server_tls_cert = consenter_mapping[1].identity.clone();
+    let mapping = protos::wire::common::Orderers { consenter_mapping };
+    let update = testing::orderer_value(rules.bundle(), "Orderers", &mapping, &testing::orderer_admin());
+
+    let refused = process_on(&rules, update.clone()).unwrap_err();
+    assert_eq!(refused.status(), Status::BadRequest);
+    assert!(
+        refused.to_string().contains("TLS server certificate"),
+        "{refused}"
+    );
+
+    let proposer = Proposer {
+        identity: &testing::orderer(),
+        consenters: &consensus::consenters(None),
+        nonce: [7; 24],
+        members: &Members::default(),
+        now: SystemTime::now(),
+    };
+    let update = AdmittedUpdate::new(open(update).unwrap(), rules);
+    update.config(&proposer).unwrap();
+}

@@ -228,7 +228,7 @@ fn own_standing(config: &Config, bundle: &Bundle) -> Vec<Finding> {
     let members = consenters(None).members(bundle, &ConsenterMetadata::default());
     let members = members.ok().flatten().unwrap_or_default();
     let found = if members.iter().any(|member| member.identity.is_some()) {
-        [enrolment::own_place(config, &place, &members), None]
+        [enrolment::own_place(config, bundle, &place, &members), None]
     } else {
         [own_signature(config, bundle), own_place(config, place, &members)]
     };

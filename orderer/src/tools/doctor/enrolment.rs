@@ -3,6 +3,8 @@
 use std::slice;
 
 use client::doctor::Finding;
+use configtx::Bundle;
+use configtx::validator::consenters::check_identity;
 use consensus::Member;
 
 use super::channels::{at_own_address, key_of_pem};
@@ -10,7 +12,12 @@ use crate::config::Config;
 use crate::server::local_msp;
 
 /// Whether `members` have this node's identity. Faults of the identity itself are found by the check of the settings.
-pub(super) fn own_place(config: &Config, place: &str, members: &[Member]) -> Option<Finding> {
+pub(super) fn own_place(
+    config: &Config,
+    bundle: &Bundle,
+    place: &str,
+    members: &[Member],
+) -> Option<Finding> {
     let own = local_msp::own_certificate(&config.general).ok()?;
     let own = key_of_pem(own.to_pem().as_bytes())?;
     let has_own_key = |member: &&Member| {
@@ -18,6 +25,9 @@ pub(super) fn own_place(config: &Config, place: &str, members: &[Member]) -> Opt
         identity.and_then(|identity| key_of_pem(&identity.certificate)) == Some(own)
     };
     if let Some(member) = members.iter().find(has_own_key) {
+        // An invalid entry is reported with the channel, and no setting of this node repairs it.
+        let entry = member.identity.as_ref()?;
+        check_identity(bundle, &entry.msp_id, &entry.certificate).ok()?;
         return Some(with_own_key(config, place, member, members));
     }
     let Some(member) = at_own_address(config, members) else {
@@ -44,7 +54,8 @@ fn with_own_key(config: &Config, place: &str, member: &Member, members: &[Member
         return Finding::problem(
             place,
             what,
-            "give General.LocalMSPDir the certificate and key of this node, and restart it",
+            "give General.LocalMSPDir the certificate and key of this node, and restart it. If it has them, the config is wrong: \
+             docs/operating/bft.md#wrong-identities",
         );
     }
     let own = &config.general.local_msp_id;

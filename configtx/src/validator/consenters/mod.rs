@@ -1,0 +1,278 @@
+//! Verifies the consenter entries of a config against its MSPs (`docs/spec/rules.md` §8.6).
+//!
+//! Nodes use this at intake, and commands before they write or submit a config. It must never decide whether a block or a
+//! proposal is valid: other members accept those without it.
+
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use prost::Message as _;
+use protos::address::host_port;
+use protos::wire::common::Consenter;
+use protos::wire::msp::SerializedIdentity;
+
+use crate::consensus_metadata::{Consenters, consenters_of};
+use crate::identity::{
+    BrokenRule, Certificate, IdentityError, PublicKey, TlsAuthorities, TlsCertificateError,
+};
+use crate::keys::ORDERER_WRITERS_PATH;
+use crate::policy::PolicyError;
+use crate::{Bundle, bft};
+
+#[cfg(test)]
+mod tests;
+
+/// An invalid consenter entry.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[error("consenter {}: {problem}", address(entry))]
+pub struct Fault {
+    pub entry: Consenter,
+    pub problem: Problem,
+}
+
+/// Why a consenter entry is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Problem {
+    #[error("its MSP id {msp_id:?} does not name an orderer organisation (the channel has {})", known.join(", "))]
+    UnknownMsp { msp_id: String, known: Vec<String> },
+    #[error("its enrolment certificate is not valid: {0}")]
+    Identity(IdentityError),
+    /// Other members would reject its signatures.
+    #[error("its enrolment certificate may not sign blocks: {0}")]
+    NotWriter(PolicyError),
+    /// One key would have two votes, but count once in a block's signatures.
+    #[error("it has the same enrolment key as consenter {other}")]
+    SharedKey { other: String },
+    #[error("its TLS server certificate is not valid in this channel: {0}")]
+    ServerTls(TlsCertificateError),
+    #[error("its TLS client certificate is not valid in this channel: {0}")]
+    ClientTls(TlsCertificateError),
+}
+
+/// Why an update is refused.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum ConsenterError {
+    /// A new or changed entry is invalid.
+    #[error(transparent)]
+    Invalid(Box<Fault>),
+    /// Too few entries would remain valid.
+    #[error("only {valid} consenters would be valid, and a quorum is {quorum}; {first}")]
+    NoQuorum {
+        valid: usize,
+        quorum: usize,
+        first: Box<Fault>,
+    },
+}
+
+impl Problem {
+    /// Whether it concerns the enrolment certificate. An invalid TLS certificate in the config may be harmless, since a node
+    /// can use a renewed one.
+    pub fn is_about_identity(&self) -> bool {
+        !matches!(self, Self::ServerTls(_) | Self::ClientTls(_))
+    }
+
+    /// Whether the certificate is on a revocation list of its CA.
+    pub fn is_revocation(&self) -> bool {
+        matches!(
+            self,
+            Self::Identity(IdentityError::Invalid {
+                rule: BrokenRule::Revoked,
+                ..
+            })
+        )
+    }
+}
+
+impl Fault {
+    /// Whether both concern the same certificate in the same role.
+    fn is_same(&self, other: &Self) -> bool {
+        let (one, two) = (&self.entry, &other.entry);
+        match (&self.problem, &other.problem) {
+            (Problem::ServerTls(_), Problem::ServerTls(_)) => one.server_tls_cert == two.server_tls_cert,
+            (Problem::ClientTls(_), Problem::ClientTls(_)) => one.client_tls_cert == two.client_tls_cert,
+            (first, second) => {
+                std::mem::discriminant(first) == std::mem::discriminant(second)
+                    && (one.id, &one.msp_id, &one.identity) == (two.id, &two.msp_id, &two.identity)
+            }
+        }
+    }
+}
+
+/// The consenters of a Raft or BFT config; none for other types. Raft entries have no id, MSP id or identity.
+pub fn entries(config: &Bundle) -> Vec<Consenter> {
+    match consenters_of(config.orderer()) {
+        Ok(Consenters::Bft(consenters)) => consenters,
+        Ok(Consenters::Raft(consenters)) => consenters
+            .into_iter()
+            .map(|raft| Consenter {
+                host: raft.host,
+                port: raft.port,
+                client_tls_cert: raft.client_tls_cert,
+                server_tls_cert: raft.server_tls_cert,
+                ..Consenter::default()
+            })
+            .collect(),
+        Ok(Consenters::Solo) | Err(_) => Vec::new(),
+    }
+}
+
+/// `host:port`.
+pub fn address(entry: &Consenter) -> String {
+    host_port(&entry.host, entry.port)
+}
+
+/// How many consenters a Raft or BFT channel needs in order to make progress.
+pub fn quorum(config: &Bundle) -> usize {
+    let members = entries(config).len();
+    if config.orderer().is_bft() {
+        bft::quorum(members)
+    } else {
+        members / 2 + 1
+    }
+}
+
+/// All faults of the entries in `config`.
+pub fn faults(config: &Bundle, now: SystemTime) -> Vec<Fault> {
+    let mut faults = identity_faults(config);
+    faults.extend(tls_faults(config, now));
+    faults
+}
+
+/// The faults of the enrolment certificates in a BFT config.
+pub fn identity_faults(config: &Bundle) -> Vec<Fault> {
+    let invalid = bft_entries(config).iter().filter_map(|entry| {
+        let problem = check_identity(config, &entry.msp_id, &entry.identity).err()?;
+        let entry = entry.clone();
+        Some(Fault { entry, problem })
+    });
+    invalid.chain(shared_keys(config)).collect()
+}
+
+/// Checks that a node with this enrolment certificate (PEM) may sign the blocks of the channel.
+pub fn check_identity(config: &Bundle, msp_id: &str, certificate: &Bytes) -> Result<(), Problem> {
+    if orderer_msp_ids(config).all(|known| known != msp_id) {
+        return Err(Problem::UnknownMsp {
+            msp_id: msp_id.to_owned(),
+            known: orderer_msp_ids(config).map(str::to_owned).collect(),
+        });
+    }
+    let serialized = SerializedIdentity {
+        mspid: msp_id.to_owned(),
+        id_bytes: certificate.clone(),
+    };
+    let identity = config.identify(&serialized.encode_to_vec());
+    let identity = identity.map_err(Problem::Identity)?;
+    identity.validate().map_err(Problem::Identity)?;
+    let verdict = match config.policy(ORDERER_WRITERS_PATH) {
+        Some(writers) => writers.evaluate_identities(&[identity]),
+        None => Err(PolicyError::Unknown {
+            policy: ORDERER_WRITERS_PATH.to_owned(),
+        }),
+    };
+    verdict.map_err(Problem::NotWriter)
+}
+
+/// Checks the entries of `new`, which follows `old`. Faults that `old` has already are ignored, or else they would block every
+/// other update.
+///
+/// Returns the faults that `new` causes in unchanged entries, for example by a revocation. They are allowed while a quorum
+/// remains valid.
+pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<Fault>, ConsenterError> {
+    let (before, after) = (faults(old, now), faults(new, now));
+    let caused = only_new(&after, &before);
+    let unchanged = entries(old);
+    if let Some(fault) = caused.iter().find(|fault| !unchanged.contains(&fault.entry)) {
+        return Err(ConsenterError::Invalid(Box::new(fault.clone())));
+    }
+    let harmful = [caused.clone(), about_identities(after)].concat();
+    let (valid, needed) = (count_valid(new, &harmful), quorum(new));
+    let had_quorum = count_valid(old, &about_identities(before)) >= quorum(old);
+    match harmful.into_iter().next() {
+        Some(first) if had_quorum && valid < needed => Err(ConsenterError::NoQuorum {
+            valid,
+            quorum: needed,
+            first: Box::new(first),
+        }),
+        _ => Ok(caused),
+    }
+}
+
+/// An entry of `new` that shares its enrolment key with another entry, and did not in `old`.
+pub fn new_shared_key(old: &Bundle, new: &Bundle) -> Option<Fault> {
+    only_new(&shared_keys(new), &shared_keys(old)).into_iter().next()
+}
+
+/// The number of entries in `config` that have none of `faults`. Entries that only share a key count as one.
+pub fn count_valid(config: &Bundle, faults: &[Fault]) -> usize {
+    let is_invalid = |entry: &Consenter| {
+        let mut own = faults.iter().filter(|fault| fault.entry == *entry);
+        own.any(|fault| !matches!(fault.problem, Problem::SharedKey { .. }))
+    };
+    let valid = entries(config).into_iter().filter(|entry| !is_invalid(entry));
+    let keys: Vec<_> = valid.map(|entry| enrolment_key(&entry)).collect();
+    let is_first = |index: &usize| keys[*index].is_none() || !keys[..*index].contains(&keys[*index]);
+    (0..keys.len()).filter(is_first).count()
+}
+
+fn enrolment_key(entry: &Consenter) -> Option<PublicKey> {
+    Some(Certificate::from_pem(&entry.identity).ok()?.public_key().clone())
+}
+
+fn only_new(after: &[Fault], before: &[Fault]) -> Vec<Fault> {
+    let is_new = |fault: &&Fault| !before.iter().any(|known| known.is_same(fault));
+    after.iter().filter(is_new).cloned().collect()
+}
+
+fn about_identities(mut faults: Vec<Fault>) -> Vec<Fault> {
+    faults.retain(|fault| fault.problem.is_about_identity());
+    faults
+}
+
+fn bft_entries(config: &Bundle) -> &[Consenter] {
+    let orderer = config.orderer();
+    if orderer.is_bft() {
+        &orderer.consenters
+    } else {
+        &[]
+    }
+}
+
+fn orderer_msp_ids(config: &Bundle) -> impl Iterator<Item = &str> {
+    let organisations = config.orderer().organizations.values();
+    organisations.map(|org| org.msp_id.as_str())
+}
+
+fn shared_keys(config: &Bundle) -> Vec<Fault> {
+    let entries = bft_entries(config);
+    let keys: Vec<_> = entries.iter().map(enrolment_key).collect();
+    let shared = keys.iter().enumerate().filter_map(|(index, key)| {
+        let other = (0..keys.len()).find(|other| *other != index && key.is_some() && keys[*other] == *key)?;
+        let other = address(&entries[other]);
+        Some(Fault {
+            entry: entries[index].clone(),
+            problem: Problem::SharedKey { other },
+        })
+    });
+    shared.collect()
+}
+
+fn tls_faults(config: &Bundle, now: SystemTime) -> Vec<Fault> {
+    let of_all = TlsAuthorities::new(orderer_msp_ids(config).filter_map(|id| config.msps().msp(id)));
+    let mut faults = Vec::new();
+    for entry in entries(config) {
+        // A BFT member's listener is verified by the CAs of its own organisation only.
+        let own = config.msps().msp(&entry.msp_id);
+        let own = own.map(|msp| TlsAuthorities::new([msp]));
+        let server = own.as_ref().unwrap_or(&of_all).check(&entry.server_tls_cert, now);
+        let mut problems: Vec<_> = server.err().map(Problem::ServerTls).into_iter().collect();
+        if entry.client_tls_cert != entry.server_tls_cert {
+            let client = of_all.check(&entry.client_tls_cert, now);
+            problems.extend(client.err().map(Problem::ClientTls));
+        }
+        faults.extend(problems.into_iter().map(|problem| Fault {
+            entry: entry.clone(),
+            problem,
+        }));
+    }
+    faults
+}
