@@ -1,5 +1,5 @@
 'use strict';
-// What `orderer quickstart` leaves is enough for anybody's client: its connection file leads to a chain of Ed25519
+// What `orderer quickstart` leaves is enough for anybody's client: its connection file leads to a chain of
 // signatures that verifies, and takes more envelopes.
 
 const { readFileSync } = require('node:fs');
@@ -28,7 +28,7 @@ check.run(async () => {
   check.equal(status, 'SUCCESS', 'status of the seek');
   checkChain(blocks, 'OrdererMSP', authority);
   const [signer] = checkSignatures(blocks.at(-1), 'OrdererMSP', authority);
-  check.equal(signer.publicKey.asymmetricKeyType, 'ed25519', "kind of the orderer's key");
+  check.equal(signer.publicKey.asymmetricKeyType, 'ec', "kind of the orderer's key");
   const ordered = blocks.slice(1).flatMap(entries).map(entryData).map(String);
   // The programs of `examples` use this channel too, perhaps at the same time.
   const known = ordered.filter((data) => !data.startsWith('hello from '));

@@ -76,7 +76,8 @@ pub struct NetworkKeys {
 }
 
 impl NetworkKeys {
-    /// Those asked for, as far as the consensus type takes them: consenters of BFT have P-256 keys.
+    /// The requested type, as far as the consensus type accepts it. By default orderers get P-256 keys, which BFT requires, so
+    /// that a Raft channel can migrate later.
     pub fn new(consensus: ConsensusKind, asked: Option<KeyArg>) -> Self {
         if consensus == ConsensusKind::Bft {
             return Self {
@@ -84,10 +85,9 @@ impl NetworkKeys {
                 clients: asked.unwrap_or(KeyArg::P256).into(),
             };
         }
-        let key = asked.unwrap_or(KeyArg::Ed25519).into();
         Self {
-            orderers: key,
-            clients: key,
+            orderers: asked.unwrap_or(KeyArg::P256).into(),
+            clients: asked.unwrap_or(KeyArg::Ed25519).into(),
         }
     }
 }
@@ -105,7 +105,11 @@ mod tests {
         let (ed25519, p256) = (KeyType::Ed25519, KeyType::P256);
         assert_eq!(keys(ConsensusKind::Bft, None), (p256, p256));
         assert_eq!(keys(ConsensusKind::Bft, Some(KeyArg::Ed25519)), (p256, ed25519));
-        assert_eq!(keys(ConsensusKind::Etcdraft, None), (ed25519, ed25519));
+        assert_eq!(keys(ConsensusKind::Etcdraft, None), (p256, ed25519));
+        assert_eq!(
+            keys(ConsensusKind::Etcdraft, Some(KeyArg::Ed25519)),
+            (ed25519, ed25519)
+        );
         assert_eq!(keys(ConsensusKind::Solo, Some(KeyArg::P256)), (p256, p256));
     }
 }

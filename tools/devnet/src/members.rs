@@ -98,7 +98,11 @@ fn ports_error(folder: &Path, source: io::Error) -> NetworkError {
 }
 
 fn organisation(name: &str, kind: OrgKind) -> Organisation {
-    let identities = OrgSpec::new(kind, &format!("{name}.example"), KeyType::Ed25519).with_users(1);
+    let key = match kind {
+        OrgKind::Peer => KeyType::Ed25519,
+        OrgKind::Orderer => KeyType::P256,
+    };
+    let identities = OrgSpec::new(kind, &format!("{name}.example"), key).with_users(1);
     Organisation {
         msp_id: name.to_owned(),
         identities: match kind {

@@ -37,7 +37,7 @@ fn bft_refuses_ed25519_nodes_with_the_command_that_makes_others() {
     let folder = tempfile::tempdir().unwrap();
     succeed(
         folder.path(),
-        "crypto --orderer-org OrdererMSP:example.com:nodes=4 --org Org1MSP:org1.example.com",
+        "crypto --key ed25519 --orderer-org OrdererMSP:example.com:nodes=4 --org Org1MSP:org1.example.com",
     );
     let genesis = "genesis --channel mych --crypto crypto --consensus bft";
     let refused = ordain(folder.path(), genesis);

@@ -102,8 +102,8 @@ pub struct Arguments {
     /// How they order together [default: etcdraft, or that of the folder]
     #[arg(long, value_enum, value_name = "TYPE")]
     consensus: Option<ClusterConsensus>,
-    /// Keys of new identities [default: ed25519, with --consensus bft p256]. Nodes that order with BFT have P-256
-    /// keys in any case
+    /// Keys of new identities [default: p256 for the orderers; ed25519 for clients, with --consensus bft p256]. Nodes that
+    /// order with BFT have P-256 keys in any case
     #[arg(long, value_enum, value_name = "TYPE")]
     key: Option<KeyArg>,
     /// Kill the leader in the middle of the load, and start it again

@@ -5,7 +5,8 @@ use std::str::FromStr;
 
 use clap::ArgGroup;
 use client::crypto::{KeyType, Manifest, ManifestOrg, OrgKind, OrgPaths, OrgSpec};
-use devnet::arguments::KeyArg;
+use client::genesis::ConsensusKind;
+use devnet::arguments::{KeyArg, NetworkKeys};
 
 use super::{Failure, members, output};
 
@@ -23,9 +24,9 @@ pub(super) struct OrgFlags {
     /// User1@DOMAIN, ... May be repeated.
     #[arg(long, value_name = "MSPID:DOMAIN[:users=N][:peers=N]")]
     org: Vec<OrgArg>,
-    /// Type of all keys.
-    #[arg(long, value_enum, default_value_t = KeyArg::Ed25519, requires = "organisations")]
-    key: KeyArg,
+    /// Type of all keys [default: p256 for --orderer-org, since BFT requires it; ed25519 for --org].
+    #[arg(long, value_enum, requires = "organisations")]
+    key: Option<KeyArg>,
     /// Additional DNS name or IP address for the nodes' TLS certificates. May be repeated.
     #[arg(long, value_name = "NAME", default_values = ["localhost", "127.0.0.1", "::1"], requires = "organisations")]
     san: Vec<String>,
@@ -129,9 +130,13 @@ impl OrgFlags {
 
     fn orgs(&self) -> Vec<(String, OrgSpec)> {
         let names: Vec<_> = self.san.iter().map(String::as_str).collect();
-        let kinds = [(OrgKind::Orderer, &self.orderer_org), (OrgKind::Peer, &self.org)];
-        let specs = kinds.into_iter().flat_map(|(kind, orgs)| {
-            let spec = |org: &OrgArg| (org.msp_id.clone(), org.spec(kind, self.key.into(), &names));
+        let keys = NetworkKeys::new(ConsensusKind::Etcdraft, self.key);
+        let kinds = [
+            (OrgKind::Orderer, keys.orderers, &self.orderer_org),
+            (OrgKind::Peer, keys.clients, &self.org),
+        ];
+        let specs = kinds.into_iter().flat_map(|(kind, key, orgs)| {
+            let spec = |org: &OrgArg| (org.msp_id.clone(), org.spec(kind, key, &names));
             orgs.iter().map(spec).collect::<Vec<_>>()
         });
         specs.collect()
@@ -186,7 +191,7 @@ mod tests {
             let flags = OrgFlags {
                 orderer_org: vec![],
                 org: vec![org.parse().unwrap()],
-                key: KeyArg::P256,
+                key: Some(KeyArg::P256),
                 san: vec![],
             };
             flags.run(root.path(), |root, orgs| Ok(make(root, orgs, SystemTime::now())?))

@@ -37,8 +37,8 @@ const FLAGS_TREE: &str = "crypto";
     ordain crypto --orderer-org OrdererMSP:example.com:nodes=3 --org Org1MSP:org1.example.com:users=2
     ordain genesis --channel mychannel --crypto crypto
 
-  P-256 keys, and another host name for the nodes' TLS certificates:
-    ordain crypto --key p256 --san orderer.internal --orderer-org OrdererMSP:example.com
+  Another host name for the nodes' TLS certificates:
+    ordain crypto --san orderer.internal --orderer-org OrdererMSP:example.com
 
   From a file, and later what was added to the file:
     ordain crypto template > crypto-config.yaml
@@ -69,8 +69,8 @@ enum Action {
 
 /// Create organisations. Without --config and organisations: those of the template.
 ///
-/// With a file, keys are ECDSA (P-256) unless it says otherwise; with flags, Ed25519 unless --key says otherwise. With
-/// a file, the domain of each peer organisation is printed.
+/// With a file, keys are ECDSA (P-256) unless it says otherwise; with flags, P-256 for orderer organisations and
+/// Ed25519 for the others, unless --key says otherwise. With a file, the domain of each peer organisation is printed.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto generate --config crypto-config.yaml --output crypto-config

@@ -83,8 +83,8 @@ struct Init {
     /// What peers must support to join the channel. `V2_0` is for those of Fabric 2.5 too.
     #[arg(long, value_enum, value_name = "NAME", default_value_t = ChannelCapability::default())]
     capability: ChannelCapability,
-    /// Keys of the identities [default: ed25519, with --consensus bft or `--capability V2_0` p256]. Nodes that order with BFT have
-    /// P-256 keys in any case.
+    /// Keys of the identities [default: p256 for the orderers; ed25519 for clients, with --consensus bft or `--capability V2_0`
+    /// p256]. Nodes that order with BFT have P-256 keys in any case.
     #[arg(long, value_enum, value_name = "TYPE")]
     key: Option<KeyArg>,
     /// Organisation that runs the nodes: MSP id and domain.
