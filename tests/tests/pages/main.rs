@@ -6,6 +6,7 @@
 mod bft;
 mod cluster;
 mod config;
+mod consenters;
 mod ledger;
 mod migrate;
 mod monitor;

@@ -25,6 +25,7 @@
 //! | [`config_edit`] | changes to a channel's config, each a function |
 //! | [`config_change`] | what an update changes, for people to read |
 //! | [`config_update`] | updates made, signed, submitted, seen in a block |
+//! | [`consenters`] | consenter entries, verified against the MSPs and the running nodes |
 //! | [`participation`] | the admin API: join, list, info, update, remove |
 //! | [`operations`] | the operations listener: readiness, version |
 //! | [`retention`] | what a node has pruned and archived; requests to prune |
@@ -44,6 +45,7 @@ pub mod config_change;
 pub mod config_edit;
 pub mod config_update;
 pub mod configtx_yaml;
+pub mod consenters;
 pub mod crypto;
 pub mod doctor;
 #[cfg(test)]

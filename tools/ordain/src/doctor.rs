@@ -7,12 +7,14 @@ use std::time::{Duration, SystemTime};
 use client::ConnectionFile;
 use client::config_update;
 use client::connection::connect_first;
+use client::consenters::RunningNodes;
 use client::doctor::{Diagnosis, Finding, Severity, channel, nodes, policies};
 use client::envelope::EnvelopeSigner;
 use client::participation::BlockChoice;
 use client::status::{ClusterStatus, NodeAccess};
 use client::tls::ClientTls;
 use configtx::Bundle;
+use configtx::consensus_metadata::SOLO;
 use protos::ChannelId;
 
 use super::connect::Wait;
@@ -27,8 +29,8 @@ const CONFIG_TIME_MAX: Duration = Duration::from_secs(8);
 ///
 /// Checks the nodes from outside, as an operator or a peer sees them: readiness (/readyz), clocks, versions, and for each
 /// channel whether its consenters can be reached, whether their TLS certificates are valid, known to the channel and the
-/// ones in its config, when they expire, and whether there is a quorum. Nothing is changed. Run orderer doctor on a node's
-/// own machine to check its files, ports and settings.
+/// ones in its config, when they expire, whether BFT identities are valid and match the nodes, and whether there is a
+/// quorum. Nothing is changed. Run orderer doctor on a node's own machine to check its files, ports and settings.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain doctor -c ordain-quickstart/connection.json
@@ -76,26 +78,36 @@ fn paint(severity: Severity, word: &str) -> String {
 /// `options` are the flags that name the connection file, for the advice.
 async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
     let status = nodes.status().await;
-    let mut findings = nodes::findings(&status);
+    // The causes of forks come first, since the nodes report only their effects.
+    let (mut findings, of_configs) = of_channels(nodes, &status).await?;
+    findings.extend(nodes::findings(&status));
     let missing = status.missing_channel.iter();
     findings.extend(missing.map(|name| {
         let place = format!("channel {name}");
         Finding::problem(place, "it is on no node", nodes.join_command(options))
     }));
-    findings.extend(of_channels(nodes, &status).await?);
+    findings.extend(of_configs);
     Ok(Diagnosis { findings })
 }
 
-/// Findings for each channel, by the newest config of any node.
-async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<Vec<Finding>, Failure> {
+/// Solo channels on several nodes, and the other findings for each channel, by the newest config of any node.
+async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<(Vec<Finding>, Vec<Finding>), Failure> {
     let nobody = ClientTls::for_authorities([], None).map_err(Failure::new)?;
     let tls = nodes.tls.as_ref().unwrap_or(&nobody);
     let file = nodes.file.as_ref();
-    let (told, mut findings) = (nodes::expiring(status), Vec::new());
+    let reachable = nodes
+        .access
+        .iter()
+        .zip(&status.nodes)
+        .filter(|(_, node)| node.answered());
+    let reachable: Vec<_> = reachable.map(|(access, _)| access.clone()).collect();
+    let running = RunningNodes::ask(&reachable).await;
+    let (told, mut solo, mut findings) = (nodes::expiring(status), Vec::new(), Vec::new());
     for (name, nodes) in by_channel(&nodes.access, status) {
         match newest_config(&name, &nodes, file).await {
             Ok(config) => {
-                findings.extend(channel::findings_beyond(&config, tls, SystemTime::now(), &told).await);
+                solo.extend(of_solo(&config, &nodes));
+                findings.extend(channel::findings_with_keys(&config, tls, SystemTime::now(), &told, &running).await);
                 findings.extend(policies::findings(&config));
             }
             Err(reason) => findings.push(Finding::warning(
@@ -106,7 +118,24 @@ async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<Vec<Findin
             )),
         }
     }
-    Ok(findings)
+    Ok((solo, findings))
+}
+
+/// A problem if several `nodes` have a solo channel.
+fn of_solo(config: &Bundle, nodes: &[&NodeAccess]) -> Option<Finding> {
+    (config.orderer().consensus_type.kind == SOLO && nodes.len() > 1).then(|| {
+        let names: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();
+        Finding::problem(
+            format!("channel {}", config.channel_id()),
+            format!(
+                "it is a solo channel, but is on {} nodes, and each orders a chain of its own: {}",
+                names.len(),
+                names.join(", ")
+            ),
+            "keep it on one node. On the others save its blocks (orderer ledger export) and remove it (ordain channel remove). \
+             For several nodes, run ordain config migrate-to-raft afterwards",
+        )
+    })
 }
 
 /// The nodes of each channel, those with the most blocks first.

@@ -15,6 +15,7 @@ mod broadcast;
 mod channel;
 mod config;
 mod connect;
+mod consenters;
 mod console;
 mod crypto;
 mod decode;

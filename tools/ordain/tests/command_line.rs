@@ -103,6 +103,60 @@ fn a_solo_channel_out_of_msp_folders_named_one_by_one() {
 }
 
 #[test]
+fn genesis_never_lists_several_nodes_for_solo() {
+    let folder = tempfile::tempdir().unwrap();
+    succeed(
+        folder.path(),
+        "crypto --orderer-org O:ord.test:nodes=3 --org A:a.test",
+    );
+    let made = |options: &str| {
+        succeed(
+            folder.path(),
+            &format!("genesis --channel mych --crypto crypto {options}"),
+        );
+        let config = bundle(&folder.path().join("mych.block"));
+        let orderer = config.orderer();
+        format!(
+            "{} {}",
+            orderer.consensus_type.kind,
+            orderer.organizations["O"].endpoints.len()
+        )
+    };
+    let (first, second) = (
+        "--node orderer0.ord.test=localhost:1",
+        "--node orderer1.ord.test=localhost:2",
+    );
+    assert_eq!(made(""), "etcdraft 3");
+    assert_eq!(made(&format!("{first} {second}")), "etcdraft 3");
+    assert_eq!(made("--consensus bft"), "BFT 3");
+    assert_eq!(made("--consensus solo"), "solo 1");
+    assert_eq!(made(second), "solo 1");
+    for options in [
+        format!("--crypto crypto --consensus solo {first} {second}"),
+        "--orderer-org O=crypto/ordererOrganizations/ord.test/msp --endpoint h:1 --endpoint h:2".to_owned(),
+    ] {
+        let refused = ordain(folder.path(), &format!("genesis --channel mych {options}"));
+        assert_eq!(refused.status.code(), Some(2));
+        assert!(
+            stderr(&refused).contains("one node, but 2 are given"),
+            "{options}"
+        );
+    }
+}
+
+#[test]
+fn genesis_warns_of_addresses_that_the_network_lacks() {
+    let folder = tempfile::tempdir().unwrap();
+    succeed(folder.path(), "network init net --nodes 3");
+    let made = ordain(folder.path(), "genesis --channel second --crypto net/crypto");
+    let warnings = stderr(&made);
+    assert!(
+        warnings.contains("give --node orderer3.example.com=HOST:PORT"),
+        "{warnings}"
+    );
+}
+
+#[test]
 fn existing_identities_are_left_alone() {
     let folder = tempfile::tempdir().unwrap();
     succeed(folder.path(), "crypto --org A:a.test");

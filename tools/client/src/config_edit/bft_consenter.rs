@@ -143,6 +143,11 @@ pub fn move_to_bft(mut config: Config, enrolments: &[(Address, Enrolment)]) -> R
     set_members(config, members.list)
 }
 
+/// Sets the policy `BlockValidation` of a BFT channel to the one that follows from its consenters.
+pub fn derive_block_validation(config: Config) -> Result<Config, EditError> {
+    change(config, |_| Ok(()))
+}
+
 type Members = ConsenterList<Consenter>;
 
 impl Members {
@@ -160,7 +165,8 @@ impl Members {
         let enrolled = Certificate::from_pem(&member.identity).map_err(|error| refused(error.to_string()))?;
         if enrolled.uses_ed25519() {
             return Err(refused(
-                "BFT does not take Ed25519; ordain crypto --key p256 makes others".to_owned(),
+                "BFT does not take Ed25519; ordain crypto --key p256 makes others (docs/operating/bft.md#ed25519-nodes)"
+                    .to_owned(),
             ));
         }
         let has_same_key = |other: &Consenter| {

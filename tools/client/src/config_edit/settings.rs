@@ -48,6 +48,14 @@ pub fn set_capabilities(
     Ok(config)
 }
 
+/// Removes the channel-wide orderer addresses, which capability `V3_0` forbids. Clients then use the endpoints of the orderer
+/// organisations.
+pub fn remove_global_addresses(mut config: Config) -> Result<Config, EditError> {
+    let root = Group::root(&mut config)?;
+    root.content.values.remove(keys::ORDERER_ADDRESSES);
+    Ok(config)
+}
+
 fn unknown(group: CapabilityGroup, names: &BTreeSet<String>) -> Option<String> {
     let capabilities = names.iter().map(|name| (name.clone(), Capability::default()));
     let value = Capabilities {

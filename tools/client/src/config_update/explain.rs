@@ -4,7 +4,7 @@ use configtx::Bundle;
 use configtx::explain::{Explanation, explain};
 use configtx::policy::PolicyState;
 use configtx::update::{Update, UpdateError};
-use protos::wire::common::ConfigGroup;
+use protos::wire::common::{Config, ConfigGroup};
 
 use super::UpdateEnvelope;
 use crate::config_change::{Change, changes};
@@ -38,6 +38,16 @@ impl ExplainedUpdate {
         missing.sort();
         missing.dedup();
         missing
+    }
+}
+
+impl UpdateEnvelope {
+    /// The config that the update leads to from `current`, whatever its signatures.
+    pub fn applied_to(&self, current: &Bundle) -> Result<Config, UpdateError> {
+        Ok(Config {
+            sequence: current.sequence().0.wrapping_add(1),
+            channel_group: Some(after(&Update::read(self.data())?, current)?),
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use configtx::consensus_metadata::{Consenters, consenters_of};
 use configtx::identity::Certificate;
+use configtx::validator::consenters::{address, identity_faults};
 use configtx::{Bundle, bft};
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -15,9 +16,10 @@ use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::dial::{DialError, Shown, dial};
-use super::finding::Finding;
+use super::finding::{Finding, Severity};
 use crate::config_change::certificate;
 use crate::connection::Address;
+use crate::consenters::{NEW_VIEW_ADVICE, RunningNodes, oversized_new_view};
 use crate::operations::Certificate as NodeCertificate;
 use crate::tls::ClientTls;
 
@@ -35,6 +37,17 @@ pub async fn findings_beyond(
     tls: &ClientTls,
     now: SystemTime,
     told: &[&NodeCertificate],
+) -> Vec<Finding> {
+    findings_with_keys(config, tls, now, told, &RunningNodes::default()).await
+}
+
+/// Like [`findings_beyond`], and also compares the enrolment certificates in a BFT config with the keys of `nodes`.
+pub async fn findings_with_keys(
+    config: &Bundle,
+    tls: &ClientTls,
+    now: SystemTime,
+    told: &[&NodeCertificate],
+    nodes: &RunningNodes,
 ) -> Vec<Finding> {
     let channel = config.channel_id();
     let place = format!("channel {channel}");
@@ -61,15 +74,33 @@ pub async fn findings_beyond(
     let dialled = consenters
         .iter()
         .map(|consenter| look_at(channel, consenter, identified_by, tls, &authorities, told, now));
-    let dialled = join_all(dialled).await;
+    let mut dialled = join_all(dialled).await;
+    for (address, what) in wrong_identities(config, nodes) {
+        for report in dialled.iter_mut().filter(|report| report.address == address) {
+            report.add_wrong_identity(&what);
+        }
+    }
     let good = dialled.iter().filter(|looked| looked.is_good).count();
     let can_order = good >= quorum;
     let mut findings: Vec<Finding> = dialled
         .into_iter()
         .flat_map(|looked| looked.findings(can_order))
         .collect();
+    findings.extend(oversized_new_view(config).map(|what| Finding::note(&place, what, NEW_VIEW_ADVICE)));
     findings.push(of_quorum(place, good, quorum, consenters.len()));
     findings
+}
+
+/// The address of each BFT consenter whose enrolment certificate is invalid or not its node's, with the cause.
+fn wrong_identities(config: &Bundle, nodes: &RunningNodes) -> Vec<(String, String)> {
+    if !config.orderer().is_bft() {
+        return Vec::new();
+    }
+    let invalid = identity_faults(config).into_iter();
+    let invalid = invalid.map(|fault| (address(&fault.entry), fault.problem.to_string()));
+    let mismatches = nodes.mismatches(config).into_iter();
+    let mismatches = mismatches.map(|mismatch| (address(&mismatch.entry), mismatch.to_string()));
+    invalid.chain(mismatches).collect()
 }
 
 /// How orderers recognise a consenter.
@@ -115,6 +146,14 @@ struct ConsenterReport {
 }
 
 impl ConsenterReport {
+    fn add_wrong_identity(&mut self, what: &str) {
+        self.is_good = false;
+        self.findings.retain(|finding| finding.severity != Severity::Ok);
+        let next = "correct its entry (ordain config replace-consenter --identity) or its organisation's MSP. If the channel \
+                    orders nothing: docs/operating/bft.md#wrong-identities";
+        self.findings.push(Finding::problem(&self.place, what, next));
+    }
+
     /// The advice for a different key depends on whether the channel can order a config update.
     fn findings(self, can_order: bool) -> Vec<Finding> {
         let mut findings = self.findings;
@@ -323,7 +362,6 @@ pub fn authorities(config: &Bundle) -> Vec<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::Severity;
     use super::*;
     use crate::crypto::{KeyType, OrgKind, OrgSpec, make};
 

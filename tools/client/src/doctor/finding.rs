@@ -41,6 +41,14 @@ impl Finding {
         }
     }
 
+    /// Advice that may not apply to this cluster, and so does not count as a warning.
+    pub fn note(place: impl Into<String>, what: impl Into<String>, next: impl Into<String>) -> Self {
+        Self {
+            next: Some(next.into()),
+            ..Self::ok(place, what)
+        }
+    }
+
     /// A warning with advice.
     pub fn warning(place: impl Into<String>, what: impl Into<String>, next: impl Into<String>) -> Self {
         Self {
@@ -123,6 +131,7 @@ fn write(text: &mut String, finding: &Finding, paint: impl Fn(Severity, &str) ->
         next,
     } = finding;
     let word = match severity {
+        Severity::Ok if next.is_some() => "note",
         Severity::Ok => "ok",
         Severity::Warning => "warning",
         Severity::Problem => "PROBLEM",

@@ -3,25 +3,26 @@
 //! A genesis block is made of whatever was given as long as its format can express it, because scripts rely on
 //! that (`docs/spec/tools.md` §6). Mistakes that only show when a node should join are told here.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::SystemTime;
 
-use bytes::Bytes;
 use configtx::Bundle;
 use configtx::capability::{ChannelCapabilities, OrdererCapabilities};
+use configtx::consensus_metadata::SOLO;
 use configtx::genesis::{CapabilityNames, Consensus, Organization, Profile};
-use configtx::identity::{Certificate, Msp, MspLevel, TlsAuthorities, TlsCertificateError};
+use configtx::identity::{Certificate, IdentityError, Msp, MspLevel, TlsCertificateError};
 use configtx::join::check_join_block;
 use configtx::unreadable;
+use configtx::validator::consenters::{self, Problem};
 use protos::ChannelId;
 use protos::address::host_port;
 use protos::wire::common::{Block, Capabilities, Capability, Consenter};
 use protos::wire::orderer::smartbft;
 
 use crate::connection::Address;
+use crate::consenters::{NEW_VIEW_ADVICE, check_host, oversized_new_view};
 
-/// Groups of the orderer organisations begin with this.
-const ORDERER_ORGS: &str = "/Channel/Orderer/";
 /// Capabilities that peers know.
 const APPLICATION_CAPABILITIES: [&str; 6] = ["V1_1", "V1_2", "V1_3", "V1_4_2", "V2_0", "V2_5"];
 
@@ -46,7 +47,8 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
     }
     match check_join_block(block) {
         Ok(config) => {
-            review.consenter_certificates(&config, &profile.orderer.consensus);
+            review.consenter_entries(&config);
+            review.solo_endpoints(&config);
             for (policy, msp_id) in config.policies().unknown_msp_ids() {
                 review.say(
                     policy,
@@ -167,28 +169,51 @@ impl Review {
         }
     }
 
-    /// What the consenters' part of a join asks for: a TLS authority of an orderer organisation behind each certificate.
-    fn consenter_certificates(&mut self, config: &Bundle, consensus: &Consensus) {
-        let orgs = config.msps().orgs();
-        let orderer_orgs = orgs.filter(|(path, _)| path.starts_with(ORDERER_ORGS));
-        let authorities = TlsAuthorities::new(orderer_orgs.map(|(_, msp)| msp));
-        let now = SystemTime::now();
-        for (address, certificates) in tls_certificates(consensus) {
-            let wrong = certificates
-                .iter()
-                .find_map(|pem| authorities.check(pem, now).err());
-            match wrong {
-                // Said already.
-                None | Some(TlsCertificateError::Certificate(_)) => {}
-                Some(error) if error.is_validity() => self.say(&format!("consenter {address}"), error),
-                Some(error) => self.say(
-                    &format!("no orderer can join the channel with this block: consenter {address}"),
+    fn consenter_entries(&mut self, config: &Bundle) {
+        for fault in consenters::faults(config, SystemTime::now()) {
+            let about = format!("consenter {}", consenters::address(&fault.entry));
+            match &fault.problem {
+                // Reported by `consenter`.
+                Problem::ServerTls(TlsCertificateError::Certificate(_))
+                | Problem::ClientTls(TlsCertificateError::Certificate(_))
+                | Problem::Identity(IdentityError::Certificate { .. }) => {}
+                Problem::ServerTls(error) | Problem::ClientTls(error) if !error.is_validity() => self.say(
+                    &format!("no orderer can join the channel with this block: {about}"),
                     format!(
                         "{error}. The certificate of its TLS authority should be in the folder tlscacerts of the \
                          organisation's MSP"
                     ),
                 ),
+                problem => self.say(&about, problem),
             }
+        }
+        let mut addresses = BTreeSet::new();
+        for entry in consenters::entries(config) {
+            let address = consenters::address(&entry);
+            if !addresses.insert(address.clone()) {
+                self.say("consenters", format!("more than one has the address {address}"));
+            }
+            self.warnings
+                .extend(check_host(&entry).err().map(|error| error.to_string()));
+        }
+        if let Some(what) = oversized_new_view(config) {
+            self.say("/Channel/Orderer/BatchSize", format!("{what}; {NEW_VIEW_ADVICE}"));
+        }
+    }
+
+    fn solo_endpoints(&mut self, config: &Bundle) {
+        let orderer = config.orderer();
+        let of_organisations = orderer.organizations.values().flat_map(|org| &org.endpoints);
+        let endpoints: BTreeSet<_> = of_organisations
+            .chain(&config.channel().orderer_addresses)
+            .collect();
+        if orderer.consensus_type.kind == SOLO && endpoints.len() > 1 {
+            let what = format!(
+                "a solo channel has one node, but {} endpoints are listed. Each node that joins orders a chain of its own; \
+                 for several nodes use OrdererType etcdraft or BFT",
+                endpoints.len()
+            );
+            self.say("/Channel/Orderer", what);
         }
     }
 
@@ -267,32 +292,6 @@ impl Review {
         if !(1..=i64::from(u16::MAX)).contains(&port) {
             self.say(about, format!("{port} is not a valid port"));
         }
-    }
-}
-
-/// The TLS certificates of each consenter, with its address.
-fn tls_certificates(consensus: &Consensus) -> Vec<(String, [&Bytes; 2])> {
-    match consensus {
-        Consensus::Solo => Vec::new(),
-        Consensus::Etcdraft(metadata) => metadata
-            .consenters
-            .iter()
-            .map(|it| {
-                (
-                    host_port(&it.host, it.port),
-                    [&it.client_tls_cert, &it.server_tls_cert],
-                )
-            })
-            .collect(),
-        Consensus::Bft { consenters, .. } | Consensus::Other { consenters, .. } => consenters
-            .iter()
-            .map(|it| {
-                (
-                    host_port(&it.host, it.port),
-                    [&it.client_tls_cert, &it.server_tls_cert],
-                )
-            })
-            .collect(),
     }
 }
 

@@ -166,6 +166,52 @@ fn all_nodes_of_a_tree_can_be_the_consenters_of_a_bft_channel() {
 }
 
 #[test]
+fn bft_mapping_that_cannot_order_gets_a_warning() {
+    type Change = fn(&mut [protos::wire::common::Consenter]);
+    let cases: [(Change, &str); 5] = [
+        (|all| all[0].msp_id = "OrdererOrg".into(), "not name an orderer"),
+        (
+            |all| all[0].identity = all[0].server_tls_cert.clone(),
+            "enrolment certificate is not valid",
+        ),
+        (
+            |all| all[0].identity = all[1].identity.clone(),
+            "has the same enrolment key",
+        ),
+        (|all| all[0].host = "o9.ord.test".into(), "its certificate is for"),
+        (
+            |all| all[0].host = all[1].host.clone(),
+            "more than one has the address",
+        ),
+    ];
+    let root = tempfile::tempdir().unwrap();
+    let valid = bft(root.path(), KeyType::P256, KeyType::P256)
+        .profile()
+        .unwrap()
+        .profile;
+    for (change, expected) in cases {
+        let mut profile = valid.clone();
+        let Consensus::Bft { consenters, .. } = &mut profile.orderer.consensus else {
+            panic!("not a BFT profile");
+        };
+        change(consenters);
+        let block = genesis_block(&profile, "test", [7; 24], SystemTime::now()).unwrap();
+        let warnings = review(&profile, "test", &block).join("\n");
+        assert!(warnings.contains(expected), "{expected}: {warnings}");
+    }
+}
+
+#[test]
+fn solo_profile_with_several_endpoints_gets_a_warning() {
+    let warnings = reviewed("test", |profile| {
+        profile.orderer.organizations[0]
+            .endpoints
+            .push("localhost:7060".to_owned());
+    });
+    assert!(warnings[0].contains("but 2 endpoints are listed"), "{warnings:?}");
+}
+
+#[test]
 fn bft_takes_no_consenter_with_an_ed25519_certificate() {
     for (authority, nodes) in [
         (KeyType::P256, KeyType::Ed25519),

@@ -61,6 +61,11 @@ impl AdminArgs {
         })
     }
 
+    /// The connection file for safety checks: the default one counts even if `--admin` names a node.
+    pub(super) fn known_nodes(&self) -> Option<ConnectionFile> {
+        connection_file(self.connection.as_deref(), false).ok().flatten()
+    }
+
     /// The genesis block of the connection file.
     pub(super) fn genesis(&self) -> Result<Option<PathBuf>, Failure> {
         Ok(self.file()?.and_then(|file| file.genesis))

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 
 use super::arguments::AdminArgs;
-use super::{Failure, as_osnadmin, print_info, read};
+use super::{Failure, as_osnadmin, join_checks, print_info, read};
 use crate::connect::Wait;
 
 const BLOCK_FILES: &str = "ordain genesis makes the first block of a new channel; ordain channel fetch CHANNEL config gets \
@@ -30,6 +30,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Join a channel with its config block; with a connection file, on all its nodes that do not have it.
 ///
 /// Waits for nodes that are just starting. The node then fetches all blocks of the channel, unless --recent or --at is given.
+///
+/// A solo channel is joined on one node only. A genesis block whose consenters could never reach a quorum is refused.
 #[derive(Debug, clap::Args)]
 #[command(
     mut_arg("admin", as_osnadmin),
@@ -71,7 +73,10 @@ impl Args {
         wait_for_listeners(&self.admin.addresses()?, self.timeout).await;
         let content = super::block_to_join::choose(content, self.admin.file()?).await;
         let (mut joined, mut had) = (0, None);
-        for client in self.admin.clients().await? {
+        let known = self.admin.known_nodes();
+        let clients = self.admin.clients().await?;
+        join_checks::check(&content, &clients, known.as_ref()).await?;
+        for client in clients {
             let answer = if self.recent || self.at.is_some() {
                 join_recent(&client, content.clone(), self.at).await?
             } else {

@@ -4,6 +4,7 @@ mod arguments;
 mod block_to_join;
 mod fetch;
 mod join;
+mod join_checks;
 mod prune;
 mod update;
 
@@ -192,10 +193,9 @@ impl Args {
             } => {
                 let (channel, json) = (channel.id()?, admin.json);
                 let update = update::check(read(&envelope)?, &channel, &envelope)?;
-                print_info(
-                    &update::submit(&admin.any().await?, &channel, update).await?,
-                    json,
-                )
+                let file = admin.file()?;
+                let answer = update::submit(&admin.any().await?, &channel, update, file.as_ref()).await?;
+                print_info(&answer, json)
             }
         }
     }

@@ -3,13 +3,17 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use client::participation::{AdminClient, ChannelInfo};
+use client::ConnectionFile;
+use client::config_update::UpdateEnvelope;
+use client::participation::{AdminClient, BlockChoice, ChannelInfo};
+use configtx::Bundle;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::envelope::Opened;
 use protos::wire::common::{ConfigUpdate, ConfigUpdateEnvelope, HeaderType};
 
 use super::Failure;
+use crate::consenters;
 
 /// Returns the envelope unchanged if it is an update of `channel`.
 ///
@@ -47,9 +51,24 @@ pub(super) async fn submit(
     client: &AdminClient,
     channel: &ChannelId,
     envelope: Bytes,
+    file: Option<&ConnectionFile>,
 ) -> Result<ChannelInfo, Failure> {
     client.info(channel).await?;
+    // The node verifies the consenters against the MSPs, but does not know the keys of other nodes.
+    if let Some(file) = file
+        && let Some((current, new)) = configs(client, channel, envelope.clone()).await
+    {
+        consenters::check_against_nodes(&current, &new, file).await?;
+    }
     Ok(client.update(envelope).await?)
+}
+
+/// The configs before and after the update. Older orderers of Fabric serve no blocks on their admin listeners.
+async fn configs(client: &AdminClient, channel: &ChannelId, envelope: Bytes) -> Option<(Bundle, Bundle)> {
+    let block = client.block(channel, BlockChoice::Config).await.ok()?;
+    let current = Bundle::from_block(&block.decode().ok()?).ok()?;
+    let new = consenters::applied(&current, &UpdateEnvelope::from_bytes(envelope).ok()?)?;
+    Some((current, new))
 }
 
 #[cfg(test)]

@@ -2,11 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use client::config_edit::bft_consenter::derive_block_validation;
 use configtx::Bundle;
+use configtx::keys::BLOCK_VALIDATION_PATH;
 use protos::ChannelId;
+use protos::wire::common::Config;
 
-use super::super::Failure;
 use super::super::connect::ConnectionArgs;
+use super::super::{Failure, consenters};
 use super::report::Report;
 use super::session::Session;
 use super::show::ShowArgs;
@@ -15,6 +18,7 @@ use super::{file, task};
 /// Compute the update from one config to another, and show it.
 ///
 /// Configs are JSON (as fetch writes it), protobuf, or config blocks. With one file, the other config is the current one.
+/// On a BFT channel the policy `BlockValidation` is derived from the consenters.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config diff edited.json -c connection.json --output update.pb
@@ -35,18 +39,20 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let (current, edited) = if let Some(new) = &self.new {
+        let (current, edited, nodes) = if let Some(new) = &self.new {
             let old = old_config(&self.file, &self.connection)?;
-            (old, file::config(new)?.config)
+            (old, file::config(new)?.config, None)
         } else {
             let edited = file::config(&self.file)?.config;
             let session = Session::open(self.connection).await?;
-            (session.config().await?.bundle, edited)
+            (session.config().await?.bundle, edited, Some(session.file))
         };
+        let edited = with_derived_policy(edited);
         let Some(update) = task::compute(&current, &edited)? else {
             eprintln!("the two configs differ only in their versions");
             return self.show.nothing(&current);
         };
+        consenters::check(&current, &update, nodes.as_ref()).await?;
         let mut report = Report::new(&current, &update)?;
         self.show.print(&report)?;
         if let Some(path) = self.output {
@@ -54,6 +60,17 @@ impl Args {
             report.written = Some(path);
         }
         self.show.finish(&report)
+    }
+}
+
+/// The config of a BFT channel has only one valid policy `BlockValidation`. Other configs are returned unchanged.
+fn with_derived_policy(edited: Config) -> Config {
+    match derive_block_validation(edited.clone()) {
+        Ok(derived) if derived != edited => {
+            eprintln!("policy {BLOCK_VALIDATION_PATH} is derived from the consenters");
+            derived
+        }
+        _ => edited,
     }
 }
 

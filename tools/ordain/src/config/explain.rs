@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use configtx::Bundle;
 
-use super::super::Failure;
 use super::super::connect::ConnectionArgs;
+use super::super::{Failure, consenters, output};
 use super::file;
 use super::report::Report;
 use super::session::Session;
@@ -30,17 +30,21 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let update = file::update(&self.file)?;
-        let current = match &self.config {
-            Some(path) => {
-                let config = file::config(path)?.config;
-                Bundle::new(update.channel().clone(), config).map_err(|error| {
-                    Failure::new(format!("{} is not a valid config: {error}", path.display()))
-                })?
-            }
-            None => Session::open(self.connection).await?.config().await?.bundle,
+        let (current, nodes) = if let Some(path) = &self.config {
+            let config = file::config(path)?.config;
+            let current = Bundle::new(update.channel().clone(), config).map_err(|error| {
+                Failure::new(format!("{} is not a valid config: {error}", path.display()))
+            })?;
+            (current, None)
+        } else {
+            let session = Session::open(self.connection).await?;
+            (session.config().await?.bundle, Some(session.file))
         };
         let report = Report::new(&current, &update)?;
         self.show.print(&report)?;
+        if let Err(refusal) = consenters::check(&current, &update, nodes.as_ref()).await {
+            output::warn(&[format!("ordain config submit will refuse this update: {refusal}")]);
+        }
         self.show.finish(&report)
     }
 }

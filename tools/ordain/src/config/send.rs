@@ -19,6 +19,9 @@ const TRY_AGAIN_PAUSE: Duration = Duration::from_millis(500);
 /// Sent for a second or two after a consenter has joined or the leader has changed.
 const NOBODY_KNOWN_ALIVE: [&str; 2] = ["not known yet which consenters are alive", " 0 out of "];
 
+/// Begins a permanent refusal, although its status is `SERVICE_UNAVAILABLE`.
+const REFUSED_BY_CONSENSUS: &str = "consensus refuses the config";
+
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Submitting")]
 pub(super) struct SendArgs {
@@ -162,7 +165,8 @@ async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
     let BroadcastError::Refused { status, info, .. } = &error else {
         return Err(Failure::from(error).into());
     };
-    let is_temporary = (error.is_passing() && !error.is_outcome_unknown()) || nobody_is_known_alive(info);
+    let may_pass = error.is_passing() && !error.is_outcome_unknown() && !info.contains(REFUSED_BY_CONSENSUS);
+    let is_temporary = may_pass || nobody_is_known_alive(info);
     let name = broadcast::status_name(*status);
     let failure = if error.is_outcome_unknown() {
         Failure::new(format!("the update is not confirmed: {name} {info}"))
@@ -178,7 +182,10 @@ async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
 
 /// Advice for a refusal with this `common.Status` and reason.
 fn advice(status: i32, info: &str) -> &'static str {
+    const CORRECT_IT: &str = "this update can never be ordered: correct it, and have it signed again";
     match status {
+        400 if info.contains("invalid consenter mapping") => CORRECT_IT,
+        503 if info.contains(REFUSED_BY_CONSENSUS) => CORRECT_IT,
         400 if info.contains("certificate") => {
             "a certificate in the update is at fault, not a signature. That of a consenter must be valid, and issued by a \
              TLS authority that an orderer organisation has in its MSP: ordain config set-org-msp adds one"
@@ -230,6 +237,7 @@ mod tests {
     #[test]
     fn a_refusal_that_passes_is_told_from_those_that_stay() {
         assert!(advice(503, "").contains("submit it again in a moment"));
+        assert!(advice(503, "consensus refuses the config: policy").contains("never be ordered"));
         assert!(advice(403, "").contains("writers policy"));
         assert!(advice(400, "policy is not satisfied").contains("which signatures"));
         let too_large = "message payload is 11 bytes and exceeds maximum allowed 10 bytes";

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use super::super::Failure;
 use super::super::connect::ConnectionArgs;
+use super::super::{Failure, consenters};
 use super::file;
 use super::report::Report;
 use super::send::{self, SendArgs};
@@ -46,6 +46,7 @@ impl Args {
         let current = session.config().await?.bundle;
         let mut report = Report::new(&current, &update)?;
         self.show.print(&report)?;
+        consenters::check(&current, &update, Some(&session.file)).await?;
         report.refuse_incomplete()?;
         if !self.yes {
             send::confirm(&format!("submit this to channel {}", update.channel()))?;

@@ -7,13 +7,14 @@ use std::time::SystemTime;
 use clap::Args;
 use client::config_update::UpdateEnvelope;
 use client::doctor::policies::absolute_bytes_min;
-use configtx::Bundle;
+use configtx::bundle::BundleError;
 use configtx::compute_update::{ComputeUpdateError, compute_update};
 use configtx::identity::{Msp, SigningIdentity};
+use configtx::{Bundle, StructureError};
 use protos::wire::common::Config;
 
 use super::super::connect::ConnectionArgs;
-use super::super::{Failure, output};
+use super::super::{Failure, consenters, output};
 use super::edits::Edit;
 use super::file;
 use super::report::Report;
@@ -65,7 +66,8 @@ impl<E: Edit> Task<E> {
         if how.submits() {
             send::require_confirmation(how.yes)?;
         }
-        let session = Session::open(connection).await?;
+        let mut session = Session::open(connection).await?;
+        session.file.orderers.extend(edit.new_node());
         output::warn(&edit.warnings(&session).await);
         how.change(&session, |config| edit.apply(config)).await
     }
@@ -88,6 +90,7 @@ impl ChangeArgs {
             eprintln!("nothing to change: the config already has these settings");
             return self.show.nothing(&current);
         };
+        consenters::check(&current, &update, Some(&session.file)).await?;
         signers::sign(&mut update, &identities(&self.sign_as, session, &current)?)?;
         let mut report = Report::new(&current, &update)?;
         self.show.print(&report)?;
@@ -116,7 +119,13 @@ pub(super) fn compute(current: &Bundle, edited: &Config) -> Result<Option<Update
     };
     let invalid =
         |error: &dyn std::fmt::Display| Failure::new(format!("the new config is not valid: {error}"));
-    let new = Bundle::new(channel.clone(), edited.clone()).map_err(|error| invalid(&error))?;
+    let new = Bundle::new(channel.clone(), edited.clone()).map_err(|error| match error {
+        BundleError::Structure(StructureError::EndpointsMissing { ref org }) => invalid(&error).hint(format!(
+            "capability V3_0 replaces the global orderer addresses by those of each organisation: ordain config set-endpoints \
+             {org} HOST:PORT..."
+        )),
+        _ => invalid(&error),
+    })?;
     new.check_supported().map_err(|error| invalid(&error))?;
     refuse_unknown_msp_ids(current, &new)?;
     refuse_blocking_size_limit(current, &new)?;

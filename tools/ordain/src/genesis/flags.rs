@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use client::ConnectionFile;
 use client::connection::Address;
 use client::crypto::{Manifest, ManifestOrg, OrgKind};
 use client::genesis::{
@@ -13,12 +14,13 @@ use client::genesis::{
 };
 use client::msp_folder::signing_identity;
 use devnet::arguments::ChannelCapability;
+use devnet::network::connection_file;
 use devnet::shell;
 use protos::ChannelId;
 
-use crate::Failure;
 use crate::enrolment::Enrolment;
 use crate::genesis::duration;
+use crate::{Failure, output};
 
 /// Ids of all arguments here, which conflict with `--profile`.
 pub(super) const IDS: [&str; 13] = [
@@ -61,9 +63,9 @@ pub(super) struct FlagArgs {
     /// Organisation and enrolment certificate (PEM) of a --consenter, for BFT. May be repeated.
     #[arg(long, value_name = "HOST:PORT=MSPID:FILE", requires = "consenter")]
     identity: Vec<KeyValue<Address, Enrolment>>,
-    /// Consensus type.
-    #[arg(long, value_enum, default_value_t = ConsensusArg::Solo)]
-    consensus: ConsensusArg,
+    /// Consensus type [default: solo for one node, etcdraft for several, bft with --identity].
+    #[arg(long, value_enum)]
+    consensus: Option<ConsensusArg>,
     /// What peers must support to join the channel. `V2_0` is for those of Fabric 2.5 too, and for P-256 keys alone.
     #[arg(long, value_enum, value_name = "NAME", default_value_t = ChannelCapability::default())]
     capability: ChannelCapability,
@@ -131,7 +133,7 @@ impl FlagArgs {
     /// Reads all files of the channel.
     pub(super) fn profile(&self, channel: ChannelId) -> Result<ReadProfile, Failure> {
         if self.capability == ChannelCapability::V2_0 {
-            if self.consensus == ConsensusArg::Bft {
+            if self.consensus(0) == ConsensusArg::Bft {
                 return Err(Failure::usage("--consensus bft needs --capability V3_0"));
             }
             if let Some(root) = &self.crypto {
@@ -148,6 +150,16 @@ impl FlagArgs {
                 read.profile.capabilities = Some(self.capability.names());
                 Ok(read)
             }
+        }
+    }
+
+    /// The given consensus type, or the default for a channel of so many nodes.
+    fn consensus(&self, nodes: usize) -> ConsensusArg {
+        match self.consensus {
+            Some(given) => given,
+            None if !self.identity.is_empty() => ConsensusArg::Bft,
+            None if nodes > 1 => ConsensusArg::Etcdraft,
+            None => ConsensusArg::Solo,
         }
     }
 
@@ -185,13 +197,57 @@ impl FlagArgs {
             return Err(Failure::usage(format!("no organisation has a node {name}"))
                 .hint(format!("the nodes are: {}", all_nodes(manifest).join(", "))));
         }
+        let nodes = orderer_nodes(manifest);
+        // A single --node selects that node.
+        let consensus = self.consensus(if self.node.len() == 1 { 1 } else { nodes.len() });
         let address_of = |node: &str| self.address_of(node);
-        GenesisSpec::of_tree_with(self.consensus.into(), channel, root, manifest, address_of)
+        let mut spec = GenesisSpec::of_tree_with(consensus.into(), channel, root, manifest, address_of)?;
+        if consensus != ConsensusArg::Solo {
+            self.warn_of_default_addresses(root, &nodes);
+        } else if nodes.len() > 1 {
+            let endpoint = self.solo_endpoint(&nodes)?;
+            for org in &mut spec.orderer_orgs {
+                org.endpoints = vec![endpoint.clone()];
+            }
+        }
+        Ok(spec)
+    }
+
+    /// The address of the one among several `nodes` that orders a solo channel.
+    fn solo_endpoint(&self, nodes: &[&str]) -> Result<Address, Failure> {
+        let name = match &self.node[..] {
+            [] => nodes[0],
+            [KeyValue(name, _)] => name,
+            several => return Err(too_many_for_solo(several.len())),
+        };
+        output::warn(&[format!(
+            "this is a solo channel of {name} alone; for all {} nodes give --consensus etcdraft",
+            nodes.len()
+        )]);
+        self.address_of(name)
+    }
+
+    /// Warns of default addresses that the network in the folder above `root` does not use.
+    fn warn_of_default_addresses(&self, root: &Path, nodes: &[&str]) {
+        let Ok(file) = ConnectionFile::read(&connection_file(&root.join(".."))) else {
+            return;
+        };
+        let listed: Vec<_> = file.orderers.iter().map(|node| node.address.as_str()).collect();
+        for name in nodes {
+            let is_given = self.node.iter().any(|KeyValue(given, _)| given == name);
+            let default = default_address(name);
+            if !is_given && !listed.contains(&default.as_str()) {
+                output::warn(&[format!(
+                    "{name} gets the default address {default}, but the network's nodes are at {}; give --node {name}=HOST:PORT",
+                    listed.join(", ")
+                )]);
+            }
+        }
     }
 
     fn address_of(&self, node: &str) -> Result<Address, Failure> {
         let given = self.node.iter().find(|KeyValue(name, _)| name == node);
-        let default = || format!("{node}:7050").parse().map_err(Failure::new);
+        let default = || default_address(node).parse().map_err(Failure::new);
         given.map_or_else(default, |KeyValue(_, address)| Ok(address.clone()))
     }
 
@@ -216,7 +272,13 @@ impl FlagArgs {
         let members = self.consenter.iter();
         let members =
             members.map(|KeyValue(address, file)| ConsenterSpec::new(address.clone(), file.clone()));
-        Ok(match self.consensus {
+        let nodes = self.endpoint.len().max(self.consenter.len());
+        let consensus = match self.consenter.len() {
+            0 => self.consensus(0),
+            _ => self.consensus(nodes),
+        };
+        Ok(match consensus {
+            ConsensusArg::Solo if nodes > 1 => return Err(too_many_for_solo(nodes)),
             ConsensusArg::Solo => ConsensusSpec::Solo,
             ConsensusArg::Etcdraft => ConsensusSpec::Etcdraft(members.collect()),
             ConsensusArg::Bft => {
@@ -239,6 +301,25 @@ impl FlagArgs {
             consenter,
         })
     }
+}
+
+fn default_address(node: &str) -> String {
+    format!("{node}:7050")
+}
+
+fn too_many_for_solo(nodes: usize) -> Failure {
+    Failure::usage(format!("a solo channel has one node, but {nodes} are given")).hint(
+        "give --consensus etcdraft or bft (without --crypto, also a --consenter for each node), or name only one node",
+    )
+}
+
+fn orderer_nodes(manifest: &Manifest) -> Vec<&str> {
+    let organisations = manifest.organisations.iter();
+    let organisations = organisations.filter(|org| org.kind == OrgKind::Orderer);
+    organisations
+        .flat_map(|org| &org.nodes)
+        .map(String::as_str)
+        .collect()
 }
 
 /// Refuses identities that a channel with the capability `V2_0` does not take.

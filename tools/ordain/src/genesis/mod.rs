@@ -40,7 +40,7 @@ Examples:
         --node orderer2.example.com=h2:7050 --batch-max-count 200 --batch-timeout 500ms
 
   BFT over four nodes, of which one may fail or lie:
-    ordain crypto --key p256 --orderer-org OrdererMSP:example.com:nodes=4 --org Org1MSP:org1.example.com
+    ordain crypto --orderer-org OrdererMSP:example.com:nodes=4 --org Org1MSP:org1.example.com
     ordain genesis --channel mychannel --crypto crypto --consensus bft
 
   Without ordain crypto:

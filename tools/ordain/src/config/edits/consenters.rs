@@ -6,8 +6,7 @@ use clap::Args;
 use client::config_edit::consenter::{self, TlsCertificates, TlsChange};
 use client::config_edit::{EditError, bft_consenter};
 use client::connection::Address;
-use client::tls::{holds_for, names};
-use configtx::identity::Certificate;
+use client::connection_file::OrdererAddresses;
 use protos::wire::common::Config;
 
 use super::super::super::Failure;
@@ -71,23 +70,6 @@ impl CertificateArgs {
     }
 }
 
-/// Refuses a server certificate that the other consenters would not take for the node at `address`. One that does not read is named
-/// later.
-pub(in crate::config) fn check_names(certificate: &[u8], address: &Address) -> Result<(), Failure> {
-    let Ok(certificate) = Certificate::from_pem(certificate) else {
-        return Ok(());
-    };
-    let der = certificate.der().to_vec().into();
-    if holds_for(&der, address.host()) {
-        return Ok(());
-    }
-    let hosts = names::hosts(&der).join(", ");
-    let text = format!("the other consenters could not reach {address}: its certificate is for {hosts}");
-    Err(Failure::new(text).hint(
-        "give the address that they will use, or have a certificate issued for it; ordain network add-node does both for a new node",
-    ))
-}
-
 /// Who signs blocks for a consenter of a BFT channel.
 #[derive(Debug, Args)]
 struct IdentityArgs {
@@ -111,12 +93,20 @@ impl IdentityArgs {
 /// Where to ask whether a new consenter follows the channel.
 #[derive(Debug, Args)]
 struct ProgressArgs {
-    /// Admin listener of the new node, to see whether it has the channel's blocks [default: the one in the connection file].
+    /// Admin listener of the new node, to verify its keys and whether it has the channel's blocks [default: the one in the connection file].
     #[arg(long, value_name = "HOST:PORT")]
     node_admin: Option<Address>,
 }
 
 impl ProgressArgs {
+    fn node(&self, address: &Address) -> Option<OrdererAddresses> {
+        Some(OrdererAddresses {
+            address: address.to_string(),
+            admin: Some(self.node_admin.as_ref()?.to_string()),
+            operations: None,
+        })
+    }
+
     async fn warnings(&self, session: &Session, address: &Address) -> Vec<String> {
         let channel = session.signer.channel();
         match session.progress(address, self.node_admin.as_ref()).await {
@@ -149,7 +139,6 @@ pub(in crate::config) struct AddConsenter {
 impl Edit for AddConsenter {
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         let (address, certificates) = (&self.address, self.certificates.read_both()?);
-        check_names(&certificates.server, address)?;
         let added = match self.identity.read()? {
             Some(enrolment) => bft_consenter::add(config, address, &certificates, &enrolment),
             None => consenter::add_consenter(config, address, &certificates),
@@ -158,6 +147,10 @@ impl Edit for AddConsenter {
             EditError::Enrolment { .. } => Failure::new(error).hint("give --identity MSPID:FILE"),
             _ => error.into(),
         })
+    }
+
+    fn new_node(&self) -> Option<OrdererAddresses> {
+        self.progress.node(&self.address)
     }
 
     async fn warnings(&self, session: &Session) -> Vec<String> {
@@ -197,13 +190,14 @@ pub(in crate::config) struct ReplaceConsenter {
 impl Edit for ReplaceConsenter {
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         let (old, new, certificates) = (&self.old, &self.new, self.certificates.read()?);
-        if let Some(server) = &certificates.server {
-            check_names(server, new)?;
-        }
         Ok(match self.identity.read()? {
             Some(enrolment) => bft_consenter::replace(config, old, new, &certificates, Some(&enrolment))?,
             None => consenter::replace_consenter(config, old, new, &certificates)?,
         })
+    }
+
+    fn new_node(&self) -> Option<OrdererAddresses> {
+        self.progress.node(&self.new)
     }
 
     async fn warnings(&self, session: &Session) -> Vec<String> {
@@ -226,32 +220,10 @@ pub(in crate::config) struct RotateConsenterCert {
 impl Edit for RotateConsenterCert {
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         let certificates = self.certificates.read_some()?;
-        if let Some(server) = &certificates.server {
-            check_names(server, &self.address)?;
-        }
         Ok(consenter::rotate_certificates(
             config,
             &self.address,
             &certificates,
         )?)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_certificate_for_another_host_is_refused_with_the_hosts_that_it_is_for() {
-        let tls =
-            "../../tests/vectors/ecdsa/crypto/ordererOrganizations/ord.vec.test/orderers/o1.ord.vec.test/tls";
-        let certificate = Path::new(env!("CARGO_MANIFEST_DIR")).join(tls).join("server.crt");
-        let certificate = std::fs::read(certificate).unwrap();
-        check_names(&certificate, &"o1.ord.vec.test:7050".parse().unwrap()).unwrap();
-        let refused = check_names(&certificate, &"o9.ord.vec.test:7050".parse().unwrap()).unwrap_err();
-        assert!(
-            refused.to_string().contains("certificate is for o1.ord.vec.test"),
-            "{refused}"
-        );
     }
 }

@@ -10,7 +10,10 @@ use clap::{Args, ValueEnum};
 use client::config_edit::batch::{BatchChange, set_batch};
 use client::config_edit::options::set_options;
 use client::config_edit::policy;
-use client::config_edit::settings::{CapabilityGroup, set_capabilities, set_maintenance};
+use client::config_edit::settings::{
+    CapabilityGroup, remove_global_addresses, set_capabilities, set_maintenance,
+};
+use client::connection_file::OrdererAddresses;
 use configtx::duration::GoDuration;
 use configtx::policy_rule;
 use protos::wire::common::{Config, Policy};
@@ -20,7 +23,7 @@ use super::super::genesis::duration;
 use super::session::Session;
 
 pub(super) use consenters::{
-    AddConsenter, CertificateArgs, RemoveConsenter, ReplaceConsenter, RotateConsenterCert, check_names,
+    AddConsenter, CertificateArgs, RemoveConsenter, ReplaceConsenter, RotateConsenterCert,
 };
 pub(super) use organisations::{AddOrg, RemoveOrg, Revoke, SetAnchorPeers, SetEndpoints, SetOrgMsp};
 
@@ -31,6 +34,11 @@ const USUAL_BATCH_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 pub(super) trait Edit: Args {
     /// Makes the change, reading the files that the arguments name.
     fn apply(&self, config: Config) -> Result<Config, Failure>;
+
+    /// A node that the arguments name with its admin listener, and that the connection file may lack.
+    fn new_node(&self) -> Option<OrdererAddresses> {
+        None
+    }
 
     /// Risks of applying the change now.
     fn warnings(&self, _session: &Session) -> impl Future<Output = Vec<String>> {
@@ -156,7 +164,11 @@ impl Edit for SetCapability {
             CapabilityArg::Application => CapabilityGroup::Application,
         };
         let names: BTreeSet<_> = self.names.iter().cloned().collect();
-        Ok(set_capabilities(config, group, &names)?)
+        let config = set_capabilities(config, group, &names)?;
+        if group == CapabilityGroup::Channel && names.contains("V3_0") {
+            return Ok(remove_global_addresses(config)?);
+        }
+        Ok(config)
     }
 }
 

@@ -3,35 +3,43 @@
 use std::str::FromStr;
 
 use client::config_edit::bft_consenter::{self, move_to_bft};
-use client::config_edit::settings::{CapabilityGroup, set_capabilities};
+use client::config_edit::settings::{CapabilityGroup, remove_global_addresses, set_capabilities};
 use client::connection::Address;
-use configtx::Bundle;
+use client::consenters::{RunningNode, RunningNodes};
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
+use configtx::identity::Certificate;
 use configtx::orderer_config::ConsensusState;
+use configtx::validator::consenters::{address, entries, quorum};
+use configtx::{Bundle, bft};
+use protos::wire::common::Consenter;
 
-use super::super::super::Failure;
+use super::super::super::{Failure, consenters};
 use super::super::file;
+use super::super::session::Session;
 use super::{MigrationArgs, Step, remaining};
 use crate::enrolment::Enrolment;
 
+const LIST_ADMIN: &str = "list its admin listener in the connection file";
+
 /// Move a channel from Raft to BFT, with the same consenters, while its nodes run.
 ///
-/// Submits up to four config updates, each once the one before is in a block: channel capability `V3_0` if it is missing,
+/// All consenters must be reachable. The command gets their enrolment certificates from the nodes, and verifies them and all
+/// steps before it changes anything.
+///
+/// It then submits up to four config updates, each once the one before is in a block: channel capability `V3_0` if it is missing,
 /// maintenance mode on, the consensus type with the identities of the consenters, maintenance mode off. From the second one
-/// on, clients are refused until it is done. If the command is interrupted, run it again: it goes on from there.
+/// on, clients are refused until it is done. If the command is interrupted, run it again: it continues from there.
 ///
 /// The identity of the connection must be an administrator of an orderer organisation, since nobody else reads a channel in
 /// maintenance mode. There is no way back to Raft.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = "Example:
-  ordain config migrate-to-bft -c connection.json --msp-id OrdererMSP --msp ordererorg/admin/msp \\
-      --identity orderer1.example.com:7050=OrdererMSP:orderer1/msp/signcerts/cert.pem \\
-      --identity orderer2.example.com:7050=OrdererMSP:orderer2/msp/signcerts/cert.pem \\
-      --identity orderer3.example.com:7050=OrdererMSP:orderer3/msp/signcerts/cert.pem \\
-      --identity orderer4.example.com:7050=OrdererMSP:orderer4/msp/signcerts/cert.pem")]
+#[command(after_long_help = "Examples:
+  ordain config migrate-to-bft -c connection.json --msp-id OrdererMSP --msp ordererorg/admin/msp --dry-run
+  ordain config migrate-to-bft -c connection.json --msp-id OrdererMSP --msp ordererorg/admin/msp")]
 pub(in crate::config) struct Args {
-    /// A consenter's address in the config, its organisation, and its enrolment certificate (PEM). Once for each.
-    #[arg(long = "identity", value_name = "HOST:PORT=MSPID:FILE", required = true)]
+    /// A consenter's address in the config, its organisation, and its enrolment certificate (PEM). May be repeated [default: the
+    /// identity that the node reports].
+    #[arg(long = "identity", value_name = "HOST:PORT=MSPID:FILE")]
     identities: Vec<ConsenterIdentity>,
     #[command(flatten)]
     how: MigrationArgs,
@@ -66,14 +74,19 @@ impl ConsenterIdentity {
     }
 }
 
+type Identities = Vec<(Address, bft_consenter::Enrolment)>;
+
 impl Args {
     pub(in crate::config) async fn run(self) -> Result<(), Failure> {
         let (migration, current) = self.how.open().await?;
+        let mut identities = Identities::new();
+        if current.orderer().consensus_type.kind == ETCDRAFT {
+            super::refuse_outsider(&migration.session, &current)?;
+            identities = read_given(&self.identities)?;
+            add_missing(&mut identities, &migration.session, &current).await?;
+            print(&identities);
+        }
         let change = || {
-            let identities = self.identities.iter().map(ConsenterIdentity::read);
-            let identities = identities.collect::<Result<Vec<_>, _>>()?;
-            // Faults are told before clients are refused.
-            move_to_bft(current.config().clone(), &identities)?;
             Ok(Step {
                 description: format!("consensus type {BFT}, {} consenters", identities.len()),
                 edit: Box::new(move |config| Ok(move_to_bft(config, &identities)?)),
@@ -88,15 +101,136 @@ impl Args {
     }
 }
 
+fn print(identities: &Identities) {
+    for (address, enrolment) in identities {
+        if let Ok(certificate) = Certificate::from_pem(&enrolment.certificate) {
+            eprintln!(
+                "{address} signs as {} of {}",
+                certificate.common_name(),
+                enrolment.msp_id
+            );
+        }
+    }
+}
+
+fn read_given(given: &[ConsenterIdentity]) -> Result<Identities, Failure> {
+    for (index, ConsenterIdentity { address, .. }) in given.iter().enumerate() {
+        if given[..index].iter().any(|earlier| earlier.address == *address) {
+            return Err(Failure::usage(format!("--identity is given twice for {address}")));
+        }
+    }
+    given.iter().map(ConsenterIdentity::read).collect()
+}
+
+/// Adds the identities that the nodes report for the other consenters.
+async fn add_missing(
+    identities: &mut Identities,
+    session: &Session,
+    current: &Bundle,
+) -> Result<(), Failure> {
+    let nodes = survey(session, current).await?;
+    for entry in entries(current) {
+        let at: Address = address(&entry).parse().map_err(Failure::new)?;
+        if identities.iter().any(|(given, _)| *given == at) {
+            continue;
+        }
+        let Some(enrolment) = require_running(&nodes, &entry, current)?.enrolment() else {
+            let unknown = format!("cannot get the enrolment certificate of consenter {at} from its node");
+            return Err(
+                Failure::new(unknown).hint(format!("{LIST_ADMIN}, or give --identity {at}=MSPID:FILE"))
+            );
+        };
+        identities.push((at, enrolment.clone()));
+    }
+    Ok(())
+}
+
+async fn survey(session: &Session, current: &Bundle) -> Result<RunningNodes, Failure> {
+    let mut nodes = consenters::survey(&session.file, current).await?;
+    let (tls, newest) = (
+        session.file.targets()?.remove(0).tls,
+        session.config().await?.newest,
+    );
+    nodes.read_signers(tls.as_ref(), &session.signer, newest).await;
+    Ok(nodes)
+}
+
+/// The node of a consenter, if it is ready for the migration.
+fn require_running<'a>(
+    nodes: &'a RunningNodes,
+    entry: &Consenter,
+    current: &Bundle,
+) -> Result<&'a RunningNode, Failure> {
+    let (address, channel) = (address(entry), current.channel_id());
+    let Some(node) = nodes.of(entry) else {
+        return Err(Failure::new(format!(
+            "consenter {address} cannot be reached, and the migration needs all consenters"
+        ))
+        .hint(format!(
+            "start it, or remove it (ordain config remove-consenter). If it runs, {LIST_ADMIN}"
+        )));
+    };
+    match node.keys() {
+        Some(keys) if keys.has_new_enrolment_key || keys.has_new_tls_key => Err(Failure::new(format!(
+            "consenter {address} has new keys that it does not use yet"
+        ))
+        .hint("run ordain config rotate first")),
+        Some(keys) if keys.channels.iter().all(|listed| listed.name != channel.as_str()) => Err(
+            Failure::new(format!("consenter {address} does not order channel {channel}"))
+                .hint("let it join (ordain channel join), and wait until ordain status shows no lag"),
+        ),
+        _ => Ok(node),
+    }
+}
+
+/// Verifies the update from `current` to the BFT config `next` against the nodes, and returns warnings.
+pub(super) async fn verify(
+    session: &Session,
+    current: &Bundle,
+    next: &Bundle,
+) -> Result<Vec<String>, Failure> {
+    let orderer = next.orderer();
+    bft::options_in_force(&orderer.consensus_type.metadata, &orderer.batch_size)?;
+    let nodes = survey(session, current).await?;
+    let mut unverified = Vec::new();
+    for entry in &orderer.consenters {
+        let node = require_running(&nodes, entry, current)?;
+        // A genesis block has no signer. The block that starts maintenance mode has one, and is checked before the type changes.
+        if node.enrolment().is_none() && !node.serves_blocks() {
+            unverified.push(address(entry));
+        }
+    }
+    let checked = nodes.check_update(current, next);
+    let mut warnings = checked.map_err(|error| consenters::refusal(&error))?;
+    let members = orderer.consenters.len();
+    if !unverified.is_empty() {
+        let what = format!(
+            "cannot verify the identities of {} with their nodes",
+            unverified.join(", ")
+        );
+        if members - unverified.len() < quorum(next) {
+            return Err(Failure::new(what)
+                .hint("list their admin listeners, or their addresses for clients, in the connection file"));
+        }
+        warnings.push(what);
+    }
+    Ok(warnings)
+}
+
 /// Peers of a channel without it refuse the blocks that BFT orders.
 fn missing_capability(current: &Bundle) -> Option<Step> {
     let consensus = &current.orderer().consensus_type;
     let is_missing = consensus.kind == ETCDRAFT && !current.capabilities().v3();
     is_missing.then(|| Step {
-        description: "channel capability V3_0".to_owned(),
+        description: if current.channel().orderer_addresses.is_empty() {
+            "channel capability V3_0".to_owned()
+        } else {
+            "channel capability V3_0, without the global orderer addresses".to_owned()
+        },
         edit: Box::new(|config| {
             let names = ["V3_0".to_owned()].into();
-            Ok(set_capabilities(config, CapabilityGroup::Channel, &names)?)
+            let config = set_capabilities(config, CapabilityGroup::Channel, &names)?;
+            Ok(remove_global_addresses(config)?)
         }),
         is_in_maintenance: consensus.state == ConsensusState::Maintenance,
     })

@@ -16,12 +16,13 @@ mod raft;
 use std::time::Duration;
 
 use client::config_edit::settings::set_maintenance;
+use client::config_update::UpdateEnvelope;
 use configtx::Bundle;
 use configtx::orderer_config::{ConsensusState, ConsensusType};
 use protos::wire::common::Config;
 
 use super::super::connect::ConnectionArgs;
-use super::super::{Failure, output};
+use super::super::{Failure, consenters, output, prompt};
 use super::report::Report;
 use super::send::{self, SendArgs};
 use super::session::Session;
@@ -34,6 +35,9 @@ pub(super) use raft::Args as ToRaft;
 /// Appended to a failure while clients are refused.
 const IN_MAINTENANCE: &str = "; the channel is in maintenance mode: run the command again, or leave it with ordain config \
                               maintenance off";
+/// Advice if the new BFT members order nothing.
+const NOT_ORDERING: &str = "the type is BFT now, and a quorum must run it: restart the nodes of Fabric. ordain doctor names \
+                            other causes; for wrong identities see docs/operating/bft.md#wrong-identities";
 
 #[derive(Debug, clap::Args)]
 struct MigrationArgs {
@@ -41,6 +45,9 @@ struct MigrationArgs {
     /// identity of the connection].
     #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
     sign_as: Vec<SignAs>,
+    /// Verify everything, show the steps and exit.
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
     /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
@@ -54,6 +61,7 @@ struct MigrationArgs {
 struct Migration {
     session: Session,
     sign_as: Vec<SignAs>,
+    dry_run: bool,
     yes: bool,
     wait_max: Duration,
 }
@@ -101,12 +109,16 @@ fn remaining(
 impl MigrationArgs {
     /// Connects, and reads the config in force.
     async fn open(self) -> Result<(Migration, Bundle), Failure> {
-        send::require_confirmation(self.yes)?;
+        if !self.dry_run {
+            let instead = "give --yes to migrate without confirmation, or --dry-run to see the steps";
+            prompt::require_terminal(self.yes, "submit", instead)?;
+        }
         let session = Session::open(self.connection).await?;
         let current = session.config().await?.bundle;
         let migration = Migration {
             session,
             sign_as: self.sign_as,
+            dry_run: self.dry_run,
             yes: self.yes,
             wait_max: self.wait_max,
         };
@@ -123,6 +135,10 @@ impl Migration {
             return Ok(());
         }
         refuse_outsider(&self.session, current)?;
+        self.rehearse(current, steps).await?;
+        if self.dry_run {
+            return steps.iter().try_for_each(|step| output::line(&step.description));
+        }
         if !self.yes {
             for step in steps {
                 eprintln!("  {}", step.description);
@@ -141,18 +157,58 @@ impl Migration {
         Ok(())
     }
 
-    /// Submits one update, made from the config in force, and waits for its block.
+    /// Makes and checks every update, so that clients are not refused for a migration that cannot finish.
+    async fn rehearse(&self, current: &Bundle, steps: &[Step]) -> Result<(), Failure> {
+        let mut config = Bundle::new(current.channel_id().clone(), current.config().clone())?;
+        for step in steps {
+            let Some(update) = self.prepare(step, &config)? else {
+                continue;
+            };
+            let next = Bundle::new(config.channel_id().clone(), update.applied_to(&config)?)?;
+            output::warn(&consenters::check_against_msps(&config, &next)?);
+            if is_move_to_bft(&config, &next) {
+                output::warn(&bft::verify(&self.session, &config, &next).await?);
+            } else {
+                consenters::check_against_nodes(&config, &next, &self.session.file).await?;
+            }
+            config = next;
+        }
+        Ok(())
+    }
+
+    /// The signed update of a step; none if `current` needs none.
+    fn prepare(&self, step: &Step, current: &Bundle) -> Result<Option<UpdateEnvelope>, Failure> {
+        let edited = (step.edit)(current.config().clone())?;
+        let Some(mut update) = task::compute(current, &edited)? else {
+            return Ok(None);
+        };
+        let identities = task::identities(&self.sign_as, &self.session, current)?;
+        signers::sign(&mut update, &identities)?;
+        Report::new(current, &update)?.refuse_incomplete()?;
+        Ok(Some(update))
+    }
+
+    /// Submits one update, made from the current config, and waits for its block.
     async fn submit(&self, step: &Step) -> Result<(), Failure> {
         let current = self.session.config().await?.bundle;
-        let edited = (step.edit)(current.config().clone())?;
-        let Some(mut update) = task::compute(&current, &edited)? else {
+        let Some(update) = self.prepare(step, &current)? else {
             return Ok(());
         };
-        let identities = task::identities(&self.sign_as, &self.session, &current)?;
-        signers::sign(&mut update, &identities)?;
-        Report::new(&current, &update)?.refuse_incomplete()?;
+        let next = consenters::applied(&current, &update);
+        if let Some(next) = next.filter(|next| is_move_to_bft(&current, next)) {
+            // This step cannot be undone, and a node may have stopped or changed its keys since the rehearsal.
+            bft::verify(&self.session, &current, &next).await?;
+        }
         let send = SendArgs::waiting(self.wait_max);
-        let Some(ordered) = send.send(&self.session, current.sequence(), &update).await? else {
+        let ordered = send.send(&self.session, current.sequence(), &update).await;
+        let ordered = ordered.map_err(|failure| {
+            if current.orderer().is_bft() {
+                failure.hint(NOT_ORDERING)
+            } else {
+                failure
+            }
+        });
+        let Some(ordered) = ordered? else {
             return Ok(());
         };
         output::line(format!(
@@ -160,6 +216,10 @@ impl Migration {
             step.description, ordered.sequence, ordered.number
         ))
     }
+}
+
+fn is_move_to_bft(current: &Bundle, next: &Bundle) -> bool {
+    next.orderer().is_bft() && !current.orderer().is_bft()
 }
 
 /// An identity that cannot read the channel in maintenance mode could not finish the migration.

@@ -1,6 +1,6 @@
 //! The config update that gives one channel the new keys of one node.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use client::config_edit::bft_consenter::{self, Enrolment};
@@ -9,20 +9,16 @@ use client::config_update::UpdateEnvelope;
 use client::connection::Address;
 use client::participation::keys::{CertificateKind, ChannelKeys, KeyStatus};
 use configtx::Bundle;
-use configtx::identity::TlsAuthorities;
-use prost::Message as _;
 use protos::ConfigSeq;
 use protos::wire::common::Config;
-use protos::wire::msp::SerializedIdentity;
 
-use super::super::edits::check_names;
 use super::super::report::Report;
 use super::super::send::SendArgs;
 use super::super::session::Session;
 use super::super::{signers, task};
 use super::node::{Channel, Node, wait_for};
 use super::{Rotation, lag};
-use crate::Failure;
+use crate::{Failure, consenters};
 
 pub(super) struct Update {
     pub(super) session: Session,
@@ -60,6 +56,8 @@ impl Update {
         let Some(mut envelope) = task::compute(&current, &edited)? else {
             return Ok(None);
         };
+        // The new keys are the node's own, so only the MSPs remain to be checked.
+        consenters::check(&current, &envelope, None).await?;
         signers::sign(
             &mut envelope,
             &task::identities(&rotation.sign_as, &session, &current)?,
@@ -133,7 +131,6 @@ fn edit(current: &Bundle, keys: &KeyStatus, channel: &ChannelKeys) -> Result<Con
         client: tls.and_then(|tls| if_outdated(CertificateKind::Client, &tls.client)),
         server: tls.and_then(|tls| if_outdated(CertificateKind::Server, &tls.server)),
     };
-    check_tls(current, &tls, &address)?;
     let config = current.config().clone();
     let Some(certificate) = if_outdated(CertificateKind::Enrolment, &keys.enrolment) else {
         return Ok(rotate_certificates(config, &address, &tls)?);
@@ -142,7 +139,6 @@ fn edit(current: &Bundle, keys: &KeyStatus, channel: &ChannelKeys) -> Result<Con
         msp_id: keys.msp_id.clone(),
         certificate,
     };
-    check_enrolment(current, &enrolment)?;
     Ok(bft_consenter::replace(
         config,
         &address,
@@ -150,68 +146,4 @@ fn edit(current: &Bundle, keys: &KeyStatus, channel: &ChannelKeys) -> Result<Con
         &tls,
         Some(&enrolment),
     )?)
-}
-
-/// The nodes of a BFT channel would take any certificate into the config, and then refuse the node that shows it.
-fn check_tls(current: &Bundle, tls: &TlsChange, address: &Address) -> Result<(), Failure> {
-    let organisations = current.orderer().organizations.values();
-    let authorities = TlsAuthorities::new(organisations.filter_map(|org| current.msps().msp(&org.msp_id)));
-    for pem in tls.server.iter().chain(&tls.client) {
-        authorities.check(pem, SystemTime::now()).map_err(not_accepted)?;
-    }
-    tls.server
-        .as_ref()
-        .map_or(Ok(()), |server| check_names(server, address))
-}
-
-fn check_enrolment(current: &Bundle, enrolment: &Enrolment) -> Result<(), Failure> {
-    let identity = SerializedIdentity {
-        mspid: enrolment.msp_id.clone(),
-        id_bytes: enrolment.certificate.clone(),
-    };
-    let identity = current
-        .identify(&identity.encode_to_vec())
-        .map_err(not_accepted)?;
-    identity.validate().map_err(not_accepted)
-}
-
-fn not_accepted(error: impl std::fmt::Display) -> Failure {
-    Failure::new(format!("the other consenters would refuse the new certificate: {error}")).hint(
-        "it must be valid, and from an authority in the MSP of an orderer organisation: ordain config set-org-msp adds one",
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use protos::wire::common::Block;
-
-    use super::*;
-
-    #[test]
-    fn certificates_of_an_authority_that_the_channel_lacks_are_refused() {
-        let read = |path: String| {
-            let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors");
-            Bytes::from(std::fs::read(vectors.join(path)).unwrap())
-        };
-        let block = Block::decode(read("ecdsa/blocks/raft-three.block".to_owned())).unwrap();
-        let current = Bundle::from_block(&block).unwrap();
-        let msp_id = &current.orderer().organizations.values().next().unwrap().msp_id;
-        for (vectors, is_accepted) in [("ecdsa", true), ("ed25519", false)] {
-            let node = format!("{vectors}/crypto/ordererOrganizations/ord.vec.test/orderers/o1.ord.vec.test");
-            let tls = TlsChange {
-                client: None,
-                server: Some(read(format!("{node}/tls/server.crt"))),
-            };
-            let checked = check_tls(&current, &tls, &"o1.ord.vec.test:7050".parse().unwrap());
-            assert_eq!(checked.is_ok(), is_accepted, "{checked:?}");
-            let enrolment = Enrolment {
-                msp_id: msp_id.clone(),
-                certificate: read(format!("{node}/msp/signcerts/o1.ord.vec.test-cert.pem")),
-            };
-            let checked = check_enrolment(&current, &enrolment);
-            assert_eq!(checked.is_ok(), is_accepted, "{checked:?}");
-        }
-    }
 }

@@ -1,0 +1,314 @@
+//! Mistakes in consenter entries on running networks: the refusals of `docs/operating/config.md` and `genesis.md`, and the
+//! procedures of `docs/operating/bft.md`.
+
+use std::fs;
+use std::time::SystemTime;
+
+use client::config_edit::bft_consenter::{Enrolment, move_to_bft};
+use client::config_update::UpdateEnvelope;
+use client::{Address, ConnectionFile, msp_folder};
+use configtx::Bundle;
+use configtx::compute_update::compute_update;
+use prost::Message as _;
+use protos::wire::common::{Block, ConfigValue, OrdererAddresses};
+use tests::fixture::page::{Shell, Step};
+use tests::fixture::ports;
+
+const ORDERERS: &str = "crypto/ordererOrganizations/example.com/users/Admin@example.com/msp";
+const AS_ADMIN: &str = "--msp-id OrdererMSP --msp $ORDERERS";
+const FUNCTIONS: &str = r#"
+start_node() { (cd orderer$1 && exec orderer 2>> orderer.log) & echo $! > orderer$1.pid; }
+stop_node() { kill $(cat orderer$1.pid); wait $(cat orderer$1.pid); }
+order() { until echo hello | ordain broadcast --acknowledge committed "$@" > order.log 2>&1; do sleep 0.2; done; }
+"#;
+
+/// A shell in the folder of a network.
+struct Network {
+    shell: Shell,
+    folder: tempfile::TempDir,
+    nodes: Vec<String>,
+}
+
+impl Network {
+    /// Starts the nodes of `ordain network init`, without a channel.
+    fn new(count: usize, options: &str) -> Self {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let nodes: Vec<_> = (0..count)
+            .map(|_| format!("127.0.0.1:{}", ports::free()))
+            .collect();
+        let variables = [
+            ("ORDERERS", ORDERERS.to_owned()),
+            ("NODE4", nodes[count - 1].clone()),
+        ];
+        let mut network = Self {
+            shell: Shell::start(folder.path(), &variables),
+            folder,
+            nodes,
+        };
+        let nodes = network.nodes.join(",");
+        network.run(&format!(
+            "{FUNCTIONS}ordain network init . --nodes {nodes} {options}"
+        ));
+        network.run(&format!("for node in $(seq {count}); do start_node $node; done"));
+        network
+    }
+
+    fn ordering(count: usize, options: &str) -> Self {
+        let mut network = Self::new(count, options);
+        network.run("ordain channel join; order");
+        network.run("until ordain status --once > status.log; do sleep 0.2; done");
+        network
+    }
+
+    fn run(&mut self, command: &str) -> String {
+        self.shell.step(&Step {
+            command: command.to_owned(),
+            output: None,
+        })
+    }
+
+    #[track_caller]
+    fn assert_prints(&mut self, command: &str, expected: &str) {
+        let printed = self.run(command);
+        assert!(printed.contains(expected), "{command}:\n{printed}");
+    }
+
+    #[track_caller]
+    fn assert_fails(&mut self, command: &str, expected: &str) {
+        self.assert_prints(&format!("if {command}; then false; fi"), expected);
+    }
+
+    /// Runs the first `console` block below a heading of `bft.md`.
+    fn follow(&mut self, heading: &str) -> String {
+        let page = include_str!("../../../docs/operating/bft.md");
+        let (_, section) = page.split_once(&format!("# {heading}\n")).expect("the heading");
+        let (_, block) = section.split_once("```console\n").expect("a block");
+        self.run(block.split_once("```").expect("its end").0)
+    }
+
+    fn config(&mut self) -> Bundle {
+        self.run("ordain channel fetch mychannel config -o config.block");
+        let block = fs::read(self.folder.path().join("config.block")).expect("the block");
+        Bundle::from_block(&Block::decode(&block[..]).expect("a block")).expect("a config")
+    }
+
+    fn assert_orders_with_bft(&mut self) {
+        self.run("order");
+        assert!(self.config().orderer().is_bft());
+    }
+
+    /// Options that give node `node` the certificate of node `of`.
+    fn identity(&self, node: usize, msp_id: &str, of: usize) -> String {
+        format!("--identity {}={msp_id}:{}", self.nodes[node - 1], certificate(of))
+    }
+
+    /// Writes `swapped.pb`: a signed change to BFT in which two nodes have each other's certificates.
+    fn write_swapped_migration(&mut self, order: [usize; 4]) {
+        let (config, folder) = (self.config(), self.folder.path());
+        let identities = self.nodes.iter().zip(order).map(|(address, of)| {
+            let enrolment = Enrolment {
+                msp_id: "OrdererMSP".to_owned(),
+                certificate: fs::read(folder.join(certificate(of))).expect("a file").into(),
+            };
+            (address.parse::<Address>().expect("an address"), enrolment)
+        });
+        let edited = move_to_bft(config.config().clone(), &identities.collect::<Vec<_>>());
+        let update = compute_update("mychannel", config.config(), &edited.expect("a config"));
+        let mut envelope = UpdateEnvelope::new(config.channel_id().clone(), &update.expect("an update"));
+        let admin = msp_folder::signing_identity(&folder.join(ORDERERS), "OrdererMSP").expect("an identity");
+        envelope.sign(&admin, [1; 24]);
+        let sealed = envelope.seal(&admin, [2; 24], SystemTime::now());
+        fs::write(folder.join("swapped.pb"), sealed).expect("a file");
+    }
+
+    /// Joins through the admin API, without the checks of `ordain channel join`.
+    fn join_unchecked(&self, node: usize, block: &str) {
+        let folder = self.folder.path();
+        let file = ConnectionFile::read(&folder.join("connection.json")).expect("the connection file");
+        let block = fs::read(folder.join(block)).expect("the block");
+        let joined = async {
+            let admin = file.admins().expect("admin listeners").remove(node - 1);
+            admin.join(block.into()).await.expect("the node joins");
+        };
+        tokio::runtime::Runtime::new()
+            .expect("a runtime")
+            .block_on(joined);
+    }
+
+    /// Writes a connection file with one node, as its own organisation would have it.
+    fn write_connection_of(&self, node: usize, name: &str) {
+        let folder = self.folder.path();
+        let mut file = ConnectionFile::read(&folder.join("connection.json")).expect("the connection file");
+        file.orderers = vec![file.orderers.remove(node - 1)];
+        file.write(&folder.join(name)).expect("a file");
+    }
+}
+
+fn certificate(node: usize) -> String {
+    format!("orderer{node}/msp/signcerts/orderer{node}.example.com-cert.pem")
+}
+
+#[test]
+fn default_network_migrates_to_bft_after_refused_mistakes() {
+    let mut network = Network::ordering(4, "");
+    network.write_connection_of(1, "first.json");
+    let migrate = format!("ordain config migrate-to-bft {AS_ADMIN} --yes");
+    let mistyped = network.identity(3, "OrdererOrg", 3);
+    network.assert_fails(&format!("{migrate} {mistyped}"), "the channel has OrdererMSP");
+    let swapped = [(2, 3), (3, 2)].map(|(node, of)| network.identity(node, "OrdererMSP", of));
+    // With the second file, nodes 2 and 3 are known only by their block signatures.
+    for file in ["connection.json", "first.json"] {
+        let command = format!("{migrate} -c {file} {}", swapped.join(" "));
+        network.assert_fails(&command, "the enrolment certificate of the node at");
+    }
+    network.run("stop_node 4");
+    network.assert_fails(&migrate, "cannot be reached");
+    network.run("start_node 4; until ordain status --once > status.log; do sleep 0.2; done");
+    let dry_run = format!("ordain config migrate-to-bft {AS_ADMIN} --dry-run -c first.json");
+    network.assert_prints(&dry_run, "signs as orderer4.example.com of OrdererMSP");
+    assert_eq!(network.config().sequence().0, 0);
+
+    network.follow("From Raft to BFT");
+    network.assert_orders_with_bft();
+}
+
+#[test]
+fn channel_stuck_with_wrong_identities_returns_to_raft() {
+    let mut network = Network::ordering(4, "");
+    network.write_connection_of(1, "first.json");
+    network.run(&format!("ordain config maintenance on {AS_ADMIN} --yes"));
+    let by_first_node = "ordain channel update mychannel --envelope swapped.pb -c first.json";
+    network.write_swapped_migration([2, 1, 3, 4]);
+    let unchecked = format!("ordain broadcast --raw swapped.pb -c first.json {AS_ADMIN}");
+    network.assert_fails(&unchecked, "is in the entry of another consenter");
+    network.write_swapped_migration([1, 3, 2, 4]);
+    let submit = format!("ordain config submit swapped.pb {AS_ADMIN} --yes");
+    network.assert_fails(&submit, "the enrolment certificate of the node at");
+    network.run(by_first_node);
+    network.run("until ordain doctor | grep -q '2 of 4 consenters can be reached'; do sleep 0.2; done");
+    network.assert_fails("ordain doctor", "bft.md#wrong-identities");
+
+    network.run("BFT_BLOCK=3");
+    network.follow("Wrong identities");
+    network.run("until ordain status --once > status.log; do sleep 0.2; done");
+    network.run(&format!("ordain config migrate-to-bft {AS_ADMIN} --yes"));
+    network.assert_orders_with_bft();
+    let verified = network.run("ordain deliver --format table");
+    assert_eq!(verified.matches("hello").count(), 2, "{verified}");
+}
+
+#[test]
+fn ed25519_nodes_migrate_through_a_second_organisation() {
+    let mut network = Network::ordering(4, "--key ed25519");
+    let migrate = format!("ordain config migrate-to-bft {AS_ADMIN} --yes");
+    network.assert_fails(&migrate, "bft.md#ed25519-nodes");
+    network.follow("Ed25519 nodes");
+    network.assert_orders_with_bft();
+}
+
+#[test]
+fn migration_to_bft_removes_global_orderer_addresses() {
+    let mut network = Network::ordering(1, "--capability V2_0");
+    let mut config = network.config().config().clone();
+    let addresses = OrdererAddresses {
+        addresses: network.nodes.clone(),
+    };
+    let value = ConfigValue {
+        value: addresses.encode_to_vec().into(),
+        mod_policy: "/Channel/Orderer/Admins".to_owned(),
+        version: 0,
+    };
+    let root = config.channel_group.as_mut().expect("a root group");
+    root.values.insert("OrdererAddresses".to_owned(), value);
+    fs::write(network.folder.path().join("edited.pb"), config.encode_to_vec()).expect("a file");
+    let both = "--sign-as $ORDERERS --sign-as crypto/peerOrganizations/org1.example.com/users/Admin@org1.example.com/msp";
+    network.run(&format!(
+        "ordain config diff edited.pb --output update.pb; ordain config sign update.pb {both}; ordain config submit update.pb --yes"
+    ));
+
+    let migrate = format!("ordain config migrate-to-bft {AS_ADMIN} --yes");
+    network.assert_fails(&migrate, "signatures are missing");
+    network.assert_prints(
+        &format!("{migrate} {both}"),
+        "without the global orderer addresses",
+    );
+    network.assert_orders_with_bft();
+}
+
+#[test]
+fn edited_bft_config_is_completed_or_refused_immediately() {
+    let mut network = Network::ordering(4, "--consensus bft");
+    let as_admin = format!("{AS_ADMIN} --yes");
+    let option = format!("ordain config set-options RequestBatchMaxCount=10 {as_admin}");
+    network.assert_prints(&option, "has no effect");
+    let rotation =
+        format!("ordain config set-options LeaderRotation=ROTATION_ON DecisionsPerLeader=3 {as_admin}");
+    network.assert_fails(&rotation, "can never be ordered");
+    network.run("ordain crypto --out other --orderer-org OrdererMSP:example.com");
+    let other_msp = format!("ordain config set-org-msp OrdererMSP --org-msp other/*/*/msp {as_admin}");
+    network.assert_fails(&other_msp, "only 0 consenters would be valid");
+
+    let config = network.config();
+    let (mut edited, mut consenter_mapping) = (config.config().clone(), config.orderer().consenters.clone());
+    consenter_mapping.pop();
+    let root = edited.channel_group.as_mut().expect("a root group");
+    let orderer = root.groups.get_mut("Orderer").expect("an orderer group");
+    let mapping = protos::wire::common::Orderers { consenter_mapping };
+    orderer.values.get_mut("Orderers").expect("consenters").value = mapping.encode_to_vec().into();
+    fs::write(network.folder.path().join("edited.pb"), edited.encode_to_vec()).expect("a file");
+    network.assert_prints(
+        "ordain config diff edited.pb --output update.pb",
+        "is derived from",
+    );
+    network.run("ordain config sign update.pb --sign-as $ORDERERS; ordain config submit update.pb --yes");
+
+    let add = format!("ordain config add-consenter $NODE4 --tls-cert orderer4/tls/server.crt {as_admin}");
+    let wrong = format!("{add} --identity OrdererMSP:$(ls $ORDERERS/signcerts/*)");
+    network.assert_fails(&wrong, "another enrolment key than the node");
+    network.run(&format!("{add} --identity OrdererMSP:{}", certificate(4)));
+    network.assert_orders_with_bft();
+}
+
+#[test]
+fn genesis_block_that_cannot_order_is_not_joined() {
+    let mut network = Network::new(2, "");
+    let [first, second] = [0, 1].map(|index| network.nodes[index].clone());
+    network.run(&format!(
+        "ordain genesis --channel swapped --crypto crypto --node orderer1.example.com={second} \
+         --node orderer2.example.com={first}"
+    ));
+    let join = "ordain channel join --block swapped.block";
+    network.assert_fails(join, "the TLS server certificate of the node at");
+
+    let genesis = format!(
+        "ordain genesis --channel mistyped --orderer-org OrdererMSP=crypto/ordererOrganizations/example.com/msp \
+         --endpoint {first} --consenter {first}=orderer1/tls/server.crt {}",
+        network.identity(1, "OrdererOrg", 1)
+    );
+    network.assert_prints(&genesis, "the channel has OrdererMSP");
+    network.assert_fails(
+        "ordain channel join --block mistyped.block",
+        "could never reach a quorum",
+    );
+
+    // Other tools can join it, and then the doctor names the cause.
+    network.join_unchecked(1, "mistyped.block");
+    network.assert_fails("ordain doctor", "does not name an orderer organisation");
+}
+
+#[test]
+fn solo_channel_is_refused_on_a_second_node() {
+    let mut network = Network::new(2, "");
+    network.write_connection_of(1, "first.json");
+    network.write_connection_of(2, "second.json");
+    let first = network.nodes[0].clone();
+    network.run(&format!(
+        "ordain genesis --channel alone --crypto crypto --node orderer1.example.com={first}"
+    ));
+    let join = "ordain channel join --block alone.block";
+    network.assert_fails(join, "2 nodes are to join it");
+    network.run(&format!("{join} -c first.json"));
+    network.assert_fails(&format!("{join} -c second.json"), "has it already");
+    network.join_unchecked(2, "alone.block");
+    network.assert_fails("ordain doctor", "it is a solo channel, but is on 2 nodes");
+}

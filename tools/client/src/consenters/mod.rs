@@ -1,0 +1,127 @@
+//! Verifies the consenters of a Raft or BFT config before a command writes or submits it.
+//!
+//! | check | against |
+//! |---|---|
+//! | [`check_update`] | the MSPs, with the rules of [`configtx::validator::consenters`], and the host names in TLS certificates |
+//! | [`RunningNodes::check_update`] | the keys of the nodes that can be reached |
+
+mod running;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::time::SystemTime;
+
+use configtx::identity::Certificate;
+use configtx::keys::{BLOCK_VALIDATION, BLOCK_VALIDATION_PATH, ORDERER};
+use configtx::validator::consenters::{self, ConsenterError, address, entries};
+use configtx::{Bundle, bft};
+use protos::wire::common::Consenter;
+
+pub use running::{Mismatch, RunningNode, RunningNodes};
+pub use settings::{NEW_VIEW_ADVICE, oversized_new_view};
+
+use crate::tls::{holds_for, names};
+
+/// Why a config update would harm the channel.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum UpdateError {
+    /// An entry is not valid under the MSPs.
+    #[error(transparent)]
+    Invalid(#[from] ConsenterError),
+    /// An entry's TLS server certificate is for other hosts.
+    #[error(transparent)]
+    Host(#[from] WrongHost),
+    /// The policy for block signatures does not name the consenters.
+    #[error("policy {BLOCK_VALIDATION_PATH} is not the one that follows from the BFT consenters")]
+    BlockValidation,
+    /// An entry does not have the keys of the node at its address.
+    #[error(transparent)]
+    Mismatch(Box<Mismatch>),
+    /// The quorum would need a consenter at an address where its running node does not listen.
+    #[error(
+        "the channel would stop: nothing responds at {given}, and the node with this certificate is at {found}"
+    )]
+    Address {
+        /// The address in the entry.
+        given: String,
+        /// The address of the node.
+        found: String,
+    },
+    /// The channel would not accept the blocks that a running node signs.
+    #[error("the channel would reject the blocks of the node at {address}: {problem}")]
+    Signer {
+        /// Address of the node.
+        address: String,
+        /// Why its enrolment certificate is invalid.
+        problem: Box<consenters::Problem>,
+    },
+}
+
+/// A TLS server certificate that is not valid for the host of its consenter.
+#[derive(Debug, thiserror::Error)]
+#[error("the other consenters could not reach {address}: its certificate is for {hosts}")]
+pub struct WrongHost {
+    address: String,
+    hosts: String,
+}
+
+/// Checks the consenters of `new`, which follows `old`, and returns warnings.
+///
+/// Stricter than a node's intake: only a revocation may invalidate an unchanged entry.
+pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<String>, UpdateError> {
+    let mut warnings = Vec::new();
+    for fault in consenters::check_update(old, new, now)? {
+        if !fault.problem.is_revocation() {
+            return Err(ConsenterError::Invalid(Box::new(fault)).into());
+        }
+        warnings.push(format!(
+            "{fault}. It counts as failed until it is replaced or removed (ordain config replace-consenter)"
+        ));
+    }
+    let before = entries(old);
+    for entry in entries(new) {
+        let is_unchanged =
+            |known: &Consenter| known.host == entry.host && known.server_tls_cert == entry.server_tls_cert;
+        if !before.iter().any(is_unchanged) {
+            check_host(&entry)?;
+        }
+    }
+    if new.orderer().is_bft() && !has_derived_policy(new) {
+        return Err(UpdateError::BlockValidation);
+    }
+    warnings.extend(settings::warnings(old, new));
+    Ok(warnings)
+}
+
+/// Checks the host names in the entry's TLS server certificate. An unreadable certificate is a fault of the entry instead.
+pub fn check_host(entry: &Consenter) -> Result<(), WrongHost> {
+    let Ok(certificate) = Certificate::from_pem(&entry.server_tls_cert) else {
+        return Ok(());
+    };
+    let der = certificate.der().to_vec().into();
+    if holds_for(&der, entry.host.trim_matches(['[', ']'])) {
+        return Ok(());
+    }
+    Err(WrongHost {
+        address: address(entry),
+        hosts: names::hosts(&der).join(", "),
+    })
+}
+
+/// Whether the update changes the consenters, or the orderer organisations and policies that decide their validity.
+pub fn are_affected(old: &Bundle, new: &Bundle) -> bool {
+    let rules = |config: &Bundle| {
+        let orderer = config.config().channel_group.as_ref()?.groups.get(ORDERER)?;
+        Some((orderer.groups.clone(), orderer.policies.clone()))
+    };
+    entries(old) != entries(new) || rules(old) != rules(new) || old.capabilities() != new.capabilities()
+}
+
+fn has_derived_policy(config: &Bundle) -> bool {
+    let root = config.config().channel_group.as_ref();
+    let policy = root.and_then(|root| root.groups.get(ORDERER)?.policies.get(BLOCK_VALIDATION));
+    let derived = bft::block_validation_policy(&config.orderer().consenters);
+    policy.and_then(|policy| policy.policy.as_ref()) == Some(&derived)
+}

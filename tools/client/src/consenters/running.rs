@@ -1,0 +1,370 @@
+//! Compares consenter entries with the keys of running nodes.
+//!
+//! A node's admin listener reports all its certificates. Without it, a TLS handshake gives the server certificate, and on a Raft
+//! channel the signature of a block gives the enrolment certificate, since each node signs its own copy.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use configtx::Bundle;
+use configtx::identity::Certificate;
+use configtx::validator::consenters::{address, check_identity, entries, quorum};
+use futures::future::join_all;
+use prost::Message as _;
+use protos::block::{SLOT_SIGNATURES, metadata};
+use protos::wire::common::{Consenter, SignatureHeader};
+use protos::wire::msp::SerializedIdentity;
+use protos::{BlockNumber, SealedBlock};
+use tokio::time::timeout;
+
+use super::UpdateError;
+use crate::config_edit::bft_consenter::Enrolment;
+use crate::connection::Target;
+use crate::crypto::pem_block;
+use crate::deliver::{DeliverStream, Position, Resume, Seek};
+use crate::doctor::channel::authorities;
+use crate::doctor::dial::dial;
+use crate::envelope::EnvelopeSigner;
+use crate::participation::keys::KeyStatus;
+use crate::status::NodeAccess;
+use crate::tls::ClientTls;
+
+/// A node that does not respond within this time counts as unreachable.
+const TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The nodes that could be reached.
+#[derive(Clone, Debug, Default)]
+pub struct RunningNodes(pub(super) Vec<RunningNode>);
+
+/// A node that could be reached.
+#[derive(Clone, Debug, Default)]
+pub struct RunningNode {
+    /// At least one.
+    pub(super) addresses: Vec<String>,
+    /// Its TLS server certificates in PEM: the one in use, and a new one in its files.
+    pub(super) servers: Vec<Bytes>,
+    pub(super) enrolment: Option<Enrolment>,
+    /// The report of its admin listener.
+    pub(super) keys: Option<KeyStatus>,
+    pub(super) serves_blocks: bool,
+}
+
+/// An entry that does not have the key of the node at its address.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[error(
+    "the node at {} does not order with its consenter entry: the entry has {}",
+    address(entry),
+    describe(certificate, owner.as_deref())
+)]
+#[non_exhaustive]
+pub struct Mismatch {
+    /// The entry.
+    pub entry: Consenter,
+    /// Which of its certificates differs.
+    pub certificate: &'static str,
+    /// Address of another node that has this certificate's key.
+    pub owner: Option<String>,
+}
+
+fn describe(certificate: &str, owner: Option<&str>) -> String {
+    match owner {
+        Some(owner) => format!("the {certificate} certificate of the node at {owner}"),
+        None => format!("another {certificate} key than the node"),
+    }
+}
+
+impl RunningNode {
+    /// Its enrolment certificate, if known.
+    pub fn enrolment(&self) -> Option<&Enrolment> {
+        self.enrolment.as_ref()
+    }
+
+    /// The report of its admin listener, if that responded.
+    pub fn keys(&self) -> Option<&KeyStatus> {
+        self.keys.as_ref()
+    }
+
+    /// Whether it delivered the block that [`RunningNodes::read_signers`] requested.
+    pub fn serves_blocks(&self) -> bool {
+        self.serves_blocks
+    }
+
+    pub(super) fn from_keys(address: &str, keys: KeyStatus) -> Self {
+        let newest = keys.tls.as_ref().map(|tls| &tls.server);
+        let servers = keys.server_in_use.iter().chain(newest);
+        Self {
+            addresses: vec![address.to_owned()],
+            servers: servers.cloned().map(Bytes::from).collect(),
+            enrolment: Some(Enrolment {
+                msp_id: keys.msp_id.clone(),
+                certificate: keys.enrolment.clone().into(),
+            }),
+            keys: Some(keys),
+            serves_blocks: false,
+        }
+    }
+
+    fn has_server_key(&self, pem: &[u8]) -> bool {
+        self.servers.iter().any(|own| has_same_key(own, pem))
+    }
+
+    fn has_enrolment_key(&self, pem: &[u8]) -> bool {
+        let own = self.enrolment.as_ref();
+        own.is_some_and(|own| has_same_key(&own.certificate, pem))
+    }
+
+    /// While a node's files have a new key, it does not report the one in use.
+    fn lacks_enrolment_key(&self, pem: &[u8]) -> bool {
+        let is_rotating = self.keys.as_ref().is_some_and(|keys| keys.has_new_enrolment_key);
+        self.enrolment.is_some() && !is_rotating && !self.has_enrolment_key(pem)
+    }
+
+    fn lacks_client_key(&self, pem: &[u8]) -> bool {
+        let keys = self.keys.as_ref().filter(|keys| !keys.has_new_tls_key);
+        let tls = keys.and_then(|keys| keys.tls.as_ref());
+        tls.is_some_and(|tls| !has_same_key(tls.client.as_bytes(), pem))
+    }
+}
+
+impl RunningNodes {
+    /// Asks the admin listeners of `nodes` for their keys.
+    pub async fn ask(nodes: &[NodeAccess]) -> Self {
+        let asked = join_all(nodes.iter().map(ask)).await;
+        Self(asked.into_iter().flatten().collect())
+    }
+
+    /// Adds the listeners at `addresses` that present a TLS certificate which is valid in `config`.
+    pub async fn dial(&mut self, addresses: &[String], config: &Bundle, tls: &ClientTls) {
+        let authorities = authorities(config);
+        let unknown = addresses.iter().filter(|address| self.at(address).is_none());
+        let dialled = unknown.map(|address| presented(address, tls, &authorities));
+        for (address, pem) in join_all(dialled).await.into_iter().flatten() {
+            if self.at(&address).is_some() {
+                continue;
+            }
+            match self.with_server_key(&pem) {
+                Some(index) => self.0[index].addresses.push(address),
+                None => self.0.push(RunningNode {
+                    addresses: vec![address],
+                    servers: vec![pem],
+                    ..RunningNode::default()
+                }),
+            }
+        }
+    }
+
+    /// Reads the missing enrolment certificates from each node's copy of block `number` of a Raft channel.
+    pub async fn read_signers(
+        &mut self,
+        tls: Option<&ClientTls>,
+        signer: &EnvelopeSigner,
+        number: BlockNumber,
+    ) {
+        let unknown = self.0.iter_mut().filter(|node| node.keys.is_none());
+        join_all(unknown.map(|node| read_signer(node, tls, signer, number))).await;
+    }
+
+    /// The node at the entry's address; or else, as that address may be unreachable from here, the node with its TLS key.
+    pub fn of(&self, entry: &Consenter) -> Option<&RunningNode> {
+        let by_key = || Some(&self.0[self.with_server_key(&entry.server_tls_cert)?]);
+        self.at(&address(entry)).or_else(by_key)
+    }
+
+    /// The entries of `config` by which the other members would not recognise their nodes.
+    pub fn mismatches(&self, config: &Bundle) -> Vec<Mismatch> {
+        let is_bft = config.orderer().is_bft();
+        let entries = entries(config).into_iter();
+        entries.filter_map(|entry| self.mismatch(entry, is_bft)).collect()
+    }
+
+    /// Checks the consenters of `new`, which follows `old`, and returns warnings.
+    ///
+    /// An existing consenter may get a key that its node does not have yet, since the config can be updated before the node.
+    /// That is refused if the key is another node's, or if several such entries leave no quorum.
+    pub fn check_update(&self, old: &Bundle, new: &Bundle) -> Result<Vec<String>, UpdateError> {
+        let (before, mismatches) = (entries(old), self.mismatches(new));
+        let is_same_type = old.orderer().consensus_type.kind == new.orderer().consensus_type.kind;
+        let lacks_quorum = mismatches.len() > 1 && entries(new).len() - mismatches.len() < quorum(new);
+        let mut warnings = Vec::new();
+        for mismatch in mismatches {
+            if before.contains(&mismatch.entry) {
+                continue;
+            }
+            let has_address = |known: &Consenter| address(known) == address(&mismatch.entry);
+            let is_rotation = is_same_type && before.iter().any(has_address) && mismatch.owner.is_none();
+            if lacks_quorum || !is_rotation {
+                return Err(UpdateError::Mismatch(Box::new(mismatch)));
+            }
+            warnings.push(format!(
+                "{mismatch}. It counts as failed until it is restarted with that key"
+            ));
+        }
+        self.check_added_address(old, new)?;
+        warnings.extend(self.check_signers(old, new)?);
+        Ok(warnings)
+    }
+
+    /// Refuses a mistyped address of an added consenter that the quorum needs: no later update could correct it.
+    fn check_added_address(&self, old: &Bundle, new: &Bundle) -> Result<(), UpdateError> {
+        let (before, after) = (entries(old), entries(new));
+        let is_reached = |entry: &Consenter| self.at(&address(entry)).is_some();
+        // If the existing consenters cannot be reached at their addresses from here, that proves nothing about the new one.
+        if before.is_empty()
+            || after.len() <= before.len()
+            || before.len() >= quorum(new)
+            || !before.iter().all(is_reached)
+        {
+            return Ok(());
+        }
+        let mut unreached = after.iter().filter(|entry| !is_reached(entry));
+        match unreached.find_map(|entry| Some((entry, self.of(entry)?))) {
+            Some((entry, node)) => Err(UpdateError::Address {
+                given: address(entry),
+                found: node.addresses[0].clone(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Raft and solo configs list no enrolment certificates, but peers verify blocks by them.
+    fn check_signers(&self, old: &Bundle, new: &Bundle) -> Result<Vec<String>, UpdateError> {
+        if new.orderer().is_bft() {
+            return Ok(Vec::new());
+        }
+        let (before, after) = (self.consenters_of(old), self.consenters_of(new));
+        let mut warnings = Vec::new();
+        for node in after {
+            let Some(Enrolment { msp_id, certificate }) = &node.enrolment else {
+                continue;
+            };
+            let Err(problem) = check_identity(new, msp_id, certificate) else {
+                continue;
+            };
+            let is_new = before.iter().all(|known| known.addresses != node.addresses);
+            if !is_new && check_identity(old, msp_id, certificate).is_err() {
+                continue;
+            }
+            let is_tolerated = problem.is_revocation() && !is_new;
+            let error = UpdateError::Signer {
+                address: node.addresses[0].clone(),
+                problem: Box::new(problem),
+            };
+            if !is_tolerated {
+                return Err(error);
+            }
+            warnings.push(format!("{error}. Restart it with a new enrolment certificate"));
+        }
+        Ok(warnings)
+    }
+
+    /// The nodes of the entries; for a solo channel, those at its endpoints.
+    fn consenters_of(&self, config: &Bundle) -> Vec<&RunningNode> {
+        let entries = entries(config);
+        if !entries.is_empty() {
+            return entries.iter().filter_map(|entry| self.of(entry)).collect();
+        }
+        let organisations = config.orderer().organizations.values();
+        let endpoints = organisations.flat_map(|org| &org.endpoints);
+        endpoints.filter_map(|endpoint| self.at(endpoint)).collect()
+    }
+
+    /// BFT members recognise each other by their enrolment keys, Raft members by their TLS keys.
+    fn mismatch(&self, entry: Consenter, is_bft: bool) -> Option<Mismatch> {
+        let node = self.of(&entry)?;
+        let mut nodes = self.0.iter();
+        let (certificate, owner) = if is_bft {
+            node.lacks_enrolment_key(&entry.identity).then_some(())?;
+            (
+                "enrolment",
+                nodes.find(|node| node.has_enrolment_key(&entry.identity)),
+            )
+        } else if !node.has_server_key(&entry.server_tls_cert) {
+            let owner = nodes.find(|node| node.has_server_key(&entry.server_tls_cert));
+            ("TLS server", owner)
+        } else {
+            node.lacks_client_key(&entry.client_tls_cert).then_some(())?;
+            ("TLS client", None)
+        };
+        Some(Mismatch {
+            owner: owner.map(|owner| owner.addresses[0].clone()),
+            entry,
+            certificate,
+        })
+    }
+
+    fn at(&self, address: &str) -> Option<&RunningNode> {
+        let mut nodes = self.0.iter();
+        nodes.find(|node| node.addresses.iter().any(|own| own == address))
+    }
+
+    /// The index of the only node with this key. Members of BFT channels may share a TLS certificate.
+    fn with_server_key(&self, pem: &[u8]) -> Option<usize> {
+        let mut found = (0..self.0.len()).filter(|index| self.0[*index].has_server_key(pem));
+        found.next().filter(|_| found.next().is_none())
+    }
+}
+
+async fn ask(node: &NodeAccess) -> Option<RunningNode> {
+    let keys = timeout(TIMEOUT, node.admin.as_ref()?.keys()).await.ok()?.ok()?;
+    Some(RunningNode::from_keys(&node.name, keys))
+}
+
+/// The address with the certificate (PEM) that its listener presents, if `authorities` vouch for it.
+async fn presented(address: &str, tls: &ClientTls, authorities: &[Vec<u8>]) -> Option<(String, Bytes)> {
+    let shown = dial(&address.parse().ok()?, tls, authorities).await.ok()?;
+    shown.verdict.ok()?;
+    let pem = pem_block("CERTIFICATE", &shown.certificate);
+    Some((address.to_owned(), pem.into()))
+}
+
+async fn read_signer(
+    node: &mut RunningNode,
+    tls: Option<&ClientTls>,
+    signer: &EnvelopeSigner,
+    number: BlockNumber,
+) {
+    for address in &node.addresses {
+        if let Ok(Some(block)) = timeout(TIMEOUT, fetch(address, tls, signer, number)).await {
+            node.serves_blocks = true;
+            node.enrolment = signer_of(&block);
+            return;
+        }
+    }
+}
+
+/// Waits for the block if the node does not have it yet.
+async fn fetch(
+    address: &str,
+    tls: Option<&ClientTls>,
+    signer: &EnvelopeSigner,
+    number: BlockNumber,
+) -> Option<SealedBlock> {
+    let target = Target {
+        address: address.parse().ok()?,
+        tls: tls.cloned(),
+    };
+    let connection = target.connect().await.ok()?;
+    let seek = Seek {
+        best_effort: true,
+        ..Seek::range(Position::Number(number), Position::Number(number))
+    };
+    let mut stream = DeliverStream::new(&connection, signer.clone(), seek, Resume::NEVER);
+    stream.next().await.ok()?
+}
+
+fn signer_of(block: &SealedBlock) -> Option<Enrolment> {
+    let slot = metadata(&block.decode().ok()?, SLOT_SIGNATURES).ok()?;
+    let header = SignatureHeader::decode(slot.signatures.first()?.signature_header.clone()).ok()?;
+    let creator = SerializedIdentity::decode(header.creator).ok()?;
+    (!creator.mspid.is_empty()).then_some(Enrolment {
+        msp_id: creator.mspid,
+        certificate: creator.id_bytes,
+    })
+}
+
+fn has_same_key(one: &[u8], other: &[u8]) -> bool {
+    match (Certificate::from_pem(one), Certificate::from_pem(other)) {
+        (Ok(one), Ok(other)) => one.public_key() == other.public_key(),
+        _ => false,
+    }
+}

@@ -1,0 +1,157 @@
+//! Refuses joins that would fork a solo channel, or create a channel that can never order.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::ConnectionFile;
+use client::config_update::newest_config;
+use client::connection::Target;
+use client::envelope::EnvelopeSigner;
+use client::participation::AdminClient;
+use configtx::Bundle;
+use configtx::consensus_metadata::SOLO;
+use configtx::validator::consenters::{count_valid, entries, identity_faults, quorum};
+use prost::Message as _;
+use protos::ChannelId;
+use protos::wire::common::Block;
+use tokio::time::timeout;
+
+use crate::{Failure, admin_tls, consenters, output};
+
+/// A node that does not respond within this time counts as one without the channel.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+const NEW_BLOCK: &str = "correct the consenters, and make the block again with ordain genesis";
+
+/// Checks the join of the nodes `joining` with `block`. `file` lists the other known nodes.
+pub(super) async fn check(
+    block: &Bytes,
+    joining: &[AdminClient],
+    file: Option<&ConnectionFile>,
+) -> Result<(), Failure> {
+    let block = Block::decode(block.clone()).ok();
+    let genesis = block.filter(|block| block.header.as_ref().is_some_and(|header| header.number == 0));
+    // A later block belongs to a channel that orders, and the node reports an invalid one.
+    let Some(config) = genesis.and_then(|block| Bundle::from_block(&block).ok()) else {
+        return Ok(());
+    };
+    if config.orderer().consensus_type.kind == SOLO {
+        return check_solo(&config, joining, file).await;
+    }
+    check_identities(&config)?;
+    match file {
+        Some(file) => check_keys(&config, file).await,
+        None => Ok(()),
+    }
+}
+
+async fn check_solo(
+    config: &Bundle,
+    joining: &[AdminClient],
+    file: Option<&ConnectionFile>,
+) -> Result<(), Failure> {
+    let channel = config.channel_id();
+    let refusal = |what: String| {
+        Failure::new(format!(
+            "{channel} is a solo channel, {what}: each node would order a chain of its own"
+        ))
+    };
+    if joining.len() > 1 {
+        return Err(refusal(format!("and {} nodes are to join it", joining.len())).hint(
+            "for several nodes make the block with ordain genesis --consensus etcdraft; for one, name it with -c and --admin",
+        ));
+    }
+    // The node itself reports that it has the channel.
+    let Some(file) = file.filter(|_| !joining.is_empty()) else {
+        return Ok(());
+    };
+    if has_channel(&joining[0], channel).await {
+        return Ok(());
+    }
+    let holder = match listed_holder(file, channel).await {
+        Some(holder) => Some(holder),
+        None => serving_endpoint(config, file).await,
+    };
+    holder.map_or(Ok(()), |holder| {
+        Err(refusal(format!("and {holder} has it already")).hint(
+            "to add nodes, run ordain config migrate-to-raft, and let them join with the newest config block (ordain channel \
+             fetch CHANNEL config)",
+        ))
+    })
+}
+
+fn check_identities(config: &Bundle) -> Result<(), Failure> {
+    let faults = identity_faults(config);
+    if let Some(first) = faults
+        .first()
+        .filter(|_| count_valid(config, &faults) < quorum(config))
+    {
+        return Err(never_orders(config, first));
+    }
+    output::warn(&faults.iter().map(ToString::to_string).collect::<Vec<_>>());
+    Ok(())
+}
+
+/// Only for a new channel: the nodes of an existing one may have rotated their keys since its genesis block.
+async fn check_keys(config: &Bundle, file: &ConnectionFile) -> Result<(), Failure> {
+    let mismatches = consenters::ask_admin_listeners(file).await.mismatches(config);
+    if mismatches.is_empty() || listed_holder(file, config.channel_id()).await.is_some() {
+        return Ok(());
+    }
+    // A single node may replace a lost member of a channel whose other nodes the file does not list.
+    if mismatches.len() > 1 && entries(config).len() - mismatches.len() < quorum(config) {
+        return Err(never_orders(config, &mismatches[0]));
+    }
+    output::warn(&mismatches.iter().map(ToString::to_string).collect::<Vec<_>>());
+    Ok(())
+}
+
+fn never_orders(config: &Bundle, cause: &dyn std::fmt::Display) -> Failure {
+    let channel = config.channel_id();
+    Failure::new(format!(
+        "channel {channel} could never reach a quorum, so no node has joined it: {cause}"
+    ))
+    .hint(NEW_BLOCK)
+}
+
+async fn has_channel(node: &AdminClient, channel: &ChannelId) -> bool {
+    matches!(timeout(TIMEOUT, node.info(channel)).await, Ok(Ok(_)))
+}
+
+/// The admin listener of a node in the connection file that has the channel.
+async fn listed_holder(file: &ConnectionFile, channel: &ChannelId) -> Option<String> {
+    let file = ConnectionFile {
+        admin_tls: admin_tls::of(file, None).await.ok()?,
+        ..file.clone()
+    };
+    for node in file.admins().ok()? {
+        if has_channel(&node, channel).await {
+            return Some(node.url().to_owned());
+        }
+    }
+    None
+}
+
+/// An endpoint in `config` that serves the channel to the identity of the connection file.
+async fn serving_endpoint(config: &Bundle, file: &ConnectionFile) -> Option<String> {
+    let signer = EnvelopeSigner::new(
+        Arc::new(file.signing_identity().ok()?),
+        config.channel_id().clone(),
+    );
+    let tls = file.targets().ok()?.remove(0).tls;
+    let organisations = config.orderer().organizations.values();
+    for endpoint in organisations.flat_map(|org| &org.endpoints) {
+        let serves = async {
+            let target = Target {
+                address: endpoint.parse().ok()?,
+                tls: tls.clone(),
+            };
+            newest_config(&target.connect().await.ok()?, &signer).await.ok()
+        };
+        if let Ok(Some(_)) = timeout(TIMEOUT, serves).await {
+            return Some(endpoint.clone());
+        }
+    }
+    None
+}

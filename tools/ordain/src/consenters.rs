@@ -1,0 +1,107 @@
+//! Verifies the consenters of a config update. Every command that writes or submits one calls this.
+
+use std::time::SystemTime;
+
+use client::ConnectionFile;
+use client::config_update::UpdateEnvelope;
+use client::consenters::{self, RunningNodes, UpdateError};
+use client::tls::ClientTls;
+use configtx::Bundle;
+use configtx::validator::consenters::{address, entries};
+
+use crate::nodes::Nodes;
+use crate::{Failure, admin_tls, output};
+
+/// Checks `update` against the MSPs and, with a connection file, against the running nodes. Prints warnings.
+pub(crate) async fn check(
+    current: &Bundle,
+    update: &UpdateEnvelope,
+    file: Option<&ConnectionFile>,
+) -> Result<(), Failure> {
+    let Some(new) = applied(current, update) else {
+        return Ok(());
+    };
+    output::warn(&check_against_msps(current, &new)?);
+    match file {
+        Some(file) => check_against_nodes(current, &new, file).await,
+        None => Ok(()),
+    }
+}
+
+/// The config that `update` leads to. None if there is no valid one, which the node reports with its own reason.
+pub(crate) fn applied(current: &Bundle, update: &UpdateEnvelope) -> Option<Bundle> {
+    Bundle::new(current.channel_id().clone(), update.applied_to(current).ok()?).ok()
+}
+
+/// Returns warnings.
+pub(crate) fn check_against_msps(current: &Bundle, new: &Bundle) -> Result<Vec<String>, Failure> {
+    consenters::check_update(current, new, SystemTime::now()).map_err(|error| refusal(&error))
+}
+
+/// Prints warnings. Nodes that cannot be reached are not checked.
+pub(crate) async fn check_against_nodes(
+    current: &Bundle,
+    new: &Bundle,
+    file: &ConnectionFile,
+) -> Result<(), Failure> {
+    if consenters::are_affected(current, new) {
+        let nodes = survey(file, new).await?;
+        output::warn(
+            &nodes
+                .check_update(current, new)
+                .map_err(|error| refusal(&error))?,
+        );
+    }
+    Ok(())
+}
+
+/// The nodes of the connection file and the consenters of `config` that can be reached.
+pub(crate) async fn survey(file: &ConnectionFile, config: &Bundle) -> Result<RunningNodes, Failure> {
+    let mut nodes = ask_admin_listeners(file).await;
+    let listed = file.orderers.iter().map(|node| node.address.clone());
+    let mut addresses: Vec<_> = entries(config).iter().map(address).chain(listed).collect();
+    addresses.sort();
+    addresses.dedup();
+    let tls = match &file.tls {
+        Some(files) => files.load()?,
+        None => ClientTls::for_authorities([], None).map_err(Failure::new)?,
+    };
+    nodes.dial(&addresses, config, &tls).await;
+    Ok(nodes)
+}
+
+/// The keys of the connection file's nodes. Config commands do not require access to admin listeners, so unusable settings for
+/// them count as no response.
+pub(crate) async fn ask_admin_listeners(file: &ConnectionFile) -> RunningNodes {
+    let file = ConnectionFile {
+        admin_tls: admin_tls::of(file, None).await.unwrap_or_default(),
+        operations_tls: None,
+        ..file.clone()
+    };
+    match Nodes::of_file(&file) {
+        Ok(nodes) => RunningNodes::ask(&nodes.access).await,
+        Err(_) => RunningNodes::default(),
+    }
+}
+
+pub(crate) fn refusal(error: &UpdateError) -> Failure {
+    Failure::new(error).hint(match error {
+        UpdateError::Host(_) => {
+            "give the address that they will use, or have a certificate issued for it; ordain network add-node does both for a \
+             new node"
+        }
+        UpdateError::BlockValidation => "make the update again with ordain config diff, which derives the policy",
+        UpdateError::Address { .. } => {
+            "correct the address. If it is right but cannot be reached from here, name the node's admin listener with --node-admin"
+        }
+        UpdateError::Mismatch(_) => {
+            "check the address and the certificate files. To give a node new keys, put them in place of the old ones and run \
+             ordain config rotate"
+        }
+        _ => {
+            "each consenter needs an enrolment certificate (msp/signcerts) and a TLS certificate from the CAs of an orderer \
+             organisation. Add a new CA first (ordain config set-org-msp), and remove a CA or an organisation only when no \
+             consenter uses it"
+        }
+    })
+}
