@@ -80,6 +80,14 @@ impl Org {
         &self.paths
     }
 
+    /// The enrolment certificate of its node.
+    pub(crate) fn node_certificate(&self) -> Bytes {
+        let path = self
+            .paths
+            .enrolment_certificate(&format!("{HOST}.{}", self.domain));
+        fs::read(path).expect("a certificate").into()
+    }
+
     /// The value `MSP` of its group.
     pub(crate) fn msp_value(&self) -> Bytes {
         let folder = msp_folder::MspFolder::read(&self.paths.msp(), self.name).expect("an MSP folder");

@@ -134,7 +134,7 @@ struct Step {
 }
 
 impl Step {
-    /// One that is right, for the consenters of `bundle`.
+    /// One that passes the maintenance checks, for the consenters of `bundle`. They have no identities yet.
     fn right(bundle: &Bundle) -> Self {
         let metadata = &bundle.orderer().consensus_type.metadata;
         let raft = RaftMetadata::read(metadata, Severity::Intake).expect("raft metadata");
@@ -273,10 +273,15 @@ fn a_raft_channel_becomes_one_of_bft_and_leaves_maintenance_with_or_without_the_
     let field = Field::prepare_with(false, KeyType::P256);
     for capability in ["V2_0", "V3_0"] {
         let entered = in_maintenance(&field, capability);
-        let step = Step {
+        let mut step = Step {
             batch: true,
             ..Step::right(&entered)
         };
+        let refused = propose(&field, &entered, |root| Step::right(&entered).make(root));
+        let refused = refused.expect_err("the consenter has no identity yet");
+        assert_eq!(refused.status(), Status::BadRequest, "{refused}");
+        step.consenters[0].msp_id = field.orderers.name.to_owned();
+        step.consenters[0].identity = field.orderers.node_certificate();
         let moved = propose(&field, &entered, |root| step.make(root)).expect("moved");
         let left = propose(&field, &moved, |root| set_state(root, State::Normal)).expect("left");
         assert!(left.orderer().is_bft());
