@@ -19,6 +19,7 @@
 //! | `bft` | four members of which one is dead, late or a liar |
 //! | `bft_clients` | clients of a BFT channel, while one member is dead and another one late |
 //! | `bft_fabric` | BFT channels with nodes of Fabric's orderer, which `ORDAIN_OTHER` names |
+//! | `bft_stalled` | the recovery of a BFT channel whose view change has stalled |
 //! | `behind` | late joiners, followers, joins with a later block |
 //! | `recent` | joins at a recent block |
 //! | `channels` | channels removed and made again, crashes in the middle of joins and removals |
@@ -42,6 +43,7 @@ mod behind;
 mod bft;
 mod bft_clients;
 mod bft_fabric;
+mod bft_stalled;
 mod channels;
 mod copied;
 mod cutting;
@@ -108,6 +110,7 @@ fn main() -> ExitCode {
         bft::a_leader_that_is_told_to_end_hands_over,
         bft::four_that_are_killed_together_come_back,
         bft::a_stopped_leader_is_replaced_and_follows_when_it_goes_on,
+        bft_stalled::conflicting_locks_of_one_view_are_cleared_by_an_operator,
         bft_clients::clients_need_a_quorum_and_no_member_in_particular,
         bft_clients::a_config_update_that_all_members_get_is_no_mistake_until_one_gets_it_again,
         many::one_node_orders_500_channels_with_bounded_threads_sockets_and_memory,

@@ -1,0 +1,98 @@
+//! The last resort of `docs/operating/bft.md` for a stalled view change.
+
+use consensus::bft::records::Record;
+use consensus::raft::EngineLog;
+use consensus::raft::log::{EntryKind, LogEntry, LogWrite, RaftLog as _};
+use prost::Message as _;
+use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Proposal, ViewMetadata};
+use tests::fixture::cluster::check::oracle;
+use tests::fixture::cluster::retention::ended_with;
+use tests::fixture::cluster::{Cluster, ClusterSpec};
+
+/// The view that the members have left. The first member leads the next one.
+const VIEW: u64 = 11;
+
+/// A lock of [`VIEW`] on the proposal `name`.
+fn lock(name: &'static str, sequence: u64) -> Vec<Record> {
+    let metadata = ViewMetadata {
+        view_id: VIEW,
+        latest_sequence: sequence,
+        ..ViewMetadata::default()
+    };
+    let proposal = Proposal {
+        header: name.into(),
+        metadata: metadata.encode_to_vec().into(),
+        ..Proposal::default()
+    };
+    let (view, seq, digest) = (VIEW, sequence, consensus::bft::proposal::digest(&proposal));
+    let pre_prepare = PrePrepare {
+        view,
+        seq,
+        proposal: Some(proposal),
+        prev_commit_signatures: Vec::new(),
+    };
+    let prepare = Prepare {
+        view,
+        seq,
+        digest: digest.clone(),
+        assist: false,
+    };
+    let commit = Commit {
+        view,
+        seq,
+        digest,
+        ..Commit::default()
+    };
+    vec![Record::Proposed { pre_prepare, prepare }, Record::Commit(commit)]
+}
+
+/// Appends `records` to the log of a stopped member, and makes it leave [`VIEW`].
+fn leave_view(cluster: &Cluster, node: usize, mut records: Vec<Record>) {
+    records.push(Record::ViewChange { next_view: VIEW });
+    let member = &cluster.members[node];
+    let log = EngineLog::open(&member.wal_folder(), &member.snap_folder()).expect("the log");
+    let stored = log.load(cluster.channel()).expect("its records").entries;
+    let next = stored.last().expect("a record").index + 1;
+    let entries = (next..).zip(records).map(|(index, record)| LogEntry {
+        index,
+        term: VIEW,
+        kind: EntryKind::Normal,
+        data: record.encode(),
+    });
+    let write = LogWrite {
+        entries: entries.collect(),
+        ..LogWrite::default()
+    };
+    log.write(&[(cluster.channel().clone(), write)]).expect("a write");
+}
+
+/// Members that finish proposals without Prepares can be left with such locks by a Byzantine leader.
+pub(crate) async fn conflicting_locks_of_one_view_are_cleared_by_an_operator() {
+    let mut cluster = Cluster::start(&ClusterSpec::bft(4)).await;
+    let (all, remaining, oracle) = (cluster.all(), [0, 1, 2], oracle());
+    cluster.orders(&[0], &oracle).await;
+    let height = cluster.equal_heights(&all, cluster.channel()).await;
+    cluster.stop(&all);
+    for (node, records) in [(0, lock("a", height)), (1, lock("b", height)), (2, Vec::new())] {
+        leave_view(&cluster, node, records);
+    }
+    cluster.launch(&remaining);
+    let has_failed = async || {
+        let info = cluster.channel_info(2, cluster.channel());
+        let waits_for = |view: u64| info.contains(&format!("to start view {view},"));
+        (VIEW + 2..VIEW + 100).any(waits_for).then_some(())
+    };
+    cluster
+        .wait_for_some("a view change has failed", has_failed)
+        .await;
+
+    for node in remaining {
+        super::channels::remove(&cluster, node, cluster.channel().as_str()).await;
+        cluster.join(&[node]).await;
+        cluster.until_height(node, height).await;
+        cluster.stop(&[node]);
+        ended_with(0, &cluster.ledger_tool(node, &["accept-copy"]));
+        cluster.launch(&[node]);
+    }
+    cluster.assert_converged(&remaining, &oracle).await;
+}
