@@ -12,7 +12,7 @@
 //! | is longer | this member fetches the blocks, and compares again at the next request |
 //! | lacks this member's newest config block | no vote |
 //! | has a later block, or that is the genesis block | a vote at the next request, if the candidate's log is unchanged |
-//! | ends with that block | raft may still count the previous members. So this member counts itself: a vote only if k members, the candidate included, have requested votes with logs that are no newer than the candidate's |
+//! | ends with that block | raft may still count the previous members. So this member counts itself: a vote only if k members, the candidate included, have requested votes with logs that are no newer than the candidate's; k + 1 of four or more if a member was ever removed |
 //!
 //! Source: ADR 017.
 
@@ -54,7 +54,7 @@ impl RaftCore {
         if let Some(found) = found.filter(|found| found.candidate == candidate && found.sequence == sequence)
         {
             if found.has_applied_members
-                || verified.count_up_to(candidate, sequence) >= self.members.ids.len() / 2
+                || verified.count_up_to(candidate, sequence) >= self.candidates_needed()
             {
                 return true;
             }
@@ -64,6 +64,13 @@ impl RaftCore {
             ctx.push(Action::FetchCandidateHeight { candidate, member });
         }
         false
+    }
+
+    /// How many candidates must have been compared if the ledger ends with a config block. If that block removed a
+    /// member, this member and k of the 2k others were a majority. Of two members, no third is left to contradict.
+    fn candidates_needed(&self) -> usize {
+        let half = self.members.ids.len() / 2;
+        half + usize::from(half > 1 && self.members.has_removed_any())
     }
 
     /// Compares the candidate's ledger with this member's, whose newest config block is `last_config`.

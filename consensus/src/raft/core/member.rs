@@ -106,6 +106,11 @@ impl Membership {
         self.raft_index
     }
 
+    /// Whether an id was assigned that is no longer in use.
+    pub(super) fn has_removed_any(&self) -> bool {
+        self.next_id > self.ids.len() as u64 + 1
+    }
+
     /// A member of the config.
     pub(super) fn get(&self, id: ConsenterId) -> Option<Member> {
         let place = self.ids.iter().position(|known| *known == id)?;

@@ -223,6 +223,58 @@ fn wiped_member_refuses_candidate_with_unapplied_member_change() {
     );
 }
 
+/// The leader, the removed member and the wiped one commit the membership entry. The two candidates lack it.
+#[test]
+fn wiped_member_cannot_undo_committed_removal() {
+    let all = [1, 2, 3, 4, 5];
+    let mut world = World::running(&all);
+    world.tick(ELECTION);
+    let leader = world.leader().unwrap();
+    let others: Vec<_> = all.into_iter().filter(|id| *id != leader).collect();
+    let (gone, wiped, behind) = (others[0], others[1], [others[2], others[3]]);
+    let rest: Vec<_> = all.into_iter().filter(|id| *id != gone).collect();
+    world.nodes.get_mut(&leader).unwrap().is_ledger_slow = true;
+    world.reconfigure(leader, consenters(&rest), "remove one");
+    world.tick(2);
+    for id in behind {
+        assert_eq!(world.names(id), [["config"]]);
+        world.crash(id);
+    }
+    world.nodes.get_mut(&leader).unwrap().is_ledger_slow = false;
+    world.tick(2);
+    assert_eq!(world.core(leader).node.voters().len(), 4);
+
+    world.crash(leader);
+    world.crash(gone);
+    wipe(&mut world, wiped, &all);
+    for id in [wiped, behind[0], behind[1]] {
+        world.start(id).unwrap();
+    }
+    world.tick(10 * ELECTION);
+
+    world.start(leader).unwrap();
+    let next = world.elect();
+    world.submit(next, "after");
+    world.tick(5 * ELECTION);
+    for id in rest {
+        assert_eq!(world.names(id), [["config"], ["after"]], "member {id}");
+    }
+}
+
+#[test]
+fn wiped_member_votes_after_removal_leaves_two() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(ELECTION);
+    world.reconfigure(1, consenters(&[1, 2]), "remove 3");
+    world.tick(3 * ELECTION);
+    world.crash(3);
+    world.crash(1);
+    wipe(&mut world, 2, &[1, 2, 3]);
+    world.start(1).unwrap();
+    world.start(2).unwrap();
+    assert_eq!(world.elect(), 1);
+}
+
 /// The candidate was down whenever the wiped member participated, and so reports it as new.
 #[test]
 fn restored_member_refuses_candidate_behind_its_ledger() {
