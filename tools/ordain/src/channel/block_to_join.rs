@@ -10,31 +10,40 @@ use bytes::Bytes;
 use client::connection_file::ConnectionFile;
 use client::participation::{AdminClient, BlockChoice};
 use configtx::Bundle;
+use configtx::block_verify::verify_content;
 use configtx::consensus_metadata::{Consenters, consenters_of};
 use protos::{ChannelId, SealedBlock};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::admin_tls;
+use crate::{Failure, admin_tls};
 
 /// How long another node may delay a join.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Addresses = BTreeSet<(String, u32)>;
 
+/// The newest config block of one node.
+#[derive(Debug)]
+struct NewestConfig {
+    block: SealedBlock,
+    /// None for BFT or an unreadable config.
+    consenters: Option<Addresses>,
+}
+
 /// Returns the newest config block of the nodes in `file` if `given` is too old to find the consenters, or else `given`.
-pub(super) async fn choose(given: Bytes, file: Option<ConnectionFile>) -> Bytes {
-    let Some(newest) = replacement(&given, file).await else {
-        return given;
+pub(super) async fn choose(given: Bytes, file: Option<ConnectionFile>) -> Result<Bytes, Failure> {
+    let Some(newest) = replacement(&given, file).await.transpose()? else {
+        return Ok(given);
     };
     eprintln!(
         "the consenters of the channel have changed: joining with config block {}",
         newest.number()
     );
-    newest.bytes().clone()
+    Ok(newest.bytes().clone())
 }
 
-async fn replacement(given: &Bytes, file: Option<ConnectionFile>) -> Option<SealedBlock> {
+async fn replacement(given: &Bytes, file: Option<ConnectionFile>) -> Option<Result<SealedBlock, Failure>> {
     let (file, given) = (file?, SealedBlock::from_bytes(given.clone()).ok()?);
     let (channel, known) = raft_consenters(&given)?;
     let mut queries = JoinSet::new();
@@ -42,14 +51,41 @@ async fn replacement(given: &Bytes, file: Option<ConnectionFile>) -> Option<Seal
         let query = newer_config(node, channel.clone(), given.clone());
         queries.spawn(timeout(QUERY_TIMEOUT, query));
     }
-    let found = queries
-        .join_all()
-        .await
-        .into_iter()
-        .filter_map(|found| found.ok()?);
-    let newest = found.max_by_key(SealedBlock::number)?;
-    let (_, current) = raft_consenters(&newest)?;
-    is_outdated(&known, &current).then_some(newest)
+    let node_count = queries.len();
+    let responses = queries.join_all().await.into_iter();
+    let found: Vec<_> = responses.filter_map(|found| found.ok()?).collect();
+    select(&known, &found, node_count).transpose()
+}
+
+/// The block to join with instead of one that lists `known`. The channel may have migrated to BFT, where up to f of the
+/// nodes are Byzantine: so f + 1 nodes must report the block, and none a BFT config.
+fn select(
+    known: &Addresses,
+    found: &[NewestConfig],
+    node_count: usize,
+) -> Result<Option<SealedBlock>, Failure> {
+    if found.iter().any(|config| config.consenters.is_none()) {
+        return Ok(None);
+    }
+    let needed = node_count.div_ceil(3);
+    let is_confirmed = |config: &NewestConfig| {
+        let same = |other: &&NewestConfig| other.block.hash() == config.block.hash();
+        found.iter().filter(same).count() >= needed
+    };
+    let best = found
+        .iter()
+        .max_by_key(|config| (is_confirmed(config), config.block.number()));
+    let is_changed = |current: &Addresses| is_outdated(known, current);
+    match best.filter(|config| config.consenters.as_ref().is_some_and(is_changed)) {
+        None => Ok(None),
+        Some(config) if is_confirmed(config) => Ok(Some(config.block.clone())),
+        Some(config) => Err(Failure::new(format!(
+            "cannot choose a block to join with: config block {} has other consenters, but fewer than {needed} of \
+             {node_count} nodes report it",
+            config.block.number()
+        ))
+        .hint("start more nodes, or get the block from a node that you trust with ordain channel fetch CHANNEL config, and pass it with --block")),
+    }
 }
 
 async fn admins(file: ConnectionFile) -> Option<Vec<AdminClient>> {
@@ -58,20 +94,27 @@ async fn admins(file: ConnectionFile) -> Option<Vec<AdminClient>> {
 }
 
 /// The node's newest config block, if its chain has `given` before that block.
-async fn newer_config(node: AdminClient, channel: ChannelId, given: SealedBlock) -> Option<SealedBlock> {
+async fn newer_config(node: AdminClient, channel: ChannelId, given: SealedBlock) -> Option<NewestConfig> {
     let newest = node.block(&channel, BlockChoice::Config).await.ok();
     let newest = newest.filter(|newest| newest.number() > given.number())?;
     let same = node
         .block(&channel, BlockChoice::Number(given.number().0))
         .await
         .ok()?;
-    (same.hash() == given.hash()).then_some(newest)
+    // Blocks are compared by the hash of their header.
+    verify_content(&newest.decode().ok()?).ok()?;
+    (same.hash() == given.hash()).then(|| NewestConfig {
+        consenters: raft_consenters(&newest).map(|(_, consenters)| consenters),
+        block: newest,
+    })
 }
 
 fn raft_consenters(block: &SealedBlock) -> Option<(ChannelId, Addresses)> {
     let config = Bundle::from_block(&block.decode().ok()?).ok()?;
-    let Consenters::Raft(consenters) = consenters_of(config.orderer()).ok()? else {
-        return None;
+    let consenters = match consenters_of(config.orderer()).ok()? {
+        Consenters::Raft(consenters) => consenters,
+        Consenters::Solo => Vec::new(), // the channel may have migrated to Raft since
+        Consenters::Bft(_) => return None,
     };
     let addresses = consenters
         .into_iter()
@@ -86,13 +129,55 @@ fn is_outdated(known: &Addresses, current: &Addresses) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use protos::{BlockNumber, block};
+
     use super::*;
+
+    fn at(ports: &[u32]) -> Addresses {
+        ports.iter().map(|port| ("host".to_owned(), *port)).collect()
+    }
+
+    /// The number of the block that replaces one of consenter 1 alone, if nodes report these blocks.
+    fn selected(reports: &[(u64, Option<&[u32]>)], node_count: usize) -> Result<Option<u64>, Failure> {
+        let report = |(number, ports): &(u64, Option<&[u32]>)| {
+            let block = block::next(
+                BlockNumber(*number),
+                &[0; 32],
+                vec![Bytes::from_static(b"config")],
+            );
+            NewestConfig {
+                block: SealedBlock::seal(&block).unwrap(),
+                consenters: ports.map(at),
+            }
+        };
+        let found: Vec<_> = reports.iter().map(report).collect();
+        Ok(select(&at(&[1]), &found, node_count)?.map(|block| block.number().0))
+    }
+
+    #[test]
+    fn one_of_four_nodes_cannot_choose_the_block() {
+        let (real, forged) = ((5, Some(&[1, 2, 3, 4][..])), (99, Some(&[7, 8][..])));
+        assert_eq!(selected(&[real, forged, real], 4).unwrap(), Some(5));
+        assert_eq!(selected(&[forged, (6, None)], 4).unwrap(), None);
+        let refused = selected(&[forged], 4).unwrap_err();
+        assert!(
+            format!("{refused:?}").contains("fewer than 2 of 4"),
+            "{refused:?}"
+        );
+    }
+
+    #[test]
+    fn one_of_three_nodes_suffices() {
+        assert_eq!(selected(&[(5, Some(&[1, 2, 3]))], 3).unwrap(), Some(5));
+        assert_eq!(selected(&[(5, Some(&[1]))], 3).unwrap(), None);
+    }
 
     #[test]
     fn block_is_outdated_without_two_known_consenters() {
-        let at = |ports: &[u32]| ports.iter().map(|port| ("host".to_owned(), *port)).collect();
         for (known, current, expected) in [
             (&[1][..], &[1][..], false),
+            (&[], &[], false),
+            (&[], &[1], true),
             (&[1], &[1, 2, 3], true),
             (&[1, 2, 3], &[3], false),
             (&[1, 2, 3], &[2, 3, 4], false),

@@ -71,7 +71,7 @@ impl Args {
         let content = check(read(&block)?, &block, self.channel.as_ref())?;
         let json = self.admin.json;
         wait_for_listeners(&self.admin.addresses()?, self.timeout).await;
-        let content = super::block_to_join::choose(content, self.admin.file()?).await;
+        let content = super::block_to_join::choose(content, self.admin.file()?).await?;
         let (mut joined, mut had) = (0, None);
         let known = self.admin.known_nodes();
         let clients = self.admin.clients().await?;
