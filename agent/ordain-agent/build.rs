@@ -16,9 +16,10 @@ const MODULES: [&str; 7] = [
     "swap_channel",
 ];
 /// The API. A folder keeps its names apart from those of the modules.
-const API: [&str; 7] = [
+const API: [&str; 8] = [
     "agent.proto",
     "agent/arbitrator.proto",
+    "agent/freshness.proto",
     "agent/modules.proto",
     "agent/relay.proto",
     "agent/swaps.proto",

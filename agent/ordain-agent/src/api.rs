@@ -16,6 +16,7 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 
 pub use v1::agent_client::AgentClient;
 pub use v1::arbitrator_client::ArbitratorClient;
+pub use v1::freshness_client::FreshnessClient;
 pub use v1::modules_client::ModulesClient;
 pub use v1::relay_client::RelayClient;
 pub use v1::swaps_client::SwapsClient;

@@ -5,6 +5,7 @@
 //! finish() ──> a final state ─────────────^
 //! ```
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
@@ -206,7 +207,10 @@ impl Payments {
 
     /// Forgets offered payment channels whose time to open has passed.
     pub(super) async fn forget_unopened(&self, beat: u64) {
-        let is_late = |handle: &ChannelHandle| handle.family.borrow().params.open_until < beat;
+        // Events report the end of one that is open, so it costs no read here.
+        let is_late = |handle: &ChannelHandle| {
+            !handle.is_open.load(Ordering::Relaxed) && handle.family.borrow().params.open_until < beat
+        };
         let late: Vec<_> = {
             let handles = self.0.handles.lock();
             let late = handles.iter().filter(|(_, handle)| is_late(handle));

@@ -48,6 +48,11 @@ impl Family {
         }
     }
 
+    /// Whether this member has signed any state after the first balances.
+    pub(super) fn has_signed_state(&self) -> bool {
+        self.ledger.is_some() || self.half.is_some()
+    }
+
     /// The newest complete state, decoded.
     pub fn state(&self) -> LedgerState {
         let ledger = self.ledger.as_ref();

@@ -123,13 +123,6 @@ impl Instances {
         let (at, other) = others.get(&partner)?;
         (other.is_refused && at.elapsed() <= NOTICE_LIFETIME).then(|| other.address.clone())
     }
-
-    pub(crate) fn is_refused(&self) -> bool {
-        let others = self.others.lock();
-        others
-            .values()
-            .any(|(at, other)| other.is_refused && at.elapsed() <= NOTICE_LIFETIME)
-    }
 }
 
 pub(super) fn other_instance(address: String, is_refused: bool) -> PairMessage {

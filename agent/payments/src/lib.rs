@@ -18,7 +18,7 @@
 //! | `start` | checks before a member accepts messages |
 //! | `restored` | recovery of payment channels from a backup |
 //! | `resumed` | payments that were under way when the agent last ended |
-//! | `freshness` | whether the copy of the ordering channel can be relied on |
+//! | `gate` | the freshness gate, as payments use it |
 //! | `guards` | guards: agents that also have the newest states |
 //! | `routes` | payments over several members |
 //! | `subs` | sub-channels |
@@ -43,7 +43,7 @@ mod closing;
 mod crash;
 mod error;
 mod family;
-mod freshness;
+mod gate;
 mod guards;
 mod info;
 mod instances;
@@ -87,8 +87,7 @@ use crate::wire::payments::{Finish, Pay, Verdict};
 use callers::Answers;
 pub use error::PaymentError;
 pub use family::Family;
-use freshness::Freshness;
-pub use freshness::ReplicaFault;
+pub use gate::ReplicaFault;
 use guards::GuardedChannel;
 pub use guards::Guards;
 pub use guards::WithoutGuard;
@@ -102,7 +101,6 @@ use received::ReceivedLog;
 pub use records::record_key;
 use records::sub_key;
 pub use restored::mark_restored;
-use routes::Current;
 use routes::registry::Locks;
 pub use routes::{Invoice, InvoiceError};
 pub use start::UnknownChannels;
@@ -196,8 +194,6 @@ struct Shared {
     received_log: ReceivedLog,
     preimages: Preimages,
     locks: Locks,
-    current: Current,
-    freshness: Freshness,
     swaps: swaps::Hook,
 }
 
@@ -268,8 +264,6 @@ impl Payments {
             received: broadcast::Sender::new(RECEIVED_MAX),
             received_log,
             locks: Locks::default(),
-            current: Current::default(),
-            freshness: Freshness::default(),
             swaps: swaps::Hook::default(),
         }));
         // All hash locks have to be known before the first task signs anything.

@@ -89,6 +89,8 @@ struct Shared {
     /// The config in force: certificates of its organisations are accepted.
     config: watch::Receiver<Arc<Bundle>>,
     instances: Instances,
+    /// The account that each guard has proved, by its address.
+    guard_accounts: Mutex<BTreeMap<String, Account>>,
 }
 
 impl Links {
@@ -109,6 +111,7 @@ impl Links {
             heard,
             config,
             instances: Instances::default(),
+            guard_accounts: Mutex::default(),
         };
         (Self(Arc::new(shared)), inbox)
     }
@@ -153,12 +156,7 @@ impl Links {
         }
     }
 
-    /// Ends all connections. On the next ones both sides begin with everything that is open.
-    pub(crate) fn hang_up(&self) {
-        self.0.to.lock().clear();
-    }
-
-    /// The same for one member.
+    /// Ends the connection to a member. On the next one both sides repeat everything that is pending.
     pub(crate) fn hang_up_on(&self, account: Account) {
         self.0.to.lock().remove(&account);
     }
@@ -281,7 +279,16 @@ impl Links {
     /// Connects to a remote guard.
     pub async fn dial_guard(&self, address: &sdk::Address) -> io::Result<Guarded> {
         let (_, stream) = self.open(address).await?;
-        Ok(Box::new(self.meet(stream, true).await?.into_stream()))
+        let connection = self.meet(stream, true).await?;
+        let (address, account) = (address.to_string(), connection.account);
+        self.0.guard_accounts.lock().insert(address, account);
+        Ok(Box::new(connection.into_stream()))
+    }
+
+    /// The account of the guard at `address`, once it has been reached.
+    pub(crate) fn guard_account(&self, address: &str) -> Option<Account> {
+        let address: sdk::Address = address.parse().ok()?;
+        self.0.guard_accounts.lock().get(&address.to_string()).copied()
     }
 
     async fn meet<S: AsyncRead + AsyncWrite + Unpin>(

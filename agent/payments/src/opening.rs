@@ -16,6 +16,7 @@ use state::fold::{Code, Writes, beats};
 use state::modules::settlement::states::{Id, OPEN, channel_id};
 use state::modules::settlement::{self, payment_channel};
 use state::modules::{asset, clock, setup};
+use state::replica::gate::Current;
 use state::store::StoreError;
 use state::wire::settlement::{
     Balances, Open, Params, Part, PaymentChannel, SettlementMessage, Signed, settlement_message,
@@ -61,7 +62,7 @@ impl Payments {
         self.check_deposits(&params).await?;
         let id = channel_id(&params);
         let body = Bytes::from(params.encode_to_vec());
-        let leader = self.0.key.sign(OPEN, self.0.replica.channel(), &body);
+        let leader = self.sign_open(&body, &self.current().await?);
         let record = Record {
             params: Some(params.clone()),
             part: Part::Leader.into(),
@@ -106,6 +107,10 @@ impl Payments {
         }
     }
 
+    fn sign_open(&self, params: &Bytes, _current: &Current) -> Bytes {
+        self.0.key.sign(OPEN, self.0.replica.channel(), params)
+    }
+
     async fn submit_open(&self, id: &Id, params: Signed) -> Result<(), PaymentError> {
         let open = Open { params: Some(params) };
         let message = SettlementMessage {
@@ -135,8 +140,7 @@ impl Payments {
             let Ok(handle) = self.handle(&id) else {
                 continue;
             };
-            let is_offered =
-                handle.family.borrow().part == Part::Leader && !handle.is_open.load(Ordering::Relaxed);
+            let is_offered = is_own_offer(&handle.family.borrow()) && !handle.is_open.load(Ordering::Relaxed);
             if !is_offered || !matches!(self.in_state(&id), Ok(None)) {
                 continue;
             }
@@ -234,10 +238,17 @@ impl Payments {
         }
         let body = Bytes::from(params.encode_to_vec());
         let organisation = self.0.links.organisation(from);
-        if let Err(reason) = self.judge(from, &organisation, &params, &body, &offer.signature) {
-            return self.say(from, &id, pair_message::Kind::Decline(Decline { reason }));
-        }
-        let follower = self.0.key.sign(OPEN, self.0.replica.channel(), &body);
+        let current = self.gate().check();
+        let current =
+            current.map_err(|why| format!("it accepts nothing at the moment: {why}; try again later"));
+        let signed = current.and_then(|current| {
+            self.judge(from, &organisation, &params, &body, &offer.signature)?;
+            Ok(self.sign_open(&body, &current))
+        });
+        let follower = match signed {
+            Ok(signature) => signature,
+            Err(reason) => return self.say(from, &id, pair_message::Kind::Decline(Decline { reason })),
+        };
         let accept = pair_message::Kind::Accept(Accept { signature: follower });
         // A repeated offer must not reset a payment channel that is in use.
         if self.handle(&id).is_ok() {
@@ -274,11 +285,6 @@ impl Payments {
         body: &Bytes,
         signature: &Bytes,
     ) -> Result<(), String> {
-        if let Some(why) = self.distrust_for(params.window) {
-            return Err(format!(
-                "it accepts nothing at the moment: {why}; try again later"
-            ));
-        }
         let own = self.0.key.account();
         let channel = self.0.replica.channel();
         let is_between_us =
@@ -354,6 +360,11 @@ impl Payments {
         let writes = Writes::from([(record_key(id), Some(record.encode_to_vec()))]);
         self.0.store.write(writes).await
     }
+}
+
+/// Whether this member has offered the payment channel and signed no state of it. A leader signs states only in an open one.
+fn is_own_offer(family: &Family) -> bool {
+    family.part == Part::Leader && !family.has_signed_state()
 }
 
 /// Whether this member has signed that it puts money into a payment channel of another one.

@@ -71,7 +71,7 @@ impl Payments {
             organisation: record.organisation.clone(),
             window,
             family: watch::Sender::new(Arc::new(Family::of(&pair))),
-            guarded: self.0.guards.of(record, pair.shown_subs(), closing.clone()),
+            guarded: self.0.guards.of(record, pair.shown_subs(), closing.clone(), self),
             resumed: ResumedPayments::of(&pair),
             is_open: AtomicBool::new(is_open),
             is_restored: AtomicBool::new(record.is_restored),
@@ -81,6 +81,9 @@ impl Payments {
         self.0.locks.set(&id, is_open && !pair.is_over(), pair.locks());
         self.0.handles.lock().insert(id.clone(), Arc::clone(&handle));
         self.0.opened.send_modify(|count| *count += 1);
+        if record.is_restored {
+            self.ask_guards(&id);
+        }
         Some(task::run(self.clone(), id, handle, pair, inbox))
     }
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 use prost::Message as _;
 use tokio::time::{Instant, sleep};
 
+use super::guards::GuardedMember;
 use super::records::record_key;
 use super::task::Command;
 use super::{ChannelHandle, PaymentError, Payments};
@@ -22,9 +23,10 @@ use crate::preimages::Preimage;
 use crate::watch::{Ct, remote};
 use crate::wire::guard::Watched;
 use crate::wire::payments::{Newest, Pair as Record};
+use state::account::Account;
 use state::fold::state::after_prefix;
 use state::fold::{Source as _, Writes};
-use state::modules::settlement::states::{Id, canonical, channel_id};
+use state::modules::settlement::states::{Id, canonical};
 use state::store::{Store, StoreError};
 use state::wire::settlement::LedgerState;
 
@@ -35,9 +37,6 @@ const PARTNERS_TIME: Duration = Duration::from_secs(3);
 /// How long the word of a partner that stays with another agent keeps this one from its guards. Without an end a partner could
 /// hide the newest states for ever.
 const REFUSED_TIME_MAX: Duration = Duration::from_hours(1);
-/// How many states a guard may be ahead of intact records: a power cut can take the last write here and not there, and a state that
-/// was refused has two versions.
-const AHEAD_MAX: u64 = 2;
 
 /// Marks a member's own records (`own.redb`) as restored from a backup. To be called before an agent uses
 /// them.
@@ -91,79 +90,89 @@ impl Payments {
         }
     }
 
-    /// Asks the remote guards for the newest states: this member may have lost them.
-    pub(super) fn ask_guards(&self) {
+    /// Asks the remote guards for the newest states of a restored payment channel.
+    pub(super) fn ask_guards(&self, id: &Id) {
         for guard in self.0.guards.elsewhere.clone() {
-            let payments = self.clone();
+            let (payments, id) = (self.clone(), id.clone());
             self.0.life.spawn(async move {
-                sleep(PARTNERS_TIME).await;
-                let until = Instant::now() + REFUSED_TIME_MAX;
-                while payments.0.links.instances().is_refused() && Instant::now() < until {
-                    sleep(PAUSE).await;
+                if let Some(kept) = payments.ask_guard(&guard, &id).await {
+                    payments.recover(id, kept).await;
                 }
-                payments.ask_guard(&guard).await;
             });
         }
     }
 
-    /// Reads everything that a guard stores for this member.
-    async fn ask_guard(&self, guard: &remote::Watcher) {
-        let mut last = Id::new();
-        let mut told = None;
-        loop {
-            match guard.kept_after(Ct::new(), last.clone()).await {
-                Ok(Some(kept)) => {
-                    let id = kept.params.as_ref().map(channel_id).unwrap_or_default();
-                    if id <= last {
-                        return; // it would never come to an end
-                    }
-                    if let Err(error) = self.found(&id, kept).await {
-                        tracing::warn!("{error}; what a guard has of a payment channel is not used");
-                    }
-                    last = id;
-                }
-                Ok(None) => return,
+    async fn ask_guard(&self, guard: &remote::Watcher, id: &Id) -> Option<Watched> {
+        let mut logged = None;
+        while self.handle(id).is_ok() {
+            match guard.kept(Ct::new(), id.clone()).await {
+                Ok(kept) => return kept,
+                Err(error) if logged.as_ref() == Some(&error) => {}
                 Err(error) => {
-                    if told.as_ref() != Some(&error) {
-                        tracing::warn!(
-                            "the guard {} does not show the newest states, and is asked again: {error}",
-                            guard.name()
-                        );
-                        told = Some(error);
-                    }
-                    sleep(PAUSE).await;
+                    let name = guard.name();
+                    tracing::warn!(
+                        "the guard {name} does not show the newest states, and is asked again: {error}"
+                    );
+                    logged = Some(error);
                 }
             }
+            sleep(PAUSE).await;
+        }
+        None
+    }
+
+    /// Adopts a guard's record, unless the partner reports that the agent of the original folder still runs. Nothing is signed
+    /// in the payment channel meanwhile.
+    async fn recover(self, id: Id, kept: Watched) {
+        sleep(PARTNERS_TIME).await;
+        let Ok(partner) = self.handle(&id).map(|handle| handle.partner) else {
+            return;
+        };
+        let until = Instant::now() + REFUSED_TIME_MAX;
+        while self.0.links.instances().refused_by(partner).is_some() && Instant::now() < until {
+            sleep(PAUSE).await;
+        }
+        if let Err(error) = self.found(&id, kept).await {
+            tracing::warn!("{error}; a guard's record of a payment channel is not used");
         }
     }
 
-    /// Takes over what a guard has of a payment channel.
+    /// Adopts a guard's record of a payment channel whose own record is a backup or an old copy.
     pub(super) async fn found(&self, id: &Id, kept: Watched) -> Result<(), PaymentError> {
         let Ok(handle) = self.handle(id) else {
-            return Ok(()); // another account of the same organisation has it, or it is closed
+            return Ok(()); // it is closed
         };
-        let state: Option<LedgerState> = kept.ledger.as_ref().and_then(|signed| canonical(&signed.body));
-        let (own, is_unchecked) = {
-            let family = handle.family.borrow();
-            (family.state().version, family.is_unchecked)
-        };
-        // Payments may continue without a guard. One that lacks states of the backup may lack later ones too.
-        let least = if is_unchecked { own } else { own + AHEAD_MAX + 1 };
-        let is_newer = state.map_or(0, |state| state.version) >= least;
-        if is_newer || handle.is_restored.load(Ordering::Relaxed) {
-            for preimage in &kept.preimages {
-                if let Ok(preimage) = Preimage::try_from(&preimage[..]) {
-                    self.learn(preimage).await?;
-                }
+        for preimage in &kept.preimages {
+            if let Ok(preimage) = Preimage::try_from(&preimage[..]) {
+                self.learn(preimage).await?;
             }
         }
-        if is_newer {
-            let newest = Newest {
-                ledger: kept.ledger,
-                subs: kept.subs,
-            };
-            self.tell(id, Command::Found(Box::new(newest))).await;
+        let state: Option<LedgerState> = kept.ledger.as_ref().and_then(|signed| canonical(&signed.body));
+        // Payments may continue without a guard. One that lacks states of the backup may lack later ones too.
+        let own = handle.family.borrow().state().version;
+        let newest = Box::new(Newest {
+            ledger: kept.ledger,
+            subs: kept.subs,
+        });
+        if handle.guarded.is_old_copy() {
+            self.tell(id, Command::OldCopy(newest)).await;
+        } else if state.map_or(0, |state| state.version) >= own {
+            self.tell(id, Command::Found(newest)).await;
         }
         Ok(())
+    }
+}
+
+impl GuardedMember for Payments {
+    fn has_started(&self) -> bool {
+        *self.0.is_ready.borrow()
+    }
+
+    fn guard_account(&self, guard: &remote::Watcher) -> Option<Account> {
+        self.0.links.guard_account(guard.name())
+    }
+
+    fn found_unknown_state(&self, id: Id, kept: Watched) {
+        self.0.life.spawn(self.clone().recover(id, kept));
     }
 }

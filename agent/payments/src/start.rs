@@ -8,6 +8,7 @@ use super::Payments;
 use super::closing::wait_for_state;
 use super::links::PeerEvent;
 use super::task::Command;
+use crate::watch::duties::has_ended;
 use crate::wire::payments::Pair as Record;
 use state::modules::settlement::channels_of;
 use state::modules::settlement::states::{channel_id, other};
@@ -28,7 +29,7 @@ pub enum UnknownChannels {
 impl Payments {
     /// Catches up with the ordering channel, then starts everything that depends on it.
     pub(super) async fn begin(self, heard: mpsc::Receiver<PeerEvent>) {
-        self.0.replica.catch_up(self.0.submitter.client()).await;
+        self.gate().synced().await;
         // Later changes arrive as events.
         let next_event = self.0.replica.position().borrow().next_event;
         while let Err(error) = self.look_back().await {
@@ -36,8 +37,7 @@ impl Payments {
         }
         self.forget_offers();
         self.0.is_ready.send_replace(true);
-        self.ask_guards();
-        self.0.life.spawn(self.clone().keep_fresh());
+        self.0.life.spawn(self.clone().log_gate());
         self.0.life.spawn(self.clone().follow(next_event));
         self.0.life.spawn(self.clone().hear(heard));
         self.0.life.spawn(self.clone().keep_routes());
@@ -47,7 +47,14 @@ impl Payments {
     /// Returns when the agent has caught up with what happened to its payment channels while it was offline.
     pub async fn ready(&self) {
         let mut is_ready = self.0.is_ready.subscribe();
-        let _ = is_ready.wait_for(|is_ready| *is_ready).await; // the other end is still there
+        let mut gate = self.gate().changes();
+        // `self` keeps both senders.
+        while !*is_ready.borrow_and_update() && !self.awaits_setup() {
+            tokio::select! {
+                _ = is_ready.changed() => {}
+                _ = gate.changed() => {}
+            }
+        }
     }
 
     /// Sends each payment channel its status on the ordering channel.
@@ -57,12 +64,18 @@ impl Payments {
             self.take_up(params).await?;
         }
         for id in self.ids() {
-            // Events are read first, so a payment channel that was open and is missing in the state has been paid out.
-            let was_open = !self.0.replica.events_about(&id, 0, 1)?.is_empty();
+            let Ok(params) = self
+                .handle(&id)
+                .map(|handle| handle.family.borrow().params.clone())
+            else {
+                continue;
+            };
             match self.in_state(&id)? {
                 Some(channel) if channel.dispute.is_some() => self.stop(&id).await,
                 Some(_) => self.tell(&id, Command::Opened).await,
-                None if was_open => self.tell(&id, Command::Gone).await,
+                None if self.0.replica.read(|state| has_ended(state, &id, &params))? => {
+                    self.tell(&id, Command::Gone).await;
+                }
                 None => {}
             }
         }

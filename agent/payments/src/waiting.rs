@@ -1,5 +1,6 @@
 //! What payments in a payment channel wait for.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -42,8 +43,17 @@ impl Payments {
         if !handle.is_open.load(Ordering::Relaxed) && handle.added.elapsed() > BLOCK_TIME {
             return Some("the payment channel does not stand in a block yet".to_owned());
         }
-        let why = self.distrust_for(handle.window)?;
+        let why = self.gate().check_within(handle.window).err()?;
         Some(format!("this agent signs nothing at the moment: {why}"))
+    }
+
+    /// Partners that are this member's only guard. Payment channels with them are unguarded while this agent is offline.
+    pub fn partners_as_only_guard(&self) -> BTreeSet<String> {
+        let handles = self.0.handles.lock();
+        let unguarded = handles
+            .values()
+            .filter(|handle| handle.guarded.has_only_partner());
+        unguarded.map(|handle| handle.partner_name.clone()).collect()
     }
 
     /// Guards elsewhere that do not take what they are given.

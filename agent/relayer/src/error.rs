@@ -10,7 +10,7 @@ pub enum RelayError {
     /// The request is not signed by the session's application. The text says why.
     #[error("{0}; next: send requests through a gateway, which signs them (`ordain-agent relay gateway`)")]
     Signature(&'static str),
-    /// Unknown session, or its block was not read yet.
+    /// Unknown session, or the agent has not read the newest blocks.
     #[error(
         "this supplier knows of no such session; next: try again after the next block, or open a session"
     )]

@@ -82,6 +82,14 @@ impl RelayMeter {
         if beat > session.header.grace_end {
             return Err(RelayError::Late);
         }
+        // The time for the claim may be over in blocks that the agent has not read.
+        if !self
+            .0
+            .channel
+            .is_current(session.header.claim_end.saturating_sub(beat))
+        {
+            return Err(RelayError::Session);
+        }
         Ok(session)
     }
 

@@ -19,7 +19,7 @@ use futures::FutureExt as _;
 use parking_lot::Mutex;
 use sdk::{Backoff, Client};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::events::Events;
 use super::overview::{self, ResolutionInfo};
@@ -32,12 +32,10 @@ use state::life::TaskGroup;
 use state::modules::resolution::{self, Types, voting_term};
 use state::modules::setup;
 use state::replica::Replica;
+use state::replica::gate::{Closed, Gate};
 use state::store::{Store, StoreError};
 use state::submit::Submitter;
 
-/// How often the replica is compared with the height of the orderers, and how long it may take to reach that.
-const POLL_INTERVAL: Duration = Duration::from_secs(30);
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shortest and longest pause before a failed listener is restarted.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_mins(5);
@@ -128,7 +126,7 @@ impl Listeners {
     pub fn start(
         life: &TaskGroup,
         organisation: &str,
-        client: Client,
+        _client: Client,
         (replica, submitter, store): (&Replica, &Submitter, Store),
         types: Types,
     ) -> Result<Self, StoreError> {
@@ -145,7 +143,7 @@ impl Listeners {
         };
         life.spawn(voter.run());
         let (caught_up, has_caught_up) = watch::channel(false);
-        life.spawn(compare_heights(client, replica.clone(), caught_up));
+        life.spawn(follow_gate(submitter.gate().clone(), caught_up));
         let (ready, is_ready) = watch::channel(false);
         let own = organisation.to_owned();
         life.spawn(follow_seat(replica.clone(), own, has_caught_up, ready));
@@ -328,20 +326,18 @@ async fn until_over(is_ready: &mut watch::Receiver<bool>) {
     }
 }
 
-/// Compares the replica with the height of the orderers. While none answers, the replica counts as current.
-async fn compare_heights(client: Client, replica: Replica, caught_up: watch::Sender<bool>) {
-    let mut position = replica.position();
-    loop {
-        let Ok(height) = client.height().await else {
-            sleep(PAUSE_MIN).await;
-            continue;
+/// Listeners start once the gate is open, and stop while the replica is known to be behind. They continue while the orderers are
+/// only silent, since their votes wait in the submitter.
+async fn follow_gate(gate: Gate, caught_up: watch::Sender<bool>) {
+    let mut changes = gate.changes();
+    while changes.changed().await.is_ok() {
+        let has_caught_up = match gate.check() {
+            // The first setup takes effect with the next block, which may be a listener's vote.
+            Ok(_) | Err(Closed::FastClock | Closed::NoSetup) => true,
+            Err(Closed::Behind { .. } | Closed::Stuck) => false,
+            Err(_) => continue,
         };
-        let is_there = position.wait_for(|position| position.height >= height);
-        let has_caught_up = timeout(CATCH_UP_TIMEOUT, is_there).await.is_ok();
-        caught_up.send_replace(has_caught_up);
-        if has_caught_up {
-            sleep(POLL_INTERVAL).await;
-        }
+        caught_up.send_if_modified(|before| std::mem::replace(before, has_caught_up) != has_caught_up);
     }
 }
 

@@ -57,6 +57,17 @@ pub fn make_with_nodes(
     } else {
         ConsensusKind::Etcdraft
     };
+    make_with_consensus(folder, channel, members, nodes, consensus)
+}
+
+/// The same with a choice of the consensus type.
+pub fn make_with_consensus(
+    folder: &Path,
+    channel: &ChannelId,
+    members: &[&str],
+    nodes: usize,
+    consensus: ConsensusKind,
+) -> Result<Vec<MemberFiles>, NetworkError> {
     let ports = Ports::choose(nodes).map_err(|source| ports_error(folder, source))?;
     let node = |(number, ports): (usize, Ports)| -> Result<NodeSpec, NetworkError> {
         let name = format!("orderer{number}");

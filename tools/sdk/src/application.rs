@@ -15,7 +15,7 @@ use crate::connection_file::ConnectionFileError;
 use crate::consensus::{ChannelCache, Consensus};
 use crate::envelope::{EnvelopeSigner, SignedEnvelope};
 use crate::submit::{Submissions, confirmed};
-use crate::{ConnectionFile, Error, Options, Receipt, Start, Transactions};
+use crate::{ConnectionFile, Error, Options, Orderer, Receipt, Start, Transactions};
 
 /// The client of a channel, over any of its orderers.
 ///
@@ -145,6 +145,17 @@ impl Client {
                 Err(error) => rotation.failed(&self.channel, error).await?,
             }
         }
+    }
+
+    /// The orderers of the connection file.
+    pub fn orderers(&self) -> Vec<Orderer> {
+        Orderer::all(&self.channel)
+    }
+
+    /// Makes [`send`](Self::send) and [`send_envelope`](Self::send_envelope) continue with the next orderer: for a caller
+    /// whose envelopes were accepted and are in no block. No effect on a BFT channel, where all orderers get them.
+    pub fn change_orderer(&self) {
+        self.submissions.change_orderer();
     }
 
     /// Signs with the identity of the connection file.

@@ -59,6 +59,7 @@ mod follow;
 pub mod history;
 pub mod msp_folder;
 mod options;
+mod orderer;
 #[cfg(feature = "admin")]
 pub mod participation;
 #[cfg(feature = "pkcs11")]
@@ -79,6 +80,7 @@ pub use cursor::Cursor;
 pub use error::Error;
 pub use follow::{Start, Transaction, Transactions};
 pub use options::Options;
+pub use orderer::Orderer;
 pub use submit::Receipt;
 
 /// Compiles what `docs/applications.md` shows.

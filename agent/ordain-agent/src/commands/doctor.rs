@@ -1,5 +1,6 @@
 //! `ordain-agent doctor`
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cli::table::{Color, has_colors};
@@ -9,8 +10,8 @@ use client::connection_file::{ConnectionFile, TlsFiles};
 use client::doctor::{Diagnosis, Finding, Severity};
 use services::listeners::Settings;
 
-use super::{AgentArgs, escrow};
-use crate::api::v1;
+use super::{AgentArgs, escrow, freshness};
+use crate::api::{AgentClient, v1};
 use crate::config::{ChannelConfig, Config};
 use crate::{key_file, orderers, owner};
 
@@ -105,6 +106,7 @@ async fn of_channel(channel: &ChannelConfig) -> Vec<Finding> {
         let next = "add \"genesis\": \"FILE\"; ordain channel fetch NAME 0 gets the block from a node";
         findings.push(Finding::problem(&place, "it names no genesis block", next));
     }
+    findings.extend(of_single_orderer(&place, &file));
     match orderers::heights(&file).await {
         Err(error) => findings.push(Finding::problem(&place, error.to_string(), "put the file right")),
         Ok(answers) => findings.extend(answers.into_iter().map(of_orderer)),
@@ -113,6 +115,15 @@ async fn of_channel(channel: &ChannelConfig) -> Vec<Finding> {
     let listeners = channel.listeners.iter();
     findings.extend(listeners.filter_map(|(name, settings)| of_listener(name, settings)));
     findings
+}
+
+fn of_single_orderer(place: &str, file: &ConnectionFile) -> Option<Finding> {
+    let what = "it lists only one orderer, so the agent cannot notice that this orderer lags or withholds blocks, and has no other \
+                to turn to";
+    let next =
+        "list all orderers of the channel under \"orderers\"; a channel that holds real money needs several";
+    let addresses: BTreeSet<_> = file.orderers.iter().map(|orderer| &orderer.address).collect();
+    (addresses.len() == 1).then(|| Finding::warning(place, what, next))
 }
 
 /// Checks a listener's settings. The agent itself calls it only while its organisation is a voter.
@@ -180,7 +191,9 @@ async fn of_others(channel: &ChannelConfig) -> Vec<Finding> {
 
 async fn of_agent(agent: &AgentArgs) -> Vec<Finding> {
     let answer = async {
-        let mut api = agent.connect_within(Duration::ZERO).await?;
+        let transport = agent.open(Duration::ZERO).await?;
+        freshness::wait_for_confirmation(&transport).await;
+        let mut api = AgentClient::new(transport);
         let answer = api.get_status(v1::GetStatusRequest {}).await?;
         Ok::<_, Failure>(answer.into_inner())
     };

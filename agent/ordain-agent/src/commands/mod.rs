@@ -10,6 +10,7 @@ pub(crate) mod contracts;
 pub(crate) mod doctor;
 pub(crate) mod escrow;
 pub(crate) mod events;
+mod freshness;
 pub(crate) mod listeners;
 pub(crate) mod module;
 mod orders;
@@ -92,25 +93,22 @@ impl AgentArgs {
 
     /// Connects to the agent, waiting for one that is just starting.
     pub(crate) async fn connect(&self) -> Result<Agent, Failure> {
-        self.connect_within(START_TIME_MAX).await
-    }
-
-    /// The same with another timeout.
-    pub(crate) async fn connect_within(&self, timeout: Duration) -> Result<Agent, Failure> {
-        Ok(AgentClient::new(self.open(timeout).await?))
+        Ok(AgentClient::new(self.transport().await?))
     }
 
     pub(crate) async fn connect_to_relay(&self) -> Result<Relay, Failure> {
-        Ok(RelayClient::new(self.open(START_TIME_MAX).await?))
+        Ok(RelayClient::new(self.transport().await?))
     }
 
     pub(crate) async fn connect_to_votes(&self) -> Result<Votes, Failure> {
-        Ok(VotesClient::new(self.open(START_TIME_MAX).await?))
+        Ok(VotesClient::new(self.transport().await?))
     }
 
-    /// For the client of any service.
+    /// For the client of any service. Warns if the agent is not current.
     async fn transport(&self) -> Result<Channel, Failure> {
-        self.open(START_TIME_MAX).await
+        let transport = self.open(START_TIME_MAX).await?;
+        freshness::warn_if_stale(&transport, self.channel.as_deref()).await;
+        Ok(transport)
     }
 
     async fn open(&self, timeout: Duration) -> Result<Channel, Failure> {

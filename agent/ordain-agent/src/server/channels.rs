@@ -9,7 +9,6 @@ use cli::Failure;
 use client::connection_file::ConnectionFile;
 use futures::future::{join_all, select_all};
 use metrics::Counter;
-use parking_lot::Mutex;
 use services::AccountKey;
 use services::arbitrator::Extensions;
 use services::member::{
@@ -18,7 +17,7 @@ use services::member::{
 use services::modules::Rules;
 use services::swaps::{SwapLedger, Swaps};
 use tokio::sync::broadcast::{self, error::RecvError};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tonic::Status;
 
 use super::clock::BeatDelay;
@@ -28,10 +27,8 @@ use super::relay::Relay;
 use super::sums::SumsCheck;
 use super::voting;
 use crate::config::{ChannelConfig, Config};
-use crate::{key_file, orderers, owner, refusal};
+use crate::{key_file, owner, refusal};
 
-/// How often the orderers' heights are requested.
-const POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a channel may take to stop. All its commitments are on disk anyway.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -62,16 +59,6 @@ pub(crate) struct Channel {
     pub(crate) pending: Arc<PendingPayments>,
     /// MSP ids of the organisations that it guards for.
     pub(crate) guard_for: Vec<String>,
-    orderers: Arc<Mutex<OrdererHeight>>,
-}
-
-/// What the orderers have said last.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct OrdererHeight {
-    /// The highest one, from an earlier answer if none answers now. 0: none has answered yet.
-    pub(crate) height: u64,
-    /// Why none has answered the last time.
-    pub(crate) trouble: Option<String>,
 }
 
 impl Channels {
@@ -94,7 +81,7 @@ impl Channels {
                 );
             }
             let folder = config.folder.join(&name);
-            match Channel::start(settings, file, &folder, key, program, &name, metrics).await {
+            match Channel::start(settings, &folder, key, program, &name, metrics).await {
                 Ok(channel) => {
                     tracing::info!("channel {name} is followed as {}", channel.member.organisation());
                     ledgers.push(SwapLedger::new(
@@ -176,7 +163,6 @@ impl Channels {
 impl Channel {
     async fn start(
         settings: &ChannelConfig,
-        file: ConnectionFile,
         folder: &Path,
         key: &AccountKey,
         program: Program<'_>,
@@ -197,10 +183,8 @@ impl Channel {
         voting::listen(&member, listeners);
         let owed = Arc::<BeatDelay>::default();
         let sums = Arc::<SumsCheck>::default();
-        let orderers = Arc::<Mutex<OrdererHeight>>::default();
         tokio::spawn(Arc::clone(&owed).follow(member.replica().clone()));
         tokio::spawn(Arc::clone(&sums).follow(member.replica().clone(), name.to_owned()));
-        tokio::spawn(poll_orderers(file, Arc::clone(&orderers)));
         let received = metrics.received.with(&[name]);
         tokio::spawn(count_received(member.payments().received(), received));
         let relay = Relay::start(&member, folder, relay, metrics.relay.counts(name)).await;
@@ -212,17 +196,7 @@ impl Channel {
             sent: metrics.sent.with(&[name]),
             pending: Arc::default(),
             guard_for,
-            orderers,
         })
-    }
-
-    pub(crate) fn orderers(&self) -> OrdererHeight {
-        self.orderers.lock().clone()
-    }
-
-    /// 0 until an orderer has answered.
-    pub(crate) fn orderer_height(&self) -> u64 {
-        self.orderers.lock().height
     }
 }
 
@@ -257,35 +231,6 @@ fn member_settings(settings: &ChannelConfig, folder: &Path, key: &AccountKey) ->
     }
 }
 
-/// Polls the orderers' heights until the program ends.
-async fn poll_orderers(file: ConnectionFile, known: Arc<Mutex<OrdererHeight>>) {
-    loop {
-        let answers = orderers::heights(&file).await;
-        known.lock().take(answers.map_err(|error| error.to_string()));
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
-impl OrdererHeight {
-    fn take(&mut self, answers: Result<Vec<orderers::Answer>, String>) {
-        let mut troubles = Vec::new();
-        let mut newest = None;
-        match answers {
-            Err(error) => troubles.push(error),
-            Ok(answers) => {
-                for (address, answer) in answers {
-                    match answer {
-                        Ok(height) => newest = newest.max(Some(height)),
-                        Err(reason) => troubles.push(format!("{address}: {reason}")),
-                    }
-                }
-            }
-        }
-        self.trouble = newest.is_none().then(|| troubles.join("; "));
-        self.height = newest.unwrap_or(self.height);
-    }
-}
-
 async fn count_received(mut payments: broadcast::Receiver<ReceivedPayment>, received: Counter) {
     loop {
         match payments.recv().await {
@@ -293,23 +238,5 @@ async fn count_received(mut payments: broadcast::Receiver<ReceivedPayment>, rece
             Err(RecvError::Lagged(missed)) => received.add(missed),
             Err(RecvError::Closed) => return,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn orderers_that_do_not_answer_are_named_until_one_does() {
-        let mut orderers = OrdererHeight::default();
-        let answer = |name: &str, answer: Result<u64, &str>| (name.to_owned(), answer.map_err(str::to_owned));
-        orderers.take(Ok(vec![answer("a", Ok(7)), answer("b", Err("refused"))]));
-        assert_eq!((orderers.height, &orderers.trouble), (7, &None));
-        orderers.take(Ok(vec![answer("a", Err("late")), answer("b", Err("refused"))]));
-        assert_eq!(orderers.height, 7);
-        assert_eq!(orderers.trouble.as_deref(), Some("a: late; b: refused"));
-        orderers.take(Ok(vec![answer("a", Ok(8))]));
-        assert_eq!((orderers.height, &orderers.trouble), (8, &None));
     }
 }

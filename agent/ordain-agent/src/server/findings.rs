@@ -8,19 +8,17 @@ use client::doctor::Finding;
 use services::arbitrator::OpenContract;
 use services::modules::sums::WrongSum;
 use services::modules::{RulesVersion, setup};
-use services::payments::ReplicaFault;
 use services::replica::Difference;
+use services::replica::gate::Closed;
 use services::store::StoreError;
 use services::wire::setup::Setup;
 
-use super::channels::{Channel, OrdererHeight};
+use super::channels::Channel;
 use super::partners::PartnersStatus;
 use super::voting::VotingStatus;
 use super::{checks, contracts, relay};
 use crate::orderers;
 
-/// Tolerated lag, since blocks arrive while the agent reads.
-const BEHIND_MAX: u64 = 100;
 /// A beat is usually due for one interval. After this many, the tickers must be down.
 const INTERVALS_MAX: u32 = 10;
 const OWED_TIME_MIN: Duration = Duration::from_mins(1);
@@ -57,8 +55,8 @@ pub(crate) struct Snapshot {
     pub(crate) rules: RulesVersion,
     /// Interval between beats.
     pub(crate) interval: Duration,
-    /// Why no payments are accepted.
-    pub(crate) distrust: Option<ReplicaFault>,
+    /// Why the freshness gate is closed.
+    pub(crate) gate: Option<Closed>,
     /// How long the next beat has been due.
     pub(crate) owed: Duration,
     /// Reasons for which orderers refused messages of this agent.
@@ -88,14 +86,11 @@ impl Snapshot {
         let restored = payment_channels.filter(|channel| channel.stage == "restored");
         let is_unknown = |name: &&String| position.config.msps().msp(name).is_none();
         let unknown_guarded = channel.guard_for.iter().filter(is_unknown).cloned().collect();
-        let OrdererHeight {
-            height: orderer_height,
-            trouble: no_orderer,
-        } = channel.orderers();
+        let gate = member.submitter().gate();
         Ok(Self {
             height: position.height,
-            orderer_height,
-            no_orderer,
+            orderer_height: gate.orderer_height(),
+            no_orderer: gate.orderer_errors(),
             trouble: position.trouble,
             disk: member.disk_trouble(),
             hsm: member.submitter().signing_fault().map(|fault| fault.to_string()),
@@ -109,7 +104,7 @@ impl Snapshot {
             unknown_guarded,
             rules: position.rules,
             interval: Duration::from_millis(setup.interval_ms),
-            distrust: member.payments().distrust(),
+            gate: member.payments().gate_closed(),
             owed: channel.owed.time(),
             refusals: open.into_iter().filter_map(|(_, refusal)| refusal).collect(),
             envelope_limit: checks::envelope_limit(position.config.orderer().batch_size.absolute_max_bytes)
@@ -173,7 +168,6 @@ impl Snapshot {
                 .as_ref()
                 .map(|reason| Finding::warning(&place, reason, checks::raise_envelope_limit())),
         );
-        findings.extend(self.distrust(&place));
         findings.extend(self.refusals.iter().map(|refusal| {
             let what = format!("a message of this agent is not taken by the orderers: {refusal}");
             let next = "the agent tries again by itself; check the identity of the connection file";
@@ -192,7 +186,7 @@ impl Snapshot {
         let trouble = self
             .trouble
             .as_ref()
-            .filter(|_| behind > 0 || self.orderer_height == 0);
+            .filter(|_| behind > 0 || self.gate.is_some());
         if let Some(trouble) = trouble {
             let what = format!("the agent has {height} blocks and does not go on: {trouble}");
             return Finding::problem(place, what, orderers::advice(trouble));
@@ -201,15 +195,10 @@ impl Snapshot {
             let what = format!("the agent has {height} blocks, and no orderer answers: {reason}");
             return Finding::problem(place, what, orderers::advice(reason));
         }
-        if self.orderer_height == 0 {
-            let what = format!("the agent has {height} blocks; no orderer has said yet how many there are");
-            return Finding::warning(place, what, "ordain status shows the orderers");
+        match &self.gate {
+            Some(closed) => gate_closed(place, height, closed),
+            None => Finding::ok(place, format!("the agent has {height} blocks, as the orderers")),
         }
-        if behind > BEHIND_MAX {
-            let what = format!("the agent has {height} blocks, {behind} fewer than the orderers");
-            return Finding::warning(place, what, "wait; until then the agent judges by an old state");
-        }
-        Finding::ok(place, format!("the agent has {height} blocks, as the orderers"))
     }
 
     /// Not a problem, but members should know.
@@ -242,24 +231,6 @@ impl Snapshot {
         (self.has_setup && !open.is_empty()).then(|| Finding::warning(place, what, next))
     }
 
-    /// The other reasons have findings of their own.
-    fn distrust(&self, place: &str) -> Option<Finding> {
-        let (what, next) = match self.distrust? {
-            ReplicaFault::FastClock => (
-                "the channel's clock runs faster than its interval, so dispute windows end early; the agent answers old states, and accepts \
-                 no payments",
-                "more than half of the organisations that tick have to agree on that; ordain-agent setup show names them (none: those of \
-                 the orderers). If it goes on, close the payment channels",
-            ),
-            ReplicaFault::Outdated => (
-                "the agent has seen no new block for nearly as long as a dispute window, and accepts no payments",
-                "ordain doctor looks at the orderers",
-            ),
-            ReplicaFault::Difference | ReplicaFault::Stuck => return None,
-        };
-        Some(Finding::problem(place, what, next))
-    }
-
     fn clock(&self, place: &str) -> Option<Finding> {
         let time_max = OWED_TIME_MIN.max(self.interval.saturating_mul(INTERVALS_MAX));
         let what = format!(
@@ -270,6 +241,35 @@ impl Snapshot {
                     ordain-agent setup show names them (none: those of the orderers)";
         (self.owed > time_max).then(|| Finding::problem(place, what, next))
     }
+}
+
+fn gate_closed(place: &str, height: u64, closed: &Closed) -> Finding {
+    let (what, next) = match closed {
+        Closed::FastClock => (
+            "the channel's clock runs faster than its interval, so dispute windows end early; the agent answers old states, and accepts \
+             no payments"
+                .to_owned(),
+            "more than half of the organisations that tick have to agree on that; ordain-agent setup show names them (none: those of \
+             the orderers). If it goes on, close the payment channels",
+        ),
+        Closed::Behind { blocks } => (
+            format!("the agent has {height} blocks, {blocks} fewer than the orderers, and accepts no payments"),
+            "wait; if it does not catch up, run ordain doctor to check the orderers",
+        ),
+        Closed::CannotSubmit(reason) => (
+            format!("the agent accepts no payments, since it cannot send messages to the channel: {reason}"),
+            "check the identity of the connection file: its certificate, its HSM, and its permission to write to the channel",
+        ),
+        Closed::Difference | Closed::Stuck => (
+            format!("the agent has {height} blocks and accepts no payments: {closed}"),
+            "see the other findings and the agent's log",
+        ),
+        _ => (
+            format!("the agent has {height} blocks and may be out of date: {closed}"),
+            "wait for the next block; if none comes, run ordain doctor to check the orderers",
+        ),
+    };
+    Finding::problem(place, what, next)
 }
 
 fn missing_role(place: &str, name: &str) -> Finding {
@@ -365,6 +365,24 @@ mod tests {
     }
 
     #[test]
+    fn every_closed_gate_is_a_problem() {
+        let refused = Closed::CannotSubmit("FORBIDDEN".to_owned());
+        for closed in [
+            Closed::Difference,
+            Closed::Stuck,
+            Closed::Unconfirmed,
+            Closed::Outdated,
+            refused,
+        ] {
+            let snapshot = Snapshot {
+                gate: Some(closed),
+                ..good()
+            };
+            assert_eq!(worst(&snapshot).0, Severity::Problem, "{:?}", snapshot.gate);
+        }
+    }
+
+    #[test]
     fn a_word_in_the_setup_that_no_organisation_has_is_named() {
         let mistyped = Snapshot {
             unknown_name: Some("ShpoMSP".to_owned()),
@@ -384,6 +402,7 @@ mod tests {
         };
         let behind = Snapshot {
             orderer_height: 500,
+            gate: Some(Closed::Behind { blocks: 490 }),
             ..good()
         };
         let full = Snapshot {
@@ -426,7 +445,7 @@ mod tests {
             ..good()
         };
         let fast = Snapshot {
-            distrust: Some(ReplicaFault::FastClock),
+            gate: Some(Closed::FastClock),
             ..good()
         };
         let made_up = Snapshot {
@@ -448,7 +467,7 @@ mod tests {
             (fast, Severity::Problem, "clock runs faster than its interval"),
             (stopped, Severity::Problem, "no rules for `votes`"),
             (alone, Severity::Problem, "no orderer answers: 127.0.0.1:7050"),
-            (behind, Severity::Warning, "490 fewer than the orderers"),
+            (behind, Severity::Problem, "490 fewer than the orderers"),
             (full, Severity::Problem, "its payments wait: no space left"),
             (
                 other,

@@ -31,6 +31,7 @@ use super::{closed, modules, swaps, votes, watcher};
 use crate::api::DESCRIPTORS;
 use crate::api::v1::agent_server::AgentServer;
 use crate::api::v1::arbitrator_server::ArbitratorServer;
+use crate::api::v1::freshness_server::FreshnessServer;
 use crate::api::v1::modules_server::ModulesServer;
 use crate::api::v1::relay_server::RelayServer;
 use crate::api::v1::swaps_server::SwapsServer;
@@ -152,6 +153,7 @@ fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
     let modules = modules::Service {
         channels: Arc::clone(&service.channels),
     };
+    let freshness = super::freshness::Service(Arc::clone(&service.channels));
     let watcher = watcher::Service::new(Arc::clone(&service.channels), service.stop.clone());
     let describe = || Builder::configure().register_encoded_file_descriptor_set(DESCRIPTORS);
     Ok(Routes::new(AgentServer::new(service))
@@ -161,6 +163,7 @@ fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
         .add_service(ArbitratorServer::new(closed))
         .add_service(ModulesServer::new(modules))
         .add_service(WatcherServer::new(watcher))
+        .add_service(FreshnessServer::new(freshness))
         .add_service(HealthServer::new(HealthService::from_health_reporter(health)))
         .add_service(describe().build_v1().map_err(failed)?)
         .add_service(describe().build_v1alpha().map_err(failed)?))

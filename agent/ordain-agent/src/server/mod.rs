@@ -31,6 +31,7 @@ mod clock;
 mod closed;
 mod contracts;
 pub(crate) mod findings;
+mod freshness;
 mod listener;
 mod metrics;
 mod modules;
@@ -80,10 +81,11 @@ const CALLS_TIME_MAX: Duration = Duration::from_secs(3);
 /// How often TLS files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// Names in the health service: the program, and each service of the API.
-const HEALTH_NAMES: [&str; 8] = [
+const HEALTH_NAMES: [&str; 9] = [
     "",
     "ordain.agent.v1.Agent",
     "ordain.agent.v1.Arbitrator",
+    "ordain.agent.v1.Freshness",
     "ordain.agent.v1.Modules",
     "ordain.agent.v1.Relay",
     "ordain.agent.v1.Swaps",

@@ -12,6 +12,8 @@ pub(crate) struct PartnersStatus {
     copies: BTreeSet<String>,
     other_agents: Vec<OtherAgent>,
     guards: Vec<GuardTrouble>,
+    /// Partners that are the only guard.
+    only_guards: BTreeSet<String>,
 }
 
 impl PartnersStatus {
@@ -20,6 +22,7 @@ impl PartnersStatus {
             copies: payments.closed_as_copies(),
             other_agents: payments.other_agents(),
             guards: payments.guard_troubles(),
+            only_guards: payments.partners_as_only_guard(),
         }
     }
 
@@ -36,7 +39,13 @@ impl PartnersStatus {
             );
             Finding::warning(place, what, next)
         });
-        others.chain(guards).chain(copies).collect()
+        let unguarded = self.only_guards.iter().map(|partner| {
+            let what = format!(
+                "the only guard is {partner} itself, so payment channels with {partner} are unguarded while this agent is offline"
+            );
+            Finding::warning(place, what, "add an agent of another organisation to Channel.Guards")
+        });
+        others.chain(guards).chain(copies).chain(unguarded).collect()
     }
 }
 
@@ -86,6 +95,7 @@ mod tests {
         for (is_stopped, severity) in [(true, Severity::Problem), (false, Severity::Warning)] {
             let status = PartnersStatus {
                 copies: BTreeSet::new(),
+                only_guards: BTreeSet::new(),
                 other_agents: vec![other(is_stopped)],
                 guards: vec![guard(is_stopped)],
             };

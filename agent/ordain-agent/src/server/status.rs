@@ -45,7 +45,7 @@ fn running(name: &str, channel: &Channel) -> Result<v1::ChannelStatus, Status> {
         organisation: member.organisation().to_owned(),
         account: member.account().to_string(),
         height: position.height,
-        orderer_height: channel.orderer_height(),
+        orderer_height: snapshot.orderer_height,
         beat: position.beat,
         next_event: position.next_event,
         open_submissions: u32::try_from(member.submitter().open().len()).unwrap_or(u32::MAX),

@@ -57,7 +57,7 @@ impl fmt::Display for CloseEvent {
                     "somebody has shown the old state {version}; the newest one takes its place"
                 )
             }
-            Self::Resolved => f.write_str("all of its money is where it belongs"),
+            Self::Resolved => f.write_str("paid out by the state that the ordering channel has registered"),
         }
     }
 }

@@ -29,6 +29,16 @@ impl Pair {
         steps
     }
 
+    /// Stops signing permanently, since the records are an old copy.
+    pub(crate) fn mark_old_copy(&mut self) -> Steps {
+        let mut steps = Steps::default();
+        if !std::mem::replace(&mut self.ledger.record.is_restored, true) {
+            self.ledger.record.is_over = true;
+            (steps.ledger.is_changed, steps.ledger.must_close) = (true, true);
+        }
+        steps
+    }
+
     /// Takes over states that are newer than its own. No effect where this member has not lost any.
     pub fn compare(&mut self, newest: Newest) -> Steps {
         let mut steps = Steps::default();
@@ -36,9 +46,7 @@ impl Pair {
             if !self.has_lost(&newest) {
                 return steps;
             }
-            self.ledger.record.is_restored = true;
-            self.ledger.record.is_over = true;
-            steps.ledger.must_close = true;
+            steps = self.mark_old_copy();
         }
         if let Some(signed) = newest.ledger {
             let Some(state) = self.ledger.read_complete(&signed) else {
@@ -67,7 +75,7 @@ impl Pair {
             }
         }
         let was_compared = std::mem::replace(&mut self.ledger.record.is_compared, true);
-        steps.ledger.is_changed = steps.ledger.is_newer || !was_compared;
+        steps.ledger.is_changed |= steps.ledger.is_newer || !was_compared;
         steps
     }
 

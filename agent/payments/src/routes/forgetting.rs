@@ -79,6 +79,8 @@ impl Payments {
                 return Ok(());
             };
             from = key(&[&newest[..], &[0]]);
+            // The retention is counted in beats, as expiries are, so a fast clock is no reason to wait.
+            self.gate().synced().await;
             self.forget_unlocked(old).await?;
         }
     }

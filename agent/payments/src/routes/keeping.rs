@@ -38,13 +38,7 @@ impl Payments {
         let mut next_event = position.borrow().next_event;
         let mut last_beat = None;
         loop {
-            let beat = {
-                let now = position.borrow_and_update();
-                if now.trouble.is_some() {
-                    self.0.current.doubt();
-                }
-                now.beat
-            };
+            let beat = position.borrow_and_update().beat;
             let is_new = last_beat.replace(beat) != Some(beat);
             let hashes = self.0.locks.take_changed(is_new);
             if let Err(error) = self.look_at_all(hashes, &mut next_event) {
@@ -198,9 +192,7 @@ impl Payments {
                 }
             }
             LockAction::PassOn => {
-                if !self.be_current().await {
-                    return Err(PaymentError::NotCurrent);
-                }
+                self.current().await?;
                 // Set first, so the payment is never forwarded twice.
                 self.0
                     .locks

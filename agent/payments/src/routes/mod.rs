@@ -12,12 +12,10 @@
 //! | `keeping` | the loop that does it |
 //! | `forgetting` | how long preimages and invoices are kept |
 //! | `invoice` | what a receiver asks for |
-//! | `current` | whether the copy of the ordering channel is new enough |
 //!
 //! The loop derives each action from the records and the state of the ordering channel, so it continues after a restart
 //! (`docs/spec/services.md` §2.6, §7.3).
 
-mod current;
 mod forgetting;
 mod invoice;
 mod keeping;
@@ -44,7 +42,6 @@ use state::modules::settlement::states::Id;
 use state::modules::{clock, setup};
 use state::store::StoreError;
 
-pub(super) use current::Current;
 use forgetting::unused_key;
 pub use invoice::{Invoice, InvoiceError};
 
@@ -127,7 +124,7 @@ impl Payments {
 
     async fn begin_route(&self, route: &[String], invoice: &Invoice) -> Result<(), PaymentError> {
         let (first, behind) = route.split_first().ok_or(PaymentError::RouteTooLong)?;
-        self.be_current().await; // or else the lock could end too early, and be refused
+        self.current().await?; // or else the lock could end too early, and be refused
         let members = u32::try_from(behind.len()).unwrap_or(u32::MAX);
         let on_the_way = self.0.terms.hop_delta.saturating_mul(members);
         let expiry = self.0.replica.read(|state| {

@@ -190,6 +190,17 @@ impl Channel {
         }
     }
 
+    /// Another complete state of the same version proves that the records were an old copy.
+    pub(super) fn note_conflict(&mut self, other: Option<&Signed>) {
+        let (Some(own), Some(other)) = (&self.record.newest, other) else {
+            return;
+        };
+        let is_same_version = self.agreement.state_or_first(Some(other)).version == self.state().version;
+        if is_same_version && own.body != other.body && self.agreement.is_complete(STATE, other) {
+            (self.record.is_restored, self.record.is_closing) = (true, true);
+        }
+    }
+
     fn lead(&mut self, key: &AccountKey, heard: &Update) {
         if self.record.pending.is_some() {
             let void = self

@@ -10,7 +10,7 @@ use state::modules::swap_channel::{Agreement, STATE};
 const GUARDED_MAX: usize = 1000;
 
 impl Swaps {
-    /// Keeps the newest state that `from` has sent over the connections of `ledger`. Returns what is on disk, or why nothing is kept.
+    /// Keeps the newest state that `from` has sent over the connections of `ledger`. Returns what is on disk, or why it is not confirmed.
     pub(super) async fn guard(
         &self,
         ledger: &SwapLedger,
@@ -24,6 +24,25 @@ impl Swaps {
             ));
         }
         let agreement = self.check_watched(from, &watched)?;
+        // Stored in any case, so that the watcher can use it as soon as it sees a dispute.
+        let sent = watched.newest.clone();
+        let kept = self
+            .store_watched(&agreement, organisation, from, watched)
+            .await?;
+        // Another state is no confirmation, and tells the member that its records are an old copy.
+        if kept.newest == sent {
+            self.check_gates(&agreement)?;
+        }
+        Ok(kept)
+    }
+
+    async fn store_watched(
+        &self,
+        agreement: &Agreement,
+        organisation: String,
+        from: Account,
+        watched: Watched,
+    ) -> Result<Watched, String> {
         let version = |watched: &Watched| agreement.state_or_first(watched.newest.as_ref()).version;
         let place = (agreement.id().clone(), from);
         let _turn = self.0.turn.lock().await;
@@ -51,9 +70,9 @@ impl Swaps {
             guarded: Some(guarded.clone()),
             ..Stored::default()
         };
-        let written = self.write(&agreement, from, Some(stored)).await;
+        let written = self.write(agreement, from, Some(stored)).await;
         written.map_err(|error| error.to_string())?;
-        self.0.guarded.lock().insert(place, (agreement, guarded));
+        self.0.guarded.lock().insert(place, (agreement.clone(), guarded));
         self.0.changed.send_replace(());
         Ok(watched)
     }
@@ -88,7 +107,7 @@ impl Swaps {
     pub(super) async fn forget_closed(&self) {
         let guarded = self.0.guarded.lock().clone();
         for (place, (agreement, _)) in guarded {
-            if !View::are_closed(&self.views(&agreement)) {
+            if !View::are_closed(&self.views(&agreement)) || self.check_gates(&agreement).is_err() {
                 continue;
             }
             let _turn = self.0.turn.lock().await;

@@ -243,7 +243,7 @@ impl Swaps {
 
     fn trouble(&self, entry: &Entry) -> Option<String> {
         let channel = &entry.channel;
-        let doubt = self.doubt(&channel.agreement);
+        let doubt = self.check_gates(&channel.agreement).err();
         if doubt.is_some() || channel.record.is_closing {
             return entry.failure.clone().or(doubt);
         }

@@ -40,7 +40,7 @@ use futures::FutureExt as _;
 use futures::future::select_all;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::Payments;
 use crate::wire::swaps::{Guarded, Update};
@@ -89,9 +89,8 @@ impl SwapLedger {
         self.payments.0.replica.channel()
     }
 
-    /// Whether its replica has caught up since the start.
-    fn is_ready(&self) -> bool {
-        *self.payments.0.is_ready.borrow()
+    fn is_current(&self) -> bool {
+        self.payments.gate().check().is_ok()
     }
 
     fn view(&self, id: &Id) -> Option<View> {
@@ -116,6 +115,7 @@ struct Shared {
     /// Held while a record is changed and written. The watcher never waits for it, so a full disk holds up no answer to an old state.
     turn: tokio::sync::Mutex<()>,
     revision: AtomicU64,
+    started: Instant,
     changed: watch::Sender<()>,
 }
 
@@ -157,6 +157,7 @@ impl Swaps {
             guarded: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
             revision: AtomicU64::new(0),
+            started: Instant::now(),
             changed: watch::Sender::new(()),
         }));
         swaps.load()?;

@@ -74,6 +74,7 @@ impl Swaps {
     pub async fn open(&self, opening: &SwapOpening) -> Result<Id, SwapError> {
         let agreement = self.agreement(opening)?;
         for (place, ledger) in self.ledgers_of(&agreement).into_iter().flatten().enumerate() {
+            ledger.payments.current().await?;
             ledger.check(&agreement, place)?;
         }
         let unsigned = Signed {
@@ -171,7 +172,7 @@ impl Swaps {
         };
         // One that a ledger has is not new, and this member may have signed states of it.
         let is_new = |ledger: &&SwapLedger| {
-            ledger.is_ready()
+            ledger.is_current()
                 && ledger
                     .view(agreement.id())
                     .is_some_and(|view| view.channel.is_none())
@@ -280,7 +281,7 @@ impl Swaps {
     }
 
     fn unknown_on(&self, ledger: &SwapLedger) -> Vec<Bytes> {
-        if !ledger.is_ready() {
+        if !ledger.is_current() {
             return Vec::new();
         }
         let read = ledger.payments.0.replica.read(|state| {

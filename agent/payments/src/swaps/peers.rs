@@ -16,12 +16,14 @@ use super::calls::now_ms;
 use super::duties::View;
 use super::{Entry, POLL_INTERVAL, SwapLedger, Swaps};
 use crate::WithoutGuard;
+use crate::guards::COMPARISON_TIMEOUT;
 use crate::wire::payments::PairMessage;
 use crate::wire::swaps::swap_message::Kind;
 use crate::wire::swaps::{SwapMessage, Watched};
 use state::account::{Account, ChannelTag};
 use state::modules::settlement::states::Id;
 use state::modules::swap_channel::Agreement;
+use state::replica::gate::Current;
 
 /// The id of a [`PairMessage`] that carries a [`SwapMessage`].
 const CARRIER: &[u8] = b"swap";
@@ -160,7 +162,8 @@ impl Swaps {
 
     fn advance(&self, entry: &mut Entry) {
         // What is signed while no guard can get it would be known to this agent alone for long.
-        let can_sign = self.doubt(&entry.channel.agreement).is_none() && self.is_guarded(entry);
+        let is_current = self.check_gates(&entry.channel.agreement).is_ok();
+        let can_sign = is_current && self.is_guarded(entry) && self.has_heard_guards(entry);
         let channel = &mut entry.channel;
         let views = self.views(&channel.agreement);
         if channel.record.pending.is_none() && now_ms() > channel.record.offer_until_ms {
@@ -169,7 +172,7 @@ impl Swaps {
         let was_closing = channel.record.is_closing;
         channel.advance(&self.0.key, entry.heard.as_ref(), &views, can_sign);
         entry.is_funded = View::are_funded(&views);
-        entry.is_closed = View::are_closed(&views);
+        entry.is_closed = is_current && View::are_closed(&views);
         let id = || hex::encode(channel.agreement.id());
         if entry.is_closed {
             let views = views.iter().flatten();
@@ -182,20 +185,18 @@ impl Swaps {
         }
     }
 
-    /// Why this agent cannot be sure that neither ledger has a dispute, if that is so.
-    pub(super) fn doubt(&self, agreement: &Agreement) -> Option<String> {
-        let mut ledgers = self.ledgers_of(agreement).into_iter().zip(agreement.ledgers());
-        ledgers.find_map(|(ledger, terms)| {
-            let Some(ledger) = ledger else {
-                return Some("this agent does not follow one of its ordering channels".to_owned());
-            };
-            let name = &ledger.name;
-            if !ledger.is_ready() || ledger.payments.0.replica.position().borrow().is_behind {
-                return Some(format!("this agent has not read all blocks of channel {name}"));
-            }
-            let why = ledger.payments.distrust_for(terms.window)?;
-            Some(format!("this agent cannot rely on channel {name}: {why}"))
-        })
+    /// Passes the gates of both ledgers. The error says why this agent cannot be sure that neither has a dispute.
+    pub(super) fn check_gates(&self, agreement: &Agreement) -> Result<[Current; 2], String> {
+        let ledgers = self.ledgers_of(agreement);
+        let check = |place: usize| {
+            let ledger = ledgers[place].ok_or("this agent does not follow one of its ordering channels")?;
+            let current = ledger
+                .payments
+                .gate()
+                .check_within(agreement.ledgers()[place].window);
+            current.map_err(|why| format!("this agent cannot rely on channel {}: {why}", ledger.name))
+        };
+        Ok([check(0)?, check(1)?])
     }
 
     fn note_windows(&self) {
@@ -221,6 +222,15 @@ impl Swaps {
             |(guard, kept): (&Account, &u64)| *kept == version && self.link_to(agreement, *guard).is_some();
         let mut ledgers = self.ledgers_of(agreement).into_iter().flatten();
         !ledgers.any(SwapLedger::needs_guard) || entry.kept_by.iter().any(has_it)
+    }
+
+    /// Whether all guards have had the chance to show that the records are an old copy.
+    fn has_heard_guards(&self, entry: &Entry) -> bool {
+        let ledgers = self.ledgers_of(&entry.channel.agreement).into_iter().flatten();
+        let guards = ledgers
+            .map(|ledger| ledger.payments.0.guards.elsewhere.len())
+            .sum();
+        entry.kept_by.len() >= guards || self.0.started.elapsed() >= COMPARISON_TIMEOUT
     }
 
     /// One over which an account is connected.
@@ -280,6 +290,7 @@ impl Entry {
             }
             Kind::Watching(kept) if is_guard => {
                 self.channel.take_newest(kept.newest.as_ref(), false);
+                self.channel.note_conflict(kept.newest.as_ref());
                 if kept.newest == self.channel.record.newest {
                     self.kept_by.insert(from, self.channel.state().version);
                     self.guard_refusal = None;

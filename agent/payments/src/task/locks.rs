@@ -42,10 +42,6 @@ impl ChannelTask {
 
     /// Stores preimages and waits for a current replica. False if that failed, so nothing about locks may be agreed to.
     pub(super) async fn prepare(&self, commands: &[Command]) -> bool {
-        let current = self.payments.be_current();
-        if self.handle.closing.run_until_cancelled(current).await != Some(true) {
-            return false;
-        }
         let heard = commands.iter().filter_map(|command| match command {
             Command::PeerMessage(message) => Some(requests(&message.kind)),
             _ => None,
@@ -59,7 +55,9 @@ impl ChannelTask {
         for error in kept.into_iter().filter_map(Result::err) {
             tracing::error!("a preimage is not kept, and its lock not settled: {error}");
         }
-        true
+        // Expiries need the current beat. The preimages come first, since revealing never waits for the gate.
+        let current = self.handle.closing.run_until_cancelled(self.payments.current());
+        matches!(current.await, Some(Ok(_)))
     }
 
     /// The preimage that the partner shows to settle an outgoing lock.

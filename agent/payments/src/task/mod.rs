@@ -1,10 +1,12 @@
 //! The task of one payment channel: it handles queued commands together, stores the result, and only then answers.
 //!
 //! ```text
-//! commands ──> act: the pair decides ──> keep: disk and guard ──> follow_up: the partner, callers
-//!    ^──── locks: facts about the hashes
+//! commands ──> act: the pair decides ──> keep: disk, then guard ──> follow_up: the partner, callers
+//!               ^──── locks: facts about the hashes
+//!               ^──── admission: the gate, and the comparison with the guards
 //! ```
 
+mod admission;
 mod locks;
 mod received;
 
@@ -16,7 +18,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
 use super::callers::{Answers, Caller, Callers};
 use super::pair::{LockStatus, Pair, PairContext, RequestError, Steps};
@@ -26,8 +28,10 @@ use crate::preimages::Hash;
 use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{Newest, PairMessage, Recall, Request};
+use admission::{Admitted, Blocked};
 use state::fold::Writes;
 use state::modules::settlement::states::Id;
+use state::replica::gate::Current;
 use state::wire::settlement::Part;
 
 /// Commands that are handled together.
@@ -36,6 +40,8 @@ const TOGETHER_MAX: usize = 512;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Payments that may arrive before this replica has the block that opens the payment channel.
 const EARLY_MAX: usize = 10_000;
+/// Messages of the partner that are kept while nothing may be signed. It repeats further ones on a new connection.
+const DEFERRED_MAX: usize = 256;
 
 /// A command for the task. Large ones are boxed, since an empty queue has room for dozens.
 pub(super) enum Command {
@@ -45,11 +51,13 @@ pub(super) enum Command {
     Connected,
     /// States that the partner or a remote guard has stored.
     Found(Box<Newest>),
+    /// States of a remote guard which prove that the record is an old copy.
+    OldCopy(Box<Newest>),
     /// It is open on the ordering channel.
     Opened,
     /// A dispute has started, or is about to.
     Stop(oneshot::Sender<()>),
-    /// It is closed and paid out.
+    /// It is paid out, or was not opened. The task verifies that before it deletes the record.
     Gone,
 }
 
@@ -86,8 +94,14 @@ struct ChannelTask {
     callers: Callers,
     /// Callers with requests in sub-channels, by id.
     sub_callers: BTreeMap<Id, Callers>,
-    /// Incoming payments that count once the payment channel is open.
+    /// Incoming payments that count once the payment channel is open and a guard has confirmed them.
     early: Vec<ReceivedPayment>,
+    /// Messages of the partner that wait for admission.
+    deferred: Vec<Command>,
+    /// Further ones were dropped.
+    has_dropped: bool,
+    is_removal_requested: bool,
+    blocked: Blocked,
 }
 
 /// The effects of a batch of commands.
@@ -100,7 +114,10 @@ struct Effects {
     locks_before: BTreeMap<Hash, LockStatus>,
     stopped: Vec<oneshot::Sender<()>>,
     is_opened: bool,
-    is_gone: bool,
+    /// The record has turned out to be an old copy.
+    is_old_copy: bool,
+    /// The record is to be deleted.
+    removal: Option<Current>,
 }
 
 /// Thousands of these tasks are idle, so the future of a step is boxed and freed after it. The pair is boxed because a
@@ -115,12 +132,8 @@ pub(super) async fn run(
     let mut task = Box::pin(begin(payments, id, handle, pair)).await;
     let mut commands = Vec::new();
     loop {
-        let received = inbox.recv_many(&mut commands, TOGETHER_MAX);
-        let count = match task.rests_until {
-            Some(until) => timeout_at(until, received).await.ok(),
-            None => Some(received.await),
-        };
-        if count == Some(0) || Box::pin(task.step(&mut commands)).await.is_break() {
+        let is_running = Box::pin(task.wait(&mut inbox, &mut commands)).await;
+        if !is_running || Box::pin(task.step(&mut commands)).await.is_break() {
             return;
         }
     }
@@ -148,6 +161,10 @@ async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box
         callers: Callers::default(),
         sub_callers: BTreeMap::new(),
         early,
+        deferred: Vec::new(),
+        has_dropped: false,
+        is_removal_requested: false,
+        blocked: Blocked::No,
         payments,
         id,
         handle,
@@ -158,7 +175,28 @@ async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box
 }
 
 impl ChannelTask {
+    /// Waits for commands, or another reason for a step. False if no more commands can arrive.
+    async fn wait(&self, inbox: &mut mpsc::Receiver<Command>, commands: &mut Vec<Command>) -> bool {
+        if self.blocked == Blocked::No && self.rests_until.is_none() {
+            return inbox.recv_many(commands, TOGETHER_MAX).await > 0;
+        }
+        let timer = async {
+            match self.rests_until {
+                Some(until) => sleep_until(until).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            count = inbox.recv_many(commands, TOGETHER_MAX) => count > 0,
+            () = Box::pin(timer) => true,
+            () = Box::pin(self.unblocked()) => true,
+        }
+    }
+
     async fn step(&mut self, commands: &mut Vec<Command>) -> ControlFlow<()> {
+        self.blocked = Blocked::No;
+        commands.splice(..0, std::mem::take(&mut self.deferred));
         let mut hashes = self.hashes(commands);
         if !hashes.is_empty() && !self.prepare(commands).await {
             hashes.clear(); // so nothing about locks is agreed to
@@ -175,27 +213,25 @@ impl ChannelTask {
     /// Handles the commands in order. Their effects are not stored or sent yet.
     fn take(&mut self, commands: &mut Vec<Command>, context: &PairContext) -> Effects {
         let mut effects = Effects::default();
-        // What is signed in a payment channel that may have been closed is worth nothing.
-        let is_sure = self.payments.distrust_for(self.handle.window).is_none();
+        if self.rests_until.is_some_and(|until| Instant::now() >= until) {
+            self.rests_until = None;
+        }
+        let admitted = self.admit();
         for command in commands.drain(..) {
             match command {
                 Command::Request(request) => self.request(*request),
-                // The partner repeats it on the next connection.
-                Command::PeerMessage(_) if !is_sure => self.payments.0.freshness.ignore(),
-                Command::PeerMessage(message) => {
-                    let PeerMessage { sub, kind } = *message;
-                    if matches!(&kind, Kind::Refuse(refuse) if refuse.refused.is_empty()) {
-                        self.rests_until = Some(Instant::now() + RETRY_PAUSE);
-                    }
-                    effects.steps.add(self.pair.received(sub.as_ref(), kind, context));
-                }
+                Command::PeerMessage(message) => match &admitted {
+                    Some(admitted) => effects.steps.add(self.hear(*message, context, admitted)),
+                    None => self.defer(message),
+                },
                 Command::Connected => {
                     effects.steps.add(self.pair.resume());
                     if self.must_compare() {
                         effects.steps.ledger.send.push(Kind::Recall(Recall {}));
                     }
                 }
-                Command::Found(newest) => self.compare(*newest, &mut effects.steps),
+                Command::Found(newest) => self.compare(*newest, false, &mut effects),
+                Command::OldCopy(newest) => self.compare(*newest, true, &mut effects),
                 Command::Opened => {
                     self.handle.is_open.store(true, Ordering::Relaxed);
                     effects.is_opened = true;
@@ -205,17 +241,43 @@ impl ChannelTask {
                     effects.steps.ledger.is_changed = true;
                     effects.stopped.push(stopped);
                 }
-                Command::Gone => effects.is_gone = true,
+                Command::Gone => self.is_removal_requested = true,
             }
         }
-        if self.rests_until.is_some_and(|until| Instant::now() >= until) {
-            self.rests_until = None;
-        }
-        let is_open = self.handle.is_open.load(Ordering::Relaxed);
-        if is_open && is_sure && self.rests_until.is_none() {
-            effects.steps.add(self.pair.go_on(context));
+        if let Some(admitted) = &admitted {
+            effects.steps.add(self.propose(context, admitted));
         }
         effects
+    }
+
+    fn hear(&mut self, message: PeerMessage, context: &PairContext, _admitted: &Admitted) -> Steps {
+        let PeerMessage { sub, kind } = message;
+        if matches!(&kind, Kind::Refuse(refuse) if refuse.refused.is_empty()) {
+            self.rests_until = Some(Instant::now() + RETRY_PAUSE);
+        }
+        self.pair.received(sub.as_ref(), kind, context)
+    }
+
+    fn propose(&mut self, context: &PairContext, _admitted: &Admitted) -> Steps {
+        if std::mem::take(&mut self.has_dropped) {
+            self.payments.0.links.hang_up_on(self.handle.partner);
+        }
+        if self.handle.is_open.load(Ordering::Relaxed) && self.rests_until.is_none() {
+            self.pair.go_on(context)
+        } else {
+            Steps::default()
+        }
+    }
+
+    fn defer(&mut self, message: Box<PeerMessage>) {
+        if self.pair.record().is_over {
+            return;
+        }
+        if self.deferred.len() < DEFERRED_MAX {
+            self.deferred.push(Command::PeerMessage(message));
+        } else {
+            self.has_dropped = true;
+        }
     }
 
     /// An opener has nothing to lose before the payment channel is open, and the partner may not know it yet.
@@ -225,16 +287,25 @@ impl ChannelTask {
         is_known && !self.is_compared && !record.is_restored
     }
 
-    fn compare(&mut self, newest: Newest, steps: &mut Steps) {
+    /// `is_old_copy`: the states come from a guard, and have been found to prove that.
+    fn compare(&mut self, newest: Newest, is_old_copy: bool, effects: &mut Effects) {
         let was_restored = self.pair.record().is_restored;
-        steps.add(self.pair.compare(newest));
+        if is_old_copy {
+            effects.steps.add(self.pair.mark_old_copy());
+        }
+        effects.steps.add(self.pair.compare(newest));
         self.is_compared = true;
         if !was_restored && self.pair.record().is_restored {
+            effects.is_old_copy = true;
             tracing::warn!(
                 "payment channel {}: the agent's records are an old copy, since {} has a newer state that this agent has signed. It \
                  takes that over and closes the payment channel; ordain-agent payment open makes a new one",
                 hex::encode(&self.id),
-                self.handle.partner_name
+                if is_old_copy {
+                    "a guard"
+                } else {
+                    &self.handle.partner_name
+                }
             );
         }
     }
@@ -253,6 +324,24 @@ impl ChannelTask {
 
     /// Returns when the disk and a guard have the new states.
     async fn keep(&mut self, effects: &mut Effects) -> Result<(), PaymentError> {
+        self.keep_states(effects).await?;
+        if self.handle.guarded.is_old_copy() {
+            // The guard's state may replace the new one, so nobody may rely on that.
+            let steps = &mut effects.steps;
+            for step in steps.subs.values_mut().chain([&mut steps.ledger]) {
+                step.send.retain(|kind| matches!(kind, Kind::Recall(_)));
+                step.decided.clear();
+            }
+        }
+        self.report_early(effects).await?;
+        effects.removal = self.admit_removal();
+        if let Some(current) = &effects.removal {
+            self.payments.0.store.write(self.deletions(current)).await?;
+        }
+        Ok(())
+    }
+
+    async fn keep_states(&mut self, effects: &mut Effects) -> Result<(), PaymentError> {
         let mut writes = self.writes(effects);
         let receiving = self.note_received(effects, &mut writes);
         if writes.is_empty() {
@@ -266,10 +355,9 @@ impl ChannelTask {
         if steps.subs.values().any(|step| step.is_newer) {
             subs = self.pair.shown_subs();
         }
-        let written = self.payments.0.store.write(writes);
-        let (written, published) = tokio::join!(written, self.handle.guarded.publish(ledger, &subs));
-        written?;
-        if let Err(error) = published {
+        // The disk comes first, so that a guard is never ahead of intact records.
+        self.payments.0.store.write(writes).await?;
+        if let Err(error) = self.handle.guarded.publish(ledger, &subs).await {
             let id = hex::encode(&self.id);
             tracing::error!("payment channel {id}: no guard has the newest state: {error}");
         }
@@ -279,12 +367,13 @@ impl ChannelTask {
         Ok(())
     }
 
+    fn deletions(&self, _current: &Current) -> Writes {
+        let subs = self.pair.subs().map(|sub| sub_key(&self.id, sub));
+        let all = subs.chain([record_key(&self.id), early_key(&self.id)]);
+        all.map(|key| (key, None)).collect()
+    }
+
     fn writes(&self, effects: &Effects) -> Writes {
-        if effects.is_gone {
-            let subs = self.pair.subs().map(|sub| sub_key(&self.id, sub));
-            let all = subs.chain([record_key(&self.id), early_key(&self.id)]);
-            return all.map(|key| (key, None)).collect();
-        }
         let mut writes = Writes::new();
         if effects.steps.ledger.is_changed {
             let record = self.pair.record().encode_to_vec();
@@ -324,16 +413,16 @@ impl ChannelTask {
         if ledger.is_newer {
             self.forget_settled().await;
         }
-        if self.pair.is_over() || effects.is_gone {
+        if self.pair.is_over() || effects.removal.is_some() {
             self.give_up();
         }
         if self.pair.complete().r#final && !std::mem::replace(&mut self.is_shown, true) {
             self.payments
                 .show_final(self.id.clone(), self.pair.record().clone());
         }
-        if effects.is_gone {
+        if let Some(current) = effects.removal {
             let subs: Vec<_> = self.pair.subs().cloned().collect();
-            self.payments.0.guards.forget(&self.id, &subs).await;
+            self.payments.0.guards.forget(&self.id, &subs, current).await;
             self.payments.forget(&self.id);
             return ControlFlow::Break(());
         }

@@ -3,47 +3,123 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use prost::Message as _;
+
+use super::admission::Blocked;
 use super::{ChannelTask, EARLY_MAX, Effects};
 use crate::ReceivedPayment;
 use crate::pair::LockStatus;
 use crate::pair::changes::hash_of;
 use crate::preimages::Hash;
 use crate::received::{WriteGuard, early_key, encode};
+use crate::watch::duties::is_older;
 use crate::wire::payments::Request;
 use crate::wire::payments::request::Change;
 use state::fold::Writes;
+use state::modules::settlement::payment_channel;
+use state::store::StoreError;
+use state::wire::settlement::AdjudicatorEvent;
+use state::wire::settlement::adjudicator_event::Kind;
+
+/// Events of a payment channel that are searched for its payout.
+const EVENTS_MAX: usize = 1000;
 
 impl ChannelTask {
-    /// Adds the new payments to `writes`, and to those that subscribers are told of. In a payment channel that is not open they are worth
-    /// nothing yet, and wait.
+    /// Adds the new payments to `writes`. They count with that write, unless they have to wait for the opening of the payment
+    /// channel or for a guard. Only an admitted step decides requests.
     pub(super) fn note_received(&mut self, effects: &mut Effects, writes: &mut Writes) -> Option<WriteGuard> {
+        if effects.is_old_copy {
+            // They may belong to states that conflict with the newest ones.
+            self.early.clear();
+            writes.insert(early_key(&self.id), None);
+            return None;
+        }
         let steps = &effects.steps;
         let decided = steps.subs.values().flat_map(|step| &step.decided);
         let decided = steps.ledger.decided.iter().chain(decided);
         let new: Vec<_> = decided
             .filter_map(|request| self.received(request, &effects.locks_before))
             .collect();
+        if new.is_empty() {
+            return None;
+        }
         let is_open = self.handle.is_open.load(Ordering::Relaxed);
-        if !is_open {
-            if !new.is_empty() {
-                let room = EARLY_MAX.saturating_sub(self.early.len());
-                self.early.extend(new.into_iter().take(room));
-                writes.insert(early_key(&self.id), Some(encode(&self.id, &self.early)));
-            }
-            return None;
-        }
-        if self.early.is_empty() {
+        if is_open && self.early.is_empty() && !self.handle.guarded.needs_confirmation() {
             effects.received = new;
+            return Some(
+                self.payments
+                    .0
+                    .received_log
+                    .begin(&self.id, &effects.received, writes),
+            );
+        }
+        // In an open payment channel the next state waits for the guard, which bounds the list.
+        let room = if is_open {
+            usize::MAX
         } else {
-            effects.received = std::mem::take(&mut self.early);
-            effects.received.extend(new);
-            writes.insert(early_key(&self.id), None);
+            EARLY_MAX.saturating_sub(self.early.len())
+        };
+        self.early.extend(new.into_iter().take(room));
+        writes.insert(early_key(&self.id), Some(encode(&self.id, &self.early)));
+        None
+    }
+
+    /// Reports the waiting payments if they count by now.
+    pub(super) async fn report_early(&mut self, effects: &mut Effects) -> Result<(), StoreError> {
+        if self.early.is_empty()
+            || self.handle.guarded.is_old_copy()
+            || !(self.is_defended() || self.is_enforced())
+        {
+            return Ok(());
         }
-        if effects.received.is_empty() {
-            return None;
+        let payments = std::mem::take(&mut self.early);
+        let mut writes = Writes::from([(early_key(&self.id), None)]);
+        let _receiving = self
+            .payments
+            .0
+            .received_log
+            .begin(&self.id, &payments, &mut writes);
+        self.payments.0.store.write(writes).await?;
+        effects.received.extend(payments);
+        Ok(())
+    }
+
+    /// Whether the newest states would win a dispute that starts now.
+    fn is_defended(&mut self) -> bool {
+        if !self.handle.is_open.load(Ordering::Relaxed) || self.admit().is_none() {
+            return false;
         }
-        let log = &self.payments.0.received_log;
-        Some(log.begin(&self.id, &effects.received, writes))
+        let is_confirmed = self.handle.guarded.is_confirmed();
+        if !is_confirmed {
+            self.blocked = Blocked::Confirmation;
+        }
+        is_confirmed
+    }
+
+    /// Whether the ordering channel has registered or paid out the newest states.
+    fn is_enforced(&mut self) -> bool {
+        let Some(channel) = self.read(|state, task| payment_channel(state, &task.id)) else {
+            return false;
+        };
+        let (ledger, subs) = (self.pair.complete(), self.pair.shown_subs());
+        if let Some(channel) = channel {
+            return channel
+                .dispute
+                .is_some_and(|dispute| !is_older(&dispute, Some(ledger), &subs, &self.id));
+        }
+        let events = self
+            .payments
+            .0
+            .replica
+            .events_about(&self.id, 0, EVENTS_MAX)
+            .unwrap_or_default();
+        let mut events = events
+            .into_iter()
+            .filter_map(|(_, event)| AdjudicatorEvent::decode(event.data).ok());
+        subs.is_empty()
+            && events.any(|event| {
+                matches!(event.kind, Some(Kind::Concluded(_))) && event.version >= ledger.version
+            })
     }
 
     /// What a decided request pays to this member.

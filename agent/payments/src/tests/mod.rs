@@ -138,6 +138,21 @@ fn guarded_with(events: mocks::EventSubscriber) -> (Pair, Guards) {
     (Pair::on(TAG, [alice(), bob()]), guards)
 }
 
+#[derive(Clone)]
+struct NoMember;
+
+impl crate::guards::GuardedMember for NoMember {
+    fn has_started(&self) -> bool {
+        false
+    }
+
+    fn guard_account(&self, _guard: &remote::Watcher) -> Option<::state::Account> {
+        None
+    }
+
+    fn found_unknown_state(&self, _id: bytes::Bytes, _kept: crate::wire::guard::Watched) {}
+}
+
 fn guarded() -> (Pair, Guards) {
     guarded_with(mocks::EventSubscriber::default())
 }
@@ -155,7 +170,7 @@ async fn after_a_crash_the_guard_gets_the_newest_state_of_the_member() {
     let (pair, guards) = guarded();
     for version in [1, 2] {
         let newest = pair.sign(LEDGER_STATE, &pair.state(version, 5, 15));
-        let guarded = guards.of(&record(&pair), Vec::new(), Ct::new());
+        let guarded = guards.of(&record(&pair), Vec::new(), Ct::new(), &NoMember);
         guarded.begin(Some(&newest), &[]).await.unwrap();
         let kept = guards.own.kept(&pair.id()).await.unwrap();
         assert_eq!(kept.ledger, Some(newest));
@@ -165,7 +180,7 @@ async fn after_a_crash_the_guard_gets_the_newest_state_of_the_member() {
 #[tokio::test]
 async fn a_guard_has_preimages_and_sub_states_for_as_long_as_they_are_of_use() {
     let (pair, guards) = guarded();
-    let guarded = guards.of(&record(&pair), Vec::new(), Ct::new());
+    let guarded = guards.of(&record(&pair), Vec::new(), Ct::new(), &NoMember);
     guarded.begin(None, &[]).await.unwrap();
     let sub = Sub {
         nonce: vec![1].into(),
@@ -202,7 +217,7 @@ async fn a_guard_has_preimages_and_sub_states_for_as_long_as_they_are_of_use() {
 async fn a_guard_that_could_not_begin_does_so_with_the_next_state() {
     let events = mocks::EventSubscriber::default();
     let (pair, guards) = guarded_with(events.clone());
-    let guarded = guards.of(&record(&pair), Vec::new(), Ct::new());
+    let guarded = guards.of(&record(&pair), Vec::new(), Ct::new(), &NoMember);
     events.break_off();
     guarded.begin(None, &[]).await.unwrap_err();
     events.mend();
@@ -239,7 +254,7 @@ async fn after_a_start_a_guard_elsewhere_has_the_newest_states_of_sub_channels_t
         ..record(&pair)
     };
     let subs = vec![pair.sub_state(&sub, 3, 8, 2)];
-    let _guarded = guards.of(&record, subs.clone(), Ct::new());
+    let _guarded = guards.of(&record, subs.clone(), Ct::new(), &NoMember);
     let informed = async {
         while elsewhere
             .kept(&pair.id())

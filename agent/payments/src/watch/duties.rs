@@ -18,6 +18,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::wire::guard::Watched;
 use state::fold::StateTx;
+use state::modules::clock;
 use state::modules::settlement::states::{canonical, channel_id, sub_id};
 use state::modules::settlement::{is_closed, is_forced, payment_channel, revealed_at};
 use state::wire::settlement::settlement_message::Kind;
@@ -141,6 +142,13 @@ pub fn answer_ahead(watched: &Watched, seen: &Register) -> Option<Register> {
     let own: Option<LedgerState> = watched.ledger.as_ref().and_then(|signed| canonical(&signed.body));
     let is_older = is_older(&dispute, own.as_ref(), &watched.subs, &seen.id);
     is_older.then(|| register(watched, seen.id.clone()))
+}
+
+/// Whether a payment channel is paid out or can no longer be opened. Once true it stays true, so an old state never gives a
+/// false positive.
+pub(crate) fn has_ended(state: &StateTx<'_>, id: &[u8], params: &Params) -> bool {
+    let cannot_open = is_closed(state, id) || clock::beat(state) > params.open_until;
+    cannot_open && payment_channel(state, id).is_none()
 }
 
 /// Whether the dispute has an older state than these.

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use futures::future::BoxFuture;
 use services::member::Member;
 use services::modules::{RulesVersion, asset, relay};
+use services::replica::gate::Gate;
 use services::replica::{Position, Replica};
 use services::submit::Submitter;
 use services::wire::relay::relay_message::Kind;
@@ -28,6 +29,7 @@ pub type Open = Arc<dyn Fn(OpenSession) -> BoxFuture<'static, Result<Code, Chann
 pub struct MemberChannel {
     replica: Replica,
     submitter: Submitter,
+    gate: Gate,
     open: Open,
     /// None for an agent that numbers its orders itself, and stakes itself too.
     member: Option<Member>,
@@ -64,6 +66,7 @@ impl MemberChannel {
     pub fn of_parts(replica: Replica, submitter: Submitter, open: Open) -> Self {
         Self {
             position: replica.position(),
+            gate: submitter.gate().clone(),
             replica,
             submitter,
             open,
@@ -110,6 +113,10 @@ impl Channel for MemberChannel {
             height: position.height,
             beat: position.beat,
         }
+    }
+
+    fn is_current(&self, beats: u64) -> bool {
+        self.gate.check_within(beats).is_ok()
     }
 
     async fn beyond(&self, height: u64) {

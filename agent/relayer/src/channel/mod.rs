@@ -48,6 +48,11 @@ pub trait Channel: Send + Sync {
 
     fn now(&self) -> ChainPosition;
 
+    /// Whether [`now`](Self::now) is recent enough to accept money that has to be claimed within so many beats.
+    fn is_current(&self, _beats: u64) -> bool {
+        true
+    }
+
     /// Waits for more than `height` blocks.
     async fn beyond(&self, height: u64);
 

@@ -342,7 +342,10 @@ async fn start_payments(
         listen(
             &links,
             address,
-            &serve_guarded(&guard, settings.guard_for.clone()),
+            &serve_guarded(
+                &guard.confirming(replica, submitter.gate()),
+                settings.guard_for.clone(),
+            ),
         )
         .await?;
     }

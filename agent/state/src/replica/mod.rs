@@ -7,7 +7,9 @@
 //! The copy can be deleted: it is made again from the first block. A crash means that a few blocks are folded once more.
 
 mod compare;
+pub mod gate;
 mod keeper;
+mod source;
 #[cfg(test)]
 mod tests;
 
@@ -32,7 +34,9 @@ use crate::modules::{Rules, RulesVersion};
 use crate::store::{Store, StoreError, View};
 use crate::wire::clock::Digest;
 use crate::wire::replica::{Event, Outcome, Tip};
+use gate::Gate;
 use keeper::{EVENTS, OUTCOMES, about_key, event_key};
+use source::{Source, Switched};
 
 #[allow(deprecated, reason = "earlier names stay")]
 pub use keeper::{BlockApplier, Keeper};
@@ -92,7 +96,7 @@ pub struct Position {
     pub rules: RulesVersion,
     /// Other agents have come to another state by the same blocks.
     pub difference: Option<Difference>,
-    /// The orderers have more blocks, and the fold does not come to them soon.
+    /// The fold is working through a backlog, or stuck. False does not mean that the replica is current: the [`gate`] decides that.
     pub is_behind: bool,
     /// What this program lacks to fold on from a later block on, and from which.
     pub lacks: Option<String>,
@@ -108,6 +112,7 @@ pub struct Replica {
     store: Store,
     channel: ChannelTag,
     position: watch::Receiver<Position>,
+    gate: Gate,
 }
 
 impl Replica {
@@ -126,19 +131,29 @@ impl Replica {
             warn(&client, lacks);
         }
         let (position, seen) = watch::channel(begin);
+        let gate = Gate::new(client.clone(), seen.clone());
         let follower = Follower {
             client,
+            source: Source::new(gate.clone()),
             keeper,
             position,
             busy: None,
             is_stuck: false,
         };
         life.spawn(follower.run());
-        Ok(Self {
+        let replica = Self {
             store,
             channel: ChannelTag(*genesis.hash()),
             position: seen,
-        })
+            gate: gate.clone(),
+        };
+        gate.start(&replica, life);
+        Ok(replica)
+    }
+
+    /// Others get it from the submitter, which sends its probes.
+    pub(crate) fn gate(&self) -> &Gate {
+        &self.gate
     }
 
     pub fn channel(&self) -> &ChannelTag {
@@ -161,19 +176,10 @@ impl Replica {
         self.position.clone()
     }
 
-    /// Returns when it has all blocks that an orderer has now. Waits while none of them answers.
-    pub async fn catch_up(&self, client: &Client) {
-        let height = loop {
-            if let Ok(height) = client.height().await {
-                break height;
-            }
-            sleep(PAUSE).await;
-        };
-        let mut position = self.position();
-        let is_there = |position: &Position| position.height >= height;
-        if position.wait_for(is_there).await.is_err() {
-            std::future::pending::<()>().await; // the agent is stopping
-        }
+    /// Returns when it has all blocks that exist now. Waits while too few of its orderers respond. It asks the orderers of the
+    /// client that it was started with.
+    pub async fn catch_up(&self, _client: &Client) {
+        self.gate.catch_up().await;
     }
 
     /// Why its file is not written at the moment, if that is so.
@@ -247,6 +253,7 @@ impl Replica {
 /// Folds the blocks of a channel for as long as somebody has the replica.
 struct Follower {
     client: Client,
+    source: Source,
     keeper: BlockApplier,
     position: watch::Sender<Position>,
     /// Since when there have always been more blocks.
@@ -258,36 +265,46 @@ struct Follower {
 impl Follower {
     async fn run(mut self) {
         loop {
-            let next = self.keeper.position().height;
-            let trouble = match self.client.blocks(next).await {
-                Ok(mut blocks) => {
-                    self.position
-                        .send_if_modified(|position| position.trouble.take().is_some());
-                    self.keep_up(&mut blocks).await
-                }
-                Err(error) => error.to_string(),
+            let Ok(trouble) = self.read().await else {
+                continue; // with a faster orderer
             };
             warn(&self.client, &trouble);
             // Some blocks may have been folded before it.
             self.tell(Some(trouble));
             sleep(PAUSE).await;
+            if self.is_stuck {
+                self.source.failed();
+            }
         }
     }
 
-    /// Returns why it has ended.
-    async fn keep_up(&mut self, blocks: &mut Blocks) -> String {
+    /// Opens a stream and folds its blocks. Returns why it has ended.
+    async fn read(&mut self) -> Result<String, Switched> {
+        let next = self.keeper.position().height;
+        match self.source.wait(self.client.blocks(next)).await? {
+            Ok(mut blocks) => {
+                self.position
+                    .send_if_modified(|position| position.trouble.take().is_some());
+                self.keep_up(&mut blocks).await
+            }
+            Err(error) => Ok(error.to_string()),
+        }
+    }
+
+    async fn keep_up(&mut self, blocks: &mut Blocks) -> Result<String, Switched> {
         loop {
             let next = if let Some(next) = blocks.next().now_or_never() {
                 next
             } else {
                 self.rest();
-                blocks.next().await
+                self.source.wait(blocks.next()).await?
             };
             let mut together = match next {
                 Ok(Some(block)) => vec![block],
-                Ok(None) => return "the program is ending".to_owned(),
-                Err(error) => return error.to_string(),
+                Ok(None) => return Ok("the program is ending".to_owned()),
+                Err(error) => return Ok(error.to_string()),
             };
+            self.source.delivered();
             while together.len() < TOGETHER_MAX
                 && let Some(Ok(Some(block))) = blocks.next().now_or_never()
             {
@@ -306,7 +323,7 @@ impl Follower {
             };
             self.is_stuck = taken.as_ref().is_err_and(ReplicaError::is_lasting);
             if let Err(error) = taken {
-                return error.to_string();
+                return Ok(error.to_string());
             }
             self.tell(None);
         }

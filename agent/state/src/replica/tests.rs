@@ -66,6 +66,16 @@ fn tip(store: &Store) -> Tip {
     read_tip(store, &store.view().unwrap()).unwrap()
 }
 
+/// A replica that follows no orderer.
+fn idle_replica(store: &Store, position: watch::Receiver<Position>) -> Replica {
+    Replica {
+        store: store.clone(),
+        channel: ChannelTag(*MATERIAL.genesis.hash()),
+        gate: Gate::new(client(&[([127, 0, 0, 1], 1).into()]), position.clone()),
+        position,
+    }
+}
+
 #[tokio::test]
 async fn a_damaged_record_stops_the_agent_and_is_not_passed_over() {
     let blocks = chain().sealed();
@@ -73,11 +83,10 @@ async fn a_damaged_record_stops_the_agent_and_is_not_passed_over() {
     fold_on(&store, &blocks, 5).await.unwrap();
     let damage = |key: Vec<u8>| store.write(Writes::from([(key, Some(vec![0xff]))]));
     damage(event_key(0)).await.unwrap();
-    let replica = Replica {
-        store: store.clone(),
-        channel: ChannelTag(*MATERIAL.genesis.hash()),
-        position: watch::channel(keeper(&store, Rules::default()).position()).1,
-    };
+    let replica = idle_replica(
+        &store,
+        watch::channel(keeper(&store, Rules::default()).position()).1,
+    );
     let told = replica.events(0, 9).unwrap_err().to_string();
     assert!(told.contains("state rebuild makes state.redb anew"), "{told}");
     assert!(!replica.events(1, 9).unwrap().is_empty());
@@ -99,11 +108,7 @@ async fn a_message_for_older_rules_is_signed_anew_while_the_position_is_still_ol
     let store = open(&Disk::default());
     let (position, seen) = watch::channel(keeper(&store, Rules::default()).position());
     fold_on(&store, &blocks, blocks.len()).await.unwrap();
-    let replica = Replica {
-        store,
-        channel: ChannelTag(*MATERIAL.genesis.hash()),
-        position: seen,
-    };
+    let replica = idle_replica(&store, seen);
 
     let left = Submission {
         module: clock::NAME.to_owned(),
@@ -200,6 +205,51 @@ async fn another_orderer_stands_in_for_one_that_breaks_off_or_withholds_blocks()
         assert_eq!(tip(&store), tip(&expected));
         life.end().await;
     }
+}
+
+#[tokio::test]
+async fn reader_leaves_an_orderer_whose_blocks_only_trickle() {
+    const BACKLOG: u64 = 1000;
+    let start = || FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, vec![MATERIAL.genesis.clone()]);
+    let ((slow, first), (fast, second)) = (start().await, start().await);
+    let (store, life) = (open(&Disk::default()), TaskGroup::default());
+    // Often enough that the stream is never silent.
+    life.spawn(async move {
+        loop {
+            slow.append(Vec::new());
+            sleep(Duration::from_millis(50)).await;
+        }
+    });
+    (0..BACKLOG).for_each(|_| fast.append(Vec::new()));
+    let client = client(&[first, second]);
+    let replica = Replica::start(client, &MATERIAL.genesis, Rules::default(), store, &life).unwrap();
+    let mut position = replica.position();
+    let caught_up = timeout(TIMEOUT, position.wait_for(|position| position.height > BACKLOG));
+    drop(caught_up.await.expect("it changes the orderer").unwrap());
+    life.end().await;
+}
+
+#[tokio::test]
+async fn gate_opens_although_one_orderer_drops_messages_and_hides_blocks() {
+    let blocks = chain().sealed();
+    let hides = Faults {
+        height_max: Some(blocks.len()),
+        ..Faults::default()
+    };
+    let (_byzantine, first) = FakeOrderer::start_with_blocks(hides, CHANNEL, blocks.clone()).await;
+    let (honest, second) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
+    let (_, third) = honest.start_beside(Faults::default()).await;
+    let (client, life) = (client(&[first, second, third]), TaskGroup::default());
+    let [state, own] = [(); 2].map(|()| open(&Disk::default()));
+    let replica = Replica::start(client.clone(), &MATERIAL.genesis, Rules::default(), state, &life).unwrap();
+    timeout(TIMEOUT, replica.catch_up(&client))
+        .await
+        .expect("it catches up");
+    let submitter = Submitter::start(client, replica, own, life.clone()).unwrap();
+    timeout(TIMEOUT, submitter.gate().opened())
+        .await
+        .expect("the probe returns");
+    life.end().await;
 }
 
 #[tokio::test]

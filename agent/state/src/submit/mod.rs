@@ -13,8 +13,8 @@ mod sending;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,12 +22,13 @@ use parking_lot::Mutex;
 use sdk::envelope::SignedEnvelope;
 use sdk::{Client, SignError};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::fold::state::after_prefix;
 use crate::fold::{Code, Source as _, Writes};
 use crate::life::TaskGroup;
 use crate::replica::Replica;
+use crate::replica::gate::Gate;
 use crate::store::{Store, StoreError};
 use crate::wire::replica::Submission;
 
@@ -46,6 +47,9 @@ struct Shared {
     store: Store,
     /// Those under way, by key.
     open: Mutex<BTreeMap<Vec<u8>, PendingMessage>>,
+    orderer_changed_at: Mutex<Instant>,
+    /// Starts the gate's probes.
+    probes: Once,
 }
 
 /// A message under way.
@@ -114,6 +118,8 @@ impl Submitter {
             replica,
             store,
             open: Mutex::default(),
+            orderer_changed_at: Mutex::new(Instant::now()),
+            probes: Once::new(),
         }));
         let prefix = submitter.record(b"");
         let view = submitter.0.store.view()?;
@@ -153,6 +159,19 @@ impl Submitter {
             self.drive(key.to_vec(), submission, false, false)
         });
         self.wait(end).await
+    }
+
+    /// The replica's freshness gate. From the first call on, this submitter sends the gate's probes.
+    pub fn gate(&self) -> &Gate {
+        let gate = self.0.replica.gate();
+        let start = || self.0.life.spawn(gate.clone().probe(self.clone()));
+        self.0.probes.call_once(start);
+        gate
+    }
+
+    /// Why orderers have refused the pending message with this key.
+    pub(crate) fn refusal(&self, key: &[u8]) -> Option<String> {
+        self.0.open.lock().get(key)?.progress.refusal.lock().clone()
     }
 
     /// Why messages wait for their signature: the HSM with the organisation's key fails.

@@ -55,7 +55,8 @@ impl Submitter {
                 bytes: submission.envelope.clone(),
                 tx_id,
             };
-            let until = Instant::now() + self.resend_timeout();
+            let sent_at = Instant::now();
+            let until = sent_at + self.resend_timeout();
             let sent = self
                 .0
                 .client
@@ -70,12 +71,25 @@ impl Submitter {
                 Err(error) => {
                     tracing::warn!("a message for module {} is not taken: {error}", submission.module);
                     *progress.refusal.lock() = Some(error.to_string());
+                    self.change_orderer(sent_at);
                     sleep(PAUSE).await;
                     submission = self.sign_anew(key, submission, progress).await;
                     continue;
                 }
             }
             self.wait_for_block_with(&submission, until).await;
+            if self.code(&submission).is_none() {
+                self.change_orderer(sent_at);
+            }
+        }
+    }
+
+    /// Leaves the orderer that has not ordered a message sent at `sent_at`, once for all messages that it had.
+    fn change_orderer(&self, sent_at: Instant) {
+        let mut changed_at = self.0.orderer_changed_at.lock();
+        if *changed_at <= sent_at {
+            *changed_at = Instant::now();
+            self.0.client.change_orderer();
         }
     }
 

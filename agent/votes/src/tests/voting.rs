@@ -41,6 +41,7 @@ async fn waiting_events_wake_an_idle_channel_after_a_restart() {
 async fn a_new_voter_votes_on_an_idle_channel_that_has_no_block_since_its_setup() {
     let channel = Channel::new(Faults::default(), &[("north", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
+    agent.submitter.gate().opened().await;
     let price = kv_set("price", "7", 1);
     tell(&agent, &price).await;
     let setup = Channel::setup(&channel.chain, 2, &[("bank", 1)]);
@@ -52,11 +53,12 @@ async fn a_new_voter_votes_on_an_idle_channel_that_has_no_block_since_its_setup(
 #[tokio::test]
 async fn a_vote_that_an_orderer_has_lost_is_sent_again() {
     let loses = Faults {
-        lose: Some(0),
+        lose: Some(1), // the first message after the probe
         ..Faults::default()
     };
     let channel = Channel::new(loses, &[("bank", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
+    agent.submitter.gate().opened().await;
     let price = kv_set("price", "7", 1);
     tell(&agent, &price).await;
     until(|| agent.is_done(KV_SET, &price)).await;

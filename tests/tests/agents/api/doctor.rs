@@ -1,5 +1,6 @@
-//! Mistakes in the settings that only the channel's config shows.
+//! The reports of `doctor`, `/readyz` and other commands.
 
+use tests::fixture::http::Caller;
 use tokio::runtime::Runtime;
 
 use super::*;
@@ -16,4 +17,34 @@ fn the_doctor_of_a_guard_names_an_organisation_that_the_channel_does_not_have() 
     let told = String::from_utf8(bank.run(&["doctor", "--json"]).stdout).expect("text");
     assert!(told.contains("Channel.GuardFor names suoth"), "{told}");
     assert!(!told.contains("Channel.GuardFor names north"), "{told}");
+}
+
+#[test]
+fn agent_without_its_only_orderer_warns_and_is_not_ready() {
+    let runtime = Runtime::new().expect("a runtime");
+    let mut members = Members::new();
+    runtime.block_on(members.start());
+    let mut bank = members.agent("bank");
+    let operations = Caller::plain(&bank.operations().to_string().parse().expect("an address"));
+    let status = async || operations.get("/readyz").await.expect("a response").0;
+    bank.launch();
+    bank.wait_until_ready();
+    runtime.block_on(until("the gate opens", async || status().await == 200));
+    let current = bank.run(&["balance"]);
+    assert_eq!(String::from_utf8_lossy(&current.stderr), "");
+    let findings = String::from_utf8(bank.run(&["doctor"]).stdout).expect("text");
+    assert!(findings.contains("it lists only one orderer"), "{findings}");
+
+    bank.kill();
+    members.node.kill();
+    bank.launch();
+    bank.wait_until_ready();
+    let stale = bank.run(&["balance"]);
+    assert_eq!((stale.status, stale.stdout), (current.status, current.stdout));
+    let warning = String::from_utf8_lossy(&stale.stderr);
+    assert!(warning.contains("may be out of date"), "{warning}");
+    assert_eq!(runtime.block_on(status()), 503);
+
+    members.node.start();
+    runtime.block_on(until("the gate opens again", async || status().await == 200));
 }

@@ -7,10 +7,12 @@
 //! | `paying` | payment channels from their opening to their end |
 //! | `closing` | the end while a member is off |
 //! | `agents` | equal and different states |
+//! | `freshness` | a slow orderer, on Raft and BFT |
 //! | `orderers` | orderers that do not tell the truth |
 
 mod agents;
 mod closing;
+mod freshness;
 mod money;
 mod orderers;
 mod paying;

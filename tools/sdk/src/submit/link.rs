@@ -65,6 +65,8 @@ pub(super) struct Links {
     channel: Arc<Channel>,
     level: Acknowledge,
     link: Mutex<Arc<OnceCell<Arc<Link>>>>,
+    /// The orderer that the next stream starts with, instead of the preferred one.
+    next: Mutex<Option<usize>>,
 }
 
 impl Links {
@@ -73,6 +75,17 @@ impl Links {
             channel,
             level,
             link: Mutex::default(),
+            next: Mutex::default(),
+        }
+    }
+
+    /// Replaces a stream to a single orderer with one to the next orderer. Envelopes in flight keep the old stream.
+    pub(super) fn change_orderer(&self) {
+        let count = self.channel.targets.len();
+        let mut current = lock(&self.link);
+        if let Some(node) = current.get().and_then(|link| link.node).filter(|_| count > 1) {
+            *lock(&self.next) = Some((node + 1) % count);
+            *current = Arc::default();
         }
     }
 
@@ -102,6 +115,9 @@ impl Links {
             return Arc::new(Link::new(self.channel.clone(), None, stream));
         }
         let mut rotation = Rotation::new(&self.channel, StaleReads::Never);
+        if let Some(node) = lock(&self.next).take() {
+            rotation.switch_to(node, false);
+        }
         loop {
             match self.channel.connect(rotation.node()).await {
                 Ok(connection) => {
@@ -118,6 +134,8 @@ impl Links {
 
 #[derive(Debug)]
 pub(super) struct Link {
+    /// None for a stream to all orderers.
+    node: Option<usize>,
     sender: BroadcastSender,
     queue: Arc<Mutex<Queue>>,
     _reader: JoinSet<()>,
@@ -157,6 +175,7 @@ impl Link {
         let mut task = JoinSet::new();
         task.spawn(reader.run());
         Self {
+            node,
             sender,
             queue,
             _reader: task,

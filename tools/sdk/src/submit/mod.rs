@@ -170,6 +170,10 @@ impl Submissions {
         self.judge(outcome.ok(), progress, signed.tx_id)
     }
 
+    pub(crate) fn change_orderer(&self) {
+        self.accepted.change_orderer();
+    }
+
     /// Whether an envelope was accepted. No `outcome`: the time was up.
     fn judge(
         &self,

@@ -1,7 +1,6 @@
 //! How long Bob keeps invoices, and preimages of locks that pay him.
 
 use super::*;
-use crate::task::Command;
 use ::state::fold::Source as _;
 use ::state::testing::tick;
 use ::state::wire::setup::Setup;
@@ -10,14 +9,14 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 #[tokio::test]
 async fn a_preimage_is_kept_for_as_long_as_a_lock_stands() {
-    let (chain, pair) = opened();
+    let (mut chain, pair) = opened();
     let mut state = pair.state(1, 6, 10);
     state.locks.push(lock(Part::Leader, 4, SECRET, 60));
     let record = Record {
         complete: Some(pair.sign(LEDGER_STATE, &state)),
         ..follower(&pair)
     };
-    let (_orderer, address) = orderer(&chain).await;
+    let (orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, record)]).await;
     bob.payments.ready().await;
     assert!(bob.goes_on(&pair.id()).await, "it is guarded now");
@@ -25,7 +24,14 @@ async fn a_preimage_is_kept_for_as_long_as_a_lock_stands() {
     let hash = hash(&SECRET);
     bob.payments.forget_until(u64::MAX).await.unwrap();
     assert_eq!(bob.payments.preimages().get(&hash), Some(SECRET));
-    bob.payments.tell(&pair.id(), Command::Gone).await;
+    let known = chain.blocks.len();
+    let closed = pair.register(&mut chain, Some(Part::Leader), None, Vec::new());
+    assert_eq!(closed, Code::Ok);
+    chain.wait_until(W + 1);
+    assert_eq!(pair.conclude(&mut chain), Code::Ok);
+    for block in &chain.blocks[known..] {
+        orderer.append(block.clone());
+    }
     until(|| !bob.payments.has_incoming(&hash)).await;
     bob.payments.forget_until(u64::MAX).await.unwrap();
     assert_eq!(bob.payments.preimages().get(&hash), None);

@@ -2,6 +2,7 @@
 
 mod closing;
 mod forgetting;
+mod gate;
 mod offers;
 mod restored;
 
@@ -325,7 +326,7 @@ async fn a_payment_channel_goes_on_when_it_cannot_be_told_which_locks_are_in_tim
     let (chain, pair) = opened();
     let (_orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
-    assert!(bob.payments.be_current().await);
+    bob.payments.current().await.unwrap();
     bob.lose_state().await;
     let lock = AddLock {
         amount: 1,

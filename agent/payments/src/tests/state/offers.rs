@@ -125,12 +125,13 @@ async fn a_payment_channel_that_waits_does_not_keep_bob_from_hearing_others() {
 async fn nothing_is_received_while_the_channel_cannot_be_followed() {
     const NEWER: &str = "newer";
     let (chain, pair) = opened();
-    let known = chain.sealed().len();
     let (orderer, address) = orderer(&chain).await;
     let member = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
     member.payments.ready().await;
 
+    let known = orderer.blocks().len(); // with the probe
     let mut setup = chain.setup();
+    setup.from_block = known as u64 + 1;
     setup.sequence += 1;
     list(&mut setup, NEWER);
     let setup = chain.signed_setup(&setup);

@@ -7,7 +7,7 @@ use crate::wire::guard::Watched;
 use crate::wire::payments::Recall;
 use ::state::wire::settlement::Signed;
 
-fn state(pair: &Pair, version: u64, of_bob: u64) -> Signed {
+pub(super) fn state(pair: &Pair, version: u64, of_bob: u64) -> Signed {
     pair.sign(LEDGER_STATE, &pair.state(version, 20 - of_bob, of_bob))
 }
 
@@ -26,18 +26,27 @@ fn is_unchecked(bob: &Bob, id: &Id) -> bool {
 }
 
 /// An agent elsewhere that has this state from Bob, and the way to it.
-async fn guard_with(pair: &Pair, newest: Signed) -> remote::Watcher {
-    let (events, registerer) = (mocks::EventSubscriber::default(), mocks::Registerer::default());
-    let store = open(&Disk::default());
-    let guard = local::Watcher::open(store, pair.tag, "guard", events, registerer).unwrap();
+pub(super) async fn guard_with(pair: &Pair, newest: Signed) -> remote::Watcher {
+    let guard = new_guard(pair);
     let first = SignedState {
         params: pair.params.clone(),
         sub: None,
         state: Some(newest),
     };
-    let of_bob = guard.of("bank");
-    let started = of_bob.start_watching_ledger_channel(Ct::new(), first).await;
+    let started = guard.start_watching_ledger_channel(Ct::new(), first).await;
     drop(started.unwrap());
+    connect_to(guard)
+}
+
+/// An agent elsewhere that guards for Bob's organisation.
+pub(super) fn new_guard(pair: &Pair) -> local::Watcher {
+    let (events, registerer) = (mocks::EventSubscriber::default(), mocks::Registerer::default());
+    let store = open(&Disk::default());
+    let guard = local::Watcher::open(store, pair.tag, "guard", events, registerer).unwrap();
+    guard.of("bank")
+}
+
+pub(super) fn connect_to(guard: local::Watcher) -> remote::Watcher {
     let connect = move || {
         let (near, far) = tokio::io::duplex(64 << 10);
         let guard = guard.clone();

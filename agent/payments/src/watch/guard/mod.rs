@@ -31,16 +31,13 @@ use agenda::Agenda;
 use state::fold::{Code, StateTx, beats};
 use state::modules::{RulesVersion, clock, settlement, setup};
 use state::replica::Replica;
+use state::replica::gate::{DELAY, DELAY_BEATS_MIN};
 use state::store::StoreError;
 use state::submit::Submitter;
 use state::wire::clock::{ClockMessage, Wake, clock_message};
 use state::wire::settlement::SettlementMessage;
 use state::wire::settlement::settlement_message::Kind;
 
-/// Longest delay from submitting a message to its block, including retries with other orderers.
-const DELAY: Duration = Duration::from_mins(1);
-/// Shortest such delay in beats.
-const DELAY_BEATS_MIN: u32 = 2;
 /// Key prefix of messages for the clock.
 const WAKE: &str = "wake/";
 /// Payment channels checked at a time.
@@ -202,11 +199,6 @@ impl Guard {
             Err(_) => self.under_way.clear(),
         }
     }
-}
-
-/// The same for a channel with beats of this length.
-pub(crate) fn delay_time(interval: Duration) -> Duration {
-    DELAY.max(interval.saturating_mul(DELAY_BEATS_MIN))
 }
 
 /// Longest delay from submitting a message to its block, in beats of this channel.

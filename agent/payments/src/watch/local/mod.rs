@@ -9,6 +9,7 @@
 //! member are stored by that member. A cancelled call still completes its write. No lock is held during external calls,
 //! except for the first subscription.
 
+mod confirm;
 mod family;
 mod follow;
 mod publishing;
@@ -31,11 +32,14 @@ use super::{
     Registerer, SignedState, StatesPub, Transaction, WatchError,
 };
 use crate::wire::guard::{Cursor, Watched};
+use confirm::Confirmer;
 use family::Family;
 use publishing::{PublishHandle, complete};
 use shared::Shared;
 use slots::{Entry, LockedEntry, Slots};
 use state::account::ChannelTag;
+use state::replica::Replica;
+use state::replica::gate::Gate;
 use state::store::{Store, StoreError};
 
 pub(super) use slots::FamilyId;
@@ -49,6 +53,7 @@ type Handles = (StatesPub, AdjudicatorSub);
 pub struct Watcher {
     shared: Arc<Shared>,
     owner: Arc<str>,
+    confirmer: Option<Arc<Confirmer>>,
     _life: Arc<DropGuard>,
 }
 
@@ -72,6 +77,7 @@ impl Watcher {
                 over: over.clone(),
             }),
             owner: Arc::from(organisation),
+            confirmer: None,
             _life: Arc::new(over.drop_guard()),
         };
         for (id, record) in watcher.shared.records()? {
@@ -85,6 +91,17 @@ impl Watcher {
     pub fn of(&self, organisation: &str) -> Self {
         Self {
             owner: Arc::from(organisation),
+            ..self.clone()
+        }
+    }
+
+    /// The same watcher for clients that rely on its confirmation. Publishing fails while `gate` is closed, and once the dispute
+    /// window has ended. The state is stored and used to refute all the same.
+    #[must_use]
+    pub fn confirming(&self, replica: &Replica, gate: &Gate) -> Self {
+        let (replica, gate) = (replica.clone(), gate.clone());
+        Self {
+            confirmer: Some(Arc::new(Confirmer { replica, gate })),
             ..self.clone()
         }
     }
@@ -181,7 +198,8 @@ impl Watcher {
         if entered.is_some() {
             return Err(WatchError::AlreadyWatching);
         }
-        let family = Family::new(&self.shared.channel, first)?;
+        let family = Family::new(&self.shared.channel, first.clone())?;
+        self.confirm_first(&first).await?;
         self.begin(ct, &mut entered, &at, family, id).await
     }
 
@@ -199,8 +217,18 @@ impl Watcher {
         let family = entered.as_ref().map(|entry| entry.family.lock().clone());
         let mut family = family.ok_or(WatchError::UnknownParent)?;
         let id = first.id();
-        family.add_sub(first)?;
+        family.add_sub(first.clone())?;
+        self.confirm_first(&first).await?;
         self.begin(ct, &mut entered, &at, family, id).await
+    }
+
+    /// Version 0 needs no defence.
+    async fn confirm_first(&self, first: &SignedState) -> Result<(), WatchError> {
+        let (Some(confirmer), Some(_)) = (&self.confirmer, &first.state) else {
+            return Ok(());
+        };
+        let verdict = confirmer.confirm_state(&first.params).await;
+        verdict.map_err(|reason| WatchError::Failed(reason.to_string()))
     }
 
     /// Starts watching `id`, which was added to `family`. Removed again after an error.

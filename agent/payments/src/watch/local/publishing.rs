@@ -3,8 +3,10 @@
 use async_trait::async_trait;
 
 use super::Watcher;
+use super::confirm::Undefended;
 use super::family::Family;
 use crate::watch::{Ct, PaymentChannelId, PublishError, Publisher, Transaction};
+use state::wire::settlement::Params;
 
 /// Runs `work` to completion, and waits for it until the caller cancels.
 pub(super) async fn complete<T: Send + 'static>(
@@ -47,13 +49,14 @@ impl Watcher {
         Ok(())
     }
 
-    /// Changes and stores the entry of `id`. `change` returns whether there is anything to store.
+    /// Changes and stores the entry of `id`. `change` returns whether there is anything to store. Returns the payment channel's
+    /// params.
     async fn change(
         &self,
         id: &PaymentChannelId,
         ends: &Ct,
         change: impl FnOnce(&mut Family) -> Result<bool, PublishError>,
-    ) -> Result<(), PublishError> {
+    ) -> Result<Params, PublishError> {
         let shared = &self.shared;
         let at = shared.slots.family_of(id, &self.owner);
         let mut entered = shared.slots.enter(&at).await;
@@ -62,12 +65,13 @@ impl Watcher {
             .filter(|_| !ends.is_cancelled())
             .ok_or(PublishError::Closed)?;
         let mut family = entry.family.lock().clone();
+        let params = family.record().params.clone().unwrap_or_default();
         if change(&mut family)? {
             shared.keep(&at, Some(&family), None).await?;
             entry.family.lock().replace(family);
             shared.slots.note_change(&at);
         }
-        Ok(())
+        Ok(params)
     }
 }
 
@@ -85,7 +89,7 @@ impl PublishHandle {
         &self,
         ct: Ct,
         change: impl FnOnce(&mut Family) -> Result<bool, PublishError> + Send + 'static,
-    ) -> Result<(), PublishError> {
+    ) -> Result<Params, PublishError> {
         let (watcher, id, ends) = (self.watcher.clone(), self.id.clone(), self.ends.clone());
         let work = async move { watcher.change(&id, &ends, change).await };
         complete(ct, work, Err(PublishError::Cancelled)).await
@@ -96,11 +100,33 @@ impl PublishHandle {
 impl Publisher for PublishHandle {
     async fn publish(&self, ct: Ct, state: Transaction) -> Result<(), PublishError> {
         let id = self.id.clone();
-        self.change(ct, move |family| family.publish(&id, state)).await
+        let params = self
+            .change(ct.clone(), move |family| family.publish(&id, state))
+            .await?;
+        match &self.watcher.confirmer {
+            Some(confirmer) => confirmed(&ct, confirmer.confirm_state(&params)).await,
+            None => Ok(()),
+        }
     }
 
     async fn preimage(&self, ct: Ct, preimage: [u8; 32]) -> Result<(), PublishError> {
-        self.change(ct, move |family| Ok(family.add_preimage(preimage)))
-            .await
+        let params = self
+            .change(ct.clone(), move |family| Ok(family.add_preimage(preimage)))
+            .await?;
+        match &self.watcher.confirmer {
+            Some(confirmer) => confirmed(&ct, confirmer.pass_gate(params.window)).await,
+            None => Ok(()),
+        }
     }
+}
+
+async fn confirmed(
+    ct: &Ct,
+    confirming: impl Future<Output = Result<(), Undefended>>,
+) -> Result<(), PublishError> {
+    let confirmed = ct
+        .run_until_cancelled(confirming)
+        .await
+        .ok_or(PublishError::Cancelled)?;
+    confirmed.map_err(|reason| PublishError::Failed(reason.to_string()))
 }

@@ -52,6 +52,8 @@ struct SlotTable {
     slots: BTreeMap<FamilyId, Slot>,
     /// Of the slots that are not empty.
     families: BTreeMap<FamilyId, SharedFamily>,
+    /// The number of `families` of each organisation.
+    counts: BTreeMap<Arc<str>, usize>,
     /// Parents of the watched sub-channels.
     parents: BTreeMap<FamilyId, PaymentChannelId>,
     /// Payment channels that have changed since the guard last asked.
@@ -117,7 +119,9 @@ impl Slots {
     /// Shows a payment channel to readers, until its slot is empty.
     pub(super) fn show(&self, id: &FamilyId, family: &SharedFamily) {
         let mut open = self.open.lock();
-        open.families.insert(id.clone(), Arc::clone(family));
+        if open.families.insert(id.clone(), Arc::clone(family)).is_none() {
+            *open.counts.entry(Arc::clone(&id.owner)).or_default() += 1;
+        }
     }
 
     /// The stored states of a payment channel.
@@ -127,8 +131,7 @@ impl Slots {
 
     /// How many payment channels an organisation has watched.
     pub(super) fn count(&self, owner: &str) -> usize {
-        let open = self.open.lock();
-        open.families.keys().filter(|id| *id.owner == *owner).count()
+        self.open.lock().counts.get(owner).copied().unwrap_or(0)
     }
 
     pub(super) fn all(&self) -> Vec<FamilyId> {
@@ -201,7 +204,11 @@ impl Drop for LockedEntry<'_> {
         if self.entry.is_none() {
             let mut open = self.slots.open.lock();
             open.slots.remove(&self.id);
-            open.families.remove(&self.id);
+            if open.families.remove(&self.id).is_some()
+                && let Some(count) = open.counts.get_mut(&self.id.owner)
+            {
+                *count -= 1;
+            }
         }
     }
 }

@@ -206,12 +206,16 @@ async fn listen(
         let answer = Answer::decode(frame).map_err(io::Error::other)?;
         let call = waiting.lock().pop_front();
         let call = call.ok_or_else(|| io::Error::other("it answers what nobody has asked"))?;
+        let has_reconnected = backoff.failures() > 0;
         backoff.reset();
         let refusal = answer
             .refusal
             .as_ref()
             .filter(|refusal| refusal.problem() == Problem::Failed);
-        *trouble.lock() = refusal.map(|refusal| refusal.text.clone());
+        // A guard that refuses to confirm still responds to reads, so only a confirmation ends that error.
+        if refusal.is_some() || has_reconnected || answer == Answer::default() {
+            *trouble.lock() = refusal.map(|refusal| refusal.text.clone());
+        }
         let _ = call.answer.send((answer, call.tries > 1)); // the caller may have ended the call
     }
 }

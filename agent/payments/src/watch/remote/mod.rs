@@ -94,6 +94,12 @@ impl Watcher {
         self.0.line.trouble()
     }
 
+    /// The guard's record of the payment channel `id`, or of the parent of the sub-channel `id`.
+    pub(crate) async fn kept(&self, ct: Ct, id: PaymentChannelId) -> Result<Option<Watched>, WatchError> {
+        let (answer, _) = self.ask(&ct, Kind::Read(id), None).await?;
+        refusal::watched(answer)
+    }
+
     /// The guard's record of the next payment channel after `id`. To list all, start with an empty id. A member that
     /// has lost its own records gets its newest states here.
     pub async fn kept_after(&self, ct: Ct, id: PaymentChannelId) -> Result<Option<Watched>, WatchError> {
@@ -194,8 +200,8 @@ impl super::Watcher for Watcher {
     }
 
     async fn resume(&self, ct: Ct, id: PaymentChannelId) -> Result<Handles, WatchError> {
-        let (answer, _) = self.ask(&ct, Kind::Read(id.clone()), None).await?;
-        let kept = refusal::watched(answer)?.ok_or(WatchError::Unknown)?;
+        let kept = self.kept(ct.clone(), id.clone()).await?;
+        let kept = kept.ok_or(WatchError::Unknown)?;
         let of = find(kept, &id).ok_or(WatchError::Unknown)?;
         let cursor = relay::cursor(&self.0.store, &self.record(&id))?;
         let events = self.0.events.subscribe_from(ct, id, cursor.next).await?;

@@ -3,27 +3,33 @@
 //!
 //! ```text
 //! task ──newest states──> GuardedChannel ──┬──> the watcher of this agent
-//! routes ──preimages──────────^              └──> a task for each remote guard: sends what it lacks, after each reconnect too
+//! routes ──preimages──────────^              └──> an informer for each remote guard: compares, then sends what the guard lacks
 //! ```
+
+mod informer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::select_ok;
 use prost::Message as _;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::preimages::{Preimage, hash};
 use crate::watch::{Ct, PublishError, SignedState, StatesPub, WatchError, Watcher, local, remote};
+use crate::wire::guard::Watched;
 use crate::wire::payments::Pair as Record;
+use informer::Informer;
+use state::account::Account;
 use state::life::TaskGroup;
-use state::modules::settlement::states::{Id, channel_id, sub_id};
+use state::modules::settlement::states::{Id, channel_id, other, sub_id};
+use state::replica::gate::Current;
 use state::wire::settlement::{LedgerState, Params, ShownSub, Signed, Sub};
 
 /// How long payments wait for a remote guard where they may continue without one.
 const GUARD_TIMEOUT: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_secs(1);
+/// How long signing waits for a comparison with all guards, where one of them, or none, is enough to continue.
+pub(crate) const COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Stands for the organisation in the watcher's records of applications. No MSP id is empty.
 const APPLICATIONS: &str = "";
@@ -31,7 +37,8 @@ const APPLICATIONS: &str = "";
 impl crate::Payments {
     /// The watcher of this agent, for payment channels of other protocols. Its clients cannot see or stop those of the member.
     pub fn watcher_for_applications(&self) -> local::Watcher {
-        self.0.guards.own.of(APPLICATIONS)
+        let watcher = self.0.guards.own.of(APPLICATIONS);
+        watcher.confirming(&self.0.replica, self.gate())
     }
 }
 
@@ -59,19 +66,58 @@ pub(super) struct GuardedChannel {
     id: Id,
     params: Params,
     own: local::Watcher,
-    elsewhere: Vec<RemoteGuard>,
+    elsewhere: Vec<remote::Watcher>,
+    wanted: watch::Sender<WantedStates>,
+    /// In the order of `elsewhere`.
+    statuses: watch::Sender<Vec<GuardStatus>>,
+    comparison_deadline: Instant,
+    /// The record was created in this run, so it cannot be an old copy from before the start.
+    is_new: bool,
     without: WithoutGuard,
     /// Cancelled when this agent closes the payment channel itself; then it no longer waits for remote guards.
     closing: Ct,
 }
 
-/// What a remote guard should know, and how much of that it has confirmed.
-struct RemoteGuard {
-    guard: remote::Watcher,
-    wanted: watch::Sender<WantedStates>,
-    known: watch::Receiver<u64>,
+/// The member whose payment channel is guarded.
+pub(super) trait GuardedMember: Clone + Send + Sync + 'static {
+    /// Whether it has loaded its records and finished starting.
+    fn has_started(&self) -> bool;
+
+    /// The account of a guard's agent, once it has been reached.
+    fn guard_account(&self, guard: &remote::Watcher) -> Option<Account>;
+
+    /// A guard's record proves that the member's record is an old copy.
+    fn found_unknown_state(&self, id: Id, kept: Watched);
 }
 
+/// The progress of one remote guard with one payment channel.
+#[derive(Clone, Copy, Debug, Default)]
+struct GuardStatus {
+    /// The [`WantedStates::number`] that it has confirmed.
+    known: u64,
+    is_compared: bool,
+    /// It has a signed state that the member lacks.
+    is_ahead: bool,
+    is_partner: bool,
+}
+
+impl GuardStatus {
+    /// The partner would not defend the member against itself. If it is the only guard, there is no other one to wait for.
+    fn counts(&self, all: &[Self]) -> bool {
+        !self.is_partner || all.len() == 1
+    }
+
+    fn any_confirms(all: &[Self], number: u64) -> bool {
+        all.iter()
+            .any(|status| status.counts(all) && status.known >= number)
+    }
+
+    fn any_ahead(all: &[Self]) -> bool {
+        all.iter().any(|status| status.is_ahead)
+    }
+}
+
+/// The states and preimages that remote guards should have.
 #[derive(Clone, Default)]
 struct WantedStates {
     /// Incremented by each change.
@@ -84,7 +130,13 @@ struct WantedStates {
 impl Guards {
     /// The guards of one payment channel, with the newest states of its sub-channels. To be called on a runtime.
     /// Watching starts with [`GuardedChannel::begin`].
-    pub(super) fn of(&self, record: &Record, subs: Vec<ShownSub>, closing: Ct) -> GuardedChannel {
+    pub(super) fn of(
+        &self,
+        record: &Record,
+        subs: Vec<ShownSub>,
+        closing: Ct,
+        member: &impl GuardedMember,
+    ) -> GuardedChannel {
         let params = record.params.clone().unwrap_or_default();
         let id = channel_id(&params);
         let subs = subs.into_iter();
@@ -98,17 +150,27 @@ impl Guards {
         };
         // After a restore the guards may have newer states than this agent, so it sends them nothing.
         let told: &[remote::Watcher] = if record.is_restored { &[] } else { &self.elsewhere };
-        let elsewhere = told.iter().map(|guard| {
-            let (wanted, changes) = watch::channel(first.clone());
-            let (informed, known) = watch::channel(0);
-            let guard = guard.clone();
-            self.life
-                .spawn(keep_informed(guard.clone(), params.clone(), changes, informed));
-            RemoteGuard { guard, wanted, known }
-        });
+        let wanted = watch::Sender::new(first);
+        let statuses = watch::Sender::new(vec![GuardStatus::default(); told.len()]);
+        for (index, guard) in told.iter().enumerate() {
+            let informer = Informer {
+                member: member.clone(),
+                guard: guard.clone(),
+                params: params.clone(),
+                partner: params.account(other(record.part())),
+                wanted: wanted.subscribe(),
+                statuses: statuses.clone(),
+                index,
+            };
+            self.life.spawn(informer.run());
+        }
         GuardedChannel {
             id,
-            elsewhere: elsewhere.collect(),
+            elsewhere: told.to_vec(),
+            wanted,
+            statuses,
+            comparison_deadline: Instant::now() + COMPARISON_TIMEOUT,
+            is_new: member.has_started(),
             params,
             own: self.own.clone(),
             without: self.without,
@@ -117,7 +179,7 @@ impl Guards {
     }
 
     /// A payment channel is closed for good.
-    pub(super) async fn forget(&self, id: &Id, subs: &[Id]) {
+    pub(super) async fn forget(&self, id: &Id, subs: &[Id], _current: Current) {
         // Errors are ignored: the guard may have stopped watching already.
         for id in subs.iter().chain([id]) {
             let _ = self.own.stop_watching(Ct::new(), id.clone()).await;
@@ -145,7 +207,7 @@ impl GuardedChannel {
         self.publish_here(ledger, subs).await
     }
 
-    /// Returns when a guard has these states. Nothing that depends on them may be sent before.
+    /// Returns when a guard has these states, which must be on disk. Nothing that depends on them may be sent before.
     pub(super) async fn publish(
         &self,
         ledger: Option<&Signed>,
@@ -210,25 +272,74 @@ impl GuardedChannel {
             // A sub-channel without payments was never watched.
             let _ = self.own.stop_watching(Ct::new(), id.clone()).await;
         }
-        for guard in &self.elsewhere {
-            guard.wanted.send_modify(|wanted| {
-                wanted.number += 1;
-                wanted.subs.retain(|id, _| !subs.contains(id));
-            });
+        self.change_wanted(|wanted| wanted.subs.retain(|id, _| !subs.contains(id)));
+    }
+
+    /// Whether payments count only once a remote guard has confirmed them.
+    pub(super) fn needs_confirmation(&self) -> bool {
+        !self.elsewhere.is_empty() && self.without == WithoutGuard::Wait
+    }
+
+    /// Whether a remote guard has confirmed the newest states, where that is needed.
+    pub(super) fn is_confirmed(&self) -> bool {
+        let number = self.wanted.borrow().number;
+        !self.needs_confirmation() || GuardStatus::any_confirms(&self.statuses.borrow(), number)
+    }
+
+    pub(super) async fn confirmed(&self) {
+        let mut statuses = self.statuses.subscribe();
+        while !self.is_confirmed() {
+            let _ = statuses.changed().await; // `self` keeps the sender
         }
+    }
+
+    /// Whether a guard has proved that the member's record is an old copy.
+    pub(super) fn is_old_copy(&self) -> bool {
+        GuardStatus::any_ahead(&self.statuses.borrow())
+    }
+
+    /// Whether the record was compared with the guards since the start, and is no old copy. Nothing is signed before.
+    pub(super) fn is_compared(&self) -> bool {
+        let all = self.statuses.borrow();
+        let has_one = all.iter().any(|status| status.is_compared && status.counts(&all));
+        let is_enough = Instant::now() >= self.comparison_deadline && (has_one || !self.needs_confirmation());
+        !GuardStatus::any_ahead(&all)
+            && (self.is_new || is_enough || all.iter().all(|status| status.is_compared))
+    }
+
+    pub(super) async fn compared(&self) {
+        let mut statuses = self.statuses.subscribe();
+        while !self.is_compared() {
+            // `self` keeps the sender.
+            if Instant::now() < self.comparison_deadline {
+                let _ = timeout_at(self.comparison_deadline, statuses.changed()).await;
+            } else if !self.is_compared() {
+                let _ = statuses.changed().await;
+            }
+        }
+    }
+
+    pub(super) fn has_only_partner(&self) -> bool {
+        matches!(self.statuses.borrow()[..], [only] if only.is_partner)
     }
 
     /// Why payments wait for a remote guard.
     pub(super) fn holds_up(&self) -> Option<String> {
-        if self.elsewhere.is_empty() || self.without == WithoutGuard::GoOn {
+        if self.is_old_copy() {
+            return Some("a guard has a newer state, so this agent's records are an old copy".to_owned());
+        }
+        if self.is_confirmed() {
             return None;
         }
-        let reasons = self.elsewhere.iter().map(|RemoteGuard { guard, wanted, known }| {
-            let is_behind = *known.borrow() < wanted.borrow().number;
-            let reason = guard.trouble().filter(|_| is_behind)?;
+        let all = self.statuses.borrow();
+        let reasons = self.elsewhere.iter().zip(all.iter()).map(|(guard, status)| {
+            let name = guard.name();
+            if !status.counts(&all) {
+                return Some(format!("the guard {name} is the partner, and does not count"));
+            }
             Some(format!(
-                "the guard {} does not take its states: {reason}",
-                guard.name()
+                "the guard {name} does not take its states: {}",
+                guard.trouble()?
             ))
         });
         let reasons: Option<Vec<_>> = reasons.collect(); // one that takes them is enough
@@ -248,28 +359,30 @@ impl GuardedChannel {
     }
 
     /// Updates what remote guards should know, and waits until one has confirmed it.
-    async fn tell(&self, change: impl Fn(&mut WantedStates)) {
+    async fn tell(&self, change: impl FnOnce(&mut WantedStates)) {
         if self.elsewhere.is_empty() {
             return;
         }
-        let mut waits = Vec::new();
-        for guard in &self.elsewhere {
-            let mut number = 0;
-            guard.wanted.send_modify(|wanted| {
-                change(wanted);
-                wanted.number += 1;
-                number = wanted.number;
-            });
-            let mut known = guard.known.clone();
-            waits.push(Box::pin(async move {
-                known.wait_for(|known| *known >= number).await.map(drop)
-            }));
-        }
-        let one_knows = select_ok(waits);
+        let number = self.change_wanted(change);
+        let mut statuses = self.statuses.subscribe();
+        let is_decided =
+            |all: &Vec<GuardStatus>| GuardStatus::any_confirms(all, number) || GuardStatus::any_ahead(all);
+        let decided = async { statuses.wait_for(is_decided).await.is_ok() };
         match self.without {
-            WithoutGuard::Wait => drop(self.closing.run_until_cancelled(one_knows).await),
-            WithoutGuard::GoOn => drop(timeout(GUARD_TIMEOUT, one_knows).await),
+            WithoutGuard::Wait => drop(self.closing.run_until_cancelled(decided).await),
+            WithoutGuard::GoOn => drop(timeout(GUARD_TIMEOUT, decided).await),
         }
+    }
+
+    /// Returns the number of the change.
+    fn change_wanted(&self, change: impl FnOnce(&mut WantedStates)) -> u64 {
+        let mut number = 0;
+        self.wanted.send_modify(|wanted| {
+            change(wanted);
+            wanted.number += 1;
+            number = wanted.number;
+        });
+        number
     }
 }
 
@@ -284,80 +397,6 @@ impl WantedStates {
         let locks = state.unwrap_or_default().locks;
         self.preimages
             .retain(|preimage| locks.iter().any(|lock| lock.hash == hash(preimage)[..]));
-    }
-}
-
-/// Keeps a remote guard up to date until the payment channel is closed.
-async fn keep_informed(
-    guard: remote::Watcher,
-    params: Params,
-    mut wanted: watch::Receiver<WantedStates>,
-    known: watch::Sender<u64>,
-) {
-    let mut told = None;
-    while let Err(error) = inform(&guard, &params, &mut wanted, &known).await {
-        if told.as_ref() != Some(&error) {
-            let id = hex::encode(channel_id(&params));
-            tracing::warn!("payment channel {id} is not guarded by {}: {error}", guard.name());
-            told = Some(error);
-        }
-        sleep(PAUSE).await;
-    }
-}
-
-/// Returns Ok when the payment channel is closed.
-async fn inform(
-    guard: &remote::Watcher,
-    params: &Params,
-    wanted: &mut watch::Receiver<WantedStates>,
-    known: &watch::Sender<u64>,
-) -> Result<(), PublishError> {
-    let state_of = |sub: Option<Sub>, state: Option<Signed>| SignedState {
-        params: params.clone(),
-        sub,
-        state,
-    };
-    let mut told = WantedStates::default();
-    told.ledger.clone_from(&wanted.borrow().ledger);
-    let ledger = start(guard, state_of(None, told.ledger.clone())).await?;
-    let mut subs: BTreeMap<Id, StatesPub> = BTreeMap::new();
-    loop {
-        let news = wanted.borrow_and_update().clone();
-        if let Some(state) = news.ledger.clone().filter(|_| news.ledger != told.ledger) {
-            accept(ledger.publish(Ct::new(), state).await)?;
-        }
-        for preimage in news.preimages.difference(&told.preimages) {
-            ledger.preimage(Ct::new(), *preimage).await?;
-        }
-        for (id, shown) in news
-            .subs
-            .iter()
-            .filter(|(id, shown)| told.subs.get(*id) != Some(*shown))
-        {
-            let Some(state) = shown.state.clone() else {
-                continue; // version 0, which stands anyway
-            };
-            if let Some(states) = subs.get(id) {
-                accept(states.publish(Ct::new(), state).await)?;
-                continue;
-            }
-            let states = start(guard, state_of(shown.sub.clone(), Some(state))).await?;
-            subs.insert(id.clone(), states);
-        }
-        let settled: Vec<Id> = subs
-            .keys()
-            .filter(|id| !news.subs.contains_key(*id))
-            .cloned()
-            .collect();
-        for id in settled {
-            subs.remove(&id);
-            let _ = guard.stop_watching(Ct::new(), id).await; // it may have stopped that before a break
-        }
-        known.send_replace(news.number);
-        told = news;
-        if wanted.changed().await.is_err() {
-            return Ok(());
-        }
     }
 }
 
@@ -379,12 +418,12 @@ async fn start(guard: &dyn Watcher, first: SignedState) -> Result<StatesPub, Pub
         .await
         .map_err(|error| failed(&error))?;
     if let Some(state) = state {
-        accept(states.publish(Ct::new(), state).await)?;
+        states.publish(Ct::new(), state).await?;
     }
     Ok(states)
 }
 
-/// It is no error if the guard has a newer state.
+/// It is no error if this agent's own watcher has a newer state: it shares the member's disk.
 fn accept(published: Result<(), PublishError>) -> Result<(), PublishError> {
     match published {
         Err(PublishError::Stale) => Ok(()),

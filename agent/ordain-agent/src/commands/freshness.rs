@@ -1,0 +1,57 @@
+//! The warning of all commands that the agent is not current.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use cli::output;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::transport::Channel;
+
+use crate::api::FreshnessClient;
+use crate::api::v1::{ListStaleChannelsRequest, StaleChannel};
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long `doctor` gives an agent that has just started: more than a block takes with the usual settings.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Warns on standard error, once per command. `channel`: the only one that matters, if the command names it.
+pub(super) async fn warn_if_stale(transport: &Channel, channel: Option<&str>) {
+    static HAS_ASKED: AtomicBool = AtomicBool::new(false);
+    if HAS_ASKED.swap(true, Ordering::Relaxed) {
+        return;
+    }
+    let stale = stale_channels(transport).await.into_iter();
+    let stale = stale.filter(|stale| channel.is_none_or(|channel| channel == stale.channel));
+    let warnings = stale.map(|StaleChannel { channel, reason, .. }| {
+        format!("the agent's view of channel {channel} may be out of date: {reason}; see ordain-agent doctor")
+    });
+    output::warn(&warnings.collect::<Vec<_>>());
+}
+
+/// Waits briefly while an agent only lacks the block with its test message.
+pub(super) async fn wait_for_confirmation(transport: &Channel) {
+    let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
+    while stale_channels(transport)
+        .await
+        .iter()
+        .any(|stale| stale.is_confirming)
+        && Instant::now() < deadline
+    {
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Empty after an error: older agents lack the call, and the command's own call reports any other cause.
+async fn stale_channels(transport: &Channel) -> Vec<StaleChannel> {
+    let mut client = FreshnessClient::new(transport.clone());
+    match timeout(
+        RESPONSE_TIMEOUT,
+        client.list_stale_channels(ListStaleChannelsRequest {}),
+    )
+    .await
+    {
+        Ok(Ok(response)) => response.into_inner().channels,
+        _ => Vec::new(),
+    }
+}

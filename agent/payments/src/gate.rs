@@ -1,0 +1,98 @@
+//! How payments use the [freshness gate](state::replica::gate).
+
+use std::fmt;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::{PaymentError, Payments};
+use state::replica::gate::{Closed, Current, Gate};
+
+/// How often the gate is checked for the shortest window, which also keeps its probes scheduled.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Why the copy of the ordering channel cannot be relied on. [`Closed`] has the details.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaFault {
+    /// Most agents have another state.
+    Difference,
+    /// This program cannot fold the next block.
+    Stuck,
+    /// A payment channel may have been closed in blocks that the agent has not read, or cannot respond to.
+    Outdated,
+    /// Beats come faster than the interval of the setup.
+    FastClock,
+}
+
+impl fmt::Display for ReplicaFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Difference => "its state differs from that of most others",
+            Self::Stuck => "it cannot read the next block of the ordering channel",
+            Self::Outdated => "it has seen no new block of the ordering channel for too long",
+            Self::FastClock => "the ordering channel's clock runs faster than its own",
+        })
+    }
+}
+
+impl Payments {
+    /// Why nothing is accepted at the moment, if that is so in any payment channel.
+    pub fn distrust(&self) -> Option<ReplicaFault> {
+        Some(match self.check_all_windows().err()? {
+            Closed::Difference => ReplicaFault::Difference,
+            Closed::NoSetup if self.awaits_setup() => return None,
+            Closed::Stuck => ReplicaFault::Stuck,
+            Closed::FastClock => ReplicaFault::FastClock,
+            _ => ReplicaFault::Outdated,
+        })
+    }
+
+    /// Why the gate is closed for any action of this member. A channel without a setup has no such actions.
+    pub fn gate_closed(&self) -> Option<Closed> {
+        let closed = self.gate().check().and(self.check_all_windows()).err();
+        closed.filter(|_| !self.awaits_setup())
+    }
+
+    /// Whether the channel has no setup yet. The record of a payment channel shows that it has one, which the orderers withhold.
+    pub(super) fn awaits_setup(&self) -> bool {
+        self.gate().check().err() == Some(Closed::NoSetup) && self.0.handles.lock().is_empty()
+    }
+
+    pub(crate) fn gate(&self) -> &Gate {
+        self.0.submitter.gate()
+    }
+
+    /// Passes the gate, and waits for one that has only just closed.
+    pub(crate) async fn current(&self) -> Result<Current, PaymentError> {
+        self.gate()
+            .check_soon()
+            .await
+            .map_err(|_| PaymentError::NotCurrent)
+    }
+
+    fn check_all_windows(&self) -> Result<Current, Closed> {
+        let shortest = {
+            let handles = self.0.handles.lock();
+            let windows = handles.values().map(|handle| handle.window);
+            windows.chain(self.0.swaps.shortest_window()).min()
+        };
+        match shortest {
+            Some(window) => self.gate().check_within(window),
+            None => self.gate().check(),
+        }
+    }
+
+    /// Logs when payments stop and resume.
+    pub(super) async fn log_gate(self) {
+        let mut was_open = true;
+        loop {
+            let verdict = self.check_all_windows();
+            match (std::mem::replace(&mut was_open, verdict.is_ok()), verdict) {
+                (true, Err(reason)) => tracing::warn!("no payments are accepted: {reason}"),
+                (false, Ok(_)) => tracing::info!("payments are accepted again"),
+                _ => {}
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}

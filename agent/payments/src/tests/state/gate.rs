@@ -1,0 +1,245 @@
+//! Bob's view of the ordering channel, or his own records, may be out of date.
+
+use super::restored::{connect_to, guard_with, new_guard, state};
+use super::*;
+use crate::task::Command;
+use crate::watch::{PublishError, SignedState, Watcher as _};
+use ::state::replica::gate::Closed;
+
+/// An orderer of the same chain that has only its first `height` blocks.
+async fn lagging(orderer: &FakeOrderer, height: usize) -> SocketAddr {
+    let faults = Faults {
+        height_max: Some(height),
+        ..Faults::default()
+    };
+    orderer.start_beside(faults).await.1
+}
+
+/// Appends the last block of the test's chain to the orderer's chain.
+fn order_last(orderer: &FakeOrderer, chain: &Chain) {
+    orderer.append(chain.blocks[chain.blocks.len() - 1].clone());
+}
+
+async fn assert_nothing_received(bob: &Bob, id: &Id) {
+    assert!(bob.goes_on(id).await);
+    assert_eq!(bob.payments.received_from(0, 9).unwrap(), []);
+}
+
+/// Hands a payment to the task directly, so that it is handled before the next command.
+async fn pay(bob: &Bob, pair: &Pair, amount: u64) {
+    let kind = payment(pair, amount).kind.unwrap();
+    let message = Box::new(crate::task::PeerMessage { sub: None, kind });
+    bob.payments.tell(&pair.id(), Command::PeerMessage(message)).await;
+}
+
+#[tokio::test]
+async fn payment_after_an_outage_waits_for_the_probe() {
+    let (chain, pair) = opened();
+    let (_orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
+    bob.payments.ready().await;
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(65)).await;
+    tokio::time::resume();
+    assert_eq!(bob.payments.distrust(), Some(crate::ReplicaFault::Outdated));
+    let position = bob.payments.0.replica.position();
+    let (height, mut received) = (position.borrow().height, bob.payments.received());
+    pay(&bob, &pair, 5).await;
+    let payment = timeout(TIMEOUT, received.recv()).await.expect("it is not lost");
+    assert_eq!(payment.unwrap().amount, 5);
+    assert!(position.borrow().height > height, "the probe's block came first");
+    bob.life.end().await;
+}
+
+#[tokio::test]
+async fn payment_in_a_channel_closed_during_an_outage_is_rejected() {
+    let (mut chain, pair) = opened();
+    let (orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
+    bob.payments.ready().await;
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(65)).await;
+    tokio::time::resume();
+    (0..200).for_each(|_| orderer.append(Vec::new()));
+    assert_eq!(
+        pair.register(&mut chain, Some(Part::Leader), None, Vec::new()),
+        Code::Ok
+    );
+    order_last(&orderer, &chain);
+    pay(&bob, &pair, 5).await;
+    let family = bob.payments.family(&pair.id()).unwrap();
+    until(|| family.borrow().is_over).await;
+    assert_eq!(family.borrow().ledger, None);
+    assert_nothing_received(&bob, &pair.id()).await;
+    bob.life.end().await;
+}
+
+/// As after a rebuild of the state.
+#[tokio::test]
+async fn record_is_kept_while_the_orderer_lags_behind_the_opening() {
+    let (mut chain, _) = signed();
+    let before_opening = chain.sealed().len();
+    let pair = Pair::new(&chain, [bob(), alice()]);
+    assert_eq!(pair.open(&mut chain), Code::Ok);
+    let (orderer, _) = orderer(&chain).await;
+    let address = lagging(&orderer, before_opening).await;
+    let bob = Bob::start(address, Vec::new(), &[(&pair, record(&pair))]).await;
+    until(|| bob.payments.gate().orderer_height() > 0).await;
+    let position = bob.payments.0.replica.position();
+    until(|| position.borrow().height == before_opening as u64).await;
+    assert_eq!(bob.payments.gate_closed(), Some(Closed::Unconfirmed));
+    bob.payments.tell(&pair.id(), Command::Gone).await;
+    assert!(bob.goes_on(&pair.id()).await);
+    bob.life.end().await;
+}
+
+#[tokio::test]
+async fn record_with_a_signed_state_is_never_a_failed_offer() {
+    let (chain, _) = signed();
+    let pair = Pair::new(&chain, [bob(), alice()]);
+    let (_orderer, address) = orderer(&chain).await;
+    let record = Record {
+        complete: Some(state(&pair, 1, 5)),
+        ..record(&pair)
+    };
+    let bob = Bob::start(address, chain.sealed(), &[(&pair, record)]).await;
+    bob.payments.ready().await;
+    bob.payments.tell(&pair.id(), Command::Gone).await;
+    assert!(bob.goes_on(&pair.id()).await);
+    bob.life.end().await;
+}
+
+#[tokio::test]
+async fn old_copy_signs_nothing_and_adopts_the_guards_state() {
+    let (chain, pair) = opened();
+    let (_orderer, address) = orderer(&chain).await;
+    let (id, newest) = (pair.id(), state(&pair, 1, 11));
+    let guards = vec![guard_with(&pair, newest.clone()).await];
+    let bob = Bob::start_with(address, chain.sealed(), &[(&pair, follower(&pair))], guards).await;
+    bob.payments.ready().await;
+    pay(&bob, &pair, 5).await;
+    let family = bob.payments.family(&id).unwrap();
+    until(|| family.borrow().is_over).await;
+    assert_eq!(family.borrow().ledger, Some(newest));
+    assert_nothing_received(&bob, &id).await;
+    bob.life.end().await;
+}
+
+#[tokio::test]
+async fn nothing_is_signed_before_a_guard_has_responded() {
+    let (chain, pair) = opened();
+    let (_orderer, address) = orderer(&chain).await;
+    let known = [(&pair, follower(&pair))];
+    let bob = Bob::start_with(address, chain.sealed(), &known, vec![closing::away()]).await;
+    bob.payments.ready().await;
+    pay(&bob, &pair, 5).await;
+    assert_nothing_received(&bob, &pair.id()).await;
+    assert_eq!(bob.payments.newest(&pair.id()).unwrap(), None);
+    bob.life.end().await;
+}
+
+/// As after the rollback of a running machine, which does not start again.
+#[tokio::test]
+async fn stale_or_conflicting_state_is_not_reported_as_received() {
+    let cases = [1, 2].map(async |version| {
+        let (chain, pair) = opened();
+        let (_orderer, address) = orderer(&chain).await;
+        let (id, guard) = (pair.id(), new_guard(&pair));
+        let guards = vec![connect_to(guard.clone())];
+        let bob = Bob::start_with(address, chain.sealed(), &[(&pair, follower(&pair))], guards).await;
+        bob.payments.ready().await;
+        until(|| guard.count() == 1).await;
+        let lost = state(&pair, version, 11);
+        guard.publish(Ct::new(), id.clone(), lost).await.unwrap();
+        pay(&bob, &pair, 5).await;
+        let family = bob.payments.family(&id).unwrap();
+        until(|| family.borrow().is_over).await;
+        assert_nothing_received(&bob, &id).await;
+        bob.life.end().await;
+    });
+    futures::future::join_all(cases).await;
+}
+
+#[tokio::test]
+async fn payment_is_reported_after_the_guard_has_confirmed_it() {
+    let (chain, pair) = opened();
+    let (_orderer, address) = orderer(&chain).await;
+    let guard = new_guard(&pair);
+    let guards = vec![connect_to(guard.clone())];
+    let bob = Bob::start_with(address, chain.sealed(), &[(&pair, follower(&pair))], guards).await;
+    let mut received = bob.payments.received();
+    pay(&bob, &pair, 5).await;
+    timeout(TIMEOUT, received.recv())
+        .await
+        .expect("it is reported")
+        .unwrap();
+    assert!(guard.kept(&pair.id()).await.unwrap().ledger.is_some());
+    bob.life.end().await;
+}
+
+/// The agent's watcher for applications, which confirms as its guard for others does.
+async fn watching(agent: &Bob, pair: &Pair) -> local::Watcher {
+    let watcher = agent.payments.watcher_for_applications();
+    let first = SignedState {
+        params: pair.params.clone(),
+        sub: None,
+        state: None,
+    };
+    drop(
+        watcher
+            .start_watching_ledger_channel(Ct::new(), first)
+            .await
+            .unwrap(),
+    );
+    watcher
+}
+
+fn assert_refused(published: &Result<(), PublishError>, reason: &str) {
+    let is_refused = matches!(published, Err(PublishError::Failed(text)) if text.contains(reason));
+    assert!(is_refused, "{published:?}");
+}
+
+#[tokio::test]
+async fn stuck_guard_stores_a_state_but_refuses_to_confirm_it() {
+    let (chain, pair) = opened();
+    let (orderer, address) = orderer(&chain).await;
+    let agent = Bob::start(address, chain.sealed(), &[]).await;
+    let (id, watcher) = (pair.id(), watching(&agent, &pair).await);
+    watcher
+        .publish(Ct::new(), id.clone(), state(&pair, 1, 11))
+        .await
+        .unwrap();
+    let mut setup = chain.setup();
+    setup.sequence += 1;
+    setup.from_block = orderer.blocks().len() as u64 + 1;
+    ::state::testing::list(&mut setup, "newer");
+    orderer.append(vec![chain.signed_setup(&setup)]);
+    orderer.append(Vec::new());
+    until(|| agent.payments.gate_closed() == Some(Closed::Stuck)).await;
+    let newer = state(&pair, 2, 12);
+    let published = watcher.publish(Ct::new(), id.clone(), newer.clone()).await;
+    assert_refused(&published, "cannot read the next block");
+    assert_eq!(watcher.kept(&id).await.unwrap().ledger, Some(newer));
+    agent.life.end().await;
+}
+
+#[tokio::test]
+async fn publishing_fails_once_the_dispute_window_has_ended() {
+    for is_paid_out in [false, true] {
+        let (mut chain, pair) = opened();
+        assert_eq!(
+            pair.register(&mut chain, Some(Part::Leader), None, Vec::new()),
+            Code::Ok
+        );
+        chain.wait_until(W + 1);
+        if is_paid_out {
+            assert_eq!(pair.conclude(&mut chain), Code::Ok);
+        }
+        let (_orderer, address) = orderer(&chain).await;
+        let agent = Bob::start(address, chain.sealed(), &[]).await;
+        let watcher = watching(&agent, &pair).await;
+        let published = watcher.publish(Ct::new(), pair.id(), state(&pair, 1, 11)).await;
+        assert_refused(&published, "dispute window has ended");
+        agent.life.end().await;
+    }
+}

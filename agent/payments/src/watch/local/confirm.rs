@@ -1,0 +1,63 @@
+//! A watcher confirms a state to its client only if it can defend it.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use crate::watch::duties::has_ended;
+use state::modules::clock;
+use state::modules::settlement::payment_channel;
+use state::modules::settlement::states::channel_id;
+use state::replica::Replica;
+use state::replica::gate::{Closed, Gate};
+use state::store::StoreError;
+use state::wire::settlement::Params;
+
+/// How long a confirmation waits for the gate, which needs one block after a start.
+const GATE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Why a state or preimage is not confirmed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Undefended {
+    #[error("the watching agent cannot defend it at the moment: {0}; try again later")]
+    Closed(#[from] Closed),
+    #[error("the payment channel is paid out, or its dispute window has ended; do not rely on this state")]
+    Ended,
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+pub(super) struct Confirmer {
+    pub(super) replica: Replica,
+    pub(super) gate: Gate,
+}
+
+impl Confirmer {
+    /// Whether the agent would see a dispute in time, and could still register a state.
+    pub(super) async fn confirm_state(&self, params: &Params) -> Result<(), Undefended> {
+        self.pass_gate(params.window).await?;
+        let id = channel_id(params);
+        let beats_left = self.replica.read(|state| {
+            match payment_channel(state, &id).and_then(|channel| channel.dispute) {
+                Some(dispute) => dispute
+                    .end
+                    .checked_sub(clock::beat(state))
+                    .filter(|_| !dispute.paid),
+                None => Some(params.window).filter(|_| !has_ended(state, &id, params)),
+            }
+        });
+        self.gate.check_within(beats_left?.ok_or(Undefended::Ended)?)?;
+        Ok(())
+    }
+
+    /// Preimages decide locks after the dispute window too, so only the gate matters for them.
+    pub(super) async fn pass_gate(&self, window: u64) -> Result<(), Undefended> {
+        if timeout(GATE_TIMEOUT, self.gate.opened_within(window))
+            .await
+            .is_err()
+        {
+            self.gate.check_within(window)?;
+        }
+        Ok(())
+    }
+}

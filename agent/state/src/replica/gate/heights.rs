@@ -1,0 +1,92 @@
+//! The heights that orderers report, and what they prove.
+//!
+//! An orderer *vouches* for the time of a request once the replica has reached the height of its response. A quorum has to
+//! vouch, so a height that is too low proves nothing by itself, and one that is too high only withholds a single vote.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use configtx::bft;
+
+/// Unreached heights kept per orderer: more than arrive while the replica counts as current.
+const PENDING_MAX: usize = 8;
+
+#[derive(Clone, Debug, Default)]
+struct Reports {
+    /// Heights that the replica has not reached, ascending, with the time of the request.
+    pending: VecDeque<(u64, Duration)>,
+    vouched_at: Option<Duration>,
+    last: Option<u64>,
+}
+
+/// The reports of the listed orderers.
+#[derive(Clone, Debug)]
+pub(super) struct Heights(Vec<Reports>);
+
+impl Heights {
+    pub(super) fn new(orderers: usize) -> Self {
+        Self(vec![Reports::default(); orderers])
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn report(&mut self, orderer: usize, height: u64, asked_at: Duration) {
+        let reports = &mut self.0[orderer];
+        reports.last = Some(height);
+        reports.pending.retain(|(earlier, _)| *earlier < height);
+        reports.pending.truncate(PENDING_MAX - 1);
+        reports.pending.push_back((height, asked_at));
+    }
+
+    /// The replica has `height` blocks.
+    pub(super) fn reach(&mut self, height: u64) {
+        for reports in &mut self.0 {
+            while let Some((_, asked_at)) = reports.pending.pop_front_if(|(reported, _)| *reported <= height)
+            {
+                reports.vouched_at = Some(asked_at);
+            }
+        }
+    }
+
+    /// A majority of the listed orderers; on a BFT channel two thirds.
+    pub(super) fn quorum(&self, is_bft: bool) -> usize {
+        let two_thirds = if is_bft { (2 * self.len()).div_ceil(3) } else { 0 };
+        two_thirds.max(self.len() / 2 + 1)
+    }
+
+    /// The latest time for which `quorum` orderers vouch.
+    pub(super) fn vouched_at(&self, quorum: usize) -> Option<Duration> {
+        let mut times: Vec<_> = self.0.iter().map(|reports| reports.vouched_at).collect();
+        times.sort_unstable();
+        times[times.len().checked_sub(quorum)?]
+    }
+
+    /// The highest height that more orderers report than may be Byzantine; the lowest one while fewer have responded.
+    pub(super) fn height(&self) -> u64 {
+        let mut heights: Vec<_> = self.0.iter().filter_map(|reports| reports.last).collect();
+        heights.sort_unstable();
+        let index = heights.len().saturating_sub(self.witnesses());
+        heights.get(index).copied().unwrap_or(0)
+    }
+
+    /// Whether more orderers than may be Byzantine have blocks that the replica lacks.
+    pub(super) fn are_ahead(&self) -> bool {
+        (0..self.len()).filter(|orderer| self.is_ahead(*orderer)).count() >= self.witnesses()
+    }
+
+    /// The next orderer after `source` that has such blocks. Taking turns keeps a Byzantine orderer from being chosen each time.
+    pub(super) fn next_ahead(&self, source: usize) -> Option<usize> {
+        let mut orderers = (1..=self.len()).map(|step| (source + step) % self.len());
+        orderers.find(|orderer| self.is_ahead(*orderer))
+    }
+
+    fn is_ahead(&self, orderer: usize) -> bool {
+        !self.0[orderer].pending.is_empty()
+    }
+
+    fn witnesses(&self) -> usize {
+        bft::faulty_max(self.len()) + 1
+    }
+}

@@ -1,0 +1,365 @@
+//! The freshness gate: the one component that decides whether the replica is current.
+//!
+//! ```text
+//! heights of all orderers, polled ──┐
+//! own probe messages, in a block ───┼──> Freshness (pure) ──> Current: accept money, sign, confirm, delete
+//! the replica's position ───────────┘                    └──> a faster orderer for the reader
+//! ```
+//!
+//! A partner may close a payment channel in blocks that this agent has not read, and payments after that are worthless. Code
+//! that accepts money, signs a state, confirms as a guard or deletes a record therefore takes a [`Current`], which only the gate
+//! creates. Refuting, revealing and closing never ask the gate.
+//!
+//! Source: `docs/spec/services.md` §7.1.
+
+mod beats;
+mod freshness;
+mod heights;
+#[cfg(test)]
+mod tests;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use configtx::bft;
+use parking_lot::Mutex;
+use sdk::{Client, Orderer};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::{Position, Replica};
+use crate::life::TaskGroup;
+use crate::modules::{clock, setup};
+use crate::submit::Submitter;
+use crate::wire::clock::{ClockMessage, Wake, clock_message};
+use freshness::{Freshness, ReplicaView};
+
+/// Longest delay from submitting a message to its block, including retries with other orderers: D in the specification.
+pub const DELAY: Duration = Duration::from_mins(1);
+/// Shortest such delay in beats.
+pub const DELAY_BEATS_MIN: u32 = 2;
+
+/// Interval between two height requests to one orderer.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Interval at which verdicts that depend on time are evaluated again.
+const TICK: Duration = Duration::from_secs(1);
+/// How long [`Gate::check_soon`] waits after the gate has closed: several blocks, with the usual settings.
+const REOPEN_TIMEOUT: Duration = Duration::from_secs(15);
+/// Submitter key of the probe.
+const PROBE: &[u8] = b"probe";
+
+/// Proof that the gate was open a moment ago. Use it immediately, and read the state only after obtaining it.
+#[derive(Debug)]
+pub struct Current(());
+
+/// Why the gate is closed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Closed {
+    #[error("its state differs from that of most others")]
+    Difference,
+    #[error("it cannot read the next block of the ordering channel")]
+    Stuck,
+    #[error("the ordering channel's clock runs faster than its own")]
+    FastClock,
+    /// It could neither refute an old state nor reveal a preimage.
+    #[error("it cannot send messages to the ordering channel: {0}")]
+    CannotSubmit(String),
+    #[error("it is {blocks} blocks behind the orderers")]
+    Behind { blocks: u64 },
+    /// After a start or an outage.
+    #[error("it is waiting for its own test message to appear in a block")]
+    Unconfirmed,
+    /// The replica has the height of the orderers, but there is no money yet, so the agent sends no probe.
+    #[error("the ordering channel has no setup")]
+    NoSetup,
+    #[error("too few orderers have confirmed its height for too long")]
+    Outdated,
+}
+
+/// Decides whether a replica is current. Cheap to clone; [`Submitter::gate`] returns it.
+#[derive(Clone)]
+pub struct Gate(Arc<Shared>);
+
+struct Shared {
+    client: Client,
+    orderers: Vec<Orderer>,
+    position: watch::Receiver<Position>,
+    state: Mutex<State>,
+    /// Signals that a verdict may have changed.
+    changed: watch::Sender<()>,
+}
+
+struct State {
+    clock: Uptime,
+    core: Freshness,
+    /// The error of each orderer's last height request.
+    errors: Vec<Option<String>>,
+}
+
+/// Time since the start, including suspends. The monotonic clock stops during a suspend, so jumps of the wall clock are added.
+struct Uptime {
+    elapsed: Duration,
+    steady: Instant,
+    wall: SystemTime,
+}
+
+fn wall_clock() -> SystemTime {
+    SystemTime::now()
+}
+
+impl Uptime {
+    /// Smaller differences between the two clocks are jitter.
+    const JUMP_MIN: Duration = Duration::from_secs(1);
+
+    fn new() -> Self {
+        Self {
+            elapsed: Duration::ZERO,
+            steady: Instant::now(),
+            wall: wall_clock(),
+        }
+    }
+
+    fn now(&mut self) -> Duration {
+        self.advance(Instant::now(), wall_clock())
+    }
+
+    fn advance(&mut self, steady: Instant, wall: SystemTime) -> Duration {
+        let by_steady = steady.duration_since(self.steady);
+        let by_wall = wall.duration_since(self.wall).unwrap_or_default();
+        let has_jumped = by_wall > by_steady + Self::JUMP_MIN;
+        self.elapsed += if has_jumped { by_wall } else { by_steady };
+        (self.steady, self.wall) = (steady, wall);
+        self.elapsed
+    }
+}
+
+/// D for a channel with beats of this length.
+fn delay(interval: Duration) -> Duration {
+    DELAY.max(interval.saturating_mul(DELAY_BEATS_MIN))
+}
+
+impl Gate {
+    pub(super) fn new(client: Client, position: watch::Receiver<Position>) -> Self {
+        let orderers = client.orderers();
+        let state = State {
+            clock: Uptime::new(),
+            core: Freshness::new(orderers.len()),
+            errors: vec![None; orderers.len()],
+        };
+        Self(Arc::new(Shared {
+            client,
+            orderers,
+            position,
+            state: Mutex::new(state),
+            changed: watch::Sender::new(()),
+        }))
+    }
+
+    /// Starts polling the orderers. The gate stays closed until [`probe`](Self::probe) runs too.
+    pub(super) fn start(&self, replica: &Replica, life: &TaskGroup) {
+        for index in 0..self.0.orderers.len() {
+            life.spawn(self.clone().poll(index));
+        }
+        life.spawn(self.clone().follow(replica.clone()));
+    }
+
+    /// Whether the replica has all blocks that existed a few seconds ago, and the agent can respond to them.
+    pub fn check(&self) -> Result<Current, Closed> {
+        self.verdict(|core, _| core.check())
+    }
+
+    /// The same for an action that stays safe if the agent responds within `window` beats, such as a payment in a channel with
+    /// this dispute window. It tolerates silent orderers for most of the window, but no known backlog.
+    pub fn check_within(&self, window: u64) -> Result<Current, Closed> {
+        self.verdict(|core, now| core.check_within(window, now))
+    }
+
+    /// Like [`check`](Self::check), but waits for a gate that has only just closed, as after a start.
+    pub async fn check_soon(&self) -> Result<Current, Closed> {
+        let is_recent = || self.update(|core, now| core.unconfirmed_for(now) < REOPEN_TIMEOUT);
+        self.until(|| match self.check() {
+            Err(Closed::Unconfirmed | Closed::Behind { .. } | Closed::Outdated) if is_recent() => None,
+            verdict => Some(verdict),
+        })
+        .await
+    }
+
+    /// Waits until [`check`](Self::check) passes.
+    pub async fn opened(&self) -> Current {
+        self.until(|| self.check().ok()).await
+    }
+
+    /// Waits until [`check_within`](Self::check_within) passes.
+    pub async fn opened_within(&self, window: u64) -> Current {
+        self.until(|| self.check_within(window).ok()).await
+    }
+
+    /// Waits until the replica is known to have the newest blocks. The gate may still be closed for another reason.
+    pub async fn synced(&self) {
+        self.until(|| self.update(|core, _| core.is_confirmed()).then_some(()))
+            .await;
+    }
+
+    /// Changes at least once a second, and whenever a verdict may have changed.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.0.changed.subscribe()
+    }
+
+    /// The channel's height by the orderers' last responses, ignoring as many of the highest as may be Byzantine. 0 until one
+    /// has responded.
+    pub fn orderer_height(&self) -> u64 {
+        self.update(|core, _| core.orderer_height())
+    }
+
+    /// The errors of all orderers, if none has responded to its last height request.
+    pub fn orderer_errors(&self) -> Option<String> {
+        let errors = self.0.state.lock().errors.clone();
+        let describe = |(orderer, error): (&Orderer, Option<String>)| {
+            error.map(|error| format!("{}: {error}", orderer.address()))
+        };
+        let errors: Option<Vec<_>> = self.0.orderers.iter().zip(errors).map(describe).collect();
+        Some(errors?.join("; "))
+    }
+
+    /// Waits until the replica has all blocks that exist now.
+    pub(super) async fn catch_up(&self) {
+        let start = self.update(|_, now| now);
+        self.until(|| {
+            self.update(|core, _| core.evidence() >= Some(start))
+                .then_some(())
+        })
+        .await;
+    }
+
+    pub(super) fn orderers(&self) -> &[Orderer] {
+        &self.0.orderers
+    }
+
+    /// The next orderer after `source` that has blocks for which the replica has waited too long.
+    pub(super) fn faster_orderer(&self, source: usize) -> Option<usize> {
+        self.update(|core, now| core.faster_orderer(source, now))
+    }
+
+    fn verdict(
+        &self,
+        check: impl FnOnce(&mut Freshness, Duration) -> Result<(), Closed>,
+    ) -> Result<Current, Closed> {
+        let verdict = self.update(check);
+        match self.0.client.signer().fault() {
+            Some(fault) => Err(Closed::CannotSubmit(fault.to_string())),
+            None => verdict.map(Current),
+        }
+    }
+
+    /// Gives the core the time and the replica's position, and then calls it.
+    fn update<T>(&self, call: impl FnOnce(&mut Freshness, Duration) -> T) -> T {
+        let mut state = self.0.state.lock();
+        let State { clock, core, .. } = &mut *state;
+        let (now, before) = (clock.now(), (core.evidence(), core.is_confirmed()));
+        core.observe(view(&self.0.position.borrow()), now);
+        let result = call(core, now);
+        if (core.evidence(), core.is_confirmed()) != before {
+            self.0.changed.send_replace(());
+        }
+        result
+    }
+
+    async fn until<T>(&self, check: impl Fn() -> Option<T>) -> T {
+        let mut changes = self.changes();
+        loop {
+            if let Some(result) = check() {
+                return result;
+            }
+            let _ = changes.changed().await; // `self` keeps the sender
+        }
+    }
+
+    async fn poll(self, index: usize) {
+        let mut orderer = self.0.orderers[index].clone();
+        loop {
+            let asked_at = self.update(|_, now| now);
+            let height = orderer.height().await;
+            self.0.state.lock().errors[index] = height.as_ref().err().map(ToString::to_string);
+            if let Ok(height) = height {
+                self.update(|core, now| core.height_reported(index, height, asked_at, now));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Shows the core each position when it arrives, since the time between beats matters.
+    async fn follow(self, replica: Replica) {
+        let mut position = replica.position();
+        let mut interval = Duration::ZERO;
+        loop {
+            if interval.is_zero() {
+                // The first setup fixes it permanently.
+                let setup = replica.read(setup::current).unwrap_or_default();
+                interval = Duration::from_millis(setup.interval_ms);
+            }
+            self.update(|core, _| core.set_interval(interval));
+            if position.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Sends a probe whenever the core asks for one, one at a time.
+    pub(crate) async fn probe(self, submitter: Submitter) {
+        // The message has no effect, and every version of the agent rejects it as late. Only its block matters.
+        let message = ClockMessage {
+            kind: Some(clock_message::Kind::Wake(Wake::default())),
+        };
+        let probing = async {
+            loop {
+                let wanted = || self.update(|core, now| core.wants_probe(now).then_some(now));
+                let sent_at = self.until(wanted).await;
+                if submitter
+                    .submit_unrecorded(PROBE, clock::NAME, &message)
+                    .await
+                    .is_ok()
+                {
+                    self.update(|core, now| core.probe_returned(sent_at, now));
+                    self.0.changed.send_replace(());
+                }
+                // Limits the rate if probes keep returning too late to count.
+                sleep(TICK).await;
+            }
+        };
+        let _: (Infallible, Infallible) = tokio::join!(probing, self.tick(&submitter));
+    }
+
+    async fn tick(&self, submitter: &Submitter) -> Infallible {
+        let mut was_open = false;
+        loop {
+            let refusal = submitter.refusal(PROBE);
+            self.update(|core, _| core.set_refusal(refusal));
+            self.0.changed.send_replace(());
+            let (verdict, channel) = (self.check(), self.0.client.signer().channel());
+            match (std::mem::replace(&mut was_open, verdict.is_ok()), verdict) {
+                (true, Err(reason)) => {
+                    tracing::warn!("channel {channel}: the agent is not current: {reason}");
+                }
+                (false, Ok(_)) => tracing::info!("channel {channel}: the agent is current"),
+                _ => {}
+            }
+            sleep(TICK).await;
+        }
+    }
+}
+
+fn view(position: &Position) -> ReplicaView {
+    let orderer = position.config.orderer();
+    ReplicaView {
+        height: position.height,
+        beat: position.beat,
+        byzantine_max: orderer
+            .is_bft()
+            .then(|| bft::faulty_max(orderer.consenters.len())),
+        is_busy: position.is_behind,
+        is_stuck: position.is_stuck,
+        differs: position.difference.is_some(),
+    }
+}

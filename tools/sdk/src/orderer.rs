@@ -1,0 +1,55 @@
+//! One orderer of a channel, for callers that compare orderers with each other.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::Error;
+use crate::channel::Channel;
+use crate::connection::{Address, Connection};
+
+/// One orderer of a [`Client`](crate::Client)'s connection file.
+#[derive(Clone, Debug)]
+pub struct Orderer {
+    channel: Arc<Channel>,
+    node: usize,
+    connection: Option<Connection>,
+}
+
+impl Orderer {
+    /// The orderers in the order of the connection file. An address that is listed twice counts once.
+    pub(crate) fn all(channel: &Arc<Channel>) -> Vec<Self> {
+        let targets = &channel.targets;
+        let is_first = |node: &usize| {
+            let mut earlier = targets[..*node].iter();
+            earlier.all(|target| target.address != targets[*node].address)
+        };
+        let orderer = |node| Self {
+            channel: Arc::clone(channel),
+            node,
+            connection: None,
+        };
+        (0..targets.len()).filter(is_first).map(orderer).collect()
+    }
+
+    /// Its address in the connection file.
+    pub fn address(&self) -> &Address {
+        &self.channel.targets[self.node].address
+    }
+
+    /// The height that this orderer reports, unverified. Fails while it does not order the channel. The connection is reused
+    /// until a call fails.
+    pub async fn height(&mut self) -> Result<u64, Error> {
+        let connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => self.channel.connect(self.node).await?,
+        };
+        let newest = self.channel.newest(&connection, false).await?;
+        self.connection = Some(connection);
+        Ok(newest.number().0.saturating_add(1))
+    }
+
+    /// Makes the client's next requests and streams start with this orderer.
+    pub fn prefer(&self) {
+        self.channel.preferred.store(self.node, Ordering::Relaxed);
+    }
+}
