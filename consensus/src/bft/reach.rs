@@ -21,6 +21,14 @@ pub(super) struct LogReach {
 }
 
 impl LogReach {
+    /// Covers all signatures up to `view` and `sequence`.
+    pub(super) fn through(view: u64, sequence: u64) -> Self {
+        Self {
+            position: (view, sequence),
+            sequence,
+        }
+    }
+
     /// Of a stored log. `next` is the sequence after the ledger's last block.
     pub(super) fn from_records(records: &[Record], next: u64) -> Self {
         let mut reach = Self::default();

@@ -13,6 +13,7 @@ use protos::wire::smartbftprotos::StateTransferResponse;
 use super::votes::Position;
 use super::{BftCore, Notice, StepContext, ticks_of};
 use crate::bft::ledger_only::mark_incomplete;
+use crate::bft::reach::LogReach;
 
 #[derive(Debug, Default)]
 pub(super) struct Silence {
@@ -28,35 +29,46 @@ pub(super) struct Silence {
 struct Goal {
     /// The highest position at which this member may have voted.
     position: Position,
-    /// The highest view that was being started then. This member may have voted in it before the others entered it.
+    /// The highest view that any member had entered or asked for. This member may have voted in it before the others entered it.
     starting_view: u64,
     /// Tick at which the goal was set.
     since: u64,
 }
 
+impl Goal {
+    /// The signatures that the goal accounts for. After signing a block, the member may have voted for the next one.
+    fn reach(&self) -> LogReach {
+        LogReach::through(self.position.view, self.position.sequence.saturating_sub(1))
+    }
+}
+
 impl BftCore {
-    /// Stops voting if a block proves that the log lacks votes, as after a join with a new disk.
+    /// Starts a silence if a block proves that the log lacks votes, as after a join with a new disk. Restarts it if the block proves
+    /// that the goal is too low.
     pub(super) fn check_own_signature(&mut self, block: &Block, ctx: &mut StepContext<'_>) {
-        let Some(own) = self.config.member(self.own).filter(|_| self.silence.is_none()) else {
+        let reach = match &self.silence {
+            None => Some(self.log.reach),
+            Some(silence) => silence.goal.as_ref().map(Goal::reach),
+        };
+        let (Some(reach), Some(own)) = (reach, self.config.member(self.own)) else {
             return;
         };
         let keys = ctx.keys;
-        let is_lost = self
-            .log
-            .reach
-            .lacks_vote_for(block, own, |signer, message, signature| {
-                keys.verify(signer, message, signature)
-            });
+        let is_lost = reach.lacks_vote_for(block, own, |signer, message, signature| {
+            keys.verify(signer, message, signature)
+        });
         if !is_lost {
             return;
         }
-        self.silence = Some(Silence {
+        let silence = Silence {
             stale_syncs: self.sync.finished,
             ..Silence::default()
-        });
-        (self.accepted, self.voted, self.view.judging) = (None, None, None);
-        self.log.is_new = true;
-        self.write_log(mark_incomplete(self.own), ctx);
+        };
+        if self.silence.replace(silence).is_none() {
+            (self.accepted, self.voted, self.view.judging) = (None, None, None);
+            self.log.is_new = true;
+            self.write_log(mark_incomplete(self.own), ctx);
+        }
     }
 
     pub(super) fn note_state_in_silence(&mut self, from: ConsenterId, state: StateTransferResponse) {
@@ -125,6 +137,9 @@ impl BftCore {
         });
         goal.position.view = goal.position.view.max(stated.view);
         goal.position.sequence = goal.position.sequence.max(stated.sequence);
+        // A single state may be the only honest one. A false one only makes this member wait for the sequence.
+        let views = silence.states.values().map(|state| state.view_num);
+        goal.starting_view = views.fold(goal.starting_view, u64::max);
         // States do not show a view change in progress, but its requests are repeated within this interval.
         if self.now <= goal.since + ticks_of(self.config.resend_interval) {
             let asked = self.asked_lately().max().unwrap_or(0);

@@ -27,7 +27,7 @@ On a Raft channel, in doubt or if the other members run, remove this node from t
 
 A BFT member needs the command only if the others have no quorum without it; otherwise it recovers as they order blocks.
 First let all members run until they have the same height. The member may then contradict a vote that it has forgotten, so it
-counts as faulty until the next block is ordered.
+counts as faulty until two more blocks are ordered.
 
 Examples:
   orderer ledger accept-copy

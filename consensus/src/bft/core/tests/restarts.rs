@@ -368,11 +368,7 @@ fn false_state_neither_shortens_nor_prolongs_silence() {
         world.cut_off(4);
         world.start(4);
         world.ticks(30 * SECOND);
-        let state = StateTransferResponse {
-            view_num: claimed,
-            sequence: claimed,
-        };
-        world.forge(1, 4, Content::StateTransferResponse(state));
+        world.forge(1, 4, state(claimed, claimed));
         world.cut.retain(|(from, to)| ![from, to].contains(&&2));
         world.ticks(20 * SECOND);
         assert_eq!(world.node(4).height(), 5);
@@ -381,6 +377,79 @@ fn false_state_neither_shortens_nor_prolongs_silence() {
         order_two_blocks(&mut world);
         assert!(!world.core(4).view().is_stopped, "{claimed}");
     }
+}
+
+fn state(view_num: u64, sequence: u64) -> Content {
+    Content::StateTransferResponse(StateTransferResponse { view_num, sequence })
+}
+
+#[test]
+fn own_signature_beyond_the_goal_restarts_silence() {
+    let mut world = signed_by_4(1);
+    world.cut_off(2);
+    for name in ["b", "c", "d"] {
+        world.submit(1, request(name));
+        world.ticks(1);
+    }
+    let [first, second] = ["first", "second"].map(|name| proposal_for_4(&world, name));
+    world.forge(1, 4, first);
+    world.run();
+    let voted = world.node(4).votes(5);
+    assert_eq!(voted.len(), 1);
+
+    // 4 hears only from 2, which is behind, and from 1, which claims to be.
+    lose_disk_of_4(&mut world, 2, true);
+    world.cut_off(4);
+    world.cut.retain(|pair| ![(2, 4), (4, 2)].contains(pair));
+    world.start(4);
+    world.forge(1, 4, state(0, 1));
+    world.ticks(5 * SECOND);
+    assert!(world.node(4).notices.contains(&Notice::Silent { until: 2 }));
+
+    world.cut.clear();
+    world.cut_off(2);
+    world.ticks(20 * SECOND);
+    assert_eq!(world.node(4).height(), 5);
+    world.forge(1, 4, second);
+    world.run();
+    assert_eq!(world.node(4).votes(5), voted);
+
+    world.cut.clear();
+    order_two_blocks(&mut world);
+    assert!(!world.core(4).view().is_stopped);
+}
+
+#[test]
+fn view_stated_by_one_member_does_not_end_silence() {
+    let mut world = signed_by_4(1);
+    halt(&mut world, 1);
+    world.run();
+    world.start(1);
+    world.ticks(5 * SECOND);
+    assert_eq!(world.core(4).view().view, 1);
+    let [first, second] = ["first", "second"].map(|name| proposal_for_4(&world, name));
+    world.forge(2, 4, first);
+    world.run();
+    let voted = world.node(4).votes(2);
+    assert_eq!(voted.len(), 1);
+
+    // 4 hears only from 3, and from the leader, which conceals its view at first.
+    lose_disk_of_4(&mut world, 2, true);
+    world.cut_off(4);
+    world.cut.retain(|pair| ![(3, 4), (4, 3)].contains(pair));
+    world.start(4);
+    world.forge(2, 4, state(0, 2));
+    world.ticks(10 * SECOND);
+    world.forge(2, 4, state(1, 2));
+    world.ticks(SECOND);
+    assert_eq!(world.core(4).view().view, 1);
+    world.forge(2, 4, second);
+    world.run();
+    assert_eq!(world.node(4).votes(2), voted);
+
+    world.cut.clear();
+    order_two_blocks(&mut world);
+    assert!(!world.core(4).view().is_stopped);
 }
 
 #[test]
