@@ -8,8 +8,9 @@ use configtx::identity::{Certificate, HashFamily};
 use prost::Message as _;
 use protos::wire::common::Block;
 use protos::wire::smartbftprotos::ViewMetadata;
-use protos::{BlockNumber, ChannelId, ConsenterId};
+use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId};
 
+use super::proposal::Decision;
 use super::reach::LogReach;
 use super::records::Record;
 use crate::member::{Member, MemberIdentity};
@@ -235,9 +236,11 @@ fn judge_records(records: &[Record], end: &LedgerEnd<'_>) -> LogCheck {
     LogCheck::Good
 }
 
-/// View and sequence of the newest block.
+/// View and sequence of the newest block, as the core reads them.
 fn last_decision(end: &LedgerEnd<'_>) -> ViewMetadata {
-    let metadata = ViewMetadata::decode(end.metadata.0.clone()).unwrap_or_default();
+    // The config sequence does not affect the metadata.
+    let decision = Decision::of_block(end.newest, ConfigSeq(0));
+    let metadata = decision.map(|decision| decision.metadata()).unwrap_or_default();
     ViewMetadata {
         view_id: metadata.view_id,
         latest_sequence: metadata.latest_sequence,
@@ -247,12 +250,13 @@ fn last_decision(end: &LedgerEnd<'_>) -> ViewMetadata {
 
 #[cfg(test)]
 mod tests {
-    use protos::block::next;
+    use protos::block::{SLOT_SIGNATURES, metadata, next, orderer_metadata_value};
     use protos::wire::smartbftprotos::Commit;
 
     use super::*;
-    use crate::bft::proposal::{Decision, into_block};
-    use crate::bft::testing::{TestKeys, config, decide, genesis};
+    use crate::ConsenterMetadata;
+    use crate::bft::proposal::into_block;
+    use crate::bft::testing::{TestKeys, config, decide, genesis, raft_config};
     use crate::raft::log::{HardState, RaftLog, RetiredLogOrigin};
     use crate::support::Keys as _;
 
@@ -332,6 +336,32 @@ mod tests {
         );
         let left = Record::ViewChange { next_view: 0 };
         assert!(!is_cut(left, &newest), "it signs nothing more in that view");
+    }
+
+    #[test]
+    fn new_log_ignores_view_claimed_by_migration_block() {
+        let claimed = ViewMetadata {
+            view_id: 1 << 60,
+            latest_sequence: 1 << 60,
+            ..ViewMetadata::default()
+        };
+        let claimed = Bytes::from(claimed.encode_to_vec());
+        let mut newest = raft_config(&into_block(&genesis().proposal, &[]).unwrap());
+        let mut slot = metadata(&newest, SLOT_SIGNATURES).unwrap();
+        slot.value = orderer_metadata_value(BlockNumber(1), claimed.clone());
+        newest.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = slot.encode_to_vec().into();
+
+        let folder = tempfile::tempdir().unwrap();
+        let log = EngineLog::open(&folder.path().join("wal"), &folder.path().join("snap"));
+        let members = config(1..=4).members;
+        let end = LedgerEnd {
+            channel: &ChannelId::parse("ch").unwrap(),
+            newest: &newest,
+            metadata: &ConsenterMetadata(claimed),
+            members: &members,
+            own: members.first(),
+        };
+        assert_eq!(StoppedBft(Some(log).into()).begin_anew(&end), Ok(1));
     }
 
     #[test]
