@@ -10,7 +10,7 @@ use super::newest;
 use crate::cluster::catchup::link::{Link, within};
 
 /// The blocks are held in memory until all are proven. This is enough for 500 configs behind blocks of 2 MB.
-const BYTES_MAX: usize = 1 << 30;
+pub(super) const BYTES_MAX: usize = 1 << 30;
 /// Blocks before the tip that are searched for consenter metadata. The reference may write some without it
 /// (`docs/spec/wire.md` §12).
 const LOOK_BACK_MAX: u64 = 16;

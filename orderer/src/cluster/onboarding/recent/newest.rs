@@ -3,6 +3,7 @@
 use consensus::bft::core::history::{HISTORY_BYTES, HistoryWindow};
 use protos::{BlockNumber, SealedBlock};
 
+use super::history::BYTES_MAX;
 use crate::cluster::catchup::link::{Link, next, within};
 use crate::cluster::catchup::plan::SourceError;
 
@@ -28,7 +29,7 @@ pub(super) async fn fetch(link: &Link, tip: &SealedBlock) -> Result<NewestBlocks
     };
     includes(tip)?;
     let (mut blocks, mut end, mut count) = (Vec::new(), tip.number().0, 1);
-    let mut is_complete = true;
+    let (mut bytes, mut is_complete) = (0, true);
     'ranges: while end > 1 {
         let first = end.saturating_sub(count).max(1);
         let range = match fetch_range(link, BlockNumber(first), BlockNumber(end - 1)).await {
@@ -44,6 +45,14 @@ pub(super) async fn fetch(link: &Link, tip: &SealedBlock) -> Result<NewestBlocks
             Err(error) => return Err(format!("blocks {first} to {}: {error}", end - 1)),
         };
         for block in range.into_iter().rev() {
+            // The window counts only envelopes, and a Byzantine orderer can pad the rest of a block.
+            bytes += block.bytes().len();
+            if bytes > BYTES_MAX {
+                let most = BYTES_MAX >> 20;
+                return Err(format!(
+                    "its newest blocks exceed {most} MiB: join without --recent"
+                ));
+            }
             let is_last = !includes(&block)?;
             blocks.push(block);
             if is_last {
