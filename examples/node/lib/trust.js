@@ -22,6 +22,15 @@ function faultyMax(members) {
 }
 
 /**
+ * The channel that the first envelope names.
+ * @param {Block} block
+ */
+function channelOf(block) {
+  const envelope = new Message(block.entries[0] ?? Buffer.alloc(0));
+  return envelope.message(1).message(1).message(1).bytes(4).toString();
+}
+
+/**
  * The state of a client's knowledge about the consensus of its channel.
  * @template Node
  */
@@ -34,6 +43,7 @@ class Trust {
   #reported = new Map();
   /** @type {Map<number, Consenters>} */
   #proven = new Map();
+  #channel = '';
 
   /**
    * @param {Node[]} nodes
@@ -98,6 +108,10 @@ class Trust {
       if (!hasQuorum(block, consenters)) {
         throw new UntrustedError(`block ${block.number} lacks the signatures of a quorum`);
       }
+      // Signatures do not name the channel, and the same consenters may sign for several.
+      if (channelOf(block) !== this.#channel) {
+        throw new UntrustedError(`block ${block.number} belongs to another channel`);
+      }
     } else if (block.number === 0 && this.#genesis) {
       if (!block.hash().equals(this.#genesis.hash())) {
         throw new UntrustedError('block 0 is not the genesis block of the connection file');
@@ -105,6 +119,7 @@ class Trust {
     } else {
       await this.#confirm(block);
     }
+    if (block.number === 0) this.#channel = channelOf(block);
   }
 
   /**

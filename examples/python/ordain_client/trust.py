@@ -37,6 +37,7 @@ class Trust(Generic[Node]):
         self._most_consenters = len(bft_consenters(genesis)) if genesis else 0
         self._reported: dict[Node, int] = {}
         self._proven: dict[int, Mapping[int, bytes]] = {}
+        self._channel = b""
 
     @property
     def is_bft(self) -> bool:
@@ -92,11 +93,16 @@ class Trust(Generic[Node]):
         if consenters:
             if not _has_quorum(block, consenters):
                 raise UntrustedError(f"block {block.number} lacks the signatures of a quorum")
+            # Signatures do not name the channel, and the same consenters may sign for several.
+            if _channel_of(block) != self._channel:
+                raise UntrustedError(f"block {block.number} belongs to another channel")
         elif block.number == 0 and self._genesis:
             if block.hash() != self._genesis.hash():
                 raise UntrustedError("block 0 is not the genesis block of the connection file")
         else:
             self._confirm(block)
+        if block.number == 0:
+            self._channel = _channel_of(block)
 
     def _confirm(self, block: Block) -> None:
         """Block 0 and blocks from before a migration have no quorum: more nodes must have them than may be faulty."""
@@ -114,6 +120,11 @@ class Trust(Generic[Node]):
         raise (UntrustedError if other >= needed else UnavailableError)(
             f"{same} orderers confirm block {block.number}, and {needed} must"
         )
+
+
+def _channel_of(block: Block) -> bytes:
+    """The channel that the first envelope names."""
+    return Message(b"".join(block.entries[:1])).message(1).message(1).message(1).bytes(4)
 
 
 def _has_quorum(block: Block, consenters: Mapping[int, bytes]) -> bool:

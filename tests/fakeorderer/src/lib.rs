@@ -57,6 +57,8 @@ pub struct Faults {
     pub deliver_status: Option<i32>,
     /// Has no more blocks than so many, however many the others have.
     pub height_max: Option<usize>,
+    /// Answers `NOT_FOUND` to a deliver request that starts with this block.
+    pub pruned: Option<u64>,
 }
 
 /// The server. It goes on until the test's runtime ends.
@@ -343,9 +345,12 @@ impl tonic::server::StreamingService<Bytes> for Deliver {
             let is_strict = seek.error_response != SeekErrorResponse::BestEffort as i32;
             let is_refused = is_strict && orderer.is_idle.load(Ordering::SeqCst);
             let unavailable = common::Status::ServiceUnavailable as i32;
+            let start = seek.start.as_ref().and_then(|start| start.r#type.as_ref());
+            let is_pruned = matches!(start, Some(seek_position::Type::Specified(at)) if Some(at.number) == orderer.faults.pruned);
             let fixed = orderer
                 .faults
                 .deliver_status
+                .or(is_pruned.then_some(common::Status::NotFound as i32))
                 .or(is_refused.then_some(unavailable));
             let messages: Self::ResponseStream = match fixed {
                 Some(fixed) => Box::pin(stream::iter([Ok(status(fixed))])),

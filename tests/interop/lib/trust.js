@@ -38,6 +38,12 @@ test('moved boundaries between entries are rejected', async () => {
   await assert.rejects(trust(bft, bft, bft[0]).check(split, 0), /data/);
 });
 
+test('a quorum block of another channel is rejected', async () => {
+  const entry = Buffer.from(bft[0].entries[0].toString('latin1').replaceAll('bft-four', 'bft-five'), 'latin1');
+  const other = [altered(bft[0], { entries: [entry], dataHash: sha256(entry) })];
+  await assert.rejects(trust(other, other, other[0]).check(bft[1], 0), /another channel/);
+});
+
 test('Raft is not believed from one of four', async () => {
   await assert.rejects(trust(raft, bft, raft[0]).learn([{ orderer: 0, newest: raft[1] }], 4), /too few/);
 });

@@ -38,6 +38,12 @@ class TrustTest(unittest.TestCase):
         with self.assertRaisesRegex(UntrustedError, "data"):
             trust(BFT, BFT, BFT[0]).check(split, 0)
 
+    def test_quorum_block_of_another_channel_is_rejected(self) -> None:
+        entry = BFT[0].entries[0].replace(b"bft-four", b"bft-five")
+        other = [replace(BFT[0], entries=[entry], data_hash=hashlib.sha256(entry).digest())]
+        with self.assertRaisesRegex(UntrustedError, "another channel"):
+            trust(other, other, other[0]).check(BFT[1], 0)
+
     def test_raft_is_not_believed_from_one_of_four(self) -> None:
         with self.assertRaises(UnavailableError):
             trust(RAFT, BFT, RAFT[0]).learn({0: RAFT[1]}, 4)

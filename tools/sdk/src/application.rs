@@ -133,14 +133,17 @@ impl Client {
 
     /// The height of the channel, as one orderer reports it; on a BFT channel one that an honest orderer has reached.
     pub async fn height(&self) -> Result<u64, Error> {
-        if self.bft_consenters().await.is_some()
-            && let Some(height) = self.channel.honest_height().await
-        {
-            return Ok(height);
+        let mut trust = None;
+        if let Some(consenters) = self.bft_consenters().await {
+            let trust = trust.insert(self.channel.trust().await?);
+            if let Some(height) = self.channel.honest_height(consenters, trust).await {
+                return Ok(height);
+            }
         }
         let mut rotation = Rotation::new(&self.channel, self.stale_reads);
         loop {
-            match self.channel.height(rotation.node(), rotation.best_effort()).await {
+            let (node, best_effort) = (rotation.node(), rotation.best_effort());
+            match self.channel.height(node, best_effort, trust.as_ref()).await {
                 Ok(height) => return Ok(height),
                 Err(error) => rotation.failed(&self.channel, error).await?,
             }

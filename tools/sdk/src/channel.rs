@@ -12,12 +12,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::broadcast::{BroadcastGroup, status_name};
 use crate::connection::{ConnectError, Connection, Target};
-use crate::consensus::ChannelCache;
+use crate::consensus::{ChannelCache, Trust};
 use crate::deliver::{
     BlockReader, DeliverError, DeliverService, DeliverStream, Position, Resume, Seek, explanation,
 };
 use crate::envelope::EnvelopeSigner;
-use crate::history::HistoryError;
+use crate::history::{HistoryError, advance};
 use crate::{Backoff, Error, Options};
 
 /// Pauses after rounds in which all orderers failed.
@@ -94,7 +94,7 @@ impl From<HistoryError> for NodeError {
     fn from(error: HistoryError) -> Self {
         match error {
             HistoryError::Deliver(error) => error.into(),
-            HistoryError::Chain(_) | HistoryError::NotAncestor { .. } => Self::Untrusted(error.to_string()),
+            error => Self::Untrusted(error.to_string()),
         }
     }
 }
@@ -155,10 +155,22 @@ impl Channel {
         self.block(connection, seek).await
     }
 
-    /// How many blocks an orderer has.
-    pub(crate) async fn height(&self, node: usize, best_effort: bool) -> Result<u64, NodeError> {
+    /// How many blocks an orderer has. With `trust` it must prove the newest one.
+    pub(crate) async fn height(
+        &self,
+        node: usize,
+        best_effort: bool,
+        trust: Option<&Trust>,
+    ) -> Result<u64, NodeError> {
         let connection = self.connect(node).await?;
-        Ok(self.newest(&connection, best_effort).await?.number().0 + 1)
+        let newest = self.newest(&connection, best_effort).await?.number();
+        if let Some(mut chain) = trust.and_then(|trust| trust.before(newest.next())).cloned() {
+            let (reader, silence) = (self.reader(&connection), self.options.silence);
+            let proven = timeout(silence, advance(&mut chain, newest, &reader, silence)).await;
+            proven
+                .map_err(|_| NodeError::Temporary("the newest block was not proven in time".to_owned()))??;
+        }
+        Ok(newest.next().0)
     }
 }
 

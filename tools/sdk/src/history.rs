@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use configtx::chain_verify::{ChainError, ChainVerifier};
 use protos::block::{self, Hash};
+use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 
 use crate::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
@@ -39,6 +40,12 @@ pub enum HistoryError {
         /// The number of the trusted block.
         trusted: BlockNumber,
     },
+    /// A block after a gap has the envelopes of another channel.
+    #[error("block {number} belongs to another channel")]
+    OtherChannel {
+        /// The number of the block.
+        number: BlockNumber,
+    },
 }
 
 /// States of a verifier that [`advance`] has passed.
@@ -49,6 +56,49 @@ pub struct Milestones {
     pub first_quorum: Option<ChainVerifier>,
     /// After the last config block.
     pub last_config: Option<ChainVerifier>,
+    /// Header hash of the block that migrates the channel to BFT, unless a block of a quorum links to it. Without that link one
+    /// member can have made it, by repeating the real update at the number of a later config block.
+    pub(crate) unlinked_migration: Option<Hash>,
+}
+
+impl Milestones {
+    /// Verifies `block`, which may follow a gap.
+    fn pass(&mut self, chain: &mut ChainVerifier, block: &SealedBlock) -> Result<(), HistoryError> {
+        let (needs_quorum, is_linked) = (chain.is_bft(), block.number() == chain.next());
+        jump(chain, block)?;
+        if chain.check(block)?.is_some() {
+            self.last_config = Some(chain.clone());
+        }
+        if !needs_quorum {
+            self.unlinked_migration = chain.is_bft().then(|| *block.hash());
+        } else if self.first_quorum.is_none() {
+            self.first_quorum = Some(chain.clone());
+            self.unlinked_migration.take_if(|_| is_linked);
+        }
+        Ok(())
+    }
+}
+
+/// Prepares `chain` to check `block`, which may follow a gap.
+///
+/// Signatures do not name the channel, and the same consenters may sign for several. So under BFT a block without a link must name
+/// the channel in its envelopes, which members check before they sign.
+pub fn jump(chain: &mut ChainVerifier, block: &SealedBlock) -> Result<(), HistoryError> {
+    let number = block.number();
+    if chain.is_bft() && number > chain.next() {
+        let expected = chain.channel().map(ToString::to_string);
+        if channel_of(block) != expected {
+            return Err(HistoryError::OtherChannel { number });
+        }
+    }
+    chain.jump_to(block);
+    Ok(())
+}
+
+/// The channel that the first envelope of `block` names.
+fn channel_of(block: &SealedBlock) -> Option<String> {
+    let first = block.decode().ok()?.data?.data.into_iter().next()?;
+    Some(Opened::open(first).ok()?.channel_header.channel_id)
 }
 
 /// Moves `chain` forward to block `last`. Fetches two blocks for each config in between, each within `timeout`.
@@ -67,19 +117,15 @@ pub async fn advance(
     }
     let mut milestones = Milestones::default();
     for number in steps.into_iter().rev() {
-        let seek = Seek {
-            headers_only: false,
-            ..header(number)
-        };
-        let block = reader.one(seek, timeout).await?;
-        let needs_quorum = chain.is_bft();
-        chain.jump_to(&block);
-        if chain.check(&block)?.is_some() {
-            milestones.last_config = Some(chain.clone());
+        let has_just_migrated = milestones.unlinked_migration.is_some() && milestones.first_quorum.is_none();
+        if has_just_migrated
+            && number > chain.next()
+            && let Ok(successor) = reader.one(whole(chain.next()), timeout).await
+        {
+            // If the successor is pruned or invalid, the migration stays unlinked.
+            let _ = milestones.pass(chain, &successor);
         }
-        if needs_quorum {
-            milestones.first_quorum.get_or_insert_with(|| chain.clone());
-        }
+        milestones.pass(chain, &reader.one(whole(number), timeout).await?)?;
     }
     Ok(milestones)
 }
@@ -90,11 +136,17 @@ pub(crate) fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, ChainErro
     block::last_config(&sealed.decode()?).map_err(|source| ChainError::NoLastConfig { number, source })
 }
 
+fn whole(number: BlockNumber) -> Seek {
+    Seek {
+        best_effort: true,
+        ..Seek::one(Position::Number(number))
+    }
+}
+
 fn header(number: BlockNumber) -> Seek {
     Seek {
         headers_only: true,
-        best_effort: true,
-        ..Seek::one(Position::Number(number))
+        ..whole(number)
     }
 }
 

@@ -14,7 +14,7 @@ pub use configtx::chain_verify::ChainError as VerifyError;
 /// Checks a block that need not be the next one of `chain`, by its signatures under the config in force. A config block must follow
 /// the block before it. After an error, which is in words, `chain` is of no more use.
 pub fn check_after_gap(chain: &mut chain_verify::ChainVerifier, block: &SealedBlock) -> Result<(), String> {
-    chain.jump_to(block);
+    crate::history::jump(chain, block).map_err(|fault| fault.to_string())?;
     chain.check(block).map(drop).map_err(|fault| fault.to_string())
 }
 

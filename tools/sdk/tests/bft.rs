@@ -355,7 +355,8 @@ async fn client_that_knows_bft_never_returns_to_raft() {
     members.serve(&members.raft.clone().with_data(9, "forged").blocks, &real);
     outlive_cached_config().await;
     assert_eq!(client.bft_consenters().await, Some(4));
-    let mut blocks = client.blocks(8).await.unwrap();
+    assert!(matches!(client.blocks(8).await, Err(Error::Untrusted { .. })));
+    let mut blocks = client.blocks(6).await.unwrap();
     assert!(matches!(blocks.next().await, Err(Error::Untrusted { .. })));
 }
 
@@ -404,4 +405,85 @@ async fn commit_with_one_listed_member_waits_for_the_block_with_the_payload() {
     assert_eq!(answers.next().await.unwrap(), Some(0));
     drop(sender);
     assert_eq!(answers.next().await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn quorum_blocks_of_another_channel_are_not_delivered() {
+    let members = Members::start(&[Faults::default(); 4]).await;
+    let real = members.migrated().with_data(2, "real").blocks;
+    let folder = tempfile::tempdir().unwrap();
+    let mut other_channel = file(folder.path(), &members.addresses, None);
+    other_channel.channel = "other".to_owned();
+    let (signer, mut other) = (other_channel.signer().unwrap(), members.migrated());
+    for _ in 0..2 {
+        other.append(signer.transaction("foreign".into()).bytes);
+    }
+    members.serve(&other.blocks, &real);
+    assert_delivers(&members.client(4, true, PATIENT), &real[9..]).await;
+}
+
+fn pruned(block: u64) -> Faults {
+    Faults {
+        pruned: Some(block),
+        ..Faults::default()
+    }
+}
+
+#[tokio::test]
+async fn migration_block_needs_a_linked_quorum_or_two_members() {
+    let members = Members::start(&[Faults::default(), down(), down(), down()]).await;
+    let real = members.migrated().blocks;
+    let forged = members.raft.clone().with_data(3, "forged").migrated().blocks;
+    members.serve(&[&forged[..], &real[forged.len()..]].concat(), &real);
+    assert_eq!(members.client(4, true, PATIENT).bft_consenters().await, None);
+    members.serve(&real, &real);
+    assert_eq!(members.client(4, true, PATIENT).bft_consenters().await, Some(4));
+
+    let members = Members::start(&[pruned(5); 4]).await;
+    let real = members.migrated().blocks;
+    members.serve(&real, &real);
+    assert_delivers(&members.client(4, true, PATIENT), &real[7..]).await;
+}
+
+#[tokio::test]
+async fn first_block_after_pruned_ones_is_delivered() {
+    let members = Members::start(&[pruned(6); 4]).await;
+    let real = members.migrated().with_data(1, "real").blocks;
+    members.serve(&real, &real);
+    assert_delivers(&members.client(4, true, PATIENT), &real[7..]).await;
+}
+
+#[tokio::test]
+async fn height_is_proven_where_too_few_members_answer() {
+    for (listed, last) in [(3, Faults::default()), (4, down())] {
+        let members = Members::start(&[Faults::default(), Faults::default(), last, last]).await;
+        let real = members.migrated().blocks;
+        members.serve(&real, &real);
+        let client = members.client(listed, true, PATIENT);
+        assert_eq!(client.bft_consenters().await, Some(4));
+        let mut lies = members.migrated().with_data(1, "forged").blocks;
+        lies[real.len()] = with_two_signatures(&lies[real.len()]);
+        members.serve(&lies, &real);
+        assert_eq!(client.height().await.unwrap(), real.len() as u64);
+    }
+}
+
+#[tokio::test]
+async fn endless_answer_of_one_member_does_not_prolong_the_survey() {
+    const CLAIMS: u64 = 50_000;
+    let members = Members::start(&[Faults::default(), down(), down(), down()]).await;
+    // Each block claims to be a config block, so the client asks for all of them.
+    let claim = |number| {
+        let number = BlockNumber(number);
+        let mut block = protos::block::next(number, &[7; 32], Vec::new());
+        let value = protos::block::orderer_metadata_value(number, bytes::Bytes::new());
+        protos::block::set_signatures(&mut block, number, value, Vec::new());
+        SealedBlock::seal(&block).unwrap()
+    };
+    let claims: Vec<_> = (0..CLAIMS).map(claim).collect();
+    members.serve(&claims, &[]);
+    let folder = tempfile::tempdir().unwrap();
+    let client = client(folder.path(), &members.addresses, Some(&members.raft.blocks[0]));
+    assert_eq!(client.bft_consenters().await, None);
+    assert!((members.orderers[0].seeks.lock().len() as u64) < CLAIMS);
 }

@@ -80,7 +80,9 @@ impl Search<'_> {
             verify_content(&block).map_err(|error| SourceError::BadBlock(error.to_string()))?;
             verify_signatures(&block, &config).map_err(|error| SourceError::BadBlock(error.to_string()))?;
         }
-        let is_fork = theirs.number() == number && theirs.hash() != ours.hash();
+        // Signatures do not name the channel: only the link tells the block from one that the same consenters signed for another.
+        let is_sibling = theirs.number() == number && theirs.previous_hash() == ours.previous_hash();
+        let is_fork = is_sibling && theirs.hash() != ours.hash();
         let is_proven = is_fork && (config.orderer().is_bft() || !self.has_migrated().await?);
         Ok(is_proven.then(|| Fork {
             number,

@@ -7,7 +7,8 @@ use protos::{BlockNumber, SealedBlock};
 use crate::channel::{Channel, NodeError};
 use crate::connection::Connection;
 use crate::consensus::Trust;
-use crate::history::{Ancestry, advance};
+use crate::deliver::DeliverError;
+use crate::history::{Ancestry, HistoryError, advance};
 
 #[derive(Debug)]
 pub(super) struct BlockVerifier {
@@ -25,16 +26,19 @@ impl BlockVerifier {
         channel: &Channel,
         connection: &Connection,
     ) -> Result<Option<Self>, NodeError> {
-        let Some((chain, tip)) = trust.before(first).and_then(|chain| Some((chain, chain.tip()?))) else {
+        let Some(mut chain) = trust.before(first).cloned() else {
             return Ok(None);
         };
-        let mut chain = chain.clone();
         let (previous, reader) = (BlockNumber(first.0.saturating_sub(1)), channel.reader(connection));
-        advance(&mut chain, previous, &reader, channel.options.silence).await?;
-        Ok(Some(Self {
-            ancestry: Ancestry::new(tip),
-            chain,
-        }))
+        match advance(&mut chain, previous, &reader, channel.options.silence).await {
+            // The previous block may be pruned. The signatures of a quorum prove the first one without it.
+            Err(HistoryError::Deliver(DeliverError::Refused { status: 404 })) if chain.is_bft() => {
+                advance(&mut chain, first, &reader, channel.options.silence).await?
+            }
+            passed => passed?,
+        };
+        let ancestry = chain.tip().map(Ancestry::new);
+        Ok(ancestry.map(|ancestry| Self { ancestry, chain }))
     }
 
     /// Checks the next block. After an error the same number is due again.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
+use protos::block::Hash;
 use protos::{BlockNumber, ConfigSeq, SealedBlock};
 
 use super::Consensus;
@@ -16,7 +17,7 @@ use crate::history::{Milestones, advance, last_config};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trust {
     /// After the block that proves all earlier ones: the genesis block, or after a migration the first block of BFT.
-    pub(super) root: Option<ChainVerifier>,
+    root: Option<ChainVerifier>,
     /// After the newest config block of a BFT channel, so that no later block is verified under an older config.
     newest: Option<ChainVerifier>,
 }
@@ -44,12 +45,12 @@ impl Trust {
 pub(super) struct ChannelConfig {
     /// Number of the config block.
     pub(super) number: BlockNumber,
-    pub(super) sequence: ConfigSeq,
+    sequence: ConfigSeq,
     pub(super) consensus: Consensus,
     pub(super) batch_timeout: Duration,
     pub(super) trust: Trust,
-    /// The orderer's last block is the one that migrates the channel to BFT. Raft wrote it, so one signature is all its proof.
-    pub(super) is_migrating: bool,
+    /// Header hash of the block that migrates the channel to BFT, if its one signature is all its proof.
+    pub(super) unlinked_migration: Option<Hash>,
 }
 
 impl ChannelConfig {
@@ -68,8 +69,13 @@ impl ChannelConfig {
             consensus,
             batch_timeout: orderer.map_or(Duration::ZERO, |orderer| orderer.batch_timeout),
             trust,
-            is_migrating: false,
+            unlinked_migration: None,
         }
+    }
+
+    /// Greater for a newer config, and among equal ones for a better proof.
+    pub(super) fn rank(&self) -> (ConfigSeq, bool) {
+        (self.sequence, self.unlinked_migration.is_none())
     }
 
     /// The config at the end of `chain`, which began as `genesis`.
@@ -86,13 +92,12 @@ impl ChannelConfig {
         let root = Some(genesis)
             .filter(ChainVerifier::is_bft)
             .or(passed.first_quorum);
-        let is_migrating = root.is_none();
         let trust = Trust {
             root: root.or_else(|| Some(chain.clone())),
             newest: passed.last_config,
         };
         Self {
-            is_migrating,
+            unlinked_migration: passed.unlinked_migration,
             ..Self::new(number, bundle, trust)
         }
     }
@@ -108,7 +113,9 @@ impl Channel {
         let connection = self.connect(node).await?;
         let newest = self.newest(&connection, true).await?;
         let number = last_config(&newest)?;
-        if let Some(known) = known.filter(|known| known.number == number && !known.is_migrating) {
+        if let Some(known) =
+            known.filter(|known| known.number == number && known.unlinked_migration.is_none())
+        {
             return Ok(known);
         }
         let genesis = if let Some(genesis) = self.known_genesis() {

@@ -82,7 +82,7 @@ impl Channel {
         let mut cached = self.cached();
         let bft = cached.as_ref().map(|cached| cached.config.clone());
         let config = match (surveyed, bft.filter(|known| known.trust.is_bft())) {
-            (Ok(config), Some(known)) if !config.trust.is_bft() || config.sequence < known.sequence => known,
+            (Ok(config), Some(known)) if !config.trust.is_bft() || config.rank() < known.rank() => known,
             (Ok(config), _) => config,
             (Err(error), known) => return known.or_else(|| self.bft_genesis_config()).ok_or(error),
         };
@@ -173,11 +173,13 @@ impl Channel {
     }
 
     /// The greatest height that not only liars can have reported, of those that come first. None if too few orderers answer.
-    pub(crate) async fn honest_height(self: &Arc<Self>) -> Option<u64> {
+    pub(crate) async fn honest_height(self: &Arc<Self>, consenters: usize, trust: &Trust) -> Option<u64> {
+        // Too few listed orderers cannot outvote the faulty ones, so each must prove its height.
+        let trust = (self.faulty_max() < bft::faulty_max(consenters)).then_some(trust);
         let mut asked = JoinSet::new();
         for node in 0..self.targets.len() {
-            let channel = Arc::clone(self);
-            asked.spawn(async move { channel.height(node, false).await });
+            let (channel, trust) = (Arc::clone(self), trust.cloned());
+            asked.spawn(async move { channel.height(node, false, trust.as_ref()).await });
         }
         let (mut heights, faulty) = (Vec::new(), self.faulty_max());
         while heights.len() < self.targets.len() - faulty {

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use configtx::bft;
-use configtx::chain_verify::ChainVerifier;
 use protos::wire::common::Status;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -43,18 +42,17 @@ impl Survey {
         let has_bft = self.configs.iter().any(|(_, config)| config.trust.is_bft());
         let is_believed = |config: &ChannelConfig| match config.consensus {
             Consensus::CrashTolerant => !has_bft && self.configs.len() > bft::faulty_max(self.members()),
-            Consensus::Bft { .. } if !config.is_migrating => true,
+            Consensus::Bft { .. } if config.unlinked_migration.is_none() => true,
             Consensus::Bft { consenters } => {
-                let root = |config: &ChannelConfig| config.trust.root.as_ref().and_then(ChainVerifier::tip);
                 let equal = self
                     .configs
                     .iter()
-                    .filter(|(_, other)| root(other) == root(config));
+                    .filter(|(_, other)| other.unlinked_migration == config.unlinked_migration);
                 equal.count() > bft::faulty_max(consenters).min(self.members() - 1)
             }
         };
         let believed = self.configs.iter().filter(|(_, config)| is_believed(config));
-        believed.max_by_key(|(turn, config)| (config.sequence, !config.is_migrating, Reverse(*turn)))
+        believed.max_by_key(|(turn, config)| (config.rank(), Reverse(*turn)))
     }
 
     /// Why there is no choice: a lasting error that more orderers give than may be faulty, or that too few answer.
@@ -87,7 +85,7 @@ impl Channel {
             errors: Vec::new(),
         };
         let (mut asked, mut turns, mut late) = (JoinSet::new(), 0..listed, 0);
-        let mut deadline = None;
+        let (start, mut deadline) = (Instant::now(), None);
         loop {
             let choice = survey.choice().map(|(_, config)| config);
             if let Some(choice) = choice {
@@ -102,6 +100,11 @@ impl Channel {
                 if survey.missing() == 0 || Instant::now() >= deadline {
                     break;
                 }
+            }
+            // A faulty orderer can prolong its answer without end, and those that have failed would never be asked again.
+            let may_all_be_faulty = turns.is_empty() && asked.len() <= self.faulty_max();
+            if may_all_be_faulty && start.elapsed() >= self.options.silence {
+                break;
             }
             let wanted = (survey.missing().max(1) + late).saturating_sub(asked.len());
             for turn in turns.by_ref().take(wanted) {

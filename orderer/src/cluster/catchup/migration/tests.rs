@@ -19,6 +19,8 @@ use crate::testing;
 struct Members {
     orderers: Vec<Arc<FakeOrderer>>,
     first: Member,
+    /// The real chain up to block 40.
+    migrated: SignedChain,
     /// Blocks 1 to 39 are of Raft, block 40 migrates, and blocks 41 and 42 are of BFT.
     real: Vec<SealedBlock>,
     /// Blocks of Raft that one member has made.
@@ -35,6 +37,7 @@ impl Members {
             addresses.push(address);
         }
         let raft = SignedChain::raft(&addresses);
+        let migrated = raft.clone().with_data(39, "real").migrated();
         let members = Self {
             orderers,
             first: Member {
@@ -45,8 +48,9 @@ impl Members {
                 server_tls_cert: Bytes::new(),
                 identity: None,
             },
-            forged: raft.clone().with_data(50, "forged").blocks,
-            real: raft.with_data(39, "real").migrated().with_data(2, "real").blocks,
+            forged: raft.with_data(50, "forged").blocks,
+            real: migrated.clone().with_data(2, "real").blocks,
+            migrated,
         };
         members.serve(0..4, &members.real);
         members
@@ -133,4 +137,17 @@ async fn pruning_under_bft_needs_more_holders_than_may_be_faulty() {
     assert_eq!(held(40).await, None);
     members.serve(3..4, &members.real);
     assert!(held(40).await.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quorum_block_proves_a_fork_only_after_the_same_block() {
+    let members = Members::start().await;
+    let source = ChannelSource::new(puller(), MemoryLedger::with_blocks(&members.real));
+    let other = members.migrated.clone().with_data(2, "other").blocks;
+    // The other block 42 follows a block that the ledger does not have, like a block of another channel.
+    for (first, expected) in [(42, None), (41, Some(BlockNumber(41)))] {
+        members.serve(0..1, &[&members.real[..first], &other[first..]].concat());
+        let fork = in_time(source.find_fork(members.first.clone())).await;
+        assert_eq!(fork.map(|fork| fork.number), expected);
+    }
 }

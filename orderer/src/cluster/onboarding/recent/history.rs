@@ -98,7 +98,7 @@ fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, Stri
         lacks_newest: false,
     };
     for block in later {
-        chain.jump_to(&block);
+        sdk::history::jump(&mut chain, &block).map_err(|error| error.to_string())?;
         let has_quorum = chain.is_bft();
         let (block, _) = chain
             .check_for_storage(&block)
