@@ -12,7 +12,7 @@ COPY . .
 ARG ORDAIN_COMMIT="unknown"
 RUN cargo build --profile dist --locked --bin orderer --bin ordain --bin ordain-agent
 
-FROM debian:bookworm-slim
+FROM debian:bookworm-slim AS runtime
 COPY --from=build /source/target/dist/orderer /source/target/dist/ordain /source/target/dist/ordain-agent /usr/local/bin/
 COPY --chmod=0755 packaging/healthcheck /usr/local/bin/orderer-healthcheck
 COPY packaging/orderer.yaml /etc/hyperledger/fabric/orderer.yaml
@@ -27,11 +27,20 @@ ENV FABRIC_CFG_PATH=/etc/hyperledger/fabric \
     ORDERER_GENERAL_LISTENADDRESS=0.0.0.0 \
     ORDAIN_AGENT_FOLDER=/var/lib/ordain-agent
 WORKDIR /etc/hyperledger/fabric
-# The agent's folder is none, or each node would have an empty one: `--volume` names it.
-VOLUME /var/hyperledger/production/orderer
 # Clients and orderers, and agents of other members. Whatever else listens answers within the container unless told otherwise.
 EXPOSE 7050 9052
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 CMD ["orderer-healthcheck"]
 # No ENTRYPOINT: compose files made for Fabric's image give the whole command, `orderer`.
 CMD ["orderer"]
+
+# `--target ledger-volume`: for containers whose data is in an anonymous volume at the ledger's path, as earlier images declared
+# it. Compose reattaches such a volume only if the new image declares the same path. Not for Kubernetes: see below.
+FROM runtime AS ledger-volume
+VOLUME /var/hyperledger/production/orderer
+
+# The default image declares the same data volume as Fabric's. A deeper path is unsafe: containerd covers it with a temporary
+# directory even if a persistent volume is mounted above it. The agent's folder is not declared, because every node would then
+# get an empty volume for it.
+FROM runtime
+VOLUME /var/hyperledger
