@@ -1,6 +1,6 @@
 apiVersion: v2
 name: ordain
-description: Nodes that order channels together with Raft, and speak Hyperledger Fabric's protocol
+description: Nodes that order channels together with Raft or BFT, and speak Hyperledger Fabric's protocol
 type: application
 version: 0.2.0
 # The image's tag, unless values name another one.

@@ -12,10 +12,53 @@ image:
 # MSP id of the organisation that runs the nodes.
 mspId: OrdererMSP
 
+# A pod is ready only if it has all of these channels. If the list is empty, it needs at least one channel.
+channels: []
+
+# RollingUpdate: an upgrade restarts the pods one at a time, and is refused if that would lose a quorum.
+# OnDelete: an upgrade restarts nothing, and you delete the pods yourself.
+updateStrategy: RollingUpdate
+
+# Number of pods that drains may take down at once. The default is 1 for three or more nodes, otherwise 0.
+maxUnavailable: null
+
+# Stops all nodes and mounts each volume in an idle pod NAME-maintenance-N, for commands such as `orderer ledger accept-copy`.
+maintenance: false
+
+# The Secrets of each pod, named POD + suffix, and the names of their entries.
+secrets:
+  identity:
+    suffix: ""
+    certificate: cert.pem
+    # May be absent if the key is in an HSM.
+    key: key.pem
+  tls:
+    # For cert-manager: -tls, tls.crt, tls.key.
+    suffix: ""
+    certificate: server.crt
+    key: server.key
+    ca: ca.crt
+
 # More settings, as variables (docs/operating/configuration.md).
 settings: {}
 #  FABRIC_LOGGING_SPEC: info
 #  ORDERER_GENERAL_BROADCAST_ACKNOWLEDGE: committed
+#  AWS_REGION: eu-central-1
+
+# Added to the node's container and pod, in the syntax of Kubernetes: for archive credentials, or an HSM's library and PIN.
+extraEnv: []
+envFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+initContainers: []
+podLabels: {}
+podAnnotations: {}
+
+serviceAccount:
+  create: false
+  # The default is the release's name if `create` is true, otherwise the namespace's default account.
+  name: ""
+  annotations: {}
 
 # Blocks and raft log of each node. The disk must keep what it has synced.
 storage:
@@ -47,3 +90,7 @@ metrics:
 
 nodeSelector: {}
 tolerations: []
+
+# Added to the preference for different machines. The chart fills in `labelSelector`.
+topologySpreadConstraints: []
+#  - { topologyKey: topology.kubernetes.io/zone, maxSkew: 1, whenUnsatisfiable: DoNotSchedule }

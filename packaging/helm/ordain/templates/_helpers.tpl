@@ -14,7 +14,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- /* Settings over the image's orderer.yaml. Kubernetes puts the pod's name in place of $(POD). */ -}}
 {{- define "ordain.settings" -}}
 ORDERER_GENERAL_LISTENADDRESS: 0.0.0.0
-ORDERER_GENERAL_LOCALMSPID: {{ .Values.mspId }}
+ORDERER_GENERAL_LOCALMSPID: {{ .Values.mspId | quote }}
 ORDERER_GENERAL_LOCALMSPDIR: /etc/ordain/$(POD)/msp
 ORDERER_GENERAL_TLS_ENABLED: true
 ORDERER_GENERAL_TLS_CERTIFICATE: /etc/ordain/$(POD)/tls/server.crt
@@ -27,4 +27,18 @@ ORDERER_ADMIN_TLS_PRIVATEKEY: /etc/ordain/$(POD)/tls/server.key
 ORDERER_ADMIN_TLS_CLIENTROOTCAS: "[/etc/ordain/$(POD)/tls/ca.crt]"
 ORDERER_OPERATIONS_LISTENADDRESS: 0.0.0.0:7054
 ORDERER_METRICS_PROVIDER: prometheus
+{{- end -}}
+
+{{- define "ordain.image" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+{{- end -}}
+
+{{- /* The query of /readyz that selects the required channels. */ -}}
+{{- define "ordain.channelQuery" -}}
+{{- range $index, $channel := .Values.channels }}{{ if $index }}&{{ end }}channel={{ $channel }}{{ end -}}
 {{- end -}}

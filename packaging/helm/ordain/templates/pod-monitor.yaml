@@ -16,5 +16,8 @@ spec:
     - port: operations
       path: /metrics
       interval: {{ .interval }}
+      # The alert rules select this job. The Prometheus Operator's default is NAMESPACE/NAME.
+      relabelings:
+        - { action: replace, targetLabel: job, replacement: orderers }
 {{- end }}
 {{- end }}

@@ -5,61 +5,36 @@ metadata:
   name: {{ $name }}
   labels: {{- include "ordain.labels" . | nindent 4 }}
 spec:
-  replicas: {{ .Values.nodes }}
+  replicas: {{ if .Values.maintenance }}0{{ else }}{{ .Values.nodes }}{{ end }}
   serviceName: {{ $name }}
   # A node is ready once a majority answers, so none may wait for the one before it.
   podManagementPolicy: Parallel
+  {{- if eq (.Values.updateStrategy | default "") "OnDelete" }}
+  # The null removes the default that the API server has stored, which it refuses together with OnDelete.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
+  {{- end }}
   selector:
     matchLabels: {{- include "ordain.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "ordain.selector" . | nindent 8 }}
+      {{- include "ordain.podMetadata" (list . (include "ordain.selector" . | fromYaml)) | nindent 6 }}
     spec:
-      # Kubernetes would add variables such as ORDERER_PORT for a Service called orderer, which the node takes for settings.
-      enableServiceLinks: false
-      automountServiceAccountToken: false
+      {{- include "ordain.pod" . | nindent 6 }}
+      {{- include "ordain.nodePod" . | nindent 6 }}
       # It finishes what it has accepted in ten seconds at most; the rest is for a slow disk.
       terminationGracePeriodSeconds: 30
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 7050
-        runAsGroup: 7050
-        fsGroup: 7050
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+      {{- $selector := dict "labelSelector" (dict "matchLabels" (include "ordain.selector" . | fromYaml)) }}
+      {{- $machines := dict "topologyKey" "kubernetes.io/hostname" "maxSkew" 1 "whenUnsatisfiable" "ScheduleAnyway" }}
+      {{- $constraints := .Values.topologySpreadConstraints | default list }}
+      {{- $keys := list }}
+      {{- range $constraints }}{{ $keys = append $keys .topologyKey }}{{ end }}
       topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{- include "ordain.selector" . | nindent 14 }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
+        {{- range has $machines.topologyKey $keys | ternary $constraints (append $constraints $machines) }}
+        - {{ merge (dict) (pick . "labelSelector" | default $selector) . | toJson }}
         {{- end }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
       containers:
         - name: orderer
-          image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          env:
-            - name: POD
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            {{- range $variable, $value := merge (dict) .Values.settings (include "ordain.settings" . | fromYaml) }}
-            - name: {{ $variable }}
-              value: {{ $value | toString | quote }}
-            {{- end }}
+          {{- include "ordain.nodeContainer" (list . (dict "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.name")))) | nindent 10 }}
           ports:
             - { name: grpc, containerPort: 7050 }
             - { name: admin, containerPort: 7053 }
@@ -72,29 +47,23 @@ spec:
             httpGet: { path: /healthz, port: operations }
             periodSeconds: 10
           readinessProbe:
-            httpGet: { path: /readyz, port: operations }
+            {{- if .Values.channels }}
+            httpGet: { path: {{ printf "/readyz?%s" (include "ordain.channelQuery" .) | quote }}, port: operations }
+            {{- else }}
+            # /readyz alone succeeds on a node without channels.
+            exec:
+              command:
+                - bash
+                - -c
+                - {{ .Files.Get "files/readiness.sh" | toYaml | indent 16 | trim }}
+                - readiness
+                - ready
+                - 127.0.0.1:7054
+            {{- end }}
             periodSeconds: 5
-          resources: {{- toYaml .Values.resources | nindent 12 }}
-          volumeMounts:
-            - { name: data, mountPath: /var/hyperledger/production/orderer }
-            - { name: keys, mountPath: /etc/ordain, readOnly: true }
+            timeoutSeconds: 5
       volumes:
-        # The keys of all nodes, each in a folder with the name of its pod: a template has one list of volumes for all pods.
-        - name: keys
-          projected:
-            defaultMode: 0440
-            sources:
-              {{- range until (int .Values.nodes) }}
-              {{- $pod := printf "%s-%d" $name . }}
-              - secret:
-                  name: {{ $pod }}
-                  items:
-                    - { key: cert.pem, path: {{ $pod }}/msp/signcerts/cert.pem }
-                    - { key: key.pem, path: {{ $pod }}/msp/keystore/key.pem }
-                    - { key: ca.crt, path: {{ $pod }}/tls/ca.crt }
-                    - { key: server.crt, path: {{ $pod }}/tls/server.crt }
-                    - { key: server.key, path: {{ $pod }}/tls/server.key }
-              {{- end }}
+        {{- include "ordain.volumes" . | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data
