@@ -1,0 +1,222 @@
+"""The objects that the chart renders, and real nodes that run from them."""
+
+import re
+import shutil
+import subprocess
+import unittest
+from typing import Any
+
+import yaml
+from containers import LEDGER, PACKAGING, Container, NetworkTest, Result, run
+
+CHART = PACKAGING / "helm/ordain"
+ALL_VALUES = f"--values={PACKAGING}/tests/all-values.yaml"
+SELECTOR = {"app.kubernetes.io/name": "ordain", "app.kubernetes.io/instance": "ordain"}
+
+
+def render(*options: str) -> dict[str, Any]:
+    """Returns the objects by KIND/NAME."""
+    text = subprocess.check_output(["helm", "template", "ordain", CHART, *options], text=True)
+    return {f"{item['kind']}/{item['metadata']['name']}": item for item in yaml.safe_load_all(text) if item}
+
+
+def pod_of(workload: Any) -> Any:
+    return workload["spec"]["template"]["spec"]
+
+
+class Objects(unittest.TestCase):
+    default: dict[str, Any]
+    full: dict[str, Any]
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.default = render()
+        cls.full = render(ALL_VALUES)
+
+    def test_immutable_fields_match_installed_releases(self) -> None:
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "20Gi"}}}
+        released = {
+            "serviceName": "ordain",
+            "podManagementPolicy": "Parallel",
+            "selector": {"matchLabels": SELECTOR},
+            "volumeClaimTemplates": [{"metadata": {"name": "data", "labels": SELECTOR}, "spec": claim}],
+        }
+        for objects in (self.default, self.full):
+            spec = objects["StatefulSet/ordain"]["spec"]
+            self.assertEqual({key: spec[key] for key in spec.keys() - {"replicas", "template"}}, released)
+            mounts = spec["template"]["spec"]["containers"][0]["volumeMounts"]
+            self.assertIn({"name": "data", "mountPath": LEDGER}, mounts)
+
+    def test_reused_values_of_first_release_render_the_defaults(self) -> None:
+        released = "nodes image mspId settings storage resources service metrics nodeSelector tolerations"
+        added = yaml.safe_load((CHART / "values.yaml").read_text()).keys() - released.split()
+        self.assertEqual(render(*(f"--set={key}=null" for key in added)), self.default)
+
+    def test_optional_values_reach_the_pod(self) -> None:
+        values = yaml.safe_load((PACKAGING / "tests/all-values.yaml").read_text())
+        template = self.full["StatefulSet/ordain"]["spec"]["template"]
+        pod, container = template["spec"], template["spec"]["containers"][0]
+        self.assertEqual(template["metadata"]["labels"], {**SELECTOR, "team": "ledger"})
+        self.assertEqual(template["metadata"]["annotations"], values["podAnnotations"])
+        self.assertEqual(pod["initContainers"], values["initContainers"])
+        self.assertEqual(container["envFrom"], values["envFrom"])
+        self.assertIn(values["extraEnv"][0], container["env"])
+        self.assertIn(values["extraVolumes"][0], pod["volumes"])
+        self.assertIn(values["extraVolumeMounts"][0], container["volumeMounts"])
+        account = self.full[f"ServiceAccount/{pod['serviceAccountName']}"]
+        self.assertEqual(account["metadata"]["annotations"], values["serviceAccount"]["annotations"])
+        spread = {item["topologyKey"]: item["labelSelector"] for item in pod["topologySpreadConstraints"]}
+        keys = ["topology.kubernetes.io/zone", "kubernetes.io/hostname"]
+        self.assertEqual(spread, {key: {"matchLabels": SELECTOR} for key in keys})
+
+    def test_numbers_in_settings_have_no_exponent(self) -> None:
+        env = pod_of(self.full["StatefulSet/ordain"])["containers"][0]["env"]
+        self.assertIn({"name": "ORDERER_GENERAL_MAXRECVMSGSIZE", "value": "104857600"}, env)
+        self.assertIn({"name": "ORDERER_GENERAL_TRACING_SAMPLERATIO", "value": "0.25"}, env)
+
+    def test_alerts_select_the_job_of_the_pod_monitor(self) -> None:
+        (endpoint,) = self.full["PodMonitor/ordain"]["spec"]["podMetricsEndpoints"]
+        jobs = {rule["replacement"] for rule in endpoint["relabelings"] if rule["targetLabel"] == "job"}
+        alerts = (PACKAGING.parent / "docs/operating/alerts.yaml").read_text()
+        self.assertEqual(set(re.findall(r'job="(.*?)"', alerts)), jobs)
+
+    def test_budget_allows_eviction_only_with_a_spare_node(self) -> None:
+        for values, allowed in [
+            ("nodes=2", 0),
+            ("nodes=3", 1),
+            ("nodes=1,maxUnavailable=1", 1),
+            ("maxUnavailable=0", 0),
+        ]:
+            with self.subTest(values):
+                budget = render(f"--set={values}")["PodDisruptionBudget/ordain"]
+                self.assertEqual(budget["spec"]["maxUnavailable"], allowed)
+
+    def test_upgrade_check_is_a_hook_outside_the_budget(self) -> None:
+        job = self.default["Job/ordain-upgrade-check"]
+        self.assertEqual(job["metadata"]["annotations"]["helm.sh/hook"], "pre-upgrade,pre-rollback")
+        self.assertFalse(SELECTOR.items() <= job["spec"]["template"]["metadata"]["labels"].items())
+
+    def test_on_delete_strategy_has_no_upgrade_check(self) -> None:
+        objects = render("--set=updateStrategy=OnDelete")
+        self.assertEqual(objects["StatefulSet/ordain"]["spec"]["updateStrategy"]["type"], "OnDelete")
+        self.assertNotIn("Job/ordain-upgrade-check", objects)
+
+
+class Nodes(NetworkTest):
+    def secrets(self) -> dict[str, dict[str, str]]:
+        """The Secrets that the manual creates, and for each node one in the format of cert-manager."""
+        secrets = {}
+        for index in range(len(self.nodes)):
+            ca, certificate, key = (self.pem(index, f"tls/{name}") for name in ("ca.crt", "server.crt", "server.key"))
+            secrets[f"ordain-{index}"] = {
+                "cert.pem": self.pem(index, "msp/signcerts/*"),
+                "key.pem": self.pem(index, "msp/keystore/*"),
+                "ca.crt": ca,
+                "server.crt": certificate,
+                "server.key": key,
+            }
+            secrets[f"ordain-{index}-tls"] = {"ca.crt": ca, "tls.crt": certificate, "tls.key": key}
+        return secrets
+
+    def configure(self, node: Container, pod: Any, name: str) -> None:
+        """Applies the variables and volumes of a pod, as the kubelet does."""
+        (container,) = pod["containers"]
+        env = {variable["name"]: variable.get("value", name) for variable in container["env"]}
+        node.env = {variable: value.replace("$(POD)", env["POD"]) for variable, value in env.items()}
+        mounts = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
+        node.volumes = [mounts["data"]]
+        (keys,) = (volume for volume in pod["volumes"] if volume["name"] == "keys")
+        secrets = self.secrets()
+        for source in (source["secret"] for source in keys["projected"]["sources"]):
+            self.assertTrue(source["optional"])
+            for item in source["items"]:
+                node.files[f"{mounts['keys']}/{item['path']}"] = secrets[source["name"]][item["key"]]
+
+    def install(self, *options: str) -> None:
+        self.objects = render(*options)
+        for index, node in enumerate(self.nodes):
+            self.configure(node, pod_of(self.objects["StatefulSet/ordain"]), f"ordain-{index}")
+            node.start()
+        # Without a query, /readyz does not ask for any channel.
+        self.wait_for(lambda: all(node.get(7054, "/readyz")[0] == 200 for node in self.nodes), "the nodes to start")
+
+    def is_ready(self, node: Container) -> bool:
+        probe = pod_of(self.objects["StatefulSet/ordain"])["containers"][0]["readinessProbe"]
+        if "httpGet" in probe:
+            return node.get(7054, probe["httpGet"]["path"])[0] == 200
+        *command, address = probe["exec"]["command"]
+        return node.execute(*command, address.replace("127.0.0.1", node.host)).returncode == 0
+
+    def upgrade_check(self, objects: dict[str, Any] | None = None) -> Result:
+        (container,) = pod_of((objects or self.objects)["Job/ordain-upgrade-check"])["containers"]
+        addresses = {f"ordain-{index}.ordain:7054": f"{node.host}:7054" for index, node in enumerate(self.nodes)}
+        env = {variable["name"]: variable["value"] for variable in container["env"]}
+        return run(*(addresses.get(word, word) for word in container["command"]), env=env)
+
+    def wait_until_ready(self) -> None:
+        self.wait_for(lambda: all(map(self.is_ready, self.nodes)), "the readiness probes")
+        self.wait_for(lambda: self.upgrade_check().returncode == 0, "the upgrade check to pass")
+
+    def wait_for_refusal(self, reason: str, objects: dict[str, Any] | None = None) -> None:
+        def is_refused() -> bool:
+            result = self.upgrade_check(objects)
+            return result.returncode == 1 and reason in result.stdout
+
+        self.wait_for(is_refused, f"the upgrade check to report: {reason}")
+
+    def test_empty_volume_is_not_ready_and_blocks_upgrades(self) -> None:
+        self.create_network(3)
+        self.install()
+        self.assertFalse(any(map(self.is_ready, self.nodes)))
+        self.join()
+        self.wait_until_ready()
+
+        first = self.nodes[0]
+        first.remove()
+        self.wait_for_refusal(f"{first.host}:7054 does not respond")
+        shutil.rmtree(first.path(LEDGER))
+        first.start()
+        self.wait_for_refusal(f"{first.host}:7054 has no channel")
+        self.assertFalse(self.is_ready(first))
+
+    def test_bft_orders_with_tls_secrets_of_cert_manager(self) -> None:
+        self.create_network(4, "bft")
+        tls = "secrets.tls.suffix=-tls,secrets.tls.certificate=tls.crt,secrets.tls.key=tls.key"
+        self.install(f"--set=nodes=4,channels={{mychannel}},{tls}")
+        self.assertFalse(any(map(self.is_ready, self.nodes)))
+        self.join()
+        self.wait_until_ready()
+        self.order("all")
+        self.wait_for_refusal("channel other is not on this node", render(ALL_VALUES))
+
+        # The last pod is replaced first, so it may be down. For a release of three, it is another organisation's node.
+        self.nodes[3].remove()
+        self.wait_for(lambda: self.upgrade_check().returncode == 0, "the upgrade check to pass")
+        self.wait_for_refusal("member_missing", render("--set=nodes=3"))
+        self.order("three")
+
+    def test_maintenance_pod_accepts_a_restored_volume(self) -> None:
+        self.create_network(1)
+        self.install("--set=nodes=1")
+        self.join()
+        self.order("before")
+        (node,) = self.nodes
+        node.remove()
+        backup = node.path(LEDGER).rename(self.folder / "backup")
+        shutil.copytree(backup, node.path(LEDGER))
+        node.start()
+        self.wait_for(lambda: "not_taking_part" in node.get(7054, "/readyz")[1], "the copy to be detected")
+        node.remove()
+
+        objects = render("--set=nodes=1,maintenance=true")
+        self.assertEqual(objects["StatefulSet/ordain"]["spec"]["replicas"], 0)
+        self.assertNotIn("Job/ordain-upgrade-check", objects)
+        pod = objects["Pod/ordain-maintenance-0"]["spec"]
+        self.assertIn({"name": "data", "persistentVolumeClaim": {"claimName": "data-ordain-0"}}, pod["volumes"])
+        self.configure(node, pod, "ordain-maintenance-0")
+        node.create()
+        self.succeed(node.execute("orderer", "ledger", "accept-copy"))
+
+        self.install("--set=nodes=1")
+        self.wait_until_ready()
+        self.order("after")
