@@ -109,6 +109,12 @@ impl AdmittedUpdate {
         })
     }
 
+    /// Makes the CONFIG envelope for a BFT request that was accepted earlier, or by another member. Omits the checks that apply
+    /// only at intake: members without them would wait for the request, and then depose the leader that dropped it.
+    pub(crate) fn renew(&self, proposer: &Proposer<'_>) -> Result<Envelope, ProcessError> {
+        self.wrap(&self.config(proposer)?, proposer)
+    }
+
     /// The config that it leads to, if another member may propose it. Omits the checks that apply only at intake.
     pub(super) fn config(&self, proposer: &Proposer<'_>) -> Result<Bundle, ProcessError> {
         let next = self.next_config(proposer)?;

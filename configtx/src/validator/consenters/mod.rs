@@ -176,7 +176,7 @@ pub fn check_identity(config: &Bundle, msp_id: &str, certificate: &Bytes) -> Res
 /// other update.
 ///
 /// Returns the faults that `new` causes in unchanged entries, for example by a revocation. They are allowed while a quorum
-/// remains valid.
+/// has valid identities. TLS faults do not count, since a BFT member can use a renewed certificate that its entry lacks.
 pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<Fault>, ConsenterError> {
     let (before, after) = (faults(old, now), faults(new, now));
     let caused = only_new(&after, &before);
@@ -184,7 +184,7 @@ pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<F
     if let Some(fault) = caused.iter().find(|fault| !unchanged.contains(&fault.entry)) {
         return Err(ConsenterError::Invalid(Box::new(fault.clone())));
     }
-    let harmful = [caused.clone(), about_identities(after)].concat();
+    let harmful = about_identities(after);
     let (valid, needed) = (count_valid(new, &harmful), quorum(new));
     let had_quorum = count_valid(old, &about_identities(before)) >= quorum(old);
     match harmful.into_iter().next() {

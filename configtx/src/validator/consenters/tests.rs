@@ -155,11 +155,12 @@ fn writers_policy_that_excludes_all_consenters_is_rejected() {
 }
 
 #[test]
-fn msp_without_its_tls_ca_is_rejected() {
+fn removed_tls_ca_is_reported_for_unchanged_entries() {
     for name in ["raft-three", "bft-four"] {
         let old = channel(name);
-        let refused = refusal(&old, &with_msp(&old, |msp| msp.tls_root_certs.clear()));
-        assert!(refused.starts_with("only 0 consenters"), "{name}: {refused}");
+        let new = with_msp(&old, |msp| msp.tls_root_certs.clear());
+        let caused = check_update(&old, &new, now()).unwrap();
+        assert_eq!(count_valid(&new, &caused), 0, "{name}");
     }
 }
 

@@ -26,6 +26,9 @@ impl ChannelLedger {
         let (update, now) = (config_update::last_update(envelope)?, SystemTime::now());
         match processor::process(update, |_| Some(self.rules()), now)? {
             Verdict::Ready(_) => Err(ProcessError::NoLastUpdate),
+            Verdict::Update(update) if update.bundle().orderer().is_bft() => {
+                update.renew(&self.node.proposer(members, now))
+            }
             Verdict::Update(update) => Ok(self.node.propose_config(&update, members, now)?.envelope),
         }
     }

@@ -8,7 +8,7 @@ use ledger::disk::SimDisk;
 use ledger::index::MemoryIndex;
 use ledger::{LedgerFactory, LedgerOptions};
 use prost::Message as _;
-use protos::wire::common::{ConfigEnvelope, Consenter, HeaderType};
+use protos::wire::common::{Block, ConfigEnvelope, Consenter, HeaderType, Orderers};
 use protos::{ConfigSeq, ConsenterId};
 
 use super::*;
@@ -24,17 +24,19 @@ struct Node {
 
 impl Node {
     fn of(consenter: u32) -> Self {
+        Self::new(&bft_block(1, 0), bft_consenter(consenter))
+    }
+
+    fn new(genesis: &Block, identity: SigningIdentity) -> Self {
         let disk = SimDisk::new(3);
         let index = Arc::new(MemoryIndex::default());
         let ledgers = LedgerFactory::open_on(&disk.root(), index, LedgerOptions::at("/unused")).unwrap();
         let channel = ChannelId::parse("bft-four").unwrap();
         let mut store = ledgers.open_channel(&channel).unwrap();
-        store
-            .append(&SealedBlock::seal(&bft_block(1, 0)).unwrap())
-            .unwrap();
+        store.append(&SealedBlock::seal(genesis).unwrap()).unwrap();
         store.sync().unwrap();
         let node = NodeContext {
-            identity: Arc::new(bft_consenter(consenter)),
+            identity: Arc::new(identity),
             ..Fakes::on("").node(&std::env::temp_dir())
         };
         Self {
@@ -177,6 +179,29 @@ async fn a_proposed_config_must_be_the_one_that_its_update_leads_to() {
     envelope.last_update = None;
     let refused = node.check(vec![wrapped(&envelope)]).await;
     assert_eq!(refused, Err("config envelope has no last update".to_owned()));
+}
+
+#[tokio::test]
+async fn forwarded_config_request_skips_the_intake_only_checks() {
+    let genesis = std::fs::read(testing::vectors().join("blocks/bft-four.block")).unwrap();
+    let node = Node::new(&Block::decode(&genesis[..]).unwrap(), testing::orderer());
+    let config = node.ledger.config();
+    let mut consenter_mapping = config.orderer().consenters.clone();
+    consenter_mapping[1].server_tls_cert = consenter_mapping[1].identity.clone();
+    let mapping = Orderers { consenter_mapping };
+    let update = testing::orderer_value(&config, "Orderers", &mapping, &testing::orderer_admin());
+    let envelope = ConfigEnvelope {
+        config: None,
+        last_update: Some(prost::Message::decode(update).unwrap()),
+    };
+    let (kind, data) = (HeaderType::Config as i32, envelope.encode_to_vec());
+    let forwarded = testing::signed(&testing::orderer(), "bft-four", kind, data);
+    let forwarded = crate::processor::open(forwarded).unwrap().envelope;
+    let renewed = node
+        .ledger
+        .revalidate_config(&forwarded, &Members::default())
+        .unwrap();
+    assert_eq!(node.check(vec![renewed.into_entry()]).await, Ok(()));
 }
 
 #[tokio::test]
