@@ -21,6 +21,12 @@ pub(crate) async fn check(
     let Some(new) = applied(current, update) else {
         return Ok(());
     };
+    if update.locks_out_signers(current, &new) {
+        return Err(Failure::new(
+            "with these capabilities the signers would no longer be administrators, so the update could not be undone",
+        )
+        .hint("check the capability: identities with Ed25519 keys need V3_0"));
+    }
     output::warn(&check_against_msps(current, &new)?);
     match file {
         Some(file) => check_against_nodes(current, &new, file).await,
@@ -45,7 +51,7 @@ pub(crate) async fn check_against_nodes(
     file: &ConnectionFile,
 ) -> Result<(), Failure> {
     if consenters::are_affected(current, new) {
-        let nodes = survey(file, new).await?;
+        let nodes = survey(file, current, new).await?;
         output::warn(
             &nodes
                 .check_update(current, new)
@@ -55,18 +61,23 @@ pub(crate) async fn check_against_nodes(
     Ok(())
 }
 
-/// The nodes of the connection file and the consenters of `config` that can be reached.
-pub(crate) async fn survey(file: &ConnectionFile, config: &Bundle) -> Result<RunningNodes, Failure> {
+/// The nodes of the connection file and the consenters of both configs that can be reached.
+pub(crate) async fn survey(
+    file: &ConnectionFile,
+    current: &Bundle,
+    new: &Bundle,
+) -> Result<RunningNodes, Failure> {
     let mut nodes = ask_admin_listeners(file).await;
     let listed = file.orderers.iter().map(|node| node.address.clone());
-    let mut addresses: Vec<_> = entries(config).iter().map(address).chain(listed).collect();
+    let consenters = [entries(current), entries(new)].concat();
+    let mut addresses: Vec<_> = consenters.iter().map(address).chain(listed).collect();
     addresses.sort();
     addresses.dedup();
     let tls = match &file.tls {
         Some(files) => files.load()?,
         None => ClientTls::for_authorities([], None).map_err(Failure::new)?,
     };
-    nodes.dial(&addresses, config, &tls).await;
+    nodes.dial(&addresses, new, &tls).await;
     Ok(nodes)
 }
 
@@ -92,7 +103,11 @@ pub(crate) fn refusal(error: &UpdateError) -> Failure {
         }
         UpdateError::BlockValidation => "make the update again with ordain config diff, which derives the policy",
         UpdateError::Address { .. } => {
-            "correct the address. If it is right but cannot be reached from here, name the node's admin listener with --node-admin"
+            "the quorum needs this consenter: correct the address. If it is right, run the command on a host that can reach it"
+        }
+        UpdateError::Signer { .. } => {
+            "the node's enrolment certificate must be valid in an orderer organisation, and satisfy the policies \
+             /Channel/Orderer/Writers and BlockValidation"
         }
         UpdateError::Mismatch(_) => {
             "check the address and the certificate files. To give a node new keys, put them in place of the old ones and run \

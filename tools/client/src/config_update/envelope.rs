@@ -6,6 +6,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use configtx::Bundle;
 use configtx::identity::{SignError, SigningIdentity};
 use prost::Message as _;
 use protos::ChannelId;
@@ -110,6 +111,24 @@ impl UpdateEnvelope {
             let header = SignatureHeader::decode(signature.signature_header.clone());
             header.is_ok_and(|header| header.creator == identity.serialized())
         })
+    }
+
+    /// Whether the update changes the channel capabilities so that its signers cease to be the channel's administrators, and
+    /// could not undo it. For example, only `V3_0` accepts Ed25519 identities.
+    pub fn locks_out_signers(&self, current: &Bundle, new: &Bundle) -> bool {
+        current.capabilities() != new.capabilities()
+            && self.is_signed_by_admins(current)
+            && !self.is_signed_by_admins(new)
+    }
+
+    fn is_signed_by_admins(&self, config: &Bundle) -> bool {
+        let signers = self.content.signatures.iter().filter_map(|signature| {
+            let header = SignatureHeader::decode(signature.signature_header.clone()).ok()?;
+            config.identify(&header.creator).ok()
+        });
+        let signers: Vec<_> = signers.collect();
+        let admins = config.policy("/Channel/Admins");
+        admins.is_some_and(|admins| admins.evaluate_identities(&signers).is_ok())
     }
 
     /// Adds a signature after the existing ones. Blocks for as long as an HSM with the key fails.

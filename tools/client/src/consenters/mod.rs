@@ -14,7 +14,7 @@ use std::time::SystemTime;
 
 use configtx::identity::Certificate;
 use configtx::keys::{BLOCK_VALIDATION, BLOCK_VALIDATION_PATH, ORDERER};
-use configtx::validator::consenters::{self, ConsenterError, address, entries};
+use configtx::validator::consenters::{self, ConsenterError, Fault, address, entries};
 use configtx::{Bundle, bft};
 use protos::wire::common::Consenter;
 
@@ -39,15 +39,11 @@ pub enum UpdateError {
     /// An entry does not have the keys of the node at its address.
     #[error(transparent)]
     Mismatch(Box<Mismatch>),
-    /// The quorum would need a consenter at an address where its running node does not listen.
-    #[error(
-        "the channel would stop: nothing responds at {given}, and the node with this certificate is at {found}"
-    )]
+    /// A running node does not listen at its new address.
+    #[error("the node of consenter {given} is running, but does not respond at this address")]
     Address {
         /// The address in the entry.
         given: String,
-        /// The address of the node.
-        found: String,
     },
     /// The channel would not accept the blocks that a running node signs.
     #[error("the channel would reject the blocks of the node at {address}: {problem}")]
@@ -69,10 +65,15 @@ pub struct WrongHost {
 
 /// Checks the consenters of `new`, which follows `old`, and returns warnings.
 ///
-/// Stricter than a node's intake: only a revocation may invalidate an unchanged entry.
+/// Stricter than a node's intake: only a revocation may invalidate an unchanged entry. The TLS certificates of unchanged
+/// BFT entries are left to [`RunningNodes::check_update`].
 pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<String>, UpdateError> {
     let mut warnings = Vec::new();
     for fault in consenters::check_update(old, new, now)? {
+        if is_bft_tls_fault(new, &fault) {
+            warnings.push(format!("{fault}. Its node must use a renewed one"));
+            continue;
+        }
         if !fault.problem.is_revocation() {
             return Err(ConsenterError::Invalid(Box::new(fault)).into());
         }
@@ -117,6 +118,11 @@ pub fn are_affected(old: &Bundle, new: &Bundle) -> bool {
         Some((orderer.groups.clone(), orderer.policies.clone()))
     };
     entries(old) != entries(new) || rules(old) != rules(new) || old.capabilities() != new.capabilities()
+}
+
+/// BFT members can renew their TLS certificates without a config update.
+fn is_bft_tls_fault(config: &Bundle, fault: &Fault) -> bool {
+    config.orderer().is_bft() && !fault.problem.is_about_identity()
 }
 
 fn has_derived_policy(config: &Bundle) -> bool {

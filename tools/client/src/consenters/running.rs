@@ -3,12 +3,16 @@
 //! A node's admin listener reports all its certificates. Without it, a TLS handshake gives the server certificate, and on a Raft
 //! channel the signature of a block gives the enrolment certificate, since each node signs its own copy.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::Certificate;
-use configtx::validator::consenters::{address, check_identity, entries, quorum};
+use configtx::identity::{Certificate, TlsAuthorities};
+use configtx::keys::BLOCK_VALIDATION_PATH;
+use configtx::policy::PolicyError;
+use configtx::validator::consenters::{
+    self, ConsenterError, Problem, address, check_identity, entries, quorum,
+};
 use futures::future::join_all;
 use prost::Message as _;
 use protos::block::{SLOT_SIGNATURES, metadata};
@@ -17,7 +21,7 @@ use protos::wire::msp::SerializedIdentity;
 use protos::{BlockNumber, SealedBlock};
 use tokio::time::timeout;
 
-use super::UpdateError;
+use super::{UpdateError, is_bft_tls_fault};
 use crate::config_edit::bft_consenter::Enrolment;
 use crate::connection::Target;
 use crate::crypto::pem_block;
@@ -41,6 +45,8 @@ pub struct RunningNodes(pub(super) Vec<RunningNode>);
 pub struct RunningNode {
     /// At least one.
     pub(super) addresses: Vec<String>,
+    /// The addresses that were given with its admin listener, but did not respond when dialled.
+    pub(super) unreachable: Vec<String>,
     /// Its TLS server certificates in PEM: the one in use, and a new one in its files.
     pub(super) servers: Vec<Bytes>,
     pub(super) enrolment: Option<Enrolment>,
@@ -94,6 +100,7 @@ impl RunningNode {
         let servers = keys.server_in_use.iter().chain(newest);
         Self {
             addresses: vec![address.to_owned()],
+            unreachable: Vec::new(),
             servers: servers.cloned().map(Bytes::from).collect(),
             enrolment: Some(Enrolment {
                 msp_id: keys.msp_id.clone(),
@@ -136,9 +143,16 @@ impl RunningNodes {
     /// Adds the listeners at `addresses` that present a TLS certificate which is valid in `config`.
     pub async fn dial(&mut self, addresses: &[String], config: &Bundle, tls: &ClientTls) {
         let authorities = authorities(config);
-        let unknown = addresses.iter().filter(|address| self.at(address).is_none());
-        let dialled = unknown.map(|address| presented(address, tls, &authorities));
-        for (address, pem) in join_all(dialled).await.into_iter().flatten() {
+        let dialled = addresses
+            .iter()
+            .map(|address| presented(address, tls, &authorities));
+        let found: Vec<_> = join_all(dialled).await.into_iter().flatten().collect();
+        for node in &mut self.0 {
+            let has_failed =
+                |own: &&String| addresses.contains(own) && found.iter().all(|(at, _)| at != *own);
+            node.unreachable = node.addresses.iter().filter(has_failed).cloned().collect();
+        }
+        for (address, pem) in found {
             if self.at(&address).is_some() {
                 continue;
             }
@@ -199,31 +213,52 @@ impl RunningNodes {
                 "{mismatch}. It counts as failed until it is restarted with that key"
             ));
         }
-        self.check_added_address(old, new)?;
+        self.check_renewed_tls(old, new)?;
+        warnings.extend(self.check_addresses(old, new)?);
         warnings.extend(self.check_signers(old, new)?);
         Ok(warnings)
     }
 
-    /// Refuses a mistyped address of an added consenter that the quorum needs: no later update could correct it.
-    fn check_added_address(&self, old: &Bundle, new: &Bundle) -> Result<(), UpdateError> {
+    /// Finds new addresses at which running nodes do not respond. They are refused if the quorum needs them, since no later
+    /// update could correct them.
+    fn check_addresses(&self, old: &Bundle, new: &Bundle) -> Result<Vec<String>, UpdateError> {
         let (before, after) = (entries(old), entries(new));
-        let is_reached = |entry: &Consenter| self.at(&address(entry)).is_some();
-        // If the existing consenters cannot be reached at their addresses from here, that proves nothing about the new one.
-        if before.is_empty()
-            || after.len() <= before.len()
-            || before.len() >= quorum(new)
-            || !before.iter().all(is_reached)
-        {
-            return Ok(());
+        let is_reached = |entry: &&Consenter| {
+            let address = address(entry);
+            self.at(&address)
+                .is_some_and(|node| !node.unreachable.contains(&address))
+        };
+        let is_elsewhere = |entry: &&Consenter| !is_reached(entry) && self.of(entry).is_some();
+        // If the existing consenters cannot be reached at their addresses from here, that proves nothing about a new one.
+        let reaches_existing = before.is_empty() || before.iter().any(|entry| is_reached(&entry));
+        if !reaches_existing || before.iter().any(|entry| is_elsewhere(&entry)) {
+            return Ok(Vec::new());
         }
-        let mut unreached = after.iter().filter(|entry| !is_reached(entry));
-        match unreached.find_map(|entry| Some((entry, self.of(entry)?))) {
-            Some((entry, node)) => Err(UpdateError::Address {
+        let mut errors = after
+            .iter()
+            .filter(is_elsewhere)
+            .map(|entry| UpdateError::Address {
                 given: address(entry),
-                found: node.addresses[0].clone(),
-            }),
-            None => Ok(()),
+            });
+        let has_quorum = after.len() == 1 || after.iter().filter(is_reached).count() >= quorum(new);
+        if !has_quorum && let Some(error) = errors.next() {
+            return Err(error);
         }
+        Ok(errors.map(|error| error.to_string()).collect())
+    }
+
+    /// A BFT entry may keep a TLS certificate that the update invalidates, if its node uses a valid one.
+    fn check_renewed_tls(&self, old: &Bundle, new: &Bundle) -> Result<(), UpdateError> {
+        let now = SystemTime::now();
+        for fault in consenters::check_update(old, new, now).unwrap_or_default() {
+            let authorities = TlsAuthorities::new(new.msps().msp(&fault.entry.msp_id));
+            let in_use = self.of(&fault.entry).and_then(|node| node.servers.first());
+            let is_renewed = in_use.is_some_and(|pem| authorities.check(pem, now).is_ok());
+            if is_bft_tls_fault(new, &fault) && !is_renewed {
+                return Err(ConsenterError::Invalid(Box::new(fault)).into());
+            }
+        }
+        Ok(())
     }
 
     /// Raft and solo configs list no enrolment certificates, but peers verify blocks by them.
@@ -234,14 +269,14 @@ impl RunningNodes {
         let (before, after) = (self.consenters_of(old), self.consenters_of(new));
         let mut warnings = Vec::new();
         for node in after {
-            let Some(Enrolment { msp_id, certificate }) = &node.enrolment else {
+            let Some(enrolment) = &node.enrolment else {
                 continue;
             };
-            let Err(problem) = check_identity(new, msp_id, certificate) else {
+            let Err(problem) = check_signer(new, enrolment) else {
                 continue;
             };
             let is_new = before.iter().all(|known| known.addresses != node.addresses);
-            if !is_new && check_identity(old, msp_id, certificate).is_err() {
+            if !is_new && check_signer(old, enrolment).is_err() {
                 continue;
             }
             let is_tolerated = problem.is_revocation() && !is_new;
@@ -302,6 +337,24 @@ impl RunningNodes {
         let mut found = (0..self.0.len()).filter(|index| self.0[*index].has_server_key(pem));
         found.next().filter(|_| found.next().is_none())
     }
+}
+
+/// On Raft and solo channels, one node's signature must satisfy the policy for blocks.
+fn check_signer(config: &Bundle, enrolment: &Enrolment) -> Result<(), Problem> {
+    check_identity(config, &enrolment.msp_id, &enrolment.certificate)?;
+    let serialized = SerializedIdentity {
+        mspid: enrolment.msp_id.clone(),
+        id_bytes: enrolment.certificate.clone(),
+    };
+    let identity = config.identify(&serialized.encode_to_vec());
+    let identities = [identity.map_err(Problem::Identity)?];
+    let verdict = match config.policy(BLOCK_VALIDATION_PATH) {
+        Some(policy) => policy.evaluate_identities(&identities),
+        None => Err(PolicyError::Unknown {
+            policy: BLOCK_VALIDATION_PATH.to_owned(),
+        }),
+    };
+    verdict.map_err(Problem::NotWriter)
 }
 
 async fn ask(node: &NodeAccess) -> Option<RunningNode> {

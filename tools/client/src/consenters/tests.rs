@@ -1,7 +1,10 @@
+use std::path::Path;
+
 use bytes::Bytes;
 use configtx::policy_rule::parse_policy;
 use prost::Message as _;
-use protos::wire::common::{Block, Config};
+use protos::wire::common::{Block, Config, ConfigUpdate};
+use protos::wire::msp::{FabricMspConfig, MspConfig};
 
 use super::*;
 use crate::config_edit::EditError;
@@ -10,7 +13,10 @@ use crate::config_edit::bft_consenter::{self, Enrolment, derive_block_validation
 use crate::config_edit::consenter::{TlsCertificates, TlsChange, add_consenter, replace_consenter};
 use crate::config_edit::options::set_options;
 use crate::config_edit::policy::set_policy;
+use crate::config_edit::settings::{CapabilityGroup, set_capabilities};
+use crate::config_update::UpdateEnvelope;
 use crate::connection::Address;
+use crate::msp_folder::signing_identity;
 use crate::participation::keys::{self, KeyStatus};
 
 fn vector(path: &str) -> Bytes {
@@ -160,6 +166,104 @@ fn mistyped_port_of_a_second_consenter_is_refused() {
         Err(UpdateError::Address { .. })
     ));
     assert!(running(&old, &[1]).check_update(&old, &right).unwrap().is_empty());
+}
+
+#[test]
+fn unreachable_address_is_refused_despite_an_admin_listener() {
+    let old = channel("raft-one");
+    let new = edited(&old, |config| add_consenter(config, &at(&old, 2), &tls(2)));
+    let mut nodes = running(&old, &[1, 2]);
+    nodes.0[1].unreachable = nodes.0[1].addresses.clone();
+    assert!(matches!(
+        nodes.check_update(&old, &new),
+        Err(UpdateError::Address { .. })
+    ));
+    nodes.0[0].unreachable = nodes.0[0].addresses.clone();
+    assert!(nodes.check_update(&old, &new).unwrap().is_empty());
+}
+
+#[test]
+fn mistyped_new_address_warns_until_the_quorum_is_lost() {
+    let old = channel("raft-three");
+    let mistyped = "o2.ord.vec.test:705".parse().unwrap();
+    let new = edited(&old, |config| {
+        replace_consenter(config, &at(&old, 2), &mistyped, &TlsChange::default())
+    });
+    assert_eq!(
+        running(&old, &[1, 2, 3]).check_update(&old, &new).unwrap().len(),
+        1
+    );
+    assert!(matches!(
+        running(&old, &[1, 2]).check_update(&old, &new),
+        Err(UpdateError::Address { .. })
+    ));
+}
+
+#[test]
+fn raft_block_validation_must_accept_running_signers() {
+    let old = channel("raft-three");
+    let with_rule = |rule: &str| {
+        let policy = parse_policy("Signature", rule).unwrap();
+        let new = edited(&old, |config| set_policy(config, BLOCK_VALIDATION_PATH, policy));
+        running(&old, &[1, 2, 3]).check_update(&old, &new)
+    };
+    assert!(with_rule("OR('OrdererMSP.member')").unwrap().is_empty());
+    assert!(matches!(
+        with_rule("OR('OrdererMSP.admin')"),
+        Err(UpdateError::Signer { .. })
+    ));
+}
+
+#[test]
+fn old_tls_ca_can_be_removed_once_bft_nodes_renewed() {
+    let base = channel("bft-four");
+    let with_cas = |keys: &[&str]| {
+        let ca = "crypto/ordererOrganizations/ord.vec.test/tlsca/tlsca.ord.vec.test-cert.pem";
+        edited(&base, |mut config| {
+            let orderer = config.channel_group.as_mut().unwrap().groups.get_mut(ORDERER);
+            let org = orderer.unwrap().groups.get_mut("OrdererOrg").unwrap();
+            let value = org.values.get_mut("MSP").unwrap();
+            let mut msp = MspConfig::decode(value.value.clone()).unwrap();
+            let mut settings = FabricMspConfig::decode(msp.config.clone()).unwrap();
+            settings.tls_root_certs = keys.iter().map(|keys| vector(&format!("{keys}/{ca}"))).collect();
+            msp.config = settings.encode_to_vec().into();
+            value.value = msp.encode_to_vec().into();
+            Ok(config)
+        })
+    };
+    let (old, new) = (with_cas(&["ecdsa", "ed25519"]), with_cas(&["ed25519"]));
+    checked(&old, &new).unwrap();
+    let mut nodes = running(&old, &[1, 2, 3, 4]);
+    for index in 0..4 {
+        assert!(matches!(
+            nodes.check_update(&old, &new),
+            Err(UpdateError::Invalid(_))
+        ));
+        nodes.0[index].servers = vec![node_file("ed25519", index + 1, "tls/server.crt")];
+    }
+    assert!(nodes.check_update(&old, &new).unwrap().is_empty());
+}
+
+#[test]
+fn capability_without_ed25519_locks_out_ed25519_admins() {
+    let block = Block::decode(vector("ed25519/blocks/raft-three.block")).unwrap();
+    // In the vectors, only users have Ed25519 keys.
+    let users = parse_policy("Signature", "OR('Org1MSP.member')").unwrap();
+    let old = edited(&Bundle::from_block(&block).unwrap(), |config| {
+        set_policy(config, "/Channel/Admins", users)
+    });
+    let new = edited(&old, |config| {
+        set_capabilities(config, CapabilityGroup::Channel, &["V2_0".to_owned()].into())
+    });
+    let signed_by = |user: &str| {
+        let crypto = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/vectors/ed25519/crypto");
+        let folder = format!("{crypto}/peerOrganizations/org1.vec.test/users/{user}@org1.vec.test/msp");
+        let mut update = UpdateEnvelope::new(old.channel_id().clone(), &ConfigUpdate::default());
+        update.sign(&signing_identity(Path::new(&folder), "Org1MSP").unwrap(), [0; 24]);
+        update
+    };
+    assert!(signed_by("User1").locks_out_signers(&old, &new));
+    assert!(!signed_by("Admin").locks_out_signers(&old, &new));
 }
 
 #[test]

@@ -90,8 +90,8 @@ impl ChangeArgs {
             eprintln!("nothing to change: the config already has these settings");
             return self.show.nothing(&current);
         };
-        consenters::check(&current, &update, Some(&session.file)).await?;
         signers::sign(&mut update, &identities(&self.sign_as, session, &current)?)?;
+        consenters::check(&current, &update, Some(&session.file)).await?;
         let mut report = Report::new(&current, &update)?;
         self.show.print(&report)?;
         if let Some(path) = &self.output {

@@ -146,7 +146,7 @@ async fn add_missing(
 }
 
 async fn survey(session: &Session, current: &Bundle) -> Result<RunningNodes, Failure> {
-    let mut nodes = consenters::survey(&session.file, current).await?;
+    let mut nodes = consenters::survey(&session.file, current, current).await?;
     let (tls, newest) = (
         session.file.targets()?.remove(0).tls,
         session.config().await?.newest,
