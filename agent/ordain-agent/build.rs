@@ -16,12 +16,13 @@ const MODULES: [&str; 7] = [
     "swap_channel",
 ];
 /// The API. A folder keeps its names apart from those of the modules.
-const API: [&str; 8] = [
+const API: [&str; 9] = [
     "agent.proto",
     "agent/arbitrator.proto",
     "agent/freshness.proto",
     "agent/modules.proto",
     "agent/relay.proto",
+    "agent/snapshots.proto",
     "agent/swaps.proto",
     "agent/votes.proto",
     "agent/watcher.proto",

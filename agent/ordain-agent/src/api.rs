@@ -14,11 +14,15 @@ pub mod v1 {
 /// Descriptors of the API and of the channel's modules: an encoded `google.protobuf.FileDescriptorSet`.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
+/// Response header of `ReadStatement`: the first block from which on the agent has all bookings.
+pub const BOOKINGS_FROM: &str = "ordain-bookings-from";
+
 pub use v1::agent_client::AgentClient;
 pub use v1::arbitrator_client::ArbitratorClient;
 pub use v1::freshness_client::FreshnessClient;
 pub use v1::modules_client::ModulesClient;
 pub use v1::relay_client::RelayClient;
+pub use v1::snapshots_client::SnapshotsClient;
 pub use v1::swaps_client::SwapsClient;
 pub use v1::votes_client::VotesClient;
 pub use v1::watcher_client::WatcherClient;

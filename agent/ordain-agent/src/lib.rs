@@ -161,7 +161,7 @@ pub fn run_with(rules: &Rules, arbitrator: &Extensions) -> ExitCode {
     }
     let done = match command {
         None => serve(&agent, Program { rules, arbitrator }),
-        Some(command) => execute(command, &agent),
+        Some(command) => execute(command, &agent, rules),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -200,7 +200,7 @@ fn announce(config: &Config) {
     }
 }
 
-fn execute(command: Command, agent: &AgentArgs) -> Result<(), Failure> {
+fn execute(command: Command, agent: &AgentArgs, rules: &Rules) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -218,7 +218,7 @@ fn execute(command: Command, agent: &AgentArgs) -> Result<(), Failure> {
         Command::Listeners(args) => runtime.block_on(args.run(agent)),
         Command::Escrow(args) => runtime.block_on(args.run(agent)),
         Command::Module(args) => runtime.block_on(args.run(agent)),
-        Command::State(args) => runtime.block_on(args.run(agent)),
+        Command::State(args) => runtime.block_on(args.run(agent, rules)),
         Command::Events(args) => runtime.block_on(args.run(agent)),
         Command::Backup(args) => runtime.block_on(args.run(agent)),
         Command::Restore(args) => runtime.block_on(args.run(agent)),

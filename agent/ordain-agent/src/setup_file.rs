@@ -16,6 +16,7 @@ use configtx::duration::GoDuration;
 use listeners::ethereum::parse_address;
 use prost::Message as _;
 use services::modules::setup::{self, smallest_redemption_in};
+use services::modules::voter_delay;
 use services::wire::setup::asset::Source;
 use services::wire::setup::{
     Asset, IdentitySignature, Issuer, Module, Outside, Setup, SignedSetup, Voter, Windows,
@@ -73,6 +74,7 @@ pub(crate) fn parse(file: &Path, text: &str) -> Result<SignedSetup, YamlError> {
     };
     let smallest = each(&root, "assets", smallest_redemption)?;
     setup.modules.extend(smallest.into_iter().flatten());
+    setup.modules.extend(voter_delay(&root)?);
     let signatures: Result<Vec<_>, YamlError> = match root.get("signatures")? {
         Some(list) => list.elements()?.iter().map(signature).collect(),
         None => Ok(Vec::new()),
@@ -131,7 +133,11 @@ fn write_all(setup: &Setup, text: &mut String) -> std::fmt::Result {
         let named = smallest_redemption_in(module);
         named.is_some_and(|(name, _)| setup.assets.iter().any(|asset| asset.name == name))
     };
-    for module in setup.modules.iter().filter(|module| !is_with_asset(module)) {
+    let (delay, modules): (Vec<_>, Vec<_>) = setup
+        .modules
+        .iter()
+        .partition(|module| module.name == voter_delay::ENTRY);
+    for module in modules.into_iter().filter(|module| !is_with_asset(module)) {
         writeln!(text, "  {}: {}", quoted(&module.name), module.version)?;
     }
     let tickers: Vec<_> = setup.tickers.iter().map(|ticker| quoted(ticker)).collect();
@@ -180,7 +186,18 @@ fn write_all(setup: &Setup, text: &mut String) -> std::fmt::Result {
         windows.relay_proof_ms,
     ];
     write_windows("relay", std::iter::zip(RELAY_KEYS, relay), text)?;
-    write_windows("resolution", [("pause", windows.resolution_pause_ms)], text)
+    write_windows("resolution", [("pause", windows.resolution_pause_ms)], text)?;
+    if let Some(delay) = delay.first() {
+        if windows.resolution_pause_ms == 0 {
+            writeln!(text, "resolution:")?;
+        }
+        writeln!(
+            text,
+            "  voter_delay: {}",
+            duration_text(u64::from(delay.version) * 1000)
+        )?;
+    }
+    Ok(())
 }
 
 /// Omits windows that have the default length.
@@ -257,7 +274,7 @@ fn windows(root: &Cursor<'_>) -> Result<Windows, YamlError> {
         windows.relay_proof_ms = or_default(&relay, "proof")?;
     }
     if let Some(resolution) = root.get("resolution")? {
-        check_keys(&resolution, &["pause"])?;
+        check_keys(&resolution, &["pause", "voter_delay"])?;
         windows.resolution_pause_ms = or_default(&resolution, "pause")?;
     }
     Ok(windows)
@@ -287,6 +304,24 @@ fn smallest_redemption((name, about): (&str, Cursor<'_>)) -> Result<Option<Modul
     let amount = u32::try_from(number(&smallest)?);
     let amount = amount.map_err(|_| smallest.wrong(format!("should be at most {}", u32::MAX)))?;
     Ok(Some(setup::smallest_redemption(name, amount)))
+}
+
+/// Setups have it among their modules, in seconds.
+fn voter_delay(root: &Cursor<'_>) -> Result<Option<Module>, YamlError> {
+    let Some(resolution) = root.get("resolution")? else {
+        return Ok(None);
+    };
+    let Some(delay) = resolution.get("voter_delay")? else {
+        return Ok(None);
+    };
+    let parsed: Option<GoDuration> = text(&delay)?.parse().ok();
+    let whole = parsed
+        .and_then(GoDuration::to_std)
+        .filter(|delay| delay.subsec_nanos() == 0);
+    let seconds = whole.and_then(|delay| u32::try_from(delay.as_secs()).ok());
+    let seconds =
+        seconds.ok_or_else(|| delay.wrong("should be a duration in whole seconds, such as 168h"))?;
+    Ok(Some(voter_delay::entry(seconds)))
 }
 
 fn outside(about: &Cursor<'_>) -> Result<Outside, YamlError> {
@@ -415,6 +450,8 @@ payment_window:
 relay:
   session: 2h0m0s
   claim: 5m0s
+resolution:
+  voter_delay: 48h0m0s
 ";
 
     fn read(text: &str) -> Result<SignedSetup, YamlError> {

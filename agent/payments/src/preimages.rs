@@ -2,7 +2,7 @@
 //!
 //! A preimage is stored before it is used, and [`payments`](crate) decides when it is removed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -14,6 +14,8 @@ use state::fold::{Source as _, Writes, key};
 use state::store::{Store, StoreError};
 
 const RECORDS: &[u8] = b"preimage/";
+/// Preimages in memory, which a failing disk cannot hide. Receipts are kept permanently, so older ones are read from the store.
+const CACHED_MAX: usize = if cfg!(test) { 64 } else { 100_000 };
 
 /// The secret behind a hash lock.
 pub type Preimage = [u8; 32];
@@ -26,9 +28,31 @@ pub struct Preimages(Arc<Shared>);
 
 struct Shared {
     store: Store,
-    known: Mutex<BTreeMap<Hash, Preimage>>,
+    known: Mutex<Cache>,
     /// How many were added since the start.
     learnt: watch::Sender<usize>,
+}
+
+/// The preimages that were learnt or read last.
+#[derive(Default)]
+struct Cache {
+    preimages: BTreeMap<Hash, Preimage>,
+    /// Oldest first.
+    order: VecDeque<Hash>,
+    /// The store may have more.
+    is_partial: bool,
+}
+
+impl Cache {
+    fn insert(&mut self, hash: Hash, preimage: Preimage) {
+        self.preimages.insert(hash, preimage);
+        self.order.push_back(hash);
+        if self.order.len() > CACHED_MAX
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.is_partial |= self.preimages.remove(&oldest).is_some();
+        }
+    }
 }
 
 /// The hash under which money is locked.
@@ -38,10 +62,14 @@ pub fn hash(preimage: &Preimage) -> Hash {
 
 impl Preimages {
     pub fn open(store: Store) -> Result<Self, StoreError> {
-        let records = store.view()?.scan(RECORDS, &after_prefix(RECORDS), usize::MAX);
+        let records = store.view()?.scan(RECORDS, &after_prefix(RECORDS), CACHED_MAX);
         let records = records.map_err(|error| store.error(error.to_string()))?;
         let preimages = records.iter().filter_map(|(_, value)| value[..].try_into().ok());
-        let known = preimages.map(|preimage| (hash(&preimage), preimage)).collect();
+        let mut known = Cache {
+            is_partial: records.len() == CACHED_MAX,
+            ..Cache::default()
+        };
+        preimages.for_each(|preimage| known.insert(hash(&preimage), preimage));
         Ok(Self(Arc::new(Shared {
             store,
             known: Mutex::new(known),
@@ -74,14 +102,28 @@ impl Preimages {
         self.0.store.write(writes).await?;
         let mut known = self.0.known.lock();
         for hash in hashes {
-            known.remove(hash);
+            known.preimages.remove(hash);
         }
         Ok(())
     }
 
     /// The preimage of a hash.
     pub fn get(&self, hash: &Hash) -> Option<Preimage> {
-        self.0.known.lock().get(hash).copied()
+        let mut known = self.0.known.lock();
+        let cached = known.preimages.get(hash).copied();
+        if cached.is_some() || !known.is_partial {
+            return cached;
+        }
+        let stored = self
+            .read(hash)
+            .inspect_err(|error| tracing::error!("a preimage cannot be read: {error}"));
+        stored.ok()?.inspect(|preimage| known.insert(*hash, *preimage))
+    }
+
+    fn read(&self, hash: &Hash) -> Result<Option<Preimage>, StoreError> {
+        let value = self.0.store.view()?.get(&key(&[RECORDS, hash]));
+        let value = value.map_err(|error| self.0.store.error(error.to_string()))?;
+        Ok(value.and_then(|value| value.try_into().ok()))
     }
 
     /// Changes with each new preimage.
@@ -110,5 +152,18 @@ mod tests {
         let again = Preimages::open(store).unwrap();
         assert_eq!(again.get(&hash(&[1; 32])), Some([1; 32]));
         assert_eq!(again.get(&[1; 32]), None);
+    }
+
+    #[tokio::test]
+    async fn preimages_beyond_the_cache_are_read_from_the_store() {
+        let store = Store::on(InMemoryBackend::new(), Path::new("own")).unwrap();
+        let first = Preimages::open(store.clone()).unwrap();
+        for byte in 0..100 {
+            first.learn([byte; 32]).await.unwrap();
+        }
+        for preimages in [first, Preimages::open(store).unwrap()] {
+            assert!((0..100).all(|byte| preimages.get(&hash(&[byte; 32])) == Some([byte; 32])));
+            assert_eq!(preimages.0.known.lock().preimages.len(), CACHED_MAX);
+        }
     }
 }

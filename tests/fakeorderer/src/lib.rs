@@ -59,6 +59,8 @@ pub struct Faults {
     pub height_max: Option<usize>,
     /// Answers `NOT_FOUND` to a deliver request that starts with this block.
     pub pruned: Option<u64>,
+    /// Lacks the blocks from 2 up to this one.
+    pub pruned_below: Option<u64>,
 }
 
 /// The server. It goes on until the test's runtime ends.
@@ -248,6 +250,7 @@ impl FakeOrderer {
         let start = resolve(seek.start.and_then(|at| at.r#type));
         let stop = resolve(seek.stop.and_then(|at| at.r#type));
         let breaks = self.faults.break_deliver_after;
+        let pruned_below = self.faults.pruned_below.unwrap_or_default();
         let heights = chain.height.subscribe();
         stream::unfold(
             (chain, heights, start, 0),
@@ -258,6 +261,10 @@ impl FakeOrderer {
                 if next > stop {
                     let message = (next == stop + 1).then(|| Ok(status(200)))?;
                     return Some((message, (chain, heights, u64::MAX, sent)));
+                }
+                if (2..pruned_below).contains(&next) {
+                    let missing = status(common::Status::NotFound as i32);
+                    return Some((Ok(missing), (chain, heights, next, sent)));
                 }
                 let at = usize::try_from(next).unwrap();
                 heights

@@ -13,6 +13,7 @@
 //! | `providers` | all of them, what they are asked, and who is waited for |
 //! | `contract` | calls and events of `contract/Escrow.sol` |
 //! | `reader` | what to ask next, and what follows from the answers; pure |
+//! | `deployment` | where reading begins by default |
 //! | `deposits` | what becomes durable, and when |
 //! | `redeemer` | signatures for redemptions, and their calls to the contract |
 //! | `funds` | whether the contract has what the channel owes |
@@ -23,6 +24,7 @@
 mod address;
 mod blocks;
 mod contract;
+mod deployment;
 mod deposits;
 mod funds;
 mod key;
@@ -124,15 +126,17 @@ async fn run(
     let providers = Providers::new(settings.providers, &escrow.contract, settings.confirmations);
     let providers = Arc::new(providers);
     let (names, interval) = (providers.names(), settings.interval);
+    let mut start = settings.start;
+    if !service
+        .settings
+        .keys()
+        .any(|name| name.eq_ignore_ascii_case("FirstBlock"))
+        && !deposits::has_begun(&*store).await?
+    {
+        start.first_block = deployment::first_block(&providers).await;
+    }
     let (chain, progress) = (Arc::clone(&providers), service.progress.clone());
-    let deposits = Deposits::open(
-        escrow.clone(),
-        chain,
-        names,
-        Arc::clone(&store),
-        settings.start,
-        progress,
-    );
+    let deposits = Deposits::open(escrow.clone(), chain, names, Arc::clone(&store), start, progress);
     let deposits = deposits.await?;
     let payer = match settings.payer {
         Some(key) => Some(Payer::open(key, store, settings.turn, settings.fee_max).await?),

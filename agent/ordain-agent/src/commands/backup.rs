@@ -6,26 +6,30 @@ use std::path::{Path, PathBuf};
 use cli::{Failure, output};
 use services::fold::Source as _;
 use services::member::{OWN, mark_restored};
+use services::replica::snapshot::Scope;
 use services::store::{Store, StoreError};
 
 use super::AgentArgs;
+use super::snapshot::ChannelFiles;
 use crate::api::v1::ChannelRequest;
-use crate::config::Config;
+use crate::config::{ChannelConfig, Config};
 use crate::key_file;
 
 /// The account's key in a backup.
 const KEY: &str = "account.key";
+/// The snapshot of a channel's state in a backup.
+const SNAPSHOT: &str = "state.snapshot";
 /// Records copied at a time.
 const BATCH_SIZE: usize = 1000;
 /// Sorts after all keys, which begin with a letter.
 const END: &[u8] = &[0xff];
 /// Far more than one of the agent's messages with records has.
-const MESSAGE_BYTES_MAX: usize = 64 << 20;
+pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// Copy the account's key and the agent's own records into a new folder.
+/// Copy the account's key, the agent's own records and a snapshot of the channel's state into a new folder.
 ///
-/// The agent may run meanwhile: it hands out its records as they are at one moment, and payments go on. The copy of the channel's
-/// state is left out, as it is made again from the blocks. To be run on the agent's machine. Whoever has the backup has the money.
+/// The agent may run meanwhile: it hands out its records as they are at one moment, and payments go on. With the snapshot a
+/// restored agent needs only the blocks since the backup. To be run on the agent's machine. Whoever has the backup has the money.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain-agent backup /mnt/backup/agent-2026-01-31")]
@@ -85,7 +89,37 @@ async fn copy_all(agent: &AgentArgs, config: &Config, backup: &Path) -> Result<(
             Err(error) if error.is_in_use() => ask_for_records(agent, name, &copy).await?,
             Err(error) => return Err(error.into()),
         }
+        // The records hold the money, so they are kept even if the state is corrupt.
+        if let Err(error) = save_state(agent, config, channel, &folder.join(SNAPSHOT)).await {
+            let folder = folder.display();
+            output::warn(&[format!(
+                "{folder} has no snapshot, so a restore needs all blocks or another member's snapshot: {error}"
+            )]);
+        }
     }
+    Ok(())
+}
+
+async fn save_state(
+    agent: &AgentArgs,
+    config: &Config,
+    channel: &ChannelConfig,
+    file: &Path,
+) -> Result<(), Failure> {
+    let key = key_file::read(&config.account_key).map_err(Failure::new)?;
+    let height = ChannelFiles::new(config, channel)?
+        .export(agent, &key, Scope::WithHistory, file)
+        .await?;
+    height
+        .map(drop)
+        .ok_or_else(|| Failure::new("the agent has no state yet, or runs an older version"))
+}
+
+async fn restore_state(config: &Config, channel: &ChannelConfig, file: &Path) -> Result<(), Failure> {
+    ChannelFiles::new(config, channel)?
+        .stage(file, Scope::WithHistory)
+        .await?
+        .install()?;
     Ok(())
 }
 
@@ -143,13 +177,21 @@ impl RestoreArgs {
             let name = channel.name()?;
             let folder = config.folder.join(&name);
             refuse_existing(&folder)?;
-            folders.push((self.folder.join(&name), folder));
+            folders.push((channel, self.folder.join(&name), folder));
         }
-        for (backup, folder) in folders {
+        for (channel, backup, folder) in folders {
             create(&folder)?;
             let own = backup.join(OWN);
             if own.exists() {
                 restore_records(&own, &folder.join(OWN)).await?;
+            }
+            let snapshot = backup.join(SNAPSHOT);
+            if snapshot.exists()
+                && let Err(error) = restore_state(&config, channel, &snapshot).await
+            {
+                output::warn(&[format!(
+                    "the snapshot is not restored, so the agent reads the channel from its first block: {error}"
+                )]);
             }
         }
         if let Some(folder) = config.account_key.parent() {

@@ -10,7 +10,7 @@ use client::connection_file::{ConnectionFile, TlsFiles};
 use client::doctor::{Diagnosis, Finding, Severity};
 use services::listeners::Settings;
 
-use super::{AgentArgs, escrow, freshness};
+use super::{AgentArgs, chain, escrow, freshness};
 use crate::api::{AgentClient, v1};
 use crate::config::{ChannelConfig, Config};
 use crate::{key_file, orderers, owner};
@@ -44,6 +44,7 @@ impl Args {
             findings.extend(of_channel(channel).await);
         }
         findings.extend(of_agent(agent).await);
+        findings.extend(chain::findings(agent, &config).await);
         if !self.leaving.is_empty() {
             let request = v1::ChannelRequest {
                 channel: agent.channel(),

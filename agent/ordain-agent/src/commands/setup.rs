@@ -252,12 +252,10 @@ fn check_channel(asked: &str, found: &str) -> Result<(), Failure> {
 }
 
 /// A signature is valid for one channel, which its genesis block identifies.
-fn genesis(connection: &ConnectionFile) -> Result<SealedBlock, Failure> {
+pub(super) fn genesis(connection: &ConnectionFile) -> Result<SealedBlock, Failure> {
     let genesis = connection.genesis.as_ref().ok_or_else(|| {
-        Failure::new(
-            "the connection file names no genesis block, which says what channel the signature is for",
-        )
-        .hint("add \"genesis\": \"FILE\" to it; ordain channel fetch NAME 0 gets the block from a node")
+        Failure::new("the connection file names no genesis block, which identifies the channel")
+            .hint("add \"genesis\": \"FILE\" to it; ordain channel fetch NAME 0 gets the block from a node")
     })?;
     let bytes = fs::read(genesis).map_err(|error| Failure::file(genesis, &error))?;
     let block = SealedBlock::from_bytes(bytes.into());

@@ -1,23 +1,29 @@
 //! `ordain-agent state`
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Subcommand;
 use cli::{Failure, output};
+use client::connection_file::ConnectionFile;
 use serde_json::json;
+use services::modules::Rules;
 
-use super::AgentArgs;
+use super::chain::{self, Availability};
+use super::{AgentArgs, payment, snapshot};
 use crate::api::v1::{ChannelStatus, GetStatusRequest};
 
 /// The file with a channel's state, in the agent's folder for that channel. The other files there are the agent's
 /// own.
-const FILE: &str = "state.redb";
+pub(super) const FILE: &str = "state.redb";
 
-/// Show how far the agent is, or make its copy of the channel's state anew.
+/// Show how far the agent is, or export, import or rebuild its copy of the channel's state.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent state show
+  ordain-agent state export state.snapshot
+  ordain-agent state import state.snapshot
   ordain-agent state rebuild")]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -35,21 +41,55 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
+    /// Write a snapshot of the channel's state, from which another agent can start.
+    ///
+    /// It has only what every member can read on the channel. The agent may run meanwhile. To be run on the agent's machine.
+    #[command(after_long_help = "Example:
+  ordain-agent state export state.snapshot")]
+    Export {
+        /// The new file.
+        file: PathBuf,
+    },
+    /// Replace the copy of the channel's state by a snapshot. Stop the agent first.
+    ///
+    /// Another member's snapshot is verified against the state hashes that the tickers publish, which needs version 3 of the
+    /// rules. This member's own snapshot needs no verification. To be run on the agent's machine.
+    #[command(after_long_help = "Examples:
+  ordain-agent state import state.snapshot
+  ordain-agent state import /mnt/backup/agent-2026-01-31/mychannel/state.snapshot")]
+    Import {
+        /// The snapshot.
+        file: PathBuf,
+        /// Do not verify it. Its exporter then decides which balances and payment channels this agent sees.
+        #[arg(long)]
+        trust: bool,
+        /// How long to wait for the tickers' hashes.
+        #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = payment::window)]
+        timeout: Duration,
+    },
     /// Delete the copy of the channel's state. After its next start the agent reads the channel from the first block again.
     ///
-    /// The agent's own records stay: its account, its payment channels, its messages under way. To be run on the agent's
-    /// machine.
+    /// The agent's own records stay: its account, its payment channels, its messages under way. Refused unless the orderers
+    /// still have all blocks. To be run on the agent's machine.
     #[command(after_long_help = "Examples:
   ordain-agent state rebuild
   ordain-agent state rebuild --channel trade")]
-    Rebuild,
+    Rebuild {
+        /// Delete the state without asking the orderers whether they have all blocks.
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 impl Args {
-    pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
+    pub(crate) async fn run(self, agent: &AgentArgs, rules: &Rules) -> Result<(), Failure> {
         match self.action {
             Action::Show { json } => show(agent, json).await,
-            Action::Rebuild => rebuild(agent),
+            Action::Export { file } => snapshot::export(agent, &file).await,
+            Action::Import { file, trust, timeout } => {
+                snapshot::import(agent, rules, &file, trust, timeout).await
+            }
+            Action::Rebuild { force } => rebuild(agent, force).await,
         }
     }
 }
@@ -97,16 +137,25 @@ fn to_json(channel: &ChannelStatus) -> serde_json::Value {
 }
 
 /// A running agent goes on with the deleted file until it ends.
-fn rebuild(agent: &AgentArgs) -> Result<(), Failure> {
+async fn rebuild(agent: &AgentArgs, force: bool) -> Result<(), Failure> {
     let (config, wanted) = (agent.settings()?, agent.channel());
-    let mut is_found = false;
+    let mut files = Vec::new();
+    // All channels are checked before the first file is deleted.
     for settings in &config.channels {
         let name = settings.name()?;
         if !wanted.is_empty() && name != wanted {
             continue;
         }
-        is_found = true;
         let file = config.folder.join(&name).join(FILE);
+        if !force && file.exists() {
+            check_chain(&ConnectionFile::read(&settings.connection)?).await?;
+        }
+        files.push((name, file));
+    }
+    if files.is_empty() {
+        return Err(Failure::new(format!("the settings have no channel {wanted}")));
+    }
+    for (name, file) in files {
         let message = if remove(&file)? {
             "deleted"
         } else {
@@ -114,11 +163,24 @@ fn rebuild(agent: &AgentArgs) -> Result<(), Failure> {
         };
         output::line(format_args!("{name}: {message}"))?;
     }
-    if !is_found {
-        return Err(Failure::new(format!("the settings have no channel {wanted}")));
-    }
     eprintln!("restart the agent now");
     Ok(())
+}
+
+async fn check_chain(connection: &ConnectionFile) -> Result<(), Failure> {
+    let (reason, hint) = match chain::check(connection, 0..u64::MAX).await? {
+        Availability::Complete => return Ok(()),
+        Availability::Missing(number) => (
+            format!("the orderers have pruned block {number}"),
+            "replace it by a snapshot with ordain-agent state import, or list an orderer with all blocks in the connection file",
+        ),
+        Availability::Unknown(reason) => (
+            format!("it is unknown whether the orderers have all blocks: {reason}"),
+            "try again when they answer; --force deletes it anyway",
+        ),
+    };
+    let channel = &connection.channel;
+    Err(Failure::new(format!("the state of channel {channel} is not deleted: {reason}")).hint(hint))
 }
 
 /// Returns false if the file does not exist.

@@ -8,6 +8,7 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
 use super::{AgentArgs, arguments, orders};
+use crate::api::BOOKINGS_FROM;
 use crate::api::v1::{Booking, OpenOrder, ReadStatementRequest};
 
 const HEAD: &str = "date,block,asset,taken,given,balance,reason,other,note\n";
@@ -62,6 +63,15 @@ impl Args {
         let is_own = request.account.is_empty();
         let mut api = agent.connect().await?;
         let answer = api.read_statement(request).await?;
+        let complete_from = answer.metadata().get(BOOKINGS_FROM);
+        if let Some(block) = complete_from
+            .and_then(|block| block.to_str().ok())
+            .filter(|block| *block != "0")
+        {
+            output::warn(&[format!(
+                "bookings before block {block} are missing: the agent started from a snapshot, or Channel.KeepBookings has pruned them"
+            )]);
+        }
         let mut messages = answer.into_inner();
         if self.excel {
             output::text(BYTE_ORDER_MARK)?;

@@ -8,7 +8,7 @@ const FILE: Kind = Kind::Path(Base::ConfigFile);
 const FILES: Kind = Kind::Paths(Base::ConfigFile);
 
 /// Number of keys in the sections `Channel` and `Relay`, which come first: each channel has its own.
-const OF_CHANNEL: usize = 42;
+const OF_CHANNEL: usize = 46;
 
 const KEYS: &[Key] = &[
     key("Channel.Connection", FILE, "connection.json"),
@@ -32,9 +32,12 @@ const KEYS: &[Key] = &[
         Kind::Choice(&["close", "leave"]),
         "close",
     ),
+    key("Channel.KeepEvents", Kind::Count, "1000000"),
+    key("Channel.KeepBookings", Kind::Count, "0"),
     key("Channel.Listeners", Kind::Map, ""),
     key("Relay.Services", Kind::Texts, ""),
     key("Relay.LowestPrices", Kind::Texts, ""),
+    key("Relay.ChallengeFor", Kind::Texts, ""),
     key("Relay.ListenAddress", Kind::Text, "127.0.0.1:9054"),
     key("Relay.TLS.Enabled", Kind::Flag, "false"),
     key("Relay.TLS.PrivateKey", FILE, ""),
@@ -54,6 +57,7 @@ const KEYS: &[Key] = &[
     key("Relay.Gateway.Stake", Kind::Text, ""),
     key("Relay.Gateway.ChallengeAbove", Kind::Text, ""),
     key("Relay.Gateway.RootCAs", FILES, ""),
+    key("Relay.Gateway.Challengers", Kind::Texts, ""),
     key("Relay.Gateway.CallsLoopback", Kind::Flag, "false"),
     key("Relay.Gateway.Hosts", Kind::Texts, ""),
     key("Relay.Gateway.LargestRequest", Kind::Size, "4 MB"),

@@ -19,6 +19,7 @@ use ::settings::{Assembly, Effective, Environment, Listen, ServerTls, SettingsEr
 use client::connection_file::{ConnectionFile, ConnectionFileError};
 use services::listeners::Settings;
 use services::member::UnknownChannels;
+use services::replica::history::Retention;
 
 pub(crate) use relay::{ASSET_METADATA, GatewayConfig, RelayConfig, is_url};
 
@@ -28,6 +29,8 @@ const VARIABLE: &str = "ORDAIN_AGENT_CONFIG";
 const PLACES: [&str; 2] = ["agent.yaml", "/etc/ordain/agent.yaml"];
 /// The expected form of amounts.
 const OF_ASSET: &str = "ASSET=AMOUNT is expected, such as eur=5000";
+/// The agent must have read the outcome of a message before it is pruned.
+const KEPT_BLOCKS_MIN: u64 = 1000;
 /// Default name of the account's key file.
 const ACCOUNT_KEY: &str = "account.key";
 
@@ -87,6 +90,8 @@ pub(crate) struct ChannelConfig {
     pub(crate) goes_on_without_guard: bool,
     /// What becomes of payment channels of the account that the agent has no record of.
     pub(crate) unknown_channels: UnknownChannels,
+    /// How much history is kept.
+    pub(crate) retention: Retention,
     pub(crate) relay: RelayConfig,
     /// Settings of the listeners, by name.
     pub(crate) listeners: BTreeMap<String, Settings>,
@@ -209,9 +214,24 @@ fn channel(assembly: &mut Assembly<'_>) -> ChannelConfig {
             "leave" => UnknownChannels::Leave,
             _ => UnknownChannels::Close,
         },
+        retention: Retention {
+            events: kept_blocks(assembly, "Channel.KeepEvents"),
+            bookings: kept_blocks(assembly, "Channel.KeepBookings"),
+        },
         relay: relay::relay(assembly),
         listeners: listeners::listeners(assembly),
     }
+}
+
+/// None for 0, which keeps everything.
+fn kept_blocks(assembly: &mut Assembly<'_>, path: &str) -> Option<u64> {
+    let blocks = assembly.values.number(path);
+    if (1..KEPT_BLOCKS_MIN).contains(&blocks) {
+        let what =
+            format!("{path} is {blocks}, but at least {KEPT_BLOCKS_MIN} blocks are expected, or 0 for all");
+        assembly.problem(path, what);
+    }
+    (blocks > 0).then_some(blocks)
 }
 
 fn listen_for_agents(assembly: &mut Assembly<'_>) -> Option<SocketAddr> {

@@ -1,6 +1,6 @@
 //! The section `Relay`: metered services that this member sells, and its gateway to those of others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use ::settings::{Assembly, Listen};
@@ -10,6 +10,7 @@ use relayer::gateway::{GatewayAssets, GatewaySettings};
 use relayer::proxy::BackEndSettings;
 use relayer::{ListenerSettings, Timeouts};
 use services::Account;
+use services::modules::relay::CHALLENGERS_MAX;
 
 /// Metadata of the call `RunGateway` that names the asset of its amounts.
 pub(crate) const ASSET_METADATA: &str = "ordain-asset";
@@ -35,6 +36,10 @@ pub(crate) struct RelayConfig {
     pub(crate) hosts: Vec<String>,
     /// Claims above this amount are always challenged. For all gateways.
     pub(crate) challenge_above: Option<Amount>,
+    /// Accounts that may challenge claims in this member's sessions. For all gateways.
+    pub(crate) challengers: BTreeSet<Account>,
+    /// Accounts in whose sessions this agent challenges claims.
+    pub(crate) challenge_for: BTreeSet<Account>,
     /// Most pieces of one answer that are paid. For all gateways.
     pub(crate) most_pieces: u64,
     /// The largest body of a request, in bytes. For all gateways.
@@ -58,6 +63,7 @@ impl RelayConfig {
         let settings = GatewaySettings {
             challenge_above: challenge_above.as_ref().map(|amount| amount.value),
             patience: self.timeouts,
+            challengers: self.challengers.iter().copied().collect(),
             pieces_max: self.most_pieces,
             body_bytes_max: self.largest_request,
             calls_loopback: self.calls_loopback,
@@ -107,6 +113,8 @@ pub(super) fn relay(assembly: &mut Assembly<'_>) -> RelayConfig {
         calls_loopback: assembly.values.flag("Relay.Gateway.CallsLoopback"),
         hosts: assembly.values.list("Relay.Gateway.Hosts").to_vec(),
         challenge_above: amount(assembly, "Relay.Gateway.ChallengeAbove"),
+        challengers: accounts(assembly, "Relay.Gateway.Challengers", CHALLENGERS_MAX),
+        challenge_for: accounts(assembly, "Relay.ChallengeFor", usize::MAX),
         most_pieces: assembly.values.number("Relay.Gateway.MostPieces"),
         largest_request: assembly.size("Relay.Gateway.LargestRequest"),
         timeouts,
@@ -170,6 +178,28 @@ fn amount(assembly: &mut Assembly<'_>, path: &str) -> Option<Amount> {
     let text = Some(assembly.values.text(path)).filter(|text| !text.is_empty())?;
     let invalid = |error| assembly.problem(path, format!("{path} is '{text}', but {error}"));
     text.parse::<Amount>().map_err(invalid).ok()
+}
+
+fn accounts(assembly: &mut Assembly<'_>, path: &str, max: usize) -> BTreeSet<Account> {
+    let mut accounts = BTreeSet::new();
+    for text in assembly.values.list(path) {
+        match text.parse() {
+            Ok(account) => {
+                accounts.insert(account);
+            }
+            Err(error) => assembly.problem(path, format!("{path} has '{text}': {error}")),
+        }
+    }
+    if accounts.len() > max {
+        assembly.problem(
+            path,
+            format!(
+                "{path} has {} accounts, but at most {max} are allowed",
+                accounts.len()
+            ),
+        );
+    }
+    accounts
 }
 
 fn timeouts(assembly: &mut Assembly<'_>) -> Timeouts {

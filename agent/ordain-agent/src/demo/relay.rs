@@ -5,7 +5,7 @@
 //!                        └── challenges claims ──> channel <── claims, proofs ──┘
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Instant;
 
@@ -154,6 +154,8 @@ fn loopback() -> Result<Listen, Failure> {
 /// For both sides.
 fn config(url: &str) -> Result<RelayConfig, Failure> {
     Ok(RelayConfig {
+        challengers: BTreeSet::new(),
+        challenge_for: BTreeSet::new(),
         listener: ListenerSettings::new(loopback()?),
         services: [(SERVICE.to_owned(), BackEndSettings::new(url))].into(),
         root_cas: Vec::new(),

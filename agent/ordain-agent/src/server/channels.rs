@@ -175,6 +175,7 @@ impl Channel {
         let guard_for = settings.guard_for.clone();
         let options = MemberOptions::default()
             .with_unknown_channels(settings.unknown_channels)
+            .with_retention(settings.retention)
             .with_arbitrator(program.arbitrator.clone());
         let settings = member_settings(settings, folder, key);
         let member = Member::start_with(settings, program.rules.clone(), options).await;

@@ -216,7 +216,7 @@ impl Snapshot {
     fn setup(&self, place: &str) -> Option<Finding> {
         let what = "there is no setup, so there are no assets and no payments yet";
         let next = "ordain-agent setup make prints one for the administrators to sign";
-        (!self.has_setup).then(|| Finding::warning(place, what, next))
+        (!self.has_setup && self.behind() == 0).then(|| Finding::warning(place, what, next))
     }
 
     fn rules(&self, place: &str) -> Option<Finding> {

@@ -34,6 +34,7 @@ use crate::api::v1::arbitrator_server::ArbitratorServer;
 use crate::api::v1::freshness_server::FreshnessServer;
 use crate::api::v1::modules_server::ModulesServer;
 use crate::api::v1::relay_server::RelayServer;
+use crate::api::v1::snapshots_server::SnapshotsServer;
 use crate::api::v1::swaps_server::SwapsServer;
 use crate::api::v1::votes_server::VotesServer;
 use crate::api::v1::watcher_server::WatcherServer;
@@ -154,6 +155,9 @@ fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
         channels: Arc::clone(&service.channels),
     };
     let freshness = super::freshness::Service(Arc::clone(&service.channels));
+    let snapshots = super::snapshots::Service {
+        channels: Arc::clone(&service.channels),
+    };
     let watcher = watcher::Service::new(Arc::clone(&service.channels), service.stop.clone());
     let describe = || Builder::configure().register_encoded_file_descriptor_set(DESCRIPTORS);
     Ok(Routes::new(AgentServer::new(service))
@@ -162,6 +166,7 @@ fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
         .add_service(VotesServer::new(votes))
         .add_service(ArbitratorServer::new(closed))
         .add_service(ModulesServer::new(modules))
+        .add_service(SnapshotsServer::new(snapshots))
         .add_service(WatcherServer::new(watcher))
         .add_service(FreshnessServer::new(freshness))
         .add_service(HealthServer::new(HealthService::from_health_reporter(health)))

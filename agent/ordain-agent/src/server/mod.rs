@@ -42,8 +42,10 @@ mod pay;
 mod payments;
 mod pending;
 pub(crate) mod relay;
+mod rules;
 mod service;
 mod signals;
+mod snapshots;
 mod status;
 mod streams;
 mod sums;
@@ -81,13 +83,14 @@ const CALLS_TIME_MAX: Duration = Duration::from_secs(3);
 /// How often TLS files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// Names in the health service: the program, and each service of the API.
-const HEALTH_NAMES: [&str; 9] = [
+const HEALTH_NAMES: [&str; 10] = [
     "",
     "ordain.agent.v1.Agent",
     "ordain.agent.v1.Arbitrator",
     "ordain.agent.v1.Freshness",
     "ordain.agent.v1.Modules",
     "ordain.agent.v1.Relay",
+    "ordain.agent.v1.Snapshots",
     "ordain.agent.v1.Swaps",
     "ordain.agent.v1.Votes",
     "ordain.agent.v1.Watcher",

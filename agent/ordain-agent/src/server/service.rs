@@ -205,10 +205,15 @@ impl Agent for Service {
         let member = self.channels.get(&request.channel)?.member.clone();
         let account = account(&request.account, member.account())?;
         let (from, until) = (request.from, request.until);
+        let complete_from = member.replica().bookings_from().map_err(failed)?;
         // Reading a long statement takes some time.
         let reading = tokio::task::spawn_blocking(move || member.statement(account, from, until));
         let bookings = reading.await.map_err(failed)?.map_err(failed)?;
-        Ok(self.stream(streams::statement(bookings, until)))
+        let mut response = self.stream(streams::statement(bookings, until));
+        response
+            .metadata_mut()
+            .insert(crate::api::BOOKINGS_FROM, complete_from.into());
+        Ok(response)
     }
 
     async fn open_payment_channel(

@@ -5,7 +5,7 @@ use tonic::Status;
 
 use super::channels::{Channel, Channels};
 use super::findings::{Snapshot, did_not_start};
-use super::swaps;
+use super::{rules, swaps};
 use crate::api::v1;
 use crate::refusal::failed;
 
@@ -16,6 +16,8 @@ pub(super) fn of(channels: &Channels) -> Result<v1::GetStatusResponse, Status> {
         status
             .findings
             .extend(swaps::warnings(channels, name).into_iter().map(finding));
+        let of_rules = rules::findings(&channel.member, name).map_err(failed)?;
+        status.findings.extend(of_rules.into_iter().map(finding));
         Ok(status)
     });
     let broken = channels.broken().map(|(name, reason)| {

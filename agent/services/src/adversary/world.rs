@@ -1,6 +1,6 @@
 //! The channel of an episode: each message comes into a block when the adversary wants it there, but in time.
 //!
-//! After every block: no message has made a module panic, a refused one has changed nothing, and one that came twice has done
+//! After every block: no message has made a module panic, a refused one has only used up its number, and one that came twice has done
 //! no more than once. `testing` checks the sums of money. A quarter of the channels goes by the first rules.
 
 use std::sync::LazyLock;
@@ -145,9 +145,13 @@ impl World {
 
     fn order_as_it_is(&mut self, message: &Bytes) -> Code {
         self.seen.push(message.clone());
+        let has_number = Message::read(message.clone())
+            .is_some_and(|read| [asset::NAME, relay::NAME].contains(&&*read.module));
+        let before = has_number.then(|| without_numbers(&self.chain));
         let code = self.fold(message);
         if code != Code::Ok {
-            self.check(!self.chain.has_changed, "a refused message changes nothing");
+            let is_same = !self.chain.has_changed || before == Some(without_numbers(&self.chain));
+            self.check(is_same, "a refused message changes nothing");
         } else if self.random.random_ratio(1, 8) {
             self.fold(message);
             self.check(!self.chain.has_changed, "the same message again changes nothing");
@@ -226,6 +230,17 @@ impl World {
             self.check(wrong.is_ok_and(|wrong| wrong.is_empty()), "all money is there");
         }
     }
+}
+
+/// The state without the records by which a rejection is made final.
+fn without_numbers(chain: &Chain) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let is_in = |key: &[u8], area: &[u8]| key.starts_with(&state::fold::record_key(asset::NAME, area));
+    let mut records: Vec<_> = chain.state.clone().into_iter().collect();
+    records.retain(|(key, _)| {
+        let is_order_number = is_in(key, b"acct/") && key.ends_with(b"/next");
+        !(is_order_number || is_in(key, b"rejected/") || is_in(key, b"quota/rejected/"))
+    });
+    records
 }
 
 /// An envelope for the module `settlement`. It does not matter who sends it.

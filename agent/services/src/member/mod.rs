@@ -11,6 +11,7 @@ mod messages;
 mod money;
 mod options;
 mod orders;
+mod rejections;
 mod statement;
 #[cfg(test)]
 mod tests;
@@ -39,8 +40,8 @@ use state::account::{Account, AccountKey, ChannelTag};
 use state::fold::{Code, Fold, FoldError};
 use state::life::TaskGroup;
 use state::modules::{Rules, RulesVersion, setup};
-use state::replica::{Replica, ReplicaError};
-use state::store::{Store, StoreError, format};
+use state::replica::{Replica, ReplicaError, history};
+use state::store::{Store, StoreError, View, format};
 use state::submit::Submitter;
 use state::ticker;
 use state::wire::setup::{Setup, SetupMessage, SignedSetup, setup_message};
@@ -190,7 +191,7 @@ impl Member {
         let folder = &settings.folder;
         std::fs::create_dir_all(folder).map_err(|error| wrong(folder, &error))?;
         let state = open(&folder.join(STATE)).await?;
-        let types = rules.types().clone();
+        let (types, retention) = (rules.types().clone(), options.retention);
         let fold = Fold::new(ChannelTag(*genesis.hash()), rules.clone());
         let replica = Replica::start(client.clone(), &genesis, rules.clone(), state.clone(), life)?;
         let store = open(&folder.join(OWN)).await?;
@@ -203,7 +204,8 @@ impl Member {
         life.spawn(raise_formats(replica.clone(), [state.clone(), store.clone()]));
         let ticks = (replica.clone(), organisation.clone());
         life.spawn(async move { ticker::run(client, ticks.0, &ticks.1).await });
-        Ok(Self(Arc::new(Shared {
+        life.spawn(history::run(replica.clone(), retention));
+        let member = Self(Arc::new(Shared {
             channel: file.channel_id()?,
             organisation,
             key: settings.key,
@@ -219,7 +221,9 @@ impl Member {
             life: life.clone(),
             orders: tokio::sync::Mutex::default(),
             event_dates: statement::EventDates::default(),
-        })))
+        }));
+        life.spawn(member.clone().keep_voiding());
+        Ok(member)
     }
 
     pub fn channel(&self) -> &ChannelId {
@@ -254,6 +258,11 @@ impl Member {
     /// What only this member has: to be saved, and never to be written.
     pub fn records(&self) -> &Store {
         &self.0.store
+    }
+
+    /// All records of the replica's file as they are now, for a [snapshot](state::replica::snapshot).
+    pub fn state_view(&self) -> Result<View, StoreError> {
+        self.0.state.view()
     }
 
     /// Why its files are not written at the moment, if that is so. What it promises waits until they are.
@@ -451,17 +460,17 @@ async fn follow_config(replica: Replica, config: watch::Sender<Arc<configtx::Bun
 /// Keeps older programs out of the files once the channel goes by rules that they lack: there they would follow it no more, and go on
 /// paying.
 async fn raise_formats(replica: Replica, files: [Store; 2]) {
-    let mut position = replica.position();
-    if position
-        .wait_for(|position| position.rules > RulesVersion::V1)
-        .await
-        .is_err()
-    {
-        return; // the agent is stopping
-    }
-    for file in files {
-        if let Err(error) = format::raise(&file).await {
-            tracing::warn!("{error}; older programs can still open the file");
+    let (mut position, mut rules) = (replica.position(), RulesVersion::V1);
+    loop {
+        let raised = position.wait_for(|position| position.rules > rules).await;
+        let Ok(raised) = raised.map(|position| position.rules) else {
+            return; // the agent is stopping
+        };
+        rules = raised;
+        for file in &files {
+            if let Err(error) = format::raise_for(file, rules).await {
+                tracing::warn!("{error}; older programs can still open the file");
+            }
         }
     }
 }

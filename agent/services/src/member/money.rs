@@ -1,13 +1,17 @@
 //! A member's money on the channel itself: issuing, transferring, redeeming.
 
+use prost::Message as _;
+
 use super::orders::{ISSUE, ORDER};
+use super::rejections::replayable;
 use super::{Member, MemberError};
 use state::account::{Account, Purpose};
 use state::fold::Code;
 use state::modules::asset::{self, REDEEM, TRANSFER};
 use state::modules::setup;
+use state::store::StoreError;
 use state::wire::asset::asset_message::Kind;
-use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Total, Transfer};
+use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 
 impl Member {
     /// Brings money of an asset into circulation that this member's organisation issues.
@@ -15,9 +19,7 @@ impl Member {
         let _turn = self.turn().await?;
         let begin = format!("{ISSUE}{asset}/");
         self.wait_for_earlier(&begin).await?;
-        let key = [b"asset/", asset.as_bytes()].concat();
-        let total: Option<Total> = self.0.replica.read(|state| state.read_of(asset::NAME, &key))?;
-        let number = total.unwrap_or_default().next_issue;
+        let number = self.0.replica.read(|state| asset::next_issue(state, asset))?;
         let issue = Issue {
             asset: asset.to_owned(),
             number,
@@ -25,8 +27,20 @@ impl Member {
             amount,
         };
         let (key, message) = (format!("{begin}{number}"), message(Kind::Issue(issue)));
+        if !self.rejections_are_final(asset::NAME)
+            && let Some(code) = self
+                .foresee_rejection(asset::NAME, message.encode_to_vec().into())
+                .await?
+        {
+            return Ok(code);
+        }
         let submitted = self.0.submitter.submit(key.as_bytes(), asset::NAME, &message);
-        self.answer(&key, submitted).await
+        match self.answer(&key, submitted).await? {
+            code @ (Code::Ok | Code::OldNumber) => Ok(code),
+            code if self.rejections_are_final(asset::NAME) => Ok(code),
+            // Only an issue that creates money uses up a number.
+            code => Err(replayable(code)),
+        }
     }
 
     /// Transfers money of this member's account.
@@ -61,7 +75,7 @@ impl Member {
     }
 
     /// Submits an order of this member's account, for the module that `purpose` names: `body` makes it from its number, and
-    /// `message` is what the module reads.
+    /// `message` is what the module reads. A rejection that this returns is final.
     pub async fn order<B: prost::Message, M: prost::Message>(
         &self,
         purpose: Purpose,
@@ -71,17 +85,39 @@ impl Member {
         let _turn = self.turn().await?;
         // Orders of before count first, also those whose callers have gone: two of one number would be one.
         self.wait_for_earlier(ORDER).await?;
-        let account = self.account();
-        let number = self.0.replica.read(|state| asset::next_order(state, account))?;
-        let body = bytes::Bytes::from(body(number).encode_to_vec());
-        let order = Order {
-            account: account.to_bytes(),
+        let (number, module) = (self.next_order()?, purpose.module);
+        let message = message(self.sign_order(purpose, &body(number)));
+        let is_exposed = !self.rejections_are_final(module);
+        if is_exposed {
+            if let Some(code) = self
+                .foresee_rejection(module, message.encode_to_vec().into())
+                .await?
+            {
+                return Ok(code);
+            }
+            self.set_exposed(Some(number)).await?;
+        }
+        let key = format!("{ORDER}{number}");
+        let submitted = self.0.submitter.submit(key.as_bytes(), module, &message);
+        match self.answer(&key, submitted).await? {
+            code if is_exposed && code != Code::Ok => self.finalize(module, number, code).await,
+            code => Ok(code),
+        }
+    }
+
+    pub(super) fn next_order(&self) -> Result<u64, StoreError> {
+        self.0
+            .replica
+            .read(|state| asset::next_order(state, self.account()))
+    }
+
+    pub(super) fn sign_order(&self, purpose: Purpose, body: &impl prost::Message) -> Order {
+        let body = bytes::Bytes::from(body.encode_to_vec());
+        Order {
+            account: self.account().to_bytes(),
             signature: self.0.key.sign(purpose, self.0.replica.channel(), &body),
             body,
-        };
-        let (key, message) = (format!("{ORDER}{number}"), message(order));
-        let submitted = self.0.submitter.submit(key.as_bytes(), purpose.module, &message);
-        self.answer(&key, submitted).await
+        }
     }
 
     /// What an account has of each asset, in the order of the assets.

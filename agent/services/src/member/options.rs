@@ -2,12 +2,14 @@
 
 use payments::UnknownChannels;
 use payments::arbitrator::Extensions;
+use state::replica::history::Retention;
 
 /// For [`Member::start_with`](super::Member::start_with).
 #[derive(Clone, Default)]
 pub struct MemberOptions {
     pub(super) unknown_channels: UnknownChannels,
     pub(super) arbitrator: Extensions,
+    pub(super) retention: Retention,
 }
 
 impl MemberOptions {
@@ -15,6 +17,13 @@ impl MemberOptions {
     #[must_use]
     pub fn with_unknown_channels(mut self, unknown_channels: UnknownChannels) -> Self {
         self.unknown_channels = unknown_channels;
+        self
+    }
+
+    /// How much history the replica keeps.
+    #[must_use]
+    pub fn with_retention(mut self, retention: Retention) -> Self {
+        self.retention = retention;
         self
     }
 

@@ -6,6 +6,7 @@ use prost::Message as _;
 use tokio::sync::MutexGuard;
 use tokio::time::timeout;
 
+use super::rejections::VOID;
 use super::{Member, MemberError};
 use state::account::Account;
 use state::fold::Code;
@@ -136,7 +137,11 @@ impl Member {
     /// Takes back an order that no orderer has got. False: it is in a block, or may still come into one.
     pub async fn take_back(&self, id: &str) -> bool {
         let is_order = [ORDER, ISSUE].iter().any(|begin| id.starts_with(begin));
-        is_order && self.0.submitter.take_back(id.as_bytes()).await
+        let is_taken = is_order && self.0.submitter.take_back(id.as_bytes()).await;
+        if is_taken && id.starts_with(ORDER) && !id.ends_with(VOID) {
+            let _ = self.set_exposed(None).await; // at worst its number is voided
+        }
+        is_taken
     }
 
     /// Whether the channel or a partner has shown this account. Nobody may have the key of another one.

@@ -84,8 +84,10 @@ impl EventDates {
                 at = part.end;
                 continue;
             }
-            let some = events(at.next_event, PART_EVENTS)?;
+            let mut some = events(at.next_event, PART_EVENTS)?;
             let is_full = some.len() == PART_EVENTS;
+            // Pruning may have shrunk a known part since.
+            some.retain(|(number, _)| known.is_none_or(|part| *number < part.end.next_event));
             let (mut earliest, mut latest) = (i64::MAX, i64::MIN);
             for (number, event) in some {
                 if event.sent_at != 0 {
@@ -96,6 +98,10 @@ impl EventDates {
                 if dates.contains(&at.date) {
                     found(at.date, event);
                 }
+            }
+            if let Some(part) = known {
+                at = part.end;
+                continue;
             }
             if !is_full {
                 break;
@@ -151,6 +157,15 @@ mod tests {
         assert_eq!(read(&known, &all, 10..12), (vec![10, 11, 11], 2));
         all = events(&[10, 11, 0, 20, 21, 15, 0, 30, 31, 32, 11]);
         assert_eq!(read(&known, &all, 10..12), (vec![10, 11, 11, 11], 2));
+    }
+
+    #[test]
+    fn pruned_events_cause_no_duplicates_or_gaps() {
+        let known = EventDates::default();
+        let mut all = events(&[10, 11, 12, 20, 21, 22, 10, 31, 32, 11]);
+        assert_eq!(read(&known, &all, 10..12).0, [10, 11, 10, 11]);
+        all.retain(|(number, _)| !(1..6).contains(number));
+        assert_eq!(read(&known, &all, 10..12).0, [10, 10, 11]);
     }
 
     #[test]

@@ -23,7 +23,7 @@ use configtx::Bundle;
 use sha2::{Digest as _, Sha256};
 
 use crate::account::{ChannelTag, Claim};
-use crate::modules::{Clock, Rules, RulesVersion, clock, setup};
+use crate::modules::{Clock, Rules, RulesVersion, asset, clock, rejections, setup};
 use crate::wire::clock::Digest;
 use crate::wire::setup::Setup;
 
@@ -181,9 +181,13 @@ impl Fold {
                 (_, channel) if channel == Some(self.channel) => {}
                 _ => message.forget_organisation(),
             }
-            match modules.get(message.module.as_str()) {
+            let code = match modules.get(message.module.as_str()) {
                 Some(module) => run.apply(&**module, *place, message, &ctx)?,
-                None => run.folded.codes.push((*place, Code::Unknown)),
+                None => Code::Unknown,
+            };
+            run.folded.codes.push((*place, code));
+            if code != Code::Ok && ctx.rules >= RulesVersion::V3 {
+                run.guarded(asset::NAME, |state| rejections::make_final(state, message, &ctx))?;
             }
         }
         for module in modules.values() {
@@ -251,7 +255,7 @@ impl Run<'_> {
         place: usize,
         message: &Message,
         block: &BlockCtx<'_>,
-    ) -> Result<(), FoldError> {
+    ) -> Result<Code, FoldError> {
         let mut state = StateTx::new(self.source, &self.folded.writes, &self.fault, module.name());
         let judged = catch_unwind(AssertUnwindSafe(|| module.apply(&mut state, message, block)));
         let done = state.done();
@@ -262,8 +266,7 @@ impl Run<'_> {
             Code::Panic => self.tell_failure(Some(place), module.name()),
             _ => {}
         }
-        self.folded.codes.push((place, code));
-        Ok(())
+        Ok(code)
     }
 
     /// Runs what is due up to `beat`.

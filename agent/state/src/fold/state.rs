@@ -18,6 +18,10 @@ use super::Event;
 const RECORDS: u8 = b's';
 /// Area of the deadline index.
 const DUE: u8 = b'd';
+/// First bytes of the keys that the fold writes.
+pub(crate) const STATE_AREAS: [u8; 2] = [DUE, RECORDS];
+/// Records that are read at a time.
+pub(crate) const PAGE: usize = 1000;
 
 /// New values by key; none where a key is removed.
 pub type Writes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -282,6 +286,29 @@ pub fn scan(
         }
     }
     Ok(records.into_iter().take(max).collect())
+}
+
+/// Calls `visit` with each record of a range, in key order and with bounded memory.
+pub(crate) fn each_record<E: From<SourceError>>(
+    source: &dyn Source,
+    from: &[u8],
+    to: &[u8],
+    mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+) -> Result<(), E> {
+    let mut from = from.to_vec();
+    loop {
+        let page = source.scan(&from, to, PAGE)?;
+        page.iter().try_for_each(|(key, value)| visit(key, value))?;
+        match page.last() {
+            Some((last, _)) if page.len() == PAGE => from = key(&[last, &[0]]),
+            _ => return Ok(()),
+        }
+    }
+}
+
+/// Whether the fold writes this key. The number of the file's format lies among the records too.
+pub(crate) fn is_state(key: &[u8]) -> bool {
+    key.first() == Some(&DUE) || module_of(key).is_some()
 }
 
 /// Where the record of a module lies.

@@ -6,6 +6,7 @@
 //! | `acct/{account}/next` | number of its next order |
 //! | `asset/{name}` | [`Total`]: in circulation, next issue, next redemption |
 //! | `held/{module}/{asset}` | what a module has taken from accounts and not given back |
+//! | `rejected/{tx id}` | an `Issue` that was rejected without using up a number |
 //! | `redeemed/{asset}/{number}` | [`Redeemed`] of an outside asset, for those who sign its payment |
 //!
 //! Money moves only through the functions here, so for each asset all balances and all that modules hold make up its total.
@@ -15,9 +16,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
+use protos::TxId;
 
+use super::quota::Quota;
 use super::sums::{each_record, last_part};
-use super::{OrgPrincipal, RulesVersion, custody, resolution, setup};
+use super::{OrgPrincipal, RulesVersion, custody, rejections, resolution, setup};
 use crate::account::{Account, ChannelTag, Claim, Purpose};
 use crate::fold::{BlockCtx, Code, Message, Module, Source, SourceError, StateTx, key};
 use crate::wire::asset::asset_message::Kind;
@@ -43,6 +46,11 @@ const TEXT_BYTES_MAX: usize = 64;
 const ADDRESS_DIGITS: usize = 40;
 /// Redemptions that are summed up.
 const SUMMED_MAX: u64 = 1000;
+/// Each needs a mistake of the organisation itself, so this is far more than an honest one makes.
+const REJECTED_ISSUES: Quota = Quota {
+    kind: "rejected",
+    max: 100_000,
+};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Assets;
@@ -93,7 +101,7 @@ fn issue(
         return Err(Code::Bad);
     }
     let mut total = total(state, &issue.asset);
-    if issue.number != total.next_issue {
+    if issue.number != total.next_issue || was_rejected(state, message) {
         return Err(Code::OldNumber);
     }
     total.amount = total.amount.checked_add(issue.amount).ok_or(Code::Poor)?;
@@ -112,6 +120,42 @@ fn issue(
     state.write(&key(&[b"asset/", issue.asset.as_bytes()]), &total);
     let entry = Entry::new("issue", None, "");
     book(state, account, &issue.asset, Change::In(issue.amount), &entry)
+}
+
+/// Makes the rejection of an `Issue` final. Only the issuer can use up a number. If the sender may become the issuer by a later
+/// setup, its envelope is remembered instead.
+pub(super) fn void_issue(state: &mut StateTx<'_>, issue: &Issue, message: &Message, block: &BlockCtx<'_>) {
+    let mut total = total(state, &issue.asset);
+    if issue.number < total.next_issue || was_rejected(state, message) {
+        return;
+    }
+    if let Ok(asset) = known(block, &issue.asset) {
+        let Some(Backing::Issuer(issuer)) = &asset.source else {
+            return;
+        };
+        let issuer = OrgPrincipal::of(&issuer.organisation, block.rules);
+        if message.organisation(block.config) != Some(issuer.organisation) {
+            return;
+        }
+        let next = rejections::next_after(issue.number, total.next_issue);
+        if let Some(next) = next.filter(|_| issuer.is_sender(message, block)) {
+            total.next_issue = next;
+            return state.write(&key(&[b"asset/", issue.asset.as_bytes()]), &total);
+        }
+    }
+    if REJECTED_ISSUES.charge(state, message, block).is_ok() {
+        state.write(&rejected_key(message), &());
+    }
+}
+
+fn was_rejected(state: &StateTx<'_>, message: &Message) -> bool {
+    state.read::<()>(&rejected_key(message)).is_some()
+}
+
+fn rejected_key(message: &Message) -> Vec<u8> {
+    let header = message.signature_header();
+    let tx_id = TxId::compute(&header.nonce, &header.creator);
+    key(&[b"rejected/", &tx_id.as_bytes()[..]])
 }
 
 fn transfer(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>) -> Result<(), Code> {
@@ -198,9 +242,13 @@ pub fn count_order(state: &mut StateTx<'_>, account: Account, number: u64) -> Re
     if number != next {
         return Err(Code::OldNumber);
     }
-    let key = key(&[b"acct/", &account.0, b"/", NEXT.as_bytes()]);
-    state.within(NAME, |state| state.write(&key, &(next + 1)));
+    set_next_order(state, account, next.checked_add(1).ok_or(Code::Bad)?);
     Ok(())
+}
+
+pub(super) fn set_next_order(state: &mut StateTx<'_>, account: Account, next: u64) {
+    let key = key(&[b"acct/", &account.0, b"/", NEXT.as_bytes()]);
+    state.within(NAME, |state| state.write(&key, &next));
 }
 
 /// The number of an account's next order.
@@ -209,7 +257,7 @@ pub fn next_order(state: &StateTx<'_>, account: Account) -> u64 {
     state.read_of(NAME, &key).unwrap_or_default()
 }
 
-/// Whether an account has ever had money here, or spent some.
+/// Whether an account has money here, or has signed an order.
 pub fn is_known(state: &StateTx<'_>, account: Account) -> bool {
     let records = key(&[b"acct/", &account.0, b"/"]);
     !state.list_of::<u64>(NAME, &records, 1).is_empty()
@@ -271,6 +319,11 @@ pub fn owed(state: &StateTx<'_>, asset: &str, unpaid: &[u64]) -> u64 {
 /// How much of an asset there is on the channel.
 pub(super) fn in_circulation(state: &StateTx<'_>, asset: &str) -> u64 {
     total(state, asset).amount
+}
+
+/// The number of an asset's next `Issue`.
+pub fn next_issue(state: &StateTx<'_>, asset: &str) -> u64 {
+    total(state, asset).next_issue
 }
 
 /// The number of an asset's next redemption.

@@ -11,6 +11,9 @@
 //! | [`relay`] | metered service between members |
 //! | [`custody`] | no setup leaves money behind: no module, but a rule for all |
 //! | [`escrow`] | contracts on other chains that hold money: no module either |
+//! | [`voter_delay`] | how long a change of an escrow's voters waits |
+//! | `rejections` | a rejected order is never executed later |
+//! | `quota` | limits of records that cost nothing to create |
 //! | [`principal`] | who speaks for an organisation |
 //! | [`sums`] | whether all money adds up: no module either |
 //! | [`version`] | that of all these rules: no module either |
@@ -20,6 +23,8 @@ pub mod clock;
 pub mod custody;
 pub mod escrow;
 pub mod principal;
+mod quota;
+pub(crate) mod rejections;
 pub mod relay;
 pub mod resolution;
 pub mod settlement;
@@ -27,6 +32,7 @@ pub mod setup;
 pub mod sums;
 pub mod swap_channel;
 pub mod version;
+pub mod voter_delay;
 
 use std::sync::Arc;
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `now` | the setup in force |
 //! | `next` | one that is not in force yet |
+//! | `held` | the beat until which that one waits for the [voter delay](super::voter_delay) |
 //! | `untagged/{asset}` | its contract was made for no channel, as by version 1 of the rules |
 //!
 //! Source: `docs/spec/services.md` §1.3.
@@ -18,7 +19,7 @@ use configtx::policy::SignedData;
 use prost::Message as _;
 use protos::wire::common::SignatureHeader;
 
-use super::{OrgPrincipal, RulesVersion, custody, escrow};
+use super::{OrgPrincipal, RulesVersion, clock, custody, escrow, voter_delay};
 use crate::account::{ChannelTag, Purpose};
 use crate::fold::{BlockCtx, Code, Message, Module, StateTx, key};
 use crate::wire::setup::Module as ModuleEntry;
@@ -51,8 +52,9 @@ const WINDOWS: Windows = Windows {
 const MINUTE: u64 = 60_000;
 /// Longest window that can be allowed.
 const WINDOW_MAX: Duration = Duration::from_hours(366 * 24);
-const NOW: &[u8] = b"now";
+pub(crate) const NOW: &[u8] = b"now";
 const NEXT: &[u8] = b"next";
+const HELD: &[u8] = b"held";
 const ASSETS_MAX: usize = 1000;
 const NAME_MAX: usize = 32;
 const ADDRESS_BYTES: usize = 20;
@@ -107,7 +109,7 @@ impl Module for Setups {
         if block.rules > RulesVersion::V1 && !is_sound() {
             return Code::Bad;
         }
-        if !is_allowed(&signed, block) {
+        if !is_allowed(&signed, &block.channel, block.config) {
             return Code::Denied;
         }
         // Last, since it may read much: only administrators can have it do so.
@@ -115,6 +117,8 @@ impl Module for Setups {
             return Code::Early;
         }
         state.write(NEXT, &setup);
+        end_hold(state);
+        begin_hold(state, &setup);
         state.tell("Setup", &setup);
         Code::Ok
     }
@@ -125,6 +129,14 @@ pub fn in_force(state: &mut StateTx<'_>, block: u64) -> Setup {
     if let Some(next) = state.read::<Setup>(NEXT)
         && next.from_block <= block
     {
+        if is_held(state, &next) {
+            // The voters may have changed since it was ordered, so that it changes them only now.
+            if held_until(state).is_none() {
+                begin_hold(state, &next);
+            }
+            return current(state);
+        }
+        end_hold(state);
         if RulesVersion::of(&next) > RulesVersion::V1 {
             note_untagged(state, &next);
         }
@@ -133,6 +145,33 @@ pub fn in_force(state: &mut StateTx<'_>, block: u64) -> Setup {
         return next;
     }
     current(state)
+}
+
+/// The beat until which the next setup waits for the voter delay.
+pub fn held_until(state: &StateTx<'_>) -> Option<u64> {
+    state.read_of(NAME, HELD)
+}
+
+fn is_held(state: &StateTx<'_>, next: &Setup) -> bool {
+    match held_until(state) {
+        Some(until) => clock::beat(state) < until,
+        None => voter_delay::of_setup(state, &current(state), next).is_some(),
+    }
+}
+
+fn begin_hold(state: &mut StateTx<'_>, next: &Setup) {
+    if let Some(beats) = voter_delay::of_setup(state, &current(state), next) {
+        let until = clock::beat(state) + beats;
+        state.write(HELD, &until);
+        voter_delay::keep_clock_running(state, until);
+    }
+}
+
+fn end_hold(state: &mut StateTx<'_>) {
+    if let Some(until) = held_until(state) {
+        state.remove(HELD);
+        voter_delay::release_clock(state, until);
+    }
 }
 
 /// Notes whose contracts were made before there were channel tags in them: also those that come with the setup that brings the tags.
@@ -169,7 +208,7 @@ pub fn current(state: &StateTx<'_>) -> Setup {
 /// The setup by which a block that comes next will be folded. A new one takes effect in that block, so an idle channel has not seen
 /// it yet.
 pub fn for_block(state: &StateTx<'_>, number: u64) -> Setup {
-    let next = next(state).filter(|next| next.from_block <= number);
+    let next = next(state).filter(|next| next.from_block <= number && !is_held(state, next));
     next.unwrap_or_else(|| current(state))
 }
 
@@ -190,9 +229,12 @@ pub(crate) fn version_of(setup: &Setup, name: &str) -> Option<u32> {
     named.map(|module| module.version)
 }
 
-/// Whether an entry of `modules` is no module but the smallest redemption of an asset, which version 1 of the rules does not know.
+/// Whether an entry of `modules` is no module but a number that the setup's rules know: the smallest redemption of an asset, or the
+/// voter delay.
 pub(crate) fn is_amount(setup: &Setup, entry: &ModuleEntry) -> bool {
-    smallest_redemption_in(entry).is_some() && RulesVersion::of(setup) > RulesVersion::V1
+    let rules = RulesVersion::of(setup);
+    (smallest_redemption_in(entry).is_some() && rules >= RulesVersion::V2)
+        || (entry.name == voter_delay::ENTRY && rules >= RulesVersion::V3)
 }
 
 /// The asset whose smallest redemption an entry of `modules` names, and its amount.
@@ -219,7 +261,7 @@ pub fn defaults() -> Setup {
         sequence: 1,
         modules: [
             super::asset::NAME,
-            super::clock::NAME,
+            clock::NAME,
             super::settlement::NAME,
             super::resolution::NAME,
             super::relay::NAME,
@@ -273,10 +315,11 @@ fn signed_bytes(channel: &ChannelTag, signature_header: &[u8], body: &[u8]) -> V
     [signature_header, &SETUP.signed_bytes(channel, body)].concat()
 }
 
-fn is_allowed(signed: &SignedSetup, block: &BlockCtx<'_>) -> bool {
+/// Whether enough administrators of `config` have signed a setup.
+pub(crate) fn is_allowed(signed: &SignedSetup, channel: &ChannelTag, config: &Bundle) -> bool {
     let signatures = signed.signatures.iter().filter_map(|signature| {
         let header = SignatureHeader::decode(signature.signature_header.clone()).ok()?;
-        let data = signed_bytes(&block.channel, &signature.signature_header, &signed.body);
+        let data = signed_bytes(channel, &signature.signature_header, &signed.body);
         Some((header.creator, data, &signature.signature))
     });
     let signatures: Vec<_> = signatures.collect();
@@ -286,7 +329,7 @@ fn is_allowed(signed: &SignedSetup, block: &BlockCtx<'_>) -> bool {
         signature,
     });
     let signatures: Vec<_> = signatures.collect();
-    block.config.policies().evaluate(POLICY, &signatures).is_ok()
+    config.policies().evaluate(POLICY, &signatures).is_ok()
 }
 
 fn is_well_formed(setup: &Setup) -> bool {
@@ -303,7 +346,7 @@ fn is_well_formed(setup: &Setup) -> bool {
         windows.relay_proof_ms,
         windows.resolution_pause_ms,
     ];
-    has(super::clock::NAME)
+    has(clock::NAME)
         && has(super::asset::NAME)
         && !has(NAME)
         && [&modules, &assets, &voters, &setup.tickers.iter().collect()]

@@ -15,14 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message as _;
 
 use super::{asset, relay, settlement, swap_channel};
-use crate::fold::state::after_prefix;
+use crate::fold::state::{self, after_prefix};
 use crate::fold::{Source, SourceError, record_key};
 use crate::wire::relay::Staked;
 use crate::wire::settlement::PaymentChannel;
 use crate::wire::swap_channel::SwapChannel;
-
-/// Records that are read at a time.
-const PAGE: usize = 1000;
 
 /// Amounts by asset.
 type Amounts = BTreeMap<String, u64>;
@@ -120,17 +117,10 @@ pub(super) fn each_record(
     mut read: impl FnMut(&[u8], &[u8]),
 ) -> Result<(), SourceError> {
     let prefix = record_key(module, prefix);
-    let (mut from, end) = (prefix.clone(), after_prefix(&prefix));
-    loop {
-        let page = source.scan(&from, &end, PAGE)?;
-        for (key, value) in &page {
-            read(&key[prefix.len()..], value);
-        }
-        let Some((last, _)) = page.last() else {
-            return Ok(());
-        };
-        from = [&last[..], &[0]].concat();
-    }
+    state::each_record(source, &prefix, &after_prefix(&prefix), |key, value| {
+        read(&key[prefix.len()..], value);
+        Ok(())
+    })
 }
 
 #[cfg(test)]
@@ -151,7 +141,7 @@ mod tests {
     fn money_that_comes_from_nowhere_is_found_among_thousands_of_accounts() {
         let mut chain = Chain::new(Rules::default());
         let account = |number: u64| key(&[b"acct/", &[7; 24], &number.to_be_bytes(), b"/", EURO.as_bytes()]);
-        let count = 2 * PAGE as u64 + 1;
+        let count = 2 * state::PAGE as u64 + 1;
         for number in 0..count {
             damage(&mut chain, asset::NAME, &account(number), &1u64);
         }

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use super::setup;
+use super::{setup, voter_delay};
 use crate::wire::setup::{Module, Setup};
 
 /// Stands for the version among the modules of a setup. No module that gets messages has a space in its name.
@@ -15,6 +15,7 @@ pub const ALL_MODULES: &str = "all modules";
 
 /// A version of all rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum RulesVersion {
     /// That of a setup which names none.
     #[default]
@@ -24,10 +25,13 @@ pub enum RulesVersion {
     /// bonds fit what is claimed, sessions can leave some of a stake, and offers need one. A `Wake` lasts an hour. Signatures for
     /// paid redemptions are deleted.
     V2 = 2,
+    /// Rejected orders and issues are final. Ticks carry a hash of the whole state. Changes of an escrow's voters are delayed.
+    /// Records that cost nothing to create are limited.
+    V3 = 3,
 }
 
 /// What older rules leave open, by the version that no longer does.
-const CLOSED: [(RulesVersion, &str); 7] = [
+const CLOSED: [(RulesVersion, &str); 11] = [
     (
         RulesVersion::V2,
         "agents with different apps of payment channels come to different balances, and fields of a setup that an agent does not \
@@ -58,23 +62,45 @@ const CLOSED: [(RulesVersion, &str); 7] = [
         RulesVersion::V2,
         "one message of a member has all tickers speak for a month",
     ),
+    (
+        RulesVersion::V3,
+        "any member can replay a rejected transfer, issue or redemption until its number is used up; this agent checks each one \
+         before it sends it and voids rejected orders, but cannot void an issue, an order of an account without money, or one \
+         that an older agent has sent",
+    ),
+    (
+        RulesVersion::V3,
+        "another member's snapshot of the state cannot be verified",
+    ),
+    (
+        RulesVersion::V3,
+        "administrators can replace the voters of a contract on Ethereum before members can redeem",
+    ),
+    (
+        RulesVersion::V3,
+        "any writer can create unlimited service names, reveals and cancelled swap channels",
+    ),
 ];
 
 impl RulesVersion {
     /// The newest one that this program has.
-    pub const NEWEST: Self = Self::V2;
+    pub const NEWEST: Self = Self::V3;
 
     /// The one by which a channel with this setup goes. One that this program lacks counts as its newest: no block is folded by it.
     pub fn of(setup: &Setup) -> Self {
         match setup::version_of(setup, ALL_MODULES) {
             None | Some(0 | 1) => Self::V1,
-            Some(_) => Self::V2,
+            Some(2) => Self::V2,
+            Some(_) => Self::V3,
         }
     }
 
     /// Has a channel go by this version from the setup's first block on.
     pub fn name_in(self, setup: &mut Setup) {
         setup.modules.retain(|module| module.name != ALL_MODULES);
+        if self < Self::V3 {
+            setup.modules.retain(|module| module.name != voter_delay::ENTRY);
+        }
         let named = Module {
             name: ALL_MODULES.to_owned(),
             version: self as u32,

@@ -10,6 +10,9 @@
 //! | `r` | [`Tip`]: how far the fold has come |
 //! | `c` | the newest config block |
 //! | `a{id}{number}` | that this event is about this payment channel, sub-channel, or hash of locks |
+//! | `f`, `t`, `u` | how far the [history](super::history) is pruned |
+//! | `h` | the sum behind the [state hash](super::hash) |
+//! | `p{sequence}` | a setup with its administrators' signatures, by which snapshots are verified |
 //! | `o{tx id}` | [`Outcome`] of a message of this agent |
 //! | `s...`, `d...` | the state (`fold::state`) |
 //! | `z{number}` | [`Event`]: behind all others, since what is added at the end fills the pages of the file |
@@ -23,27 +26,38 @@ use prost::Message as _;
 use protos::{SealedBlock, TxId, block};
 use sha2::{Digest as _, Sha256};
 
+use super::hash::{SUM, StateSum};
 use super::{Position, ReplicaError, compare, read_tip};
 use crate::account::ChannelTag;
 use crate::fold::state::{Record, scan};
-use crate::fold::{BlockIn, Fold, FoldError, Folded, Message, Source, SourceError, StateTx, Writes, digests};
+use crate::fold::{
+    BlockIn, Code, Fold, FoldError, Folded, Message, Source, SourceError, StateTx, Writes, digests,
+    record_key,
+};
 use crate::modules::{Rules, RulesVersion, settlement, setup};
 use crate::store::{Store, StoreError, View};
 use crate::wire::replica::{Event, Outcome, Tip};
 use crate::wire::settlement::Revealed;
+use crate::wire::setup::{Setup, SetupMessage, setup_message};
 
 /// Bytes of blocks that are folded in one go, and one block more. Those of tests are small.
 const PART_BYTES: usize = if cfg!(test) { 4 << 10 } else { 2 << 20 };
 
 /// How far the fold has come.
 pub(super) const TIP: &[u8] = b"r";
-const CONFIG: &[u8] = b"c";
+pub(super) const CONFIG: &[u8] = b"c";
 /// Area of the events.
 pub(super) const EVENTS: u8 = b'z';
 /// Area of the index from payment channels to events.
-const ABOUT: u8 = b'a';
+pub(super) const ABOUT: u8 = b'a';
 /// Area of the outcomes.
 pub(super) const OUTCOMES: u8 = b'o';
+/// Area of the signed setups.
+pub(super) const SIGNED_SETUPS: u8 = b'p';
+
+pub(super) fn signed_setup_key(sequence: u64) -> Vec<u8> {
+    [&[SIGNED_SETUPS], &sequence.to_be_bytes()[..]].concat()
+}
 
 pub(super) fn event_key(number: u64) -> Vec<u8> {
     [&[EVENTS], &number.to_be_bytes()[..]].concat()
@@ -55,7 +69,7 @@ pub(super) fn about_key(id: &[u8], number: u64) -> Vec<u8> {
 }
 
 /// What an event is about, if that is a payment channel, a sub-channel, or the hash of locks.
-fn subject(event: &Event) -> Option<Bytes> {
+pub(super) fn subject(event: &Event) -> Option<Bytes> {
     if event.module != settlement::NAME {
         return None;
     }
@@ -95,6 +109,8 @@ struct FoldPosition {
     rules: RulesVersion,
     /// What this program lacks from a later block on.
     lacks: Option<FoldError>,
+    /// None before version 3 of the rules.
+    sum: Option<StateSum>,
 }
 
 /// What some blocks come to.
@@ -129,6 +145,11 @@ impl Source for Batch<'_> {
 }
 
 impl Batch<'_> {
+    /// Makes the events so far readable through [`Source`].
+    fn include_events(&mut self) {
+        self.writes.extend(self.told.drain(..));
+    }
+
     /// All that is to be written.
     fn into_writes(self) -> Writes {
         let mut told: Writes = self.told.into_iter().collect();
@@ -191,6 +212,7 @@ impl BlockApplier {
             config: Arc::new(read_config(&config)?),
             rules: RulesVersion::default(),
             lacks: None,
+            sum: StateSum::read(&view)?,
             tip,
         };
         at.read_setup(&rules, &view);
@@ -208,6 +230,7 @@ impl BlockApplier {
             config,
             rules,
             lacks,
+            ..
         } = &self.at;
         Position {
             height: tip.height,
@@ -291,7 +314,13 @@ impl BlockApplier {
         let mut at = self.at.clone();
         let mut folded = blocks.iter().zip(read);
         let stopped = folded.find_map(|(block, read)| self.fold_one(block, read, &mut batch, &mut at).err());
+        if let Some(error @ ReplicaError::Store(_)) = stopped {
+            return Err(error); // the batch has part of a block
+        }
         if at.tip.height > self.at.tip.height {
+            if let Some(sum) = &at.sum {
+                batch.writes.insert(SUM.to_vec(), Some(sum.to_bytes()));
+            }
             at.read_setup(&self.rules, &batch);
             batch.writes.insert(TIP.to_vec(), Some(at.tip.encode_to_vec()));
         }
@@ -310,53 +339,60 @@ impl BlockApplier {
         at: &mut FoldPosition,
     ) -> Result<(), ReplicaError> {
         let DecodedBlock { content, config } = read;
-        let (number, tip) = (content.number, &mut at.tip);
+        let (number, tip) = (content.number, &at.tip);
         let follows = tip.height == 0 || *block.previous_hash() == tip.hash[..];
         if number != tip.height || !follows {
             return Err(ReplicaError::OtherChain { number });
         }
         if number > 0 {
             let folded = self.rules.fold(batch, &content, &at.config)?;
-            self.keep(&content, folded, batch, tip);
+            let kept = self.keep(&content, folded, batch, at);
+            kept.map_err(|error| self.store.error(error.to_string()))?;
         }
         if let Some(config) = config {
             at.config = config;
             batch.writes.insert(CONFIG.to_vec(), Some(block.bytes().to_vec()));
         }
-        tip.height = number + 1;
-        tip.hash = Bytes::copy_from_slice(block.hash());
+        at.tip.height = number + 1;
+        at.tip.hash = Bytes::copy_from_slice(block.hash());
         Ok(())
     }
 
-    fn keep(&self, block: &BlockIn, folded: Folded, batch: &mut Batch<'_>, tip: &mut Tip) {
-        compare::note(tip, &folded.events);
-        tip.digests = digests(&tip.digests, block.number, &folded.writes);
-        if let Some(beat) = folded.new_beat {
-            compare::begin_beat(tip, beat, block.number);
+    fn keep(
+        &self,
+        block: &BlockIn,
+        folded: Folded,
+        batch: &mut Batch<'_>,
+        at: &mut FoldPosition,
+    ) -> Result<(), SourceError> {
+        compare::note(&mut at.tip, &folded.events);
+        at.tip.digests = digests(&at.tip.digests, block.number, &folded.writes);
+        let begins_hashing = at.sum.is_none() && activates_version_3(&folded.writes);
+        if let Some(sum) = &mut at.sum {
+            update_sum(sum, &folded.writes, batch)?;
         }
         batch.writes.extend(folded.writes);
-        let message = |place| {
-            let at = block.messages.binary_search_by_key(&place, |(place, _)| *place);
-            at.ok().map(|at| &block.messages[at].1)
-        };
-        for (place, event) in folded.events {
-            let event = Event {
-                block: block.number,
-                sent_at: place.and_then(message).map_or(0, |message| message.sent_at),
-                module: event.module,
-                kind: event.kind,
-                data: event.data,
-            };
-            if let Some(id) = subject(&event) {
-                let about = about_key(&id, tip.next_event);
-                batch.told.push((about, Some(Vec::new())));
-            }
-            let key = event_key(tip.next_event);
-            batch.told.push((key, Some(event.encode_to_vec())));
-            tip.next_event += 1;
+        keep_events(block, folded.events, batch, at);
+        self.keep_outcomes(block, folded.codes, batch);
+        if begins_hashing {
+            batch.include_events();
+            at.sum = Some(StateSum::compute(batch)?);
         }
-        for (place, code) in folded.codes {
-            let header = message(place).map(Message::signature_header);
+        if let Some(beat) = folded.new_beat {
+            compare::begin_beat(&mut at.tip, beat, block.number);
+            let hash = at.sum.as_ref().map(|sum| sum.digest(block.number, &at.tip));
+            at.tip.beat_digests.extend(hash);
+        }
+        Ok(())
+    }
+
+    fn keep_outcomes(&self, block: &BlockIn, codes: Vec<(usize, Code)>, batch: &mut Batch<'_>) {
+        for (place, code) in codes {
+            let message = message_at(block, place);
+            if let Some((key, signed)) = message.filter(|_| code == Code::Ok).and_then(signed_setup) {
+                batch.writes.insert(key, Some(signed));
+            }
+            let header = message.map(Message::signature_header);
             let Some(header) = header.filter(|header| header.creator == self.own) else {
                 continue;
             };
@@ -374,6 +410,69 @@ impl BlockApplier {
     }
 }
 
+fn message_at(block: &BlockIn, place: usize) -> Option<&Message> {
+    let at = block.messages.binary_search_by_key(&place, |(place, _)| *place);
+    at.ok().map(|at| &block.messages[at].1)
+}
+
+fn keep_events(
+    block: &BlockIn,
+    events: Vec<(Option<usize>, crate::fold::Event)>,
+    batch: &mut Batch<'_>,
+    at: &mut FoldPosition,
+) {
+    for (place, event) in events {
+        let message = place.and_then(|place| message_at(block, place));
+        let event = Event {
+            block: block.number,
+            sent_at: message.map_or(0, |message| message.sent_at),
+            module: event.module,
+            kind: event.kind,
+            data: event.data,
+        };
+        let (number, encoded) = (at.tip.next_event, event.encode_to_vec());
+        if let Some(id) = subject(&event) {
+            let about = about_key(&id, number);
+            if let Some(sum) = &mut at.sum {
+                sum.add(&about, &encoded);
+            }
+            batch.told.push((about, Some(Vec::new())));
+        }
+        batch.told.push((event_key(number), Some(encoded)));
+        at.tip.next_event += 1;
+    }
+}
+
+/// `batch` does not have the block's `writes` yet.
+fn update_sum(sum: &mut StateSum, writes: &Writes, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+    sum.apply(batch, writes)?;
+    if settlement::forgotten_reveals(writes).next().is_some() {
+        batch.include_events();
+        let deleted = sum.forget_reveals(batch, writes)?;
+        batch.writes.extend(deleted);
+    }
+    Ok(())
+}
+
+fn activates_version_3(writes: &Writes) -> bool {
+    let written = writes
+        .get(&record_key(setup::NAME, setup::NOW))
+        .and_then(Option::as_deref);
+    let setup = written.and_then(|setup| Setup::decode(setup).ok());
+    setup.is_some_and(|setup| RulesVersion::of(&setup) >= RulesVersion::V3)
+}
+
+/// The record for an accepted setup, if its rules have a state hash.
+fn signed_setup(message: &Message) -> Option<Record> {
+    if message.module != setup::NAME {
+        return None;
+    }
+    let setup_message::Kind::Setup(signed) = SetupMessage::decode(message.data.clone()).ok()?.kind?;
+    let setup = Setup::decode(signed.body.clone()).ok()?;
+    (RulesVersion::of(&setup) >= RulesVersion::V3)
+        .then(|| (signed_setup_key(setup.sequence), signed.encode_to_vec()))
+}
+
 impl FoldPosition {
     /// Finds out what the setups in `state` say of the next blocks.
     fn read_setup(&mut self, rules: &Fold, state: &dyn Source) {
@@ -385,7 +484,7 @@ impl FoldPosition {
     }
 }
 
-fn read_config(block: &SealedBlock) -> Result<Bundle, ReplicaError> {
+pub(super) fn read_config(block: &SealedBlock) -> Result<Bundle, ReplicaError> {
     let number = block.number().0;
     let decoded = block.decode().map_err(|error| unreadable(number, &error))?;
     Bundle::from_block(&decoded).map_err(|error| unreadable(number, &error))

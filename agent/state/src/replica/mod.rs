@@ -7,8 +7,12 @@
 //! The copy can be deleted: it is made again from the first block. A crash means that a few blocks are folded once more.
 
 mod compare;
+mod dry_run;
 pub mod gate;
+mod hash;
+pub mod history;
 mod keeper;
+pub mod snapshot;
 mod source;
 #[cfg(test)]
 mod tests;

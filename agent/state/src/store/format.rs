@@ -4,12 +4,14 @@
 //! |---|---|
 //! | 1 | that of the first release, which has no number |
 //! | 2 | records may have what came with version 2 of [all rules](crate::modules::version) |
+//! | 3 | the same for version 3, and the state has a hash that must be updated with each write |
 
 use super::{Store, StoreError};
 use crate::fold::{Source as _, Writes};
+use crate::modules::RulesVersion;
 
 /// The newest one that this program reads.
-const NEWEST: u64 = 2;
+const NEWEST: u64 = RulesVersion::NEWEST as u64;
 /// Where the number lies. The first release takes it for the record of a sub-channel that it cannot read, and does not start.
 const KEY: &[u8] = b"sub/";
 /// No protobuf message begins with it.
@@ -42,10 +44,15 @@ fn of(store: &Store) -> Result<u64, StoreError> {
 
 /// Gives a file the newest format, which keeps older programs out.
 pub async fn raise(store: &Store) -> Result<(), StoreError> {
-    if of(store)? == NEWEST {
+    raise_for(store, RulesVersion::NEWEST).await
+}
+
+/// Keeps out only the programs that lack these rules.
+pub async fn raise_for(store: &Store, rules: RulesVersion) -> Result<(), StoreError> {
+    if of(store)? >= rules as u64 {
         return Ok(());
     }
-    set(store, NEWEST).await
+    set(store, rules as u64).await
 }
 
 async fn set(store: &Store, format: u64) -> Result<(), StoreError> {
@@ -72,7 +79,7 @@ mod tests {
         let store = store();
         set(&store, NEWEST + 1).await.unwrap();
         let told = check(&store).unwrap_err().to_string();
-        assert!(told.contains("own.redb: it has format 3"), "{told}");
+        assert!(told.contains("own.redb: it has format 4"), "{told}");
         assert!(
             told.contains("run the version of the program that wrote it"),
             "{told}"

@@ -5,6 +5,7 @@
 //! | `killed` | agents are killed at random moments |
 //! | `orderers` | the nodes' leader is killed again and again, and agents too |
 //! | `backup` | a backup is taken, and later restored |
+//! | `pruned` | the orderer prunes old blocks, and agents start from snapshots |
 //! | `copies` | an old copy of an agent's folder is put back, or runs beside the original |
 //! | `waiting` | the partner is off, or hangs |
 //! | `swaps` | it is exchanged between two channels, while a partner cheats, is killed or restored |
@@ -20,6 +21,7 @@ mod doctor;
 mod killed;
 mod modules;
 mod orderers;
+mod pruned;
 mod setup;
 mod stored;
 mod swaps;

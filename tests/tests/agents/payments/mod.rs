@@ -4,6 +4,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `money` | accounts, statements and totals |
+//! | `rejections` | rejected orders that the rules do not make final |
 //! | `paying` | payment channels from their opening to their end |
 //! | `closing` | the end while a member is off |
 //! | `agents` | equal and different states |
@@ -16,6 +17,7 @@ mod freshness;
 mod money;
 mod orderers;
 mod paying;
+mod rejections;
 
 use std::time::Duration;
 

@@ -136,8 +136,8 @@ impl Forger {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_forged_proof_costs_the_bond_of_its_maker() {
+/// A channel on which the bank offers the service, and north has money.
+async fn market() -> (Members, Forger) {
     let mut members = Members::new();
     members.start().await;
     let (bank, buying) = (
@@ -156,10 +156,11 @@ async fn a_forged_proof_costs_the_bond_of_its_maker() {
         bank,
     };
     forger.offer().await;
-    let (mut north, client) = buyer(&members);
-    north.launch();
-    north.wait_until_ready();
+    (members, forger)
+}
 
+/// Has the gateway open a session, and waits until it can be claimed.
+async fn ended_session(forger: &Forger, client: &Caller) -> SessionHeader {
     // Nobody listens there, which the gateway finds out in a session.
     until("a session is opened", async || {
         let (status, text) = client.get("/today").await.expect("an answer of the gateway");
@@ -180,6 +181,42 @@ async fn a_forged_proof_costs_the_bond_of_its_maker() {
         forger.beat() > session.grace_end
     })
     .await;
+    session
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn named_challenger_challenges_while_the_buyer_is_down() {
+    let (members, forger) = market().await;
+    let [buying, guarding] = ["north", "south"].map(|name| members.settings(name).key.account());
+    let (mut north, mut south) = (members.agent("north"), members.agent("south"));
+    let gateway = format!("127.0.0.1:{}", ports::free());
+    north.tell(&format!(
+        "Relay: {{Gateway: {{Service: {SERVICE}, ListenAddress: '{gateway}', Stake: {STAKE}, Challengers: ['{guarding}']}}}}\n"
+    ));
+    south.tell(&format!("Relay: {{ChallengeFor: ['{buying}']}}\n"));
+    for agent in [&mut north, &mut south] {
+        agent.launch();
+        agent.wait_until_ready();
+    }
+    let session = ended_session(&forger, &Caller::plain(&gateway.parse().expect("an address"))).await;
+    north.kill();
+    forger.claim(&session).await;
+    until("south challenges the claim", async || {
+        forger
+            .challenge(&session)
+            .is_some_and(|asked| asked.challenger == guarding.0[..])
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forged_proof_costs_the_bond_of_its_maker() {
+    let (members, forger) = market().await;
+    let (account, buying) = (forger.bank.account(), members.settings("north").key.account());
+    let (mut north, client) = buyer(&members);
+    north.launch();
+    north.wait_until_ready();
+    let session = ended_session(&forger, &client).await;
     let leaves = forger.claim(&session).await;
     until("the application asks for requests", async || {
         forger.challenge(&session).is_some()

@@ -126,6 +126,12 @@ async fn read<M: Message + Default>(store: &dyn EventStore, key: &[u8]) -> Resul
     Ok(record.and_then(|record| M::decode(&record[..]).ok()))
 }
 
+/// Whether an earlier run has read any block.
+pub(crate) async fn has_begun(store: &dyn EventStore) -> Result<bool, EventError> {
+    let cursor: Option<super::reader::Cursor> = read(store, CURSOR).await?;
+    Ok(cursor.is_some_and(|cursor| cursor.next > 0))
+}
+
 impl StoredEvents {
     fn of(blocks: &Blocks) -> Self {
         let mut kept = Self {

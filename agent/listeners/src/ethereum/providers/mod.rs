@@ -77,6 +77,11 @@ async fn balance(provider: &Provider, question: Value) -> Result<u64, ProviderEr
     Ok((wei / U256::from(UNIT)).saturating_to())
 }
 
+async fn has_code(provider: &Provider, question: Value) -> Result<bool, ProviderError> {
+    let code: Bytes = provider.call("eth_getCode", question).await?;
+    Ok(!code.is_empty())
+}
+
 impl Providers {
     /// For this contract.
     pub(crate) fn new(all: Vec<Provider>, contract: &OutsideContract, confirmations: Confirmations) -> Self {
@@ -159,6 +164,15 @@ impl Providers {
         let questions: Vec<_> = self.all.iter().map(ask).collect();
         let balances = gather(questions, &self.lately(), is_settled).await;
         majority(&balances).copied()
+    }
+
+    /// Whether the contract existed after a block, if more than half of all providers say the same.
+    pub(crate) async fn has_code(&self, block: u64) -> Option<bool> {
+        let question = json!([self.contract, U64::from(block)]);
+        let ask = |provider| has_code(provider, question.clone());
+        let questions: Vec<_> = self.all.iter().map(ask).collect();
+        let answers = gather(questions, &self.lately(), is_settled).await;
+        majority(&answers).copied()
     }
 
     /// Deposits at the contract of another channel are credited there.

@@ -9,8 +9,9 @@ use services::modules::resolution;
 use services::modules::resolution::release;
 use services::wire::resolution::resolution_message::Kind;
 use services::wire::resolution::{ResolutionMessage, SignVoters};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
+use super::embargo::Embargo;
 use super::failed;
 use crate::ethereum::deposits::Escrow;
 use crate::ethereum::key::Key;
@@ -20,10 +21,11 @@ const PAUSE: Duration = Duration::from_mins(1);
 
 /// Signs each new list for the contract of an asset, with the key in the list before it. Runs while the replica does.
 pub(crate) async fn sign_all(service: &Service, escrow: &Escrow, keys: &[Key]) -> Result<(), ListenError> {
-    let mut position = service.replica.position();
+    let (mut position, mut embargo) = (service.replica.position(), Embargo::default());
     loop {
         let is_sure = position.borrow_and_update().difference.is_none();
-        let missing = if is_sure {
+        let may_sign = service.replica.read(|state| embargo.allows_signing(state));
+        let missing = if may_sign.map_err(failed)? && is_sure {
             missing(service, escrow, keys)?
         } else {
             Vec::new()
@@ -33,7 +35,8 @@ pub(crate) async fn sign_all(service: &Service, escrow: &Escrow, keys: &[Key]) -
                 sleep(PAUSE).await;
             }
         }
-        if position.changed().await.is_err() {
+        // An embargo can end without a new block.
+        if matches!(timeout(PAUSE, position.changed()).await, Ok(Err(_))) {
             return Err(ListenError::Cancelled);
         }
     }

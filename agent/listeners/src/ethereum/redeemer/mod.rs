@@ -10,11 +10,13 @@
 //! | [`lists`] | signatures for lists of voters, also of organisations that vote no more |
 //! | `backlog` | which ones are signed next, and paid first |
 //! | `complete` | whether the contract would accept a set of signatures |
+//! | `embargo` | no signatures while a change of voters has come too early |
 //! | `schedule` | who takes it there |
 //! | `payer`, `fees`, `transaction` | how |
 
 mod backlog;
 mod complete;
+mod embargo;
 mod fees;
 pub(crate) mod lists;
 mod payer;
@@ -46,6 +48,7 @@ use super::range_set::RangeSet;
 use super::rpc::ProviderError;
 use backlog::Backlog;
 use complete::complete;
+use embargo::Embargo;
 use payer::{Outcome, PayError, TOGETHER_MAX};
 use schedule::{Job, Schedule};
 
@@ -120,14 +123,17 @@ impl Redeemer {
     /// Runs while the replica does.
     pub(crate) async fn run(mut self, mut seen: watch::Receiver<ContractState>) -> Result<(), ListenError> {
         let mut position = self.service.replica.position();
-        let mut next_payment = Instant::now();
+        let (mut next_payment, mut embargo) = (Instant::now(), Embargo::default());
         loop {
             let now = seen.borrow_and_update().clone();
             // If the replica differs from those of others, nothing may be signed.
             let is_sure = position.borrow_and_update().difference.is_none();
             let mut has_more = false;
+            let may_sign = self.service.replica.read(|state| embargo.allows_signing(state));
             if now.is_current && is_sure {
-                has_more = self.sign(&now.released).await?;
+                if may_sign.map_err(failed)? {
+                    has_more = self.sign(&now.released).await?;
+                }
                 if self.payer.is_some() && next_payment <= Instant::now() {
                     if let Err(trouble) = self.pay(&now.released).await {
                         tracing::warn!(

@@ -17,9 +17,11 @@
 //! | [`gateways`] | gateways, one for each service |
 //! | [`session`] | sessions with their stage and deadline |
 //! | [`findings`] | problems |
+//! | `challenger` | challenges in other accounts' sessions |
 //! | [`metrics`] | metrics |
 //! | [`service`] | the calls of the API |
 
+mod challenger;
 mod findings;
 mod gateways;
 mod metrics;
@@ -81,6 +83,9 @@ impl Relay {
             }
         }
         gateways.watch();
+        if !config.challenge_for.is_empty() {
+            tokio::spawn(challenger::run(member.clone(), config.challenge_for.clone()));
+        }
         for error in &errors {
             tracing::error!("channel {}: {error}", member.channel());
         }

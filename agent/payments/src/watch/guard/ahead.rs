@@ -3,59 +3,122 @@
 //!
 //! ```text
 //! orderers ──> Replica: the fold, some thousand messages a second
-//!        └───> here: the same blocks, of which only each Register is looked at ──> Guard: the answer that it would give later
+//!        └───> here: the same blocks, newest first, and only each Register ──> Guard: the answer that it would give later
 //! ```
+
+use std::ops::Range;
+use std::time::Duration;
 
 use prost::Message as _;
 use protos::SealedBlock;
 use sdk::Client;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::PAUSE;
 use crate::watch::duties::answer_ahead;
 use crate::watch::local::Watcher;
 use state::fold::Message;
 use state::modules::settlement;
-use state::replica::Replica;
+use state::replica::{Position, Replica};
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{Register, SettlementMessage};
 
+/// Blocks in the first step back from the newest one.
+const FIRST_STEP: u64 = 64;
+/// While one orderer is down, the client looks for a pruned block for minutes.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Sends the messages to submit, while the replica runs.
 pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, answers: mpsc::Sender<Kind>) {
+    let reader = Reader {
+        watcher,
+        client,
+        answers,
+    };
     let mut position = replica.position();
+    // A new or restored agent does not wait until it notices that it is behind.
+    let height = reader.client.height().await.unwrap_or_default();
+    let is_late = |position: &Position| {
+        position.is_behind || position.trouble.is_some() || position.height + FIRST_STEP < height
+    };
     loop {
-        let behind = position.wait_for(|position| position.is_behind).await;
-        let behind = behind.map(|position| position.height);
+        let behind = position.wait_for(is_late).await.map(|position| position.height);
         let Ok(next) = behind else {
             return; // the agent is stopping
         };
+        // A replica that cannot read its next block clears its trouble at each retry, without progress.
         let caught_up = async {
-            let _ = position.wait_for(|position| !position.is_behind).await; // or the agent is stopping
+            let _ = position
+                .wait_for(|position| position.height > next && !is_late(position))
+                .await; // or the agent is stopping
         };
         tokio::select! {
-            () = read(&watcher, &client, next, &answers) => sleep(PAUSE).await,
+            () = reader.read_from(next) => sleep(PAUSE).await,
             () = caught_up => {}
         }
     }
 }
 
-/// Reads from block `next` on. Returns after an error.
-async fn read(watcher: &Watcher, client: &Client, next: u64, answers: &mpsc::Sender<Kind>) {
-    let mut blocks = match client.blocks(next).await {
-        Ok(blocks) => blocks,
-        Err(error) => return tracing::warn!("blocks cannot be read ahead of the state: {error}"),
-    };
-    while let Ok(Some(block)) = blocks.next().await {
-        for register in registers(&block) {
-            for family in watcher.families_of(&register.id) {
-                let kept = watcher.watched(&family);
-                let answer = kept.and_then(|kept| answer_ahead(&kept, &register));
-                if let Some(answer) = answer
-                    && answers.send(Kind::Register(answer)).await.is_err()
-                {
-                    return;
-                }
+struct Reader {
+    watcher: Watcher,
+    client: Client,
+    answers: mpsc::Sender<Kind>,
+}
+
+impl Reader {
+    /// Reads the existing blocks from `next` on, and meanwhile the new ones. Returns after an error.
+    async fn read_from(&self, next: u64) {
+        let Ok(height) = self.client.height().await else {
+            return;
+        };
+        let old = async {
+            self.read_back(next..height).await;
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            _ = self.read(height.max(next)..u64::MAX) => {}
+            () = old => {}
+        }
+    }
+
+    /// Reads the newest blocks first: only a recent dispute can still be won, and the oldest blocks may be pruned. The step
+    /// doubles while blocks are there, and is halved to find the first block that is not pruned.
+    async fn read_back(&self, mut range: Range<u64>) {
+        let (mut step, mut has_failed) = (FIRST_STEP, false);
+        while !range.is_empty() && step > 0 {
+            let first = range.end.saturating_sub(step).max(range.start);
+            if self.read(first..range.end).await {
+                range.end = first;
+                step = if has_failed { step } else { step.saturating_mul(2) };
+            } else {
+                (step, has_failed) = ((range.end - first) / 2, true);
+            }
+        }
+    }
+
+    /// Answers the old states in some blocks. Returns whether all were read.
+    async fn read(&self, range: Range<u64>) -> bool {
+        let Ok(Ok(mut blocks)) = timeout(OPEN_TIMEOUT, self.client.blocks(range.start)).await else {
+            tracing::debug!("block {} cannot be read ahead of the state", range.start);
+            return false;
+        };
+        for _ in range {
+            let Ok(Some(block)) = blocks.next().await else {
+                return false;
+            };
+            for register in registers(&block) {
+                self.answer(&register).await;
+            }
+        }
+        true
+    }
+
+    async fn answer(&self, register: &Register) {
+        for family in self.watcher.families_of(&register.id) {
+            let kept = self.watcher.watched(&family);
+            if let Some(answer) = kept.and_then(|kept| answer_ahead(&kept, register)) {
+                let _ = self.answers.send(Kind::Register(answer)).await; // or the guard is stopping
             }
         }
     }
@@ -84,13 +147,11 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::thread;
-    use std::time::Duration;
 
     use bytes::Bytes;
     use fakeorderer::{CHANNEL, FakeOrderer, Faults};
     use redb::Builder;
     use redb::backends::InMemoryBackend;
-    use tokio::time::timeout;
 
     use super::*;
     use crate::watch::channel::Events;
@@ -212,6 +273,46 @@ mod tests {
             channel?.dispute?.ledger
         };
         until(|| stands().is_some_and(|ledger| ledger.version == 10)).await;
+        life.end().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn old_state_is_answered_although_earlier_blocks_are_pruned() {
+        let rules = || Rules::default().with(Slow(Arc::default()));
+        let (mut chain, pair) = chain(rules());
+        // The dispute is in the first block that can be verified, well before the newest one.
+        let faults = Faults {
+            pruned_below: Some(chain.height - 2),
+            ..Faults::default()
+        };
+        for _ in 0..100 {
+            chain.send(Vec::new());
+        }
+        let (orderer, address) = FakeOrderer::start_with_blocks(faults, CHANNEL, chain.sealed()).await;
+        let (life, client) = (TaskGroup::default(), client(&[address]));
+        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules(), store(), &life).unwrap();
+        let submitter = Submitter::start(client, replica.clone(), store(), life.clone()).unwrap();
+        let (events, tag) = (Events::new(replica.clone()), *replica.channel());
+        let watcher = Watcher::open(store(), tag, "bank", events, submitter.clone()).unwrap();
+        let newest = pair.sign(LEDGER_STATE, &pair.state(10, 5, 15));
+        let first = SignedState {
+            params: pair.params.clone(),
+            sub: None,
+            state: Some(newest.clone()),
+        };
+        let _ends = watcher
+            .start_watching_ledger_channel(Ct::new(), first)
+            .await
+            .unwrap();
+        let guarded = replica.clone();
+        life.spawn(async move { guard::run(watcher, guarded, submitter, "bank").await });
+        until(|| {
+            let blocks = orderer.blocks();
+            let mut seen = blocks.iter().rev().take(20).flat_map(registers);
+            seen.any(|register| register.ledger.as_ref() == Some(&newest))
+        })
+        .await;
+        assert!(replica.position().borrow().height <= 2);
         life.end().await;
     }
 

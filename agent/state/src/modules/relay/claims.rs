@@ -28,7 +28,7 @@ const BOND_FACTOR: u64 = 10;
 pub fn bond(header: &SessionHeader, sum: u64, rules: RulesVersion) -> u64 {
     match rules {
         RulesVersion::V1 => header.bond,
-        RulesVersion::V2 => header.bond.min(sum.saturating_mul(BOND_FACTOR)),
+        RulesVersion::V2 | RulesVersion::V3 => header.bond.min(sum.saturating_mul(BOND_FACTOR)),
     }
 }
 
@@ -48,6 +48,14 @@ pub(super) fn claim_key(session: &[u8], supplier: Account) -> Vec<u8> {
 /// What a supplier has claimed for a session, until that is settled.
 pub fn claimed(state: &StateTx<'_>, session: &[u8], supplier: Account) -> Option<Claimed> {
     state.read_of(NAME, &claim_key(session, supplier))
+}
+
+/// Random leaf numbers to challenge a claim with. None if there is no claim, or it is challenged already. For agents: the fold must
+/// not call it.
+pub fn random_challenge(state: &StateTx<'_>, session: &[u8], supplier: Account) -> Option<Vec<u64>> {
+    let claimed = claimed(state, session, supplier).filter(|claimed| claimed.challenges.is_empty())?;
+    let count = Root::from_bytes(&claimed.root)?.count();
+    (count > 0).then(|| (0..NUMBERS).map(|_| rand::random_range(0..count)).collect())
 }
 
 pub(super) fn claim(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) -> Result<(), Code> {

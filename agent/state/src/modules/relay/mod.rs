@@ -51,16 +51,17 @@ use bytes::Bytes;
 use super::RulesVersion;
 use crate::account::{Account, ChannelTag, Claim, Purpose};
 use crate::fold::{BlockCtx, Code, Message, Module, StateTx};
+use crate::wire::asset::Order;
 use crate::wire::relay::relay_message::Kind;
 use crate::wire::relay::{RelayEvent, RelayMessage, relay_event};
 
 pub use allowance::SigningAllowance;
-pub use claims::{LEAF_BYTES_MAX, NUMBERS, PROOF_BYTES_MAX, bond, claimed};
+pub use claims::{LEAF_BYTES_MAX, NUMBERS, PROOF_BYTES_MAX, bond, claimed, random_challenge};
 pub use leaf::is_good_leaf;
 #[doc(hidden)] // for tests of other crates
 pub use leaf::is_in_place;
 pub use services::{offer_of, offers, offers_from, service, services};
-pub use sessions::{SUPPLIERS_MAX, session, session_id, sessions_of};
+pub use sessions::{CHALLENGERS_MAX, SUPPLIERS_MAX, session, session_id, sessions_of};
 pub use settling::outcome;
 pub use stakes::staked;
 
@@ -101,7 +102,7 @@ impl Module for Relays {
 
     fn apply(&self, state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) -> Code {
         let judged = match read(message, block.rules) {
-            Some(Kind::SetService(order)) => services::set(state, &order, block),
+            Some(Kind::SetService(order)) => services::set(state, &order, message, block),
             Some(Kind::Offer(order)) => services::offer(state, &order, block),
             Some(Kind::Stake(order)) => stakes::stake(state, &order, block),
             Some(Kind::Unstake(order)) => stakes::unstake(state, &order, block),
@@ -142,6 +143,18 @@ impl Module for Relays {
 
 fn read(message: &Message, rules: RulesVersion) -> Option<Kind> {
     rules.read::<RelayMessage>(&message.data)?.kind
+}
+
+/// The order in a message, with the purpose of its signature.
+pub(super) fn order(message: &Message, rules: RulesVersion) -> Option<(Purpose, Order)> {
+    match read(message, rules)? {
+        Kind::SetService(order) => Some((SET_SERVICE, order)),
+        Kind::Offer(order) => Some((OFFER, order)),
+        Kind::Stake(order) => Some((STAKE, order)),
+        Kind::Unstake(order) => Some((UNSTAKE, order)),
+        Kind::OpenSession(order) => Some((OPEN_SESSION, order)),
+        Kind::Claim(_) | Kind::Challenge(_) | Kind::Proof(_) => None,
+    }
 }
 
 /// The signature of whoever speaks.

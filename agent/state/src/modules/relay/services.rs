@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::{NAME, OFFER, SET_SERVICE, said, staked};
 use crate::account::Account;
-use crate::fold::{BlockCtx, Code, StateTx, key};
+use crate::fold::{BlockCtx, Code, Message, StateTx, key};
+use crate::modules::quota::Quota;
 use crate::modules::{RulesVersion, asset};
 use crate::wire::asset::Order;
 use crate::wire::relay::{Offer, Service, SetService};
@@ -13,16 +14,28 @@ const NAME_BYTES_MAX: usize = 32;
 const ADDRESS_BYTES_MAX: usize = 256;
 /// Most offers that are read to find those with a stake.
 const SCANNED_MAX: usize = 10_000;
+/// A name is kept permanently.
+const NAMES: Quota = Quota {
+    kind: "services",
+    max: 1000,
+};
 
-pub(super) fn set(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>) -> Result<(), Code> {
+pub(super) fn set(
+    state: &mut StateTx<'_>,
+    order: &Order,
+    message: &Message,
+    block: &BlockCtx<'_>,
+) -> Result<(), Code> {
     let (owner, set): (Account, SetService) = said(&order.account, &order.body, block.rules)?;
     if !is_name(&set.service) || set.price == 0 || set.bond == 0 {
         return Err(Code::Bad);
     }
     asset::known(block, &set.asset)?;
     asset::count_order(state, owner, set.number)?;
-    if service(state, &set.service).is_some_and(|stands| stands.owner != order.account) {
-        return Err(Code::Denied);
+    match service(state, &set.service) {
+        Some(stands) if stands.owner != order.account => return Err(Code::Denied),
+        Some(_) => {}
+        None => NAMES.charge(state, message, block)?,
     }
     let service = Service {
         owner: order.account.clone(),

@@ -18,7 +18,8 @@ use crate::wire::relay::{OpenSession, Service, SessionHeader, SessionOrder, Sett
 
 /// Most suppliers of a session.
 pub const SUPPLIERS_MAX: usize = 16;
-const CHALLENGERS_MAX: usize = 16;
+/// Most accounts besides its application that may challenge in a session.
+pub const CHALLENGERS_MAX: usize = 16;
 /// What an account is in a session, in the order in which its sessions are listed.
 const APPLICATION: u8 = 0;
 const SUPPLIER: u8 = 1;

@@ -13,7 +13,7 @@
 use prost::Message;
 
 use super::types::{ResolutionConfig, ResolveError};
-use super::{NAME, release, voters};
+use super::{NAME, delayed, release, voters};
 use crate::account::Account;
 use crate::fold::{BlockCtx, StateTx, key};
 use crate::modules::{OrgPrincipal, RulesVersion, asset, escrow};
@@ -131,24 +131,44 @@ fn is_join(body: &[u8]) -> bool {
     })
 }
 
-/// The organisation as a voter, if this is the next change of it. It is counted.
-fn next_change(
-    state: &StateTx<'_>,
-    organisation: &str,
-    number: u64,
+/// Counts a change of a voter and carries it out, if `number` is that of its next change.
+fn change(
+    state: &mut StateTx<'_>,
+    resolution: &Resolution,
+    (name, number): (&str, u64),
     block: &BlockCtx<'_>,
-) -> Option<VoterRecord> {
+) -> Result<(), ResolveError> {
+    let organisation = OrgPrincipal::of(name, block.rules).organisation;
     let mut voter = voters::now(state, organisation, block);
     voter.changes += 1;
-    (number == voter.changes).then_some(voter)
+    if number != voter.changes {
+        return Ok(());
+    }
+    voters::write(state, organisation, &voter);
+    delayed::change_voter(state, resolution, block)
+}
+
+/// Applies a `validator_join` or `validator_remove` that was counted before.
+pub(super) fn apply_change(
+    state: &mut StateTx<'_>,
+    resolution: &Resolution,
+    block: &BlockCtx<'_>,
+) -> Result<(), ResolveError> {
+    if resolution.r#type == VALIDATOR_JOIN {
+        seat(state, &body(resolution)?, block)
+    } else {
+        unseat(state, &body(resolution)?, block)
+    }
 }
 
 fn join(state: &mut StateTx<'_>, resolution: &Resolution, block: &BlockCtx<'_>) -> Result<(), ResolveError> {
     let join: ValidatorJoin = body(resolution)?;
+    change(state, resolution, (&join.organisation, join.number), block)
+}
+
+fn seat(state: &mut StateTx<'_>, join: &ValidatorJoin, block: &BlockCtx<'_>) -> Result<(), ResolveError> {
     let principal = OrgPrincipal::of(&join.organisation, block.rules);
-    let Some(mut voter) = next_change(state, principal.organisation, join.number, block) else {
-        return Ok(());
-    };
+    let mut voter = voters::now(state, principal.organisation, block);
     voter.seat(join.power, &join.release_key);
     if !principal.role.is_empty() {
         principal.role.clone_into(&mut voter.role);
@@ -170,10 +190,16 @@ fn remove(
     block: &BlockCtx<'_>,
 ) -> Result<(), ResolveError> {
     let remove: ValidatorRemove = body(resolution)?;
+    change(state, resolution, (&remove.organisation, remove.number), block)
+}
+
+fn unseat(
+    state: &mut StateTx<'_>,
+    remove: &ValidatorRemove,
+    block: &BlockCtx<'_>,
+) -> Result<(), ResolveError> {
     let organisation = OrgPrincipal::of(&remove.organisation, block.rules).organisation;
-    let Some(mut voter) = next_change(state, organisation, remove.number, block) else {
-        return Ok(());
-    };
+    let mut voter = voters::now(state, organisation, block);
     let voters = voters::voters(state);
     let is_left = |(name, other): (&String, &VoterRecord)| *name != organisation && other.has_vote();
     if voter.has_vote() && !voters.iter().any(is_left) {

@@ -11,6 +11,7 @@
 //! | `waits/{block}{id}` | its votes wait for a tally since that block |
 //! | `done/{id}` | the block in which it was done, for ever |
 //! | `credited/{source}` | a deposit that was credited, for ever |
+//! | `delayed/{beat}{count}`, `delays` | `Resolution` that changes a voter at that beat, and how many have waited |
 //! | `kv/{key}` | `KvRecord` |
 //! | `release/{asset}/{number}` | `Signatures` for the outside contract; until the redemption is paid |
 //! | `list/{asset}/{number}` | the same for lists of voters |
@@ -31,6 +32,7 @@
 mod attempts;
 mod builtin;
 mod contract;
+mod delayed;
 mod handover;
 pub mod release;
 mod tally;
@@ -52,10 +54,12 @@ pub use attempts::{ID_BYTES, all_open, open_with, opened_by};
 pub use attempts::{attempt, done_in, id_of};
 pub(super) use builtin::paid;
 pub use builtin::{CREDIT_ACCOUNT, KV_SET, REDEMPTIONS_PAID, VALIDATOR_JOIN, VALIDATOR_REMOVE, kv};
+pub(super) use delayed::delayed_until;
 pub use types::{EXPIRY, Ratio, RegisterError, ResolutionConfig, ResolveError, ResolveFunc};
 pub use types::{Types, check_name};
 pub use view::OpenResolution;
 pub use view::{Now, open};
+pub(super) use voters::changes_voters;
 pub use voters::voting_term;
 pub use voters::{standing, voters, voters_named};
 pub use votes::cast;

@@ -6,7 +6,7 @@
 use super::attempts::{self, all_open, attempt, resolution};
 use super::types::Type;
 use super::voters::{self, Voters, seats};
-use super::{release, votes};
+use super::{delayed, release, votes};
 use crate::fold::{BlockCtx, StateTx, key};
 use crate::wire::resolution::{Attempt, Resolution};
 
@@ -61,7 +61,7 @@ pub(super) fn end_of_block(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
         want_all(state, block);
     }
     let waiting = state.list::<()>(WAITS, COUNTED_MAX);
-    if waiting.is_empty() && !is_new {
+    if waiting.is_empty() && !is_new && !delayed::is_due(state, block) {
         return;
     }
     let voters = voters::voters(state);
@@ -73,6 +73,7 @@ pub(super) fn end_of_block(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
     for passed in passed.collect::<Vec<_>>() {
         carry_out(state, &passed, block);
     }
+    delayed::apply_due(state, block);
     let has_changed = voters::voters(state) != voters;
     if has_changed {
         want_all(state, block);

@@ -12,7 +12,7 @@ use super::release::{Address, Digest, signer};
 use super::{NAME, attempt, id_of};
 use crate::account::AccountKey;
 use crate::fold::Code;
-use crate::modules::{Rules, asset};
+use crate::modules::{Rules, asset, voter_delay};
 use crate::testing::{Chain, MATERIAL, ORGS, envelope};
 use crate::wire::asset::{AssetMessage, Order, Redemption, asset_message};
 use crate::wire::resolution::resolution_message::Kind;
@@ -61,7 +61,7 @@ pub fn voter((organisation, power): (&str, u64)) -> Voter {
     }
 }
 
-/// The next one, for the next block but one.
+/// The next one, for the next block but one. It has no voter delay.
 pub fn setup(chain: &Chain, voters: &[(&str, u64)]) -> Setup {
     let last = chain.read(crate::modules::setup::current);
     let mut setup = Setup {
@@ -76,6 +76,7 @@ pub fn setup(chain: &Chain, voters: &[(&str, u64)]) -> Setup {
         voters: voters.iter().copied().map(voter).collect(),
         ..chain.setup()
     };
+    setup.modules.push(voter_delay::entry(0));
     setup.assets.push(Asset {
         name: ETHER.to_owned(),
         unit: "GWEI".to_owned(),

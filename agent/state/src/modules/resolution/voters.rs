@@ -65,6 +65,22 @@ pub fn voters_named(setup: &Setup) -> impl Iterator<Item = String> {
     named.map(|voter| principal(setup, voter).organisation.to_owned())
 }
 
+/// Whether a setup names other voters, powers, release keys or roles than the channel has.
+pub(in crate::modules) fn changes_voters(state: &StateTx<'_>, setup: &Setup) -> bool {
+    let mut current = voters(state);
+    current.retain(|_, voter| voter.power > 0);
+    let is_unchanged = |named: &Voter| {
+        let principal = principal(setup, named);
+        current.remove(principal.organisation).is_some_and(|voter| {
+            voter.power == named.power
+                && voter.release_key == named.release_key
+                && voter.role == principal.role
+        })
+    };
+    let is_same = setup.voters.iter().all(is_unchanged) && current.is_empty();
+    !setup.voters.is_empty() && !is_same
+}
+
 fn principal<'a>(setup: &Setup, voter: &'a Voter) -> OrgPrincipal<'a> {
     OrgPrincipal::of(&voter.organisation, RulesVersion::of(setup))
 }

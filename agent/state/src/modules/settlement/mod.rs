@@ -5,7 +5,8 @@
 //! | `chan/{id}` | [`PaymentChannel`]: until all is paid out |
 //! | `closed/{id}` | last beat at which it could be opened again; until that has passed |
 //! | `until/{beat}{id}` | the same in the order of the beats |
-//! | `revealed/{hash}` | the beat of the reveal, for ever |
+//! | `revealed/{hash}` | the beat of the reveal; from version 3 of the rules on for [`REVEAL_RETENTION`] |
+//! | `forget/{beat}{hash}` | the ends of these periods, in the order of the beats |
 //!
 //! ```text
 //!            Register: a request to close, or a final state           end of the window: Conclude
@@ -32,7 +33,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{RulesVersion, asset, setup};
 use crate::account::{Account, ChannelTag, Claim};
-use crate::fold::{BlockCtx, Code, Message, Module, StateTx, key};
+use crate::fold::{BlockCtx, Code, Message, Module, StateTx, Writes, key, record_key};
 use crate::wire::settlement::adjudicator_event;
 use crate::wire::settlement::settlement_message::Kind;
 use crate::wire::settlement::{
@@ -47,6 +48,9 @@ pub const NAME: &str = "settlement";
 pub const REVEALED: &str = "Revealed";
 /// How far ahead a payment channel can be signed.
 pub const OPEN_MAX: Duration = Duration::from_hours(30 * 24);
+/// How long a reveal is kept: twice the longest dispute window. Anybody can reveal for free, but a quota could keep a member from
+/// claiming a lock.
+pub const REVEAL_RETENTION: Duration = Duration::from_hours(2 * 366 * 24);
 
 const PREIMAGE_BYTES: usize = 32;
 /// Closed ids that are forgotten at the end of a block.
@@ -102,16 +106,8 @@ impl Module for Settlement {
     }
 
     fn end_of_block(&self, state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
-        for (beat_and_id, _) in state.list::<u64>(b"until/", FORGOTTEN_MAX) {
-            let Some((until, id)) = beat_and_id.split_first_chunk() else {
-                continue;
-            };
-            if u64::from_be_bytes(*until) >= block.beat {
-                return;
-            }
-            state.remove(&key(&[b"closed/", id]));
-            state.remove(&key(&[b"until/", &beat_and_id]));
-        }
+        forget_expired(state, b"until/", b"closed/", block);
+        forget_expired(state, b"forget/", b"revealed/", block);
     }
 
     fn claims(&self, state: &StateTx<'_>, message: &Message, _channel: &ChannelTag) -> Vec<Claim> {
@@ -125,6 +121,28 @@ impl Module for Settlement {
         };
         claims.unwrap_or_default()
     }
+}
+
+/// Removes the records of `area` whose last beat in `index` has passed.
+fn forget_expired(state: &mut StateTx<'_>, index: &[u8], area: &[u8], block: &BlockCtx<'_>) {
+    for (beat_and_id, _) in state.list::<u64>(index, FORGOTTEN_MAX) {
+        let Some((until, id)) = beat_and_id.split_first_chunk() else {
+            continue;
+        };
+        if u64::from_be_bytes(*until) >= block.beat {
+            return;
+        }
+        state.remove(&key(&[area, id]));
+        state.remove(&key(&[index, &beat_and_id]));
+    }
+}
+
+/// The hashes whose reveals the writes of a block remove.
+pub(crate) fn forgotten_reveals(writes: &Writes) -> impl Iterator<Item = &[u8]> {
+    let prefix = record_key(NAME, b"revealed/");
+    let records = writes.range(prefix.clone()..);
+    let reveals = records.map_while(move |(key, value)| Some((key.strip_prefix(&prefix[..])?, value)));
+    reveals.filter_map(|(hash, value)| value.is_none().then_some(hash))
 }
 
 fn read(message: &Message, rules: RulesVersion) -> Option<Kind> {
@@ -173,6 +191,10 @@ fn reveal(state: &mut StateTx<'_>, reveal: &Reveal, block: &BlockCtx<'_>) -> Res
         return Err(Code::Same);
     }
     state.write(&key(&[b"revealed/", &hash]), &block.beat);
+    if block.rules >= RulesVersion::V3 {
+        let until = block.beat + block.beats(REVEAL_RETENTION);
+        state.write(&key(&[b"forget/", &until.to_be_bytes(), &hash]), &());
+    }
     let revealed = Revealed {
         preimage: reveal.preimage.clone(),
         beat: block.beat,

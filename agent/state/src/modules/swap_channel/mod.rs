@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::quota::Quota;
 use super::settlement::states::Id;
 use super::{RulesVersion, asset, setup};
 use crate::account::Account;
@@ -44,6 +45,11 @@ const LATE_WINDOWS: u64 = 4;
 /// Windows until the money is paid out. The ledger on which the leader gains outlasts all that the other one accepts, so a permit in
 /// the wrong hands costs the leader nothing.
 const LAST_WINDOWS: u64 = 8;
+/// A cancellation is kept permanently. An honest member needs one for each opening that fails.
+const CANCELLATIONS: Quota = Quota {
+    kind: "cancelled",
+    max: 100_000,
+};
 const PARTS: [Part; 2] = [Part::Leader, Part::Follower];
 
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +67,7 @@ impl Module for SwapChannels {
         let read: Option<SwapChannelMessage> = block.rules.read(&message.data);
         let judged = match read.and_then(|read| read.kind) {
             Some(Kind::Open(params)) => open(state, &params, block),
-            Some(Kind::Register(shown)) => register(state, shown, block),
+            Some(Kind::Register(shown)) => register(state, shown, message, block),
             Some(Kind::Waive(said)) => waive(state, &said, block),
             None => Err(Code::Bad),
         };
@@ -147,12 +153,18 @@ fn open(state: &mut StateTx<'_>, params: &Signed, block: &BlockCtx<'_>) -> Resul
     Ok(())
 }
 
-fn register(state: &mut StateTx<'_>, shown: Register, block: &BlockCtx<'_>) -> Result<(), Code> {
+fn register(
+    state: &mut StateTx<'_>,
+    shown: Register,
+    message: &Message,
+    block: &BlockCtx<'_>,
+) -> Result<(), Code> {
     let (agreement, unopened) = read(&shown.params, block)?;
     let read_state = |signed| agreement.read_state(signed).ok_or(Code::Bad);
     let newer = shown.state.as_ref().map(read_state).transpose()?;
     let Some(mut channel) = find(state, agreement.id()) else {
-        return cancel(state, &agreement, unopened, shown.closer);
+        cancel(state, &agreement, unopened, shown.closer)?;
+        return CANCELLATIONS.charge(state, message, block);
     };
     if channel.is_closed {
         return Err(Code::Late);

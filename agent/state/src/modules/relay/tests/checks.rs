@@ -20,16 +20,18 @@ use crate::wire::relay::relay_message::Kind;
 #[test]
 fn the_name_of_a_service_belongs_to_whoever_set_it_first() {
     let mut chain = market(Rules::default(), short_windows);
-    let messages = [
-        (set_service(&chain, &friend(), PRICE, BOND), Code::Denied),
-        (set_service(&chain, &owner(), 0, BOND), Code::Bad),
-        (set_service(&chain, &owner(), PRICE, 0), Code::Bad),
-        (set_service(&chain, &owner(), 4, BOND), Code::Ok),
-    ];
-    let [.., (again, _)] = messages.clone();
-    for (message, expected) in messages {
-        assert_eq!(chain.send(vec![message]), [expected]);
+    for (by, price, bond, expected) in [
+        (friend(), PRICE, BOND, Code::Denied),
+        (owner(), 0, BOND, Code::Bad),
+        (owner(), PRICE, 0, Code::Bad),
+    ] {
+        assert_eq!(
+            chain.send(vec![set_service(&chain, &by, price, bond)]),
+            [expected]
+        );
     }
+    let again = set_service(&chain, &owner(), 4, BOND);
+    assert_eq!(chain.send(vec![again.clone()]), [Code::Ok]);
     assert_eq!(chain.send(vec![again]), [Code::OldNumber]);
     let service = chain.read(|state| service(state, SERVICE)).unwrap();
     assert_eq!((service.price, service.owner), (4, owner().account().to_bytes()));

@@ -190,6 +190,8 @@ fn a_stake_is_free_for_the_next_session_when_one_is_settled() {
     let message = open_session(&market.chain, &application(), &[supplier().account()], &[]);
     assert_eq!(market.send(message.clone()), Code::Poor);
     market.chain.wait_until(14);
+    assert_eq!(market.send(message), Code::OldNumber);
+    let message = open_session(&market.chain, &application(), &[supplier().account()], &[]);
     assert_eq!(market.send(message), Code::Ok);
     let second = Market::of_application(market.chain);
     assert_eq!((second.header.start, second.header.share), (14, 100));

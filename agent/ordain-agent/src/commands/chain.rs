@@ -1,0 +1,141 @@
+//! Checks whether the orderers still have the blocks that an agent needs.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use client::connection::Target;
+use client::connection_file::{ConnectionFile, ConnectionFileError};
+use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use client::doctor::Finding;
+use client::envelope::EnvelopeSigner;
+use protos::BlockNumber;
+use protos::wire::common::Status;
+use tokio::time::timeout;
+
+use super::AgentArgs;
+use crate::api::AgentClient;
+use crate::api::v1::GetStatusRequest;
+use crate::config::Config;
+use crate::orderers;
+
+/// How long an orderer may take for each header. It may have to fetch it from an archive.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(15);
+/// Blocks that `doctor` reads at a time. Orderers prune the oldest blocks first, and keep only config blocks among them.
+const SAMPLE: u64 = 1000;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Availability {
+    Complete,
+    /// No orderer that answers has this block.
+    Missing(u64),
+    /// No orderer answers, for this reason.
+    Unknown(String),
+}
+
+/// Reads the headers of those blocks of `range` that exist by now, each from any orderer.
+pub(super) async fn check(
+    file: &ConnectionFile,
+    range: Range<u64>,
+) -> Result<Availability, ConnectionFileError> {
+    let (signer, answers) = (file.signer()?, orderers::heights(file).await?);
+    let mut sources = Vec::new();
+    let mut reason = "the connection file lists no orderer".to_owned();
+    for (target, (address, answer)) in file.targets()?.into_iter().zip(answers) {
+        match answer {
+            Ok(height) => sources.push((target, height)),
+            Err(error) => reason = format!("{address}: {error}"),
+        }
+    }
+    let Some(height) = sources.iter().map(|(_, height)| *height).max() else {
+        return Ok(Availability::Unknown(reason));
+    };
+    let (mut next, end) = (range.start, range.end.min(height));
+    while next < end {
+        let (before, mut failure) = (next, None);
+        for (target, height) in &sources {
+            if let Err(error) = read_headers(target, &signer, &mut next, end.min(*height)).await {
+                failure = Some(format!("{}: {error}", target.address));
+            }
+        }
+        if next == before {
+            return Ok(failure.map_or(Availability::Missing(next), Availability::Unknown));
+        }
+    }
+    Ok(Availability::Complete)
+}
+
+/// Advances `next` up to `end`, or to the first block that the orderer lacks.
+async fn read_headers(
+    target: &Target,
+    signer: &EnvelopeSigner,
+    next: &mut u64,
+    end: u64,
+) -> Result<(), String> {
+    if *next >= end {
+        return Ok(());
+    }
+    let connection = target.connect().await.map_err(|error| error.to_string())?;
+    let [first, last] = [*next, end - 1].map(|number| Position::Number(BlockNumber(number)));
+    let seek = Seek {
+        headers_only: true,
+        best_effort: true,
+        fail_if_missing: true,
+        ..Seek::range(first, last)
+    };
+    let mut stream = DeliverStream::new(&connection, signer.clone(), seek, Resume::NEVER);
+    loop {
+        let header = timeout(HEADER_TIMEOUT, stream.next()).await;
+        match header.map_err(|_| format!("timeout at block {next}"))? {
+            Ok(Some(_)) => *next += 1,
+            Ok(None) => return Ok(()),
+            Err(DeliverError::Refused { status }) if status == Status::NotFound as i32 => return Ok(()),
+            Err(error) => return Err(error.to_string()),
+        }
+    }
+}
+
+/// For `doctor`. An agent, a file or an orderer that fails has a finding of its own.
+pub(super) async fn findings(agent: &AgentArgs, config: &Config) -> Vec<Finding> {
+    let status = match agent.open(Duration::ZERO).await.map(AgentClient::new) {
+        Ok(mut api) => api.get_status(GetStatusRequest {}).await.ok(),
+        Err(_) => None,
+    };
+    let running = status
+        .map(|status| status.into_inner().channels)
+        .unwrap_or_default();
+    let mut findings = Vec::new();
+    for file in config
+        .channels
+        .iter()
+        .flat_map(|channel| ConnectionFile::read(&channel.connection))
+    {
+        let height = running.iter().find(|status| status.channel == file.channel);
+        findings.extend(finding(&file, height.map(|status| status.height)).await);
+    }
+    findings
+}
+
+/// `height`: that of the agent, if it runs.
+async fn finding(file: &ConnectionFile, height: Option<u64>) -> Option<Finding> {
+    let place = format!("channel {}", file.channel);
+    let missing = async |first: u64| match check(file, first..first.saturating_add(SAMPLE)).await {
+        Ok(Availability::Missing(number)) => Some(number),
+        _ => None,
+    };
+    // The block before the next one is needed to verify it.
+    if let Some(height) = height
+        && let Some(number) = missing(height.saturating_sub(1)).await
+    {
+        let what =
+            format!("the agent cannot continue: it needs block {number}, which the orderers have pruned");
+        let next = "stop it and run ordain-agent state import with a recent snapshot of another member, or list an orderer with all \
+                    blocks in the connection file";
+        return Some(Finding::problem(place, what, next));
+    }
+    let number = missing(0).await?;
+    let what =
+        format!("the orderers have pruned block {number}, so the state cannot be rebuilt from the chain");
+    let next = "run ordain-agent backup more often than the orderers prune: it includes a snapshot. Or list an orderer with all \
+                blocks in the connection file";
+    Some(Finding::warning(place, what, next))
+}

@@ -1,0 +1,197 @@
+//! Keeps rejected orders from being replayed where the channel's rules do not: before version 3, and for modules of applications.
+//!
+//! ```text
+//! try it on the replica ──rejected──> not sent
+//!        └──> record its number ──> send ──rejected──> use the number up with an order that changes nothing
+//! ```
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use tokio::time::timeout;
+
+use super::orders::ORDER;
+use super::{Member, MemberError};
+use state::fold::{Code, Source as _, Writes};
+use state::modules::{RulesVersion, asset, relay, setup};
+use state::store::StoreError;
+use state::wire::asset::{AssetMessage, Transfer, asset_message};
+use state::wire::relay::{Offer, RelayMessage, relay_message};
+
+/// Key of the number of the last order that was sent without the rules' protection.
+const EXPOSED: &[u8] = b"exposed order";
+/// How long a message that the replica rejects waits for blocks that may make it valid.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Ends the submission key of an order that voids a rejected one.
+pub(super) const VOID: &str = "/void";
+const NOTE: &str = "voids a rejected order";
+
+/// An order that only uses up its number.
+enum Void {
+    Transfer(AssetMessage),
+    Offer(RelayMessage),
+}
+
+impl Member {
+    /// Whether the rules make a rejected order for this module final.
+    pub(super) fn rejections_are_final(&self, module: &str) -> bool {
+        let rules = self.0.replica.position().borrow().rules;
+        rules >= RulesVersion::V3 && [asset::NAME, relay::NAME].contains(&module)
+    }
+
+    /// The code with which the channel would reject a message now.
+    pub(super) async fn foresee_rejection(
+        &self,
+        module: &str,
+        data: Bytes,
+    ) -> Result<Option<Code>, StoreError> {
+        if self.rejection(module, &data)?.is_none() {
+            return Ok(None);
+        }
+        let caught_up = self.0.replica.catch_up(self.0.submitter.client());
+        let _ = timeout(CATCH_UP_TIMEOUT, caught_up).await; // a stale rejection is safe: nothing is sent
+        self.rejection(module, &data)
+    }
+
+    fn rejection(&self, module: &str, data: &Bytes) -> Result<Option<Code>, StoreError> {
+        let signer = self.0.submitter.client().signer();
+        let code = self
+            .0
+            .replica
+            .dry_run(&self.0.fold, signer, module, data.clone())?;
+        Ok(code.filter(|code| *code != Code::Ok))
+    }
+
+    /// Records the number of an order that is about to be sent. None: it was taken back.
+    pub(super) async fn set_exposed(&self, number: Option<u64>) -> Result<(), StoreError> {
+        if self.recorded_order()? == number {
+            return Ok(());
+        }
+        let value = number.map(|number| number.encode_to_vec());
+        self.0
+            .store
+            .write(Writes::from([(EXPOSED.to_vec(), value)]))
+            .await
+    }
+
+    fn recorded_order(&self) -> Result<Option<u64>, StoreError> {
+        let store = &self.0.store;
+        let value = store
+            .view()?
+            .get(EXPOSED)
+            .map_err(|error| store.error(error.to_string()))?;
+        value.map(|value| store.decode(EXPOSED, &value)).transpose()
+    }
+
+    /// The number of a rejected order that any member can still replay.
+    pub fn replayable_order(&self) -> Result<Option<u64>, StoreError> {
+        let Some(number) = self.recorded_order()? else {
+            return Ok(None);
+        };
+        let is_open = self.open_orders().iter().any(|open| open.id.starts_with(ORDER));
+        Ok((!is_open && number == self.next_order()?).then_some(number))
+    }
+
+    /// Returns the code of a rejected order once it cannot be replayed.
+    pub(super) async fn finalize(&self, module: &str, number: u64, code: Code) -> Result<Code, MemberError> {
+        let is_used_up = self.rejections_are_final(module) && self.next_order()? > number;
+        if code == Code::OldNumber || is_used_up || self.void(number).await? {
+            return Ok(code);
+        }
+        Err(replayable(code))
+    }
+
+    /// Uses up `number`. False: another order has used it, or the account has no harmless order to send.
+    async fn void(&self, number: u64) -> Result<bool, MemberError> {
+        let key = format!("{ORDER}{number}{VOID}");
+        let submitter = &self.0.submitter;
+        let code = match self.void_order(number)? {
+            Some(Void::Transfer(message)) => {
+                self.answer(&key, submitter.submit(key.as_bytes(), asset::NAME, &message))
+                    .await?
+            }
+            Some(Void::Offer(message)) => {
+                self.answer(&key, submitter.submit(key.as_bytes(), relay::NAME, &message))
+                    .await?
+            }
+            None => return Ok(false),
+        };
+        Ok(code != Code::OldNumber && self.next_order()? > number)
+    }
+
+    /// A transfer to the account itself, or without money the end of an offer that was never made. From version 3 on the
+    /// transfer is of nothing, and its rejection uses up the number.
+    fn void_order(&self, number: u64) -> Result<Option<Void>, StoreError> {
+        let (account, is_final) = (self.account(), self.rejections_are_final(asset::NAME));
+        let (owned, unoffered) = self.0.replica.read(|state| {
+            let mut assets = setup::current(state).assets.into_iter().map(|asset| asset.name);
+            let mut services = relay::services(state, 100).into_iter().map(|(name, _)| name);
+            (
+                assets.find(|name| asset::balance(state, account, name) > 0),
+                services.find(|name| relay::offer_of(state, name, account).is_none()),
+            )
+        })?;
+        if is_final || owned.is_some() {
+            let transfer = Transfer {
+                number,
+                to: account.to_bytes(),
+                asset: owned.unwrap_or_default(),
+                amount: u64::from(!is_final),
+                note: NOTE.to_owned(),
+            };
+            let kind = Some(asset_message::Kind::Transfer(
+                self.sign_order(asset::TRANSFER, &transfer),
+            ));
+            return Ok(Some(Void::Transfer(AssetMessage { kind })));
+        }
+        let Some(service) = unoffered else {
+            return Ok(None);
+        };
+        let offer = Offer {
+            number,
+            service,
+            address: String::new(),
+        };
+        let kind = Some(relay_message::Kind::Offer(self.sign_order(relay::OFFER, &offer)));
+        let message = RelayMessage { kind };
+        // The setup may have left out the module since.
+        let rejection = self.rejection(relay::NAME, &message.encode_to_vec().into())?;
+        Ok(rejection.is_none().then_some(Void::Offer(message)))
+    }
+
+    /// Voids rejected orders whose callers have gone, or that could not be voided at first. Runs while the replica does.
+    pub(super) async fn keep_voiding(self) {
+        let mut position = self.0.replica.position();
+        loop {
+            if let Err(error) = self.void_leftover().await {
+                tracing::warn!("a rejected order cannot be voided; retrying at the next block: {error}");
+            }
+            if position.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn void_leftover(&self) -> Result<(), MemberError> {
+        if self
+            .recorded_order()?
+            .is_none_or(|number| self.next_order().is_ok_and(|next| next != number))
+        {
+            return Ok(());
+        }
+        self.0.submitter.wait_for_all(ORDER.as_bytes()).await;
+        let _turn = self.0.orders.lock().await;
+        if let Some(number) = self.replayable_order()? {
+            self.void(number).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The error for a rejection that is not final.
+pub(super) fn replayable(code: Code) -> MemberError {
+    MemberError::Open(format!(
+        "one copy was rejected with {code}, but under the channel's rules any member can submit it again, or has done so"
+    ))
+}

@@ -1,0 +1,235 @@
+//! Makes rejections final, from version 3 of the rules on.
+//!
+//! A rejected message is public in its block, and any member can submit it again. So a correctly signed order uses up its number
+//! whatever its code. This also holds while the setup lacks the order's module, since a later setup may add it.
+//!
+//! Source: `docs/spec/services.md` §1.1.
+
+use super::{asset, relay};
+use crate::account::{Account, Purpose};
+use crate::fold::{BlockCtx, Message, StateTx};
+use crate::wire::asset::asset_message::Kind;
+use crate::wire::asset::{AssetMessage, Order};
+
+/// How far above the next number a rejected one is still used up. Without a bound, one order with the highest number would lock
+/// its account permanently.
+const SKIPPED_MAX: u64 = 1 << 32;
+
+/// The field that the bodies of all built-in orders begin with.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Numbered {
+    #[prost(uint64, tag = "1")]
+    number: u64,
+}
+
+/// Ensures that a rejected message is never executed later. `state` belongs to the module `asset`.
+pub(crate) fn make_final(state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) {
+    let order = match message.module.as_str() {
+        asset::NAME => match block
+            .rules
+            .read::<AssetMessage>(&message.data)
+            .and_then(|read| read.kind)
+        {
+            Some(Kind::Issue(issue)) => return asset::void_issue(state, &issue, message, block),
+            Some(Kind::Transfer(order)) => Some((asset::TRANSFER, order)),
+            Some(Kind::Redeem(order)) => Some((asset::REDEEM, order)),
+            None => None,
+        },
+        relay::NAME => relay::order(message, block.rules),
+        _ => None,
+    };
+    if let Some((purpose, order)) = order {
+        void_order(state, purpose, &order, block);
+    }
+}
+
+fn void_order(state: &mut StateTx<'_>, purpose: Purpose, order: &Order, block: &BlockCtx<'_>) {
+    let body = <Numbered as prost::Message>::decode(order.body.clone());
+    let (Ok(account), Ok(body)) = (Account::from_bytes(&order.account), body) else {
+        return;
+    };
+    if let Some(next) = next_after(body.number, asset::next_order(state, account))
+        && asset::check_order(order, purpose, block).is_ok()
+    {
+        asset::set_next_order(state, account, next);
+    }
+}
+
+/// The next number once `rejected` is used up. A number above `next` would become valid later, so it uses up the lower ones too.
+pub(super) fn next_after(rejected: u64, next: u64) -> Option<u64> {
+    let skipped = rejected.checked_sub(next)?;
+    rejected.checked_add(1).filter(|_| skipped < SKIPPED_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::Code;
+    use crate::account::AccountKey;
+    use crate::modules::{Rules, RulesVersion, setup};
+    use crate::testing::{Chain, EURO, key, user};
+    use crate::wire::asset::{Issue, Redemption, Transfer};
+    use crate::wire::relay::{RelayMessage, Stake, relay_message};
+    use crate::wire::setup::asset::Source;
+    use crate::wire::setup::{Asset, Issuer, Setup};
+
+    fn signed(chain: &Chain, signer: &AccountKey, purpose: Purpose, body: &impl prost::Message) -> Order {
+        let body = Bytes::from(body.encode_to_vec());
+        Order {
+            account: key(1).account().to_bytes(),
+            signature: signer.sign(purpose, chain.fold.channel(), &body),
+            body,
+        }
+    }
+
+    fn envelope(chain: &Chain, kind: Kind) -> Bytes {
+        chain.envelope("bank", asset::NAME, &AssetMessage { kind: Some(kind) })
+    }
+
+    fn transfer(chain: &Chain, signer: &AccountKey, number: u64) -> Bytes {
+        let transfer = Transfer {
+            number,
+            to: key(2).account().to_bytes(),
+            asset: EURO.to_owned(),
+            amount: 10,
+            note: String::new(),
+        };
+        envelope(
+            chain,
+            Kind::Transfer(signed(chain, signer, asset::TRANSFER, &transfer)),
+        )
+    }
+
+    fn redemption(chain: &Chain) -> Bytes {
+        let redemption = Redemption {
+            number: 0,
+            asset: EURO.to_owned(),
+            amount: 10,
+            to: "DE02".to_owned(),
+        };
+        envelope(
+            chain,
+            Kind::Redeem(signed(chain, &key(1), asset::REDEEM, &redemption)),
+        )
+    }
+
+    fn stake(chain: &Chain) -> Bytes {
+        let stake = Stake {
+            number: 0,
+            asset: EURO.to_owned(),
+            amount: 10,
+        };
+        let kind = relay_message::Kind::Stake(signed(chain, &key(1), relay::STAKE, &stake));
+        chain.envelope("bank", relay::NAME, &RelayMessage { kind: Some(kind) })
+    }
+
+    fn issue(asset: &str, amount: u64) -> Kind {
+        Kind::Issue(Issue {
+            asset: asset.to_owned(),
+            number: 0,
+            account: key(1).account().to_bytes(),
+            amount,
+        })
+    }
+
+    fn change_setup(chain: &mut Chain, edit: impl FnOnce(&mut Setup)) {
+        let mut next = chain.read(setup::current);
+        (next.sequence, next.from_block) = (next.sequence + 1, 0);
+        edit(&mut next);
+        assert_eq!(chain.send(vec![chain.signed_setup(&next)]), [Code::Ok]);
+    }
+
+    fn set_issuer(setup: &mut Setup, organisation: &str, limit: u64) {
+        let organisation = organisation.to_owned();
+        setup.assets[0].source = Some(Source::Issuer(Issuer { organisation, limit }));
+    }
+
+    #[test]
+    fn rejected_order_can_be_replayed_only_before_version_3() {
+        let orders: [fn(&Chain) -> Bytes; 3] = [|chain| transfer(chain, &key(1), 0), redemption, stake];
+        for (rules, replayed) in [(RulesVersion::V2, Code::Ok), (RulesVersion::V3, Code::OldNumber)] {
+            for order in orders {
+                let mut chain = Chain::with(Rules::default(), |setup| rules.name_in(setup));
+                let order = order(&chain);
+                assert_eq!(chain.send(vec![order.clone()]), [Code::Poor]);
+                chain.issue(key(1).account(), 50);
+                assert_eq!(chain.send(vec![order]), [replayed], "{rules:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn order_rejected_for_a_future_number_stays_rejected() {
+        let mut chain = Chain::new(Rules::default());
+        chain.issue(key(1).account(), 50);
+        let orders = [1, 0, 1, u64::MAX, 2].map(|number| transfer(&chain, &key(1), number));
+        let codes = chain.send(orders.into());
+        assert_eq!(codes[..4], [Code::OldNumber; 4]);
+        assert_eq!(
+            codes[4],
+            Code::Ok,
+            "the highest number has not locked the account"
+        );
+    }
+
+    #[test]
+    fn forged_order_uses_up_no_number() {
+        let mut chain = Chain::new(Rules::default());
+        let before = chain.state.clone();
+        chain.send(vec![transfer(&chain, &key(2), 0), transfer(&chain, &key(2), 7)]);
+        assert!(chain.state == before);
+    }
+
+    #[test]
+    fn order_for_a_module_added_later_stays_rejected() {
+        let without = |setup: &mut Setup| setup.modules.retain(|module| module.name != relay::NAME);
+        let mut chain = Chain::with(Rules::default(), without);
+        chain.issue(key(1).account(), 50);
+        let order = stake(&chain);
+        assert_eq!(chain.send(vec![order.clone()]), [Code::Unknown]);
+        change_setup(&mut chain, |setup| crate::testing::list(setup, relay::NAME));
+        assert_eq!(chain.send(vec![order]), [Code::OldNumber]);
+    }
+
+    #[test]
+    fn issue_over_the_limit_stays_rejected_after_a_raise() {
+        let mut chain = Chain::with(Rules::default(), |setup| set_issuer(setup, "bank", 5));
+        let message = envelope(&chain, issue(EURO, 10));
+        assert_eq!(chain.send(vec![message.clone()]), [Code::Poor]);
+        change_setup(&mut chain, |setup| set_issuer(setup, "bank", 50));
+        assert_eq!(chain.send(vec![message]), [Code::OldNumber]);
+        chain.issue(key(1).account(), 10);
+    }
+
+    #[test]
+    fn issue_of_an_asset_added_later_stays_rejected() {
+        let mut chain = Chain::new(Rules::default());
+        let message = envelope(&chain, issue("usd", 10));
+        assert_eq!(chain.send(vec![message.clone()]), [Code::Unknown]);
+        change_setup(&mut chain, |setup| {
+            let name = "usd".to_owned();
+            setup.assets.push(Asset {
+                name,
+                ..setup.assets[0].clone()
+            });
+        });
+        let both = vec![message, envelope(&chain, issue("usd", 10))];
+        assert_eq!(chain.send(both), [Code::OldNumber, Code::Ok]);
+    }
+
+    #[test]
+    fn unauthorised_issue_stays_rejected_and_uses_up_no_number() {
+        let mut chain = Chain::with(Rules::default(), |setup| set_issuer(setup, "bank.admin", 50));
+        let message = AssetMessage {
+            kind: Some(issue(EURO, 10)),
+        };
+        let [own, other] =
+            ["bank", "north"].map(|org| chain.sign(&user(org), chain.rules(), asset::NAME, &message));
+        assert_eq!(chain.send(vec![own.clone(), other]), [Code::Denied; 2]);
+        change_setup(&mut chain, |setup| set_issuer(setup, "bank", 50));
+        let both = vec![own, envelope(&chain, issue(EURO, 10))];
+        assert_eq!(chain.send(both), [Code::OldNumber, Code::Ok]);
+    }
+}

@@ -1,0 +1,65 @@
+//! Voted changes of the voters that wait for the [voter delay](crate::modules::voter_delay).
+
+use super::types::ResolveError;
+use super::{NAME, builtin};
+use crate::fold::{BlockCtx, StateTx, key};
+use crate::modules::voter_delay;
+use crate::wire::resolution::Resolution;
+
+const DELAYED: &[u8] = b"delayed/";
+/// Counts the changes, so that those of one beat keep their order.
+const COUNT: &[u8] = b"delays";
+/// Changes that take effect in one block.
+const APPLIED_MAX: usize = 100;
+
+/// Applies a change now, or when the delay has passed.
+pub(super) fn change_voter(
+    state: &mut StateTx<'_>,
+    resolution: &Resolution,
+    block: &BlockCtx<'_>,
+) -> Result<(), ResolveError> {
+    let Some(beats) = voter_delay::in_beats(state, block.setup) else {
+        return builtin::apply_change(state, resolution, block);
+    };
+    // A trial that is always rolled back, so that an impossible change fails while its voters still watch.
+    let trial = state.attempt(NAME, |state| {
+        Err::<(), _>(builtin::apply_change(state, resolution, block))
+    });
+    if let Some(Err(result)) = trial {
+        result?;
+    }
+    let until = block.beat + beats;
+    let count = state.read::<u64>(COUNT).unwrap_or_default() + 1;
+    state.write(COUNT, &count);
+    state.write(
+        &key(&[DELAYED, &until.to_be_bytes(), &count.to_be_bytes()]),
+        resolution,
+    );
+    voter_delay::keep_clock_running(state, until);
+    Ok(())
+}
+
+/// The beat at which the earliest one takes effect.
+pub(in crate::modules) fn delayed_until(state: &StateTx<'_>) -> Option<u64> {
+    let (place, _) = state.list_of::<Resolution>(NAME, DELAYED, 1).pop()?;
+    Some(u64::from_be_bytes(*place.first_chunk()?))
+}
+
+/// Whether the delay of any change has passed.
+pub(super) fn is_due(state: &StateTx<'_>, block: &BlockCtx<'_>) -> bool {
+    delayed_until(state).is_some_and(|until| until <= block.beat)
+}
+
+/// Applies the changes whose delay has passed. One that has become impossible, such as the removal of the last voter, is dropped.
+pub(super) fn apply_due(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
+    for (place, resolution) in state.list::<Resolution>(DELAYED, APPLIED_MAX) {
+        if place
+            .first_chunk()
+            .is_none_or(|until| u64::from_be_bytes(*until) > block.beat)
+        {
+            return;
+        }
+        state.remove(&key(&[DELAYED, &place]));
+        let _ = state.attempt(NAME, |state| builtin::apply_change(state, &resolution, block));
+    }
+}

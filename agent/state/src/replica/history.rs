@@ -1,0 +1,151 @@
+//! Prunes the history of a replica: events, and the outcomes of the agent's own messages.
+//!
+//! Events about payment channels and reveals stay: they are part of the state hash. Bookings have a limit of their own, so that
+//! statements can stay complete while the clock's events go.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::Replica;
+use super::keeper::{OUTCOMES, event_key, subject};
+use crate::fold::{Source as _, Writes};
+use crate::modules::asset;
+use crate::store::StoreError;
+use crate::wire::replica::{Event, Outcome};
+
+/// Key of the first block from which on all bookings are there.
+pub(super) const BOOKINGS_FROM: &[u8] = b"f";
+/// Key of the first event that is not pruned yet, bookings aside.
+pub(super) const EVENTS_CURSOR: &[u8] = b"t";
+/// The same including bookings.
+pub(super) const BOOKINGS_CURSOR: &[u8] = b"u";
+/// Records that are read, and deleted in one write.
+const PAGE: usize = if cfg!(test) { 3 } else { 10_000 };
+/// Each run reads all outcomes.
+const INTERVAL: Duration = Duration::from_mins(10);
+
+/// For how many of the newest blocks history is kept. None: for all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// Events other than bookings, and outcomes.
+    pub events: Option<u64>,
+    /// Bookings, which statements consist of.
+    pub bookings: Option<u64>,
+}
+
+impl Default for Retention {
+    /// A million blocks are more than a month of a clock with three tickers and the default interval.
+    fn default() -> Self {
+        Self {
+            events: Some(1_000_000),
+            bookings: None,
+        }
+    }
+}
+
+/// Prunes for as long as it is polled.
+pub async fn run(replica: Replica, retention: Retention) {
+    loop {
+        sleep(INTERVAL).await;
+        if let Err(error) = replica.prune(retention).await {
+            tracing::warn!("old events cannot be pruned; retrying later: {error}");
+        }
+    }
+}
+
+impl Replica {
+    /// The first block from which on statements are complete. Above 0 after the import of a snapshot without history, or after
+    /// bookings were pruned.
+    pub fn bookings_from(&self) -> Result<u64, StoreError> {
+        self.number(BOOKINGS_FROM)
+    }
+
+    /// Deletes the history that is older than `retention` allows.
+    pub async fn prune(&self, retention: Retention) -> Result<(), StoreError> {
+        let height = self.position.borrow().height;
+        let first_kept = |blocks: Option<u64>| height.checked_sub(blocks?).filter(|first| *first > 0);
+        if let Some(first) = first_kept(retention.events) {
+            self.prune_events(EVENTS_CURSOR, first, is_booking).await?;
+            self.prune_outcomes(first).await?;
+        }
+        // Other events never go earlier than their own limit says.
+        let both = retention.bookings.zip(retention.events);
+        if let Some(first) = first_kept(both.map(|(bookings, events)| bookings.max(events))) {
+            let from = first.max(self.bookings_from()?);
+            self.store
+                .write(Writes::from([number_record(BOOKINGS_FROM, from)]))
+                .await?;
+            self.prune_events(BOOKINGS_CURSOR, first, |_| false).await?;
+        }
+        Ok(())
+    }
+
+    /// A booking at the end of a block has the date of the last dated event before it. So each dated event is deleted only once
+    /// the next one is found.
+    async fn prune_events(
+        &self,
+        cursor: &[u8],
+        first_kept: u64,
+        stays: fn(&Event) -> bool,
+    ) -> Result<(), StoreError> {
+        let (mut next, mut dated) = (self.number(cursor)?, None);
+        loop {
+            let mut page = self.events(next, PAGE)?;
+            page.retain(|(_, event)| event.block < first_kept);
+            let Some((last, _)) = page.last() else {
+                return Ok(());
+            };
+            next = last + 1;
+            let mut writes = Writes::new();
+            for (number, event) in &page {
+                let goes = (!stays(event) && subject(event).is_none()).then_some(*number);
+                let deleted = if event.sent_at != 0 {
+                    std::mem::replace(&mut dated, goes)
+                } else {
+                    dated = dated.filter(|_| !stays(event));
+                    goes
+                };
+                writes.extend(deleted.map(|number| (event_key(number), None)));
+            }
+            writes.extend([number_record(cursor, dated.unwrap_or(next))]);
+            self.store.write(writes).await?;
+        }
+    }
+
+    async fn prune_outcomes(&self, first_kept: u64) -> Result<(), StoreError> {
+        let mut from = vec![OUTCOMES];
+        loop {
+            let page = self.scan(&from, &[OUTCOMES + 1], PAGE)?;
+            let Some((last, _)) = page.last() else {
+                return Ok(());
+            };
+            from = [last, &[0][..]].concat();
+            let mut writes = Writes::new();
+            for (key, value) in page {
+                if self.store.decode::<Outcome>(&key, &value)?.block < first_kept {
+                    writes.insert(key, None);
+                }
+            }
+            if writes.is_empty() {
+                tokio::task::yield_now().await;
+            } else {
+                self.store.write(writes).await?;
+            }
+        }
+    }
+
+    fn number(&self, key: &[u8]) -> Result<u64, StoreError> {
+        let value = self.store.view()?.get(key);
+        let value = value.map_err(|error| self.store.error(error.to_string()))?;
+        value.map_or(Ok(0), |value| self.store.decode(key, &value))
+    }
+}
+
+pub(super) fn number_record(key: &[u8], number: u64) -> (Vec<u8>, Option<Vec<u8>>) {
+    (key.to_vec(), Some(prost::Message::encode_to_vec(&number)))
+}
+
+fn is_booking(event: &Event) -> bool {
+    event.module == asset::NAME && event.kind == "Booked"
+}

@@ -1,0 +1,231 @@
+//! Snapshots: the state of a channel in a file, from which an agent can start without the earlier blocks.
+//!
+//! ```text
+//! replica's file ──Writer──> snapshot ──Import::stage──> staged file ──(Import::verify)──> Import::install
+//! ```
+//!
+//! | module | holds |
+//! |---|---|
+//! | `file` | the format |
+//! | `verify` | the comparison with the hashes that the tickers publish |
+//!
+//! Source: `docs/spec/services.md` §7.6.
+
+mod file;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use prost::Message as _;
+
+use super::hash::{SUM, StateSum};
+use super::history::{BOOKINGS_CURSOR, BOOKINGS_FROM, EVENTS_CURSOR, number_record};
+use super::keeper::{CONFIG, EVENTS, OUTCOMES, SIGNED_SETUPS, TIP, about_key, subject};
+use super::{ReplicaError, read_tip};
+use crate::account::{Account, ChannelTag};
+use crate::fold::state::is_state;
+use crate::fold::{SourceError, Writes};
+use crate::store::{Store, StoreError};
+use crate::wire::replica::Event;
+use file::Reader;
+
+pub use super::hash::WHOLE_STATE;
+pub use file::Writer;
+pub use verify::Confirmation;
+
+/// Bytes of records that an import writes at a time.
+const BATCH_BYTES: usize = 8 << 20;
+
+/// Which records a snapshot has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// Those that an agent needs to continue, and that the tickers' hash covers.
+    State = 0,
+    /// Also all other events and the outcomes of the agent's messages, so that statements stay complete.
+    WithHistory = 1,
+}
+
+impl Scope {
+    /// The index of events is never included: an import derives it.
+    fn includes(self, key: &[u8], value: &[u8]) -> bool {
+        let is_history = match key {
+            TIP | CONFIG | SUM | [SIGNED_SETUPS, ..] => false,
+            BOOKINGS_FROM | EVENTS_CURSOR | BOOKINGS_CURSOR | [OUTCOMES, ..] => true,
+            [EVENTS, ..] => index_key(key, value).is_none(),
+            _ => return is_state(key),
+        };
+        !is_history || self == Self::WithHistory
+    }
+}
+
+/// Why a snapshot cannot be written or imported. The agent's state is unchanged.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SnapshotError {
+    #[error("{}: {source}", path.display())]
+    Io { path: PathBuf, source: io::Error },
+    #[error("{} is not a usable snapshot: {reason}; copy or export it again", path.display())]
+    Invalid { path: PathBuf, reason: &'static str },
+    #[error("the agent has not read any block yet; start it first")]
+    NoState,
+    #[error("{} is in use; stop the agent first", .0.display())]
+    InUse(PathBuf),
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Replica(#[from] ReplicaError),
+    #[error(
+        "the blocks after the snapshot cannot be read; if the orderers have pruned them, ask for a newer snapshot: {0}"
+    )]
+    Blocks(#[from] sdk::Error),
+    /// It may be correct, but there is no evidence.
+    #[error("the snapshot cannot be verified: {0}")]
+    Unverifiable(&'static str),
+    /// There is evidence that it is wrong.
+    #[error(
+        "the snapshot is not the state of this channel: {0}; do not use it, and ask another member for one"
+    )]
+    Wrong(&'static str),
+}
+
+impl SnapshotError {
+    fn io(path: &Path, source: io::Error) -> Self {
+        Self::Io {
+            path: path.to_owned(),
+            source,
+        }
+    }
+}
+
+/// Checks the checksum and the signature of a snapshot. Returns the account of the agent that exported it.
+pub fn exporter(snapshot: &Path, channel: ChannelTag) -> Result<Account, SnapshotError> {
+    let mut reader = Reader::open(snapshot, channel)?;
+    while reader.next_record()?.is_some() {}
+    reader.finish()
+}
+
+/// A snapshot that is unpacked beside a replica's file. Dropping it deletes the unpacked copy.
+pub struct Import {
+    target: PathBuf,
+    staged: PathBuf,
+    store: Store,
+}
+
+impl Import {
+    /// Unpacks the records within `scope` for the replica's file `target`, and recomputes the state hash. Nobody can verify
+    /// history, so only a trusted snapshot should be read [`Scope::WithHistory`]. Performs blocking I/O.
+    pub async fn stage(
+        snapshot: &Path,
+        channel: ChannelTag,
+        scope: Scope,
+        target: &Path,
+    ) -> Result<Self, SnapshotError> {
+        let mut reader = Reader::open(snapshot, channel)?;
+        let scope = if reader.scope == Scope::State {
+            Scope::State
+        } else {
+            scope
+        };
+        refuse_in_use(target)?;
+        let staged = target.with_extension("import");
+        refuse_in_use(&staged)?;
+        if staged.exists() {
+            fs::remove_file(&staged).map_err(|error| SnapshotError::io(&staged, error))?;
+        }
+        let import = Self {
+            target: target.to_owned(),
+            store: Store::create(&staged)?,
+            staged,
+        };
+        import.unpack(&mut reader, scope).await?;
+        reader.finish()?;
+        import.check_sum()?;
+        if scope == Scope::State {
+            let incomplete = number_record(BOOKINGS_FROM, import.height()?);
+            import.store.write(Writes::from([incomplete])).await?;
+        }
+        Ok(import)
+    }
+
+    async fn unpack(&self, reader: &mut Reader, scope: Scope) -> Result<(), SnapshotError> {
+        let (mut writes, mut bytes) = (Writes::new(), 0);
+        while let Some((key, value)) = reader.next_record()? {
+            if !scope.includes(&key, &value) {
+                continue;
+            }
+            bytes += key.len() + value.len();
+            writes.extend(index_key(&key, &value).map(|index| (index, Some(Vec::new()))));
+            writes.insert(key, Some(value));
+            if bytes >= BATCH_BYTES {
+                self.store.write(std::mem::take(&mut writes)).await?;
+                bytes = 0;
+            }
+        }
+        Ok(self.store.write(writes).await?)
+    }
+
+    fn check_sum(&self) -> Result<(), SnapshotError> {
+        let view = self.store.view()?;
+        match StateSum::read(&view)? {
+            Some(stored) if stored != StateSum::compute(&view)? => {
+                Err(SnapshotError::Wrong("its records do not match its state hash"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// How many blocks the state includes.
+    pub fn height(&self) -> Result<u64, SnapshotError> {
+        Ok(read_tip(&self.store, &self.store.view()?)?.height)
+    }
+
+    /// Makes it the replica's file. Returns where the earlier file was moved to, if there was one: it may have bookings that the
+    /// snapshot lacks.
+    pub fn install(self) -> Result<Option<PathBuf>, SnapshotError> {
+        let failed = |error| SnapshotError::io(&self.target, error);
+        let mut replaced = None;
+        if self.target.exists() {
+            refuse_in_use(&self.target)?;
+            let mut names =
+                (1..=u32::MAX).map(|number| self.target.with_extension(format!("replaced-{number}")));
+            replaced = names.find(|name| !name.exists());
+        }
+        if let Some(replaced) = &replaced {
+            fs::rename(&self.target, replaced).map_err(failed)?;
+        }
+        fs::rename(&self.staged, &self.target).map_err(failed)?;
+        let folder = self
+            .target
+            .parent()
+            .filter(|folder| !folder.as_os_str().is_empty());
+        let folder = fs::File::open(folder.unwrap_or(Path::new(".")));
+        folder.and_then(|folder| folder.sync_all()).map_err(failed)?;
+        Ok(replaced)
+    }
+}
+
+impl Drop for Import {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.staged); // it is gone after `install`
+    }
+}
+
+/// Fails if a running program has a store open. Other errors do not matter: a corrupt file can be replaced.
+fn refuse_in_use(path: &Path) -> Result<(), SnapshotError> {
+    match redb::Database::open(path) {
+        Err(redb::DatabaseError::DatabaseAlreadyOpen) => Err(SnapshotError::InUse(path.to_owned())),
+        _ => Ok(()),
+    }
+}
+
+/// The index entry of a record, if it is an event about a payment channel or a reveal.
+fn index_key(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+    let number = key.strip_prefix(&[EVENTS])?.try_into().ok()?;
+    let id = subject(&Event::decode(value).ok()?)?;
+    Some(about_key(&id, u64::from_be_bytes(number)))
+}

@@ -1,0 +1,117 @@
+//! Agents on a channel whose only orderer has pruned the old blocks.
+
+use std::process::Command;
+
+use tests::fixture::binaries;
+use tokio::runtime::Runtime;
+
+use super::*;
+
+/// Starts the node and the agents of `names`, the bank first, and gives north its money.
+fn start<const N: usize>(runtime: &Runtime, names: [&str; N]) -> (Members, [Agent; N]) {
+    let mut members = Members::new();
+    members
+        .node
+        .set_variable("ORDERER_FILELEDGER_SEGMENTSIZE", "4 KB");
+    runtime.block_on(members.start());
+    let mut agents = names.map(|name| members.agent(name));
+    agents.iter_mut().for_each(Agent::launch);
+    agents.iter().for_each(Agent::wait_until_ready);
+    runtime
+        .block_on(begin(&members, &agents[0]))
+        .expect("a setup and money");
+    (members, agents)
+}
+
+/// Fills some segments, and prunes all but the newest one.
+fn prune(members: &Members, bank: &Agent) {
+    for _ in 0..6 {
+        bank.succeed(&["asset", "issue", EURO, "1"]);
+    }
+    let mut command = Command::new(binaries::ordain());
+    command.args([
+        "channel",
+        "prune",
+        "members",
+        "--older-than",
+        "0s",
+        "--last-copy",
+        "-c",
+    ]);
+    let output = command.arg(members.connection()).output().expect("it starts");
+    assert!(output.status.success(), "{output:?}");
+}
+
+/// Standard output and standard error of a command.
+fn printed(agent: &Agent, arguments: &[&str]) -> String {
+    let output = agent.run(arguments);
+    String::from_utf8([output.stdout, output.stderr].concat()).expect("text")
+}
+
+#[test]
+fn restored_agent_recovers_its_payments_on_a_pruned_channel() {
+    let runtime = Runtime::new().expect("a runtime");
+    let (members, [bank, mut north, _south]) = start(&runtime, MEMBERS);
+    runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
+    prune(&members, &bank);
+    let folder = tempfile::tempdir().expect("a folder");
+    let backup = folder.path().join("backup");
+    let backup = backup.to_str().expect("text");
+    north.succeed(&["payment", "send", "south", "7"]);
+    runtime.block_on(until("north has the last issue", async || {
+        let seen = balances(&members, &mut api(&north).await).await;
+        seen.is_ok_and(|[bank, ..]| bank == 6)
+    }));
+    north.succeed(&["backup", backup]);
+
+    let refusal = north.fail(&["state", "rebuild"]);
+    assert!(refusal.contains("the orderers have pruned block"), "{refusal}");
+    let findings = printed(&north, &["doctor"]);
+    assert!(findings.contains("cannot be rebuilt"), "{findings}");
+
+    north.kill();
+    north.wipe();
+    north.succeed(&["restore", backup]);
+    north.launch();
+    north.wait_until_ready();
+    runtime.block_on(until("the payment channel is paid out", async || {
+        let seen = balances(&members, &mut api(&north).await).await;
+        seen.is_ok_and(|seen| seen == [6, MONEY - 7, 7])
+    }));
+    let statement = printed(&north, &["statement", "--from", "2020-01-01"]);
+    assert!(
+        statement.contains(",issue,") && !statement.contains("missing"),
+        "{statement}"
+    );
+}
+
+#[test]
+fn new_agent_starts_from_another_members_verified_snapshot() {
+    let runtime = Runtime::new().expect("a runtime");
+    let (members, [bank]) = start(&runtime, ["bank"]);
+    prune(&members, &bank);
+    let folder = tempfile::tempdir().expect("a folder");
+    let snapshot = folder.path().join("state.snapshot");
+    let snapshot = snapshot.to_str().expect("text");
+    bank.succeed(&["state", "export", snapshot]);
+
+    let mut north = members.agent("north");
+    north.launch();
+    runtime.block_on(until("the doctor recommends an import", async || {
+        let findings = printed(&north, &["doctor"]);
+        findings.contains("the agent cannot continue") && !findings.contains("setup make")
+    }));
+    let refusal = north.fail(&["state", "import", snapshot]);
+    assert!(refusal.contains("stop the agent first"), "{refusal}");
+    north.kill();
+    let imported = printed(&north, &["state", "import", snapshot]);
+    assert!(imported.contains("confirmed by bank"), "{imported}");
+
+    north.launch();
+    north.wait_until_ready();
+    north.succeed(&["asset", "transfer", EURO, "5", "--to", &account(&members, "bank")]);
+    let seen = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
+    assert_eq!(seen.expect("balances"), [11, MONEY - 5, 0]);
+    let statement = printed(&north, &["statement"]);
+    assert!(statement.contains("are missing"), "{statement}");
+}
