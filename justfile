@@ -40,7 +40,7 @@ test:
 interop *words:
     tests/interop/run {{words}}
 
-# Linters of packaging; needs PyPI and systemd's tools.
+# Linters and tests of packaging; needs PyPI, systemd's tools, and the built `orderer` and `ordain`.
 packaging:
     packaging/check
 

@@ -11,6 +11,9 @@ use tests::fixture::cluster::Cluster;
 use tests::fixture::cluster::deployment::{DeploymentSpec, KeySet, SettingsFile, local_addresses};
 use tests::fixture::ports;
 
+/// The path at which deployment tools mount their persistent volume.
+const IMAGE_VOLUME: &str = "/var/hyperledger";
+
 fn packaging(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../packaging")
@@ -50,12 +53,13 @@ fn unit_folders_and_image_are_those_of_the_shipped_settings() {
         unit_value("Environment"),
         "FABRIC_CFG_PATH=/etc/hyperledger/fabric"
     );
+    assert!(config.ledger.location.starts_with(IMAGE_VOLUME));
     for (name, wanted) in [
         (
             "systemd/orderer.tmpfiles.conf",
             format!("d {location} 0700 orderer orderer -"),
         ),
-        ("Dockerfile", format!("VOLUME {location}\n")),
+        ("Dockerfile", format!("VOLUME {IMAGE_VOLUME}\n")),
         ("Dockerfile", "FABRIC_CFG_PATH=/etc/hyperledger/fabric".to_owned()),
         ("Dockerfile", "EXPOSE 7050 ".to_owned()),
     ] {
