@@ -128,7 +128,7 @@ impl Identity {
     /// Equal for identities that count as one signer: the same, or two valid encodings of one certificate.
     ///
     /// Around the part that its issuer signed, a certificate can be written in several ways without the
-    /// issuer's help. The reference would count each of them.
+    /// issuer's help.
     pub(crate) fn signer_key(&self) -> (&str, &[u8]) {
         match self.validate() {
             Ok(()) => (self.msp_id(), self.certificate.raw_tbs()),
