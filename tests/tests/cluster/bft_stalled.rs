@@ -86,13 +86,27 @@ pub(crate) async fn conflicting_locks_of_one_view_are_cleared_by_an_operator() {
         .wait_for_some("a view change has failed", has_failed)
         .await;
 
+    cluster.stop(&remaining);
+    let channel = cluster.channel().as_str();
+    ended_with(
+        0,
+        &cluster.ledger_tool(0, &["export", channel, "-o", "chain.blocks"]),
+    );
+    let planned = ended_with(
+        0,
+        &cluster.ledger_tool(0, &["import", "chain.blocks", "--dry-run"]),
+    );
+    let mut words = planned
+        .split_whitespace()
+        .skip_while(|word| *word != "--all-stopped-at");
+    let stopped_at = words.nth(1).expect("the value for all members");
     for node in remaining {
-        super::channels::remove(&cluster, node, cluster.channel().as_str()).await;
-        cluster.join(&[node]).await;
-        cluster.until_height(node, height).await;
-        cluster.stop(&[node]);
-        ended_with(0, &cluster.ledger_tool(node, &["accept-copy"]));
-        cluster.launch(&[node]);
+        let member = &cluster.members[node];
+        let ledger = member.data_folder().join("chains").join(channel);
+        std::fs::rename(ledger, member.folder().join("stalled")).expect("the ledger is moved");
+        let import = ["import", "chain.blocks", "--all-stopped-at", stopped_at];
+        ended_with(0, &cluster.ledger_tool(node, &import));
     }
+    cluster.launch(&remaining);
     cluster.assert_converged(&remaining, &oracle).await;
 }

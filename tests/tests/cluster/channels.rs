@@ -61,7 +61,7 @@ async fn is_listed(cluster: &Cluster, node: usize, channel: &str) -> bool {
 }
 
 /// Removes a channel from one node.
-pub(super) async fn remove(cluster: &Cluster, node: usize, channel: &str) {
+async fn remove(cluster: &Cluster, node: usize, channel: &str) {
     let removed = cluster.admin(node).remove(&id(channel)).await;
     removed.expect("it is removed");
     until_gone(cluster, node, channel).await;
