@@ -218,6 +218,25 @@ mod tests {
     }
 
     #[test]
+    fn replaced_voters_cannot_return_by_an_earlier_vote() {
+        let mut chain = channel();
+        let replacement = next(&chain, &[("south", 1)], DELAY_SECONDS);
+        submit(&mut chain, &replacement);
+        chain.wait_until(END - 1);
+        let join = ValidatorJoin {
+            organisation: "bank".to_owned(),
+            power: 100,
+            number: 1,
+            ..ValidatorJoin::default()
+        };
+        let items = vec![full(VALIDATOR_JOIN, &join, 1, 1)];
+        chain.send(OLD.map(|(by, _)| vote(by, 1, items.clone())).into());
+        assert_eq!(chain.read(resolution::delayed_until), Some(2 * END - 1));
+        chain.wait_until(2 * END + 1);
+        assert_eq!(voters(&chain), ["south"]);
+    }
+
+    #[test]
     fn delay_is_a_week_by_default_and_absent_in_version_2() {
         for (rules, until) in [(RulesVersion::V2, None), (RulesVersion::V3, Some(7 * 12 + 1))] {
             let mut chain = Chain::bare(Rules::default());

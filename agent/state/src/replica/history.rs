@@ -146,6 +146,7 @@ pub(super) fn number_record(key: &[u8], number: u64) -> (Vec<u8>, Option<Vec<u8>
     (key.to_vec(), Some(prost::Message::encode_to_vec(&number)))
 }
 
+/// Includes redemptions: their events tell an issuer what it owes, and the state does not.
 fn is_booking(event: &Event) -> bool {
-    event.module == asset::NAME && event.kind == "Booked"
+    event.module == asset::NAME && ["Booked", "Redeemed"].contains(&event.kind.as_str())
 }

@@ -50,6 +50,16 @@ pub(super) fn is_due(state: &StateTx<'_>, block: &BlockCtx<'_>) -> bool {
     delayed_until(state).is_some_and(|until| until <= block.beat)
 }
 
+/// Drops all waiting changes. A setup that names voters replaces all of them, so the replaced ones must not return by an earlier vote.
+pub(super) fn cancel_all(state: &mut StateTx<'_>) {
+    for (place, _) in state.list::<Resolution>(DELAYED, usize::MAX) {
+        state.remove(&key(&[DELAYED, &place]));
+        if let Some(until) = place.first_chunk() {
+            voter_delay::release_clock(state, u64::from_be_bytes(*until));
+        }
+    }
+}
+
 /// Applies the changes whose delay has passed. One that has become impossible, such as the removal of the last voter, is dropped.
 pub(super) fn apply_due(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
     for (place, resolution) in state.list::<Resolution>(DELAYED, APPLIED_MAX) {

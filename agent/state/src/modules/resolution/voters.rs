@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use configtx::Bundle;
 
-use super::NAME;
+use super::{NAME, delayed};
 use crate::fold::{BlockCtx, StateTx, key};
 use crate::modules::setup::has_module;
 use crate::modules::{OrgPrincipal, RulesVersion};
@@ -113,8 +113,12 @@ pub(super) fn look(state: &mut StateTx<'_>, block: &BlockCtx<'_>) -> bool {
         setup: block.setup.sequence,
         config: block.config.sequence().0,
     };
-    if state.read::<Seen>(SEEN) == Some(seen) {
+    let before = state.read::<Seen>(SEEN);
+    if before == Some(seen) {
         return false;
+    }
+    if before.is_some_and(|before| before.setup != seen.setup) && !block.setup.voters.is_empty() {
+        delayed::cancel_all(state);
     }
     let listed = voters_named(block.setup);
     let names: BTreeSet<String> = voters(state).into_keys().chain(listed).collect();

@@ -11,13 +11,17 @@ use super::*;
 use crate::fold::state::Record;
 use crate::fold::{Code, Source as _, record_key};
 use crate::life::TaskGroup;
+use crate::modules::resolution::CREDIT_ACCOUNT;
+use crate::modules::resolution::testing as escrow;
 use crate::modules::settlement::testing::{Pair, alice, bob};
-use crate::modules::{Rules, RulesVersion, asset, settlement, setup};
+use crate::modules::{Rules, RulesVersion, asset, clock, settlement, setup};
 use crate::replica::Replica;
 use crate::replica::history::Retention;
 use crate::replica::keeper::ABOUT;
 use crate::testing::{Chain, MATERIAL, client_of, key};
 use crate::ticker;
+use crate::wire::clock::Tick;
+use crate::wire::replica::Tip;
 use crate::wire::settlement::{Reveal, SettlementMessage, settlement_message};
 use crate::wire::setup::Setup;
 
@@ -145,7 +149,7 @@ async fn forged_snapshot_is_rejected() {
         },
         |records| records.retain(|key, _| ![ABOUT, EVENTS].contains(&key[0])),
         |records| {
-            let mut tip = crate::wire::replica::Tip::decode(&records[TIP][..]).unwrap();
+            let mut tip = Tip::decode(&records[TIP][..]).unwrap();
             tip.next_event += 1;
             records.insert(TIP.to_vec(), tip.encode_to_vec());
         },
@@ -156,6 +160,41 @@ async fn forged_snapshot_is_rejected() {
         let error = network.verify(&snapshot).await.unwrap_err().to_string();
         assert!(error.contains("another state hash"), "{number}: {error}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_with_the_highest_beat_is_rejected_without_panic() {
+    let network = Network::start(&chain(RulesVersion::V3)).await;
+    let last = Tick {
+        beat: u64::MAX,
+        ..Tick::default()
+    };
+    let snapshot = network.export("forged", Scope::State, |records| {
+        records.insert(record_key(clock::NAME, b"beat"), last.encode_to_vec());
+        records.insert(record_key(clock::NAME, b"ticked/orderers"), Vec::new());
+    });
+    let error = network.verify(&snapshot).await.unwrap_err();
+    assert!(matches!(error, SnapshotError::Wrong(_)), "{error}");
+}
+
+/// The state has the effects of the skipped block already, so it converges to the true one without that block's bookings.
+#[tokio::test(flavor = "multi_thread")]
+async fn backdated_snapshot_does_not_claim_complete_statements() {
+    let mut chain = chain(RulesVersion::V3);
+    let skipped = chain.height;
+    let hash = chain.sealed().last().unwrap().hash().to_vec();
+    chain.issue(alice().account(), 1);
+    let network = Network::start(&chain).await;
+    let snapshot = network.export("backdated", Scope::State, |records| {
+        let mut tip = Tip::decode(&records[TIP][..]).unwrap();
+        (tip.height, tip.hash) = (skipped, hash.into());
+        records.insert(TIP.to_vec(), tip.encode_to_vec());
+    });
+    let import = network.stage(&snapshot, Scope::State).await.unwrap();
+    let verified = import.verify(&network.client, &MATERIAL.genesis, Rules::default());
+    timeout(TIMEOUT, verified).await.unwrap().unwrap();
+    let first = import.store.view().unwrap().get(BOOKINGS_FROM).unwrap().unwrap();
+    assert!(u64::decode(&first[..]).unwrap() > skipped);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -287,4 +326,21 @@ async fn pruning_keeps_bookings_by_default_and_the_hash_always() {
     assert_eq!((count("Booked"), replica.bookings_from().unwrap()), (0, first));
     let records = network.records();
     assert_eq!(StateSum::read(&records), StateSum::compute(&records).map(Some));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pruning_keeps_redemptions_as_long_as_bookings() {
+    let mut chain = escrow::channel(Rules::default(), &[("bank", 1)]);
+    let credit = escrow::full(CREDIT_ACCOUNT, &escrow::deposit(1, 10), 1, 1);
+    chain.send(vec![escrow::vote("bank", 1, vec![credit])]);
+    assert_eq!(escrow::redeem(&mut chain, &key(1), 10), Code::Ok);
+    chain.wait_until(5);
+    let network = Network::start(&chain).await;
+    let retention = Retention {
+        events: Some(1),
+        ..Retention::default()
+    };
+    network.replica.prune(retention).await.unwrap();
+    let events = network.replica.events(0, usize::MAX).unwrap();
+    assert!(events.iter().any(|(_, event)| event.kind == "Redeemed"));
 }

@@ -26,6 +26,7 @@ use crate::fold::state::each_record;
 use crate::fold::{Message, Source as _, SourceError, StateTx, Writes, try_sign};
 use crate::modules::{Rules, RulesVersion, clock, setup};
 use crate::replica::hash::StateSum;
+use crate::replica::history::{BOOKINGS_FROM, number_record};
 use crate::replica::keeper::{CONFIG, EVENTS, TIP, event_key, read_config, signed_setup_key};
 use crate::replica::{BlockApplier, read_tip};
 use crate::wire::clock::{ClockMessage, Digest, Ticked, Wake, clock_message};
@@ -83,6 +84,7 @@ impl Import {
                 "the channel's rules were older than version 3, so tickers publish no hash of the state",
             ));
         }
+        self.check_beat()?;
         let config = self.fetch_config(client).await?;
         self.check_setups(&channel, &read_config(&config)?)?;
         let height = self.height()?;
@@ -106,6 +108,9 @@ impl Import {
             if let Some(tally) = &mut tally
                 && tally.count(self.ticks(before.next_event)?)?
             {
+                // The hash confirms the state at that block, not the events that were derived on the way to it.
+                let complete = number_record(BOOKINGS_FROM, tally.agreeing.block + 1);
+                self.store.write(Writes::from([complete])).await?;
                 return Ok(tally.agreeing.clone());
             }
             let tip = read_tip(&self.store, &self.store.view()?)?;
@@ -113,6 +118,15 @@ impl Import {
                 tally = Tally::begin(&tip);
             }
         }
+    }
+
+    /// A block makes at most one beat. The fold adds to the beat, and relies on that bound.
+    fn check_beat(&self) -> Result<(), SnapshotError> {
+        let (view, none, fault) = (self.store.view()?, Writes::new(), RefCell::default());
+        if clock::beat(&StateTx::new(&view, &none, &fault, "")) > self.height()? {
+            return Err(SnapshotError::Wrong("it has more beats than blocks"));
+        }
+        Ok(())
     }
 
     /// Replaces the snapshot's config block by the verified one of that number, which it returns.
