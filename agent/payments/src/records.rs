@@ -78,7 +78,8 @@ impl Payments {
             added: Instant::now(),
             closing,
         });
-        self.0.locks.set(&id, is_open && !pair.is_over(), pair.locks());
+        let is_usable = is_open && !pair.is_over() && handle.guarded.is_verified();
+        self.0.locks.set(&id, is_usable, pair.locks());
         self.0.handles.lock().insert(id.clone(), Arc::clone(&handle));
         self.0.opened.send_modify(|count| *count += 1);
         if record.is_restored {

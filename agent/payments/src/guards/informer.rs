@@ -85,22 +85,31 @@ impl<M: GuardedMember> Informer<M> {
     /// Returns Ok when the payment channel is closed.
     async fn inform(&mut self) -> Result<(), PublishError> {
         let (guard, params) = (&self.guard, &self.params);
-        let state_of = |sub: Option<Sub>, state: Option<Signed>| SignedState {
+        // Watching starts with version 0, which a guard accepts even while it can confirm nothing.
+        let first = |sub: Option<Sub>| SignedState {
             params: params.clone(),
             sub,
-            state,
+            state: None,
         };
         let mut told = WantedStates::default();
-        told.ledger.clone_from(&self.wanted.borrow().ledger);
-        let ledger = start(guard, state_of(None, told.ledger.clone())).await?;
+        let ledger = start(guard, first(None)).await?;
         let mut subs: BTreeMap<Id, StatesPub> = BTreeMap::new();
         loop {
             let news = self.wanted.borrow_and_update().clone();
+            // A guard stores and uses even what it refuses to confirm, so it gets the rest too.
+            let mut confirmed = Ok(());
+            let mut note = |result| match result {
+                Err(PublishError::Failed(_)) => {
+                    confirmed = result;
+                    Ok(())
+                }
+                _ => result,
+            };
             if let Some(state) = news.ledger.clone().filter(|_| news.ledger != told.ledger) {
-                ledger.publish(Ct::new(), state).await?;
+                note(ledger.publish(Ct::new(), state).await)?;
             }
             for preimage in news.preimages.difference(&told.preimages) {
-                ledger.preimage(Ct::new(), *preimage).await?;
+                note(ledger.preimage(Ct::new(), *preimage).await)?;
             }
             for (id, shown) in news
                 .subs
@@ -110,13 +119,12 @@ impl<M: GuardedMember> Informer<M> {
                 let Some(state) = shown.state.clone() else {
                     continue; // version 0, which stands anyway
                 };
-                if let Some(states) = subs.get(id) {
-                    states.publish(Ct::new(), state).await?;
-                    continue;
+                if !subs.contains_key(id) {
+                    subs.insert(id.clone(), start(guard, first(shown.sub.clone())).await?);
                 }
-                let states = start(guard, state_of(shown.sub.clone(), Some(state))).await?;
-                subs.insert(id.clone(), states);
+                note(subs[id].publish(Ct::new(), state).await)?;
             }
+            confirmed?;
             let settled: Vec<Id> = subs
                 .keys()
                 .filter(|id| !news.subs.contains_key(*id))

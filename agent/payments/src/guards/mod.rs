@@ -207,16 +207,11 @@ impl GuardedChannel {
         self.publish_here(ledger, subs).await
     }
 
-    /// Returns when a guard has these states, which must be on disk. Nothing that depends on them may be sent before.
-    pub(super) async fn publish(
-        &self,
-        ledger: Option<&Signed>,
-        subs: &[ShownSub],
-    ) -> Result<(), PublishError> {
+    /// Returns when a remote guard has these states, which must be on disk. Nothing that depends on them may be sent before.
+    pub(super) async fn publish_elsewhere(&self, ledger: Option<&Signed>, subs: &[ShownSub]) {
         if ledger.is_none() && subs.is_empty() {
-            return Ok(());
+            return;
         }
-        let published = self.publish_here(ledger, subs).await;
         let change = |wanted: &mut WantedStates| {
             if let Some(ledger) = ledger {
                 wanted.ledger = Some(ledger.clone());
@@ -227,10 +222,14 @@ impl GuardedChannel {
             }
         };
         self.tell(change).await;
-        published
     }
 
-    async fn publish_here(&self, ledger: Option<&Signed>, subs: &[ShownSub]) -> Result<(), PublishError> {
+    /// Gives these states to the watcher of this agent.
+    pub(super) async fn publish_here(
+        &self,
+        ledger: Option<&Signed>,
+        subs: &[ShownSub],
+    ) -> Result<(), PublishError> {
         if let Some(ledger) = ledger {
             match self.own.publish_own(&self.id, ledger.clone()).await {
                 // It could not start before, for example on a full disk.
@@ -305,6 +304,11 @@ impl GuardedChannel {
         let is_enough = Instant::now() >= self.comparison_deadline && (has_one || !self.needs_confirmation());
         !GuardStatus::any_ahead(&all)
             && (self.is_new || is_enough || all.iter().all(|status| status.is_compared))
+    }
+
+    /// Whether the record is no old copy, and a guard has confirmed its newest states.
+    pub(super) fn is_verified(&self) -> bool {
+        self.is_compared() && self.is_confirmed()
     }
 
     pub(super) async fn compared(&self) {

@@ -20,7 +20,7 @@ pub(super) enum Blocked {
     #[default]
     No,
     Admission,
-    /// A guard's confirmation, to report payments.
+    /// A guard's confirmation, to report or forward payments.
     Confirmation,
     /// The gate, to delete the record.
     Removal,

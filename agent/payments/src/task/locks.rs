@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use futures::future::join_all;
 
+use super::admission::Blocked;
 use super::{ChannelTask, Command, Effects};
 use crate::pair::changes::hash_of;
 use crate::pair::{HashFacts, PairContext};
@@ -20,6 +21,14 @@ use state::fold::beats;
 use state::modules::settlement::revealed_at;
 use state::modules::{clock, setup};
 use state::store::StoreError;
+
+/// No payment is forwarded for an incoming lock until the guards have verified the record: it may be an old copy, or the agent
+/// may have stopped before a guard had the lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verification {
+    Pending,
+    Done,
+}
 
 impl ChannelTask {
     /// Hashes of the locks that the commands are about. Direct payments have none.
@@ -141,9 +150,23 @@ impl ChannelTask {
         registry.set(&self.id, self.is_usable(), locks);
     }
 
-    /// Whether both members sign states.
+    /// Releases the locks for forwarding once the guards have verified the record. Later states wait for a guard in their step.
+    pub(super) fn verify_locks(&mut self) {
+        if self.verification == Verification::Done {
+            return;
+        }
+        if self.handle.guarded.is_verified() {
+            self.verification = Verification::Done;
+            self.note_locks(&[]);
+        } else if self.has_locks && self.blocked == Blocked::No && self.handle.guarded.is_compared() {
+            self.blocked = Blocked::Confirmation;
+        }
+    }
+
+    /// Whether both members sign states, and the locks of the record can be relied on.
     fn is_usable(&self) -> bool {
-        self.handle.is_open.load(Ordering::Relaxed) && !self.pair.is_over()
+        let is_verified = self.verification == Verification::Done && !self.handle.guarded.is_old_copy();
+        is_verified && self.handle.is_open.load(Ordering::Relaxed) && !self.pair.is_over()
     }
 }
 

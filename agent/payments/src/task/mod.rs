@@ -29,6 +29,7 @@ use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{Newest, PairMessage, Recall, Request};
 use admission::{Admitted, Blocked};
+use locks::Verification;
 use state::fold::Writes;
 use state::modules::settlement::states::Id;
 use state::replica::gate::Current;
@@ -88,6 +89,8 @@ struct ChannelTask {
     is_closing: bool,
     /// The registry has hash locks of this payment channel.
     has_locks: bool,
+    /// Whether the guards have verified the record since the start.
+    verification: Verification,
     /// The partner or a guard has shown its newest states since the start. Until then each new connection begins with asking.
     is_compared: bool,
     /// Callers with requests in the payment channel itself.
@@ -157,6 +160,11 @@ async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box
         is_shown: false,
         is_closing: false,
         has_locks: !pair.locks().is_empty(),
+        verification: if handle.guarded.is_verified() {
+            Verification::Done
+        } else {
+            Verification::Pending
+        },
         is_compared: false,
         callers: Callers::default(),
         sub_callers: BTreeMap::new(),
@@ -333,6 +341,7 @@ impl ChannelTask {
                 step.decided.clear();
             }
         }
+        self.verify_locks();
         self.report_early(effects).await?;
         effects.removal = self.admit_removal();
         if let Some(current) = &effects.removal {
@@ -355,12 +364,16 @@ impl ChannelTask {
         if steps.subs.values().any(|step| step.is_newer) {
             subs = self.pair.shown_subs();
         }
-        // The disk comes first, so that a guard is never ahead of intact records.
-        self.payments.0.store.write(writes).await?;
-        if let Err(error) = self.handle.guarded.publish(ledger, &subs).await {
+        // A full disk may delay the write beyond the dispute window, so this agent's watcher does not wait for it.
+        let (guarded, written) = (&self.handle.guarded, self.payments.0.store.write(writes));
+        let (written, published) = tokio::join!(written, guarded.publish_here(ledger, &subs));
+        written?;
+        if let Err(error) = published {
             let id = hex::encode(&self.id);
-            tracing::error!("payment channel {id}: no guard has the newest state: {error}");
+            tracing::error!("payment channel {id}: this agent's watcher lacks the newest state: {error}");
         }
+        // Only after the write, so that a remote guard is never ahead of intact records.
+        guarded.publish_elsewhere(ledger, &subs).await;
         drop(receiving);
         self.handle.share(&self.pair);
         self.note_locks(&effects.steps.ledger.decided);

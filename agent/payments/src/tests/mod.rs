@@ -191,13 +191,13 @@ async fn a_guard_has_preimages_and_sub_states_for_as_long_as_they_are_of_use() {
     state.subs.push(sub.clone());
     let newest = pair.sign(LEDGER_STATE, &state);
     let subs = [pair.sub_state(&sub, 3, 8, 2)];
-    guarded.publish(Some(&newest), &subs).await.unwrap();
+    guarded.publish_here(Some(&newest), &subs).await.unwrap();
     guarded.preimage([7; 32]).await.unwrap();
     let kept = guards.own.kept(&pair.id()).await.unwrap();
     assert_eq!(kept.subs, subs);
     assert_eq!(kept.preimages, [vec![7u8; 32]]);
     let newer = [pair.sub_state(&sub, 4, 1, 9)];
-    guarded.publish(None, &newer).await.unwrap();
+    guarded.publish_here(None, &newer).await.unwrap();
     let kept = guards.own.kept(&pair.id()).await.unwrap();
     assert_eq!(
         (kept.ledger.as_ref(), &kept.subs[..]),
@@ -205,7 +205,7 @@ async fn a_guard_has_preimages_and_sub_states_for_as_long_as_they_are_of_use() {
     );
 
     let settled = pair.sign(LEDGER_STATE, &pair.state(2, 2, 18));
-    guarded.publish(Some(&settled), &[]).await.unwrap();
+    guarded.publish_here(Some(&settled), &[]).await.unwrap();
     guarded.settled(&[sub_id(&pair.id(), &sub)]).await;
     let kept = guards.own.kept(&pair.id()).await.unwrap();
     assert_eq!(kept.ledger, Some(settled));
@@ -222,7 +222,7 @@ async fn a_guard_that_could_not_begin_does_so_with_the_next_state() {
     guarded.begin(None, &[]).await.unwrap_err();
     events.mend();
     let newest = pair.sign(LEDGER_STATE, &pair.state(1, 5, 15));
-    guarded.publish(Some(&newest), &[]).await.unwrap();
+    guarded.publish_here(Some(&newest), &[]).await.unwrap();
     let kept = guards.own.kept(&pair.id()).await.unwrap();
     assert_eq!(kept.ledger, Some(newest));
 }

@@ -2,8 +2,11 @@
 
 use super::restored::{connect_to, guard_with, new_guard, state};
 use super::*;
+use crate::guards::GuardedMember;
 use crate::task::Command;
 use crate::watch::{PublishError, SignedState, Watcher as _};
+use crate::wire::guard::Watched;
+use ::state::Account;
 use ::state::replica::gate::Closed;
 
 /// An orderer of the same chain that has only its first `height` blocks.
@@ -242,4 +245,149 @@ async fn publishing_fails_once_the_dispute_window_has_ended() {
         assert_refused(&published, "dispute window has ended");
         agent.life.end().await;
     }
+}
+
+#[tokio::test]
+async fn publishing_fails_in_the_last_beat_of_the_window() {
+    let (mut chain, pair) = opened();
+    assert_eq!(
+        pair.register(&mut chain, Some(Part::Leader), None, Vec::new()),
+        Code::Ok
+    );
+    chain.wait_until(W);
+    let (_orderer, address) = orderer(&chain).await;
+    let agent = Bob::start(address, chain.sealed(), &[]).await;
+    let watcher = watching(&agent, &pair).await;
+    let published = watcher.publish(Ct::new(), pair.id(), state(&pair, 1, 11)).await;
+    assert_refused(&published, "dispute window has ended");
+    agent.life.end().await;
+}
+
+/// Bob's record with an incoming lock.
+fn with_lock(pair: &Pair) -> Record {
+    let mut state = pair.state(1, 6, 10);
+    state.locks.push(lock(Part::Leader, 4, SECRET, 60));
+    Record {
+        complete: Some(pair.sign(LEDGER_STATE, &state)),
+        ..follower(pair)
+    }
+}
+
+/// Whether another payment channel may sign an outgoing lock for that lock.
+fn can_forward(bob: &Bob) -> bool {
+    let facts = bob.payments.0.locks.hold().about(&hash(&SECRET), &Id::new());
+    facts.incoming.is_some()
+}
+
+#[tokio::test]
+async fn lock_of_an_old_or_unguarded_record_is_not_forwarded() {
+    let (chain, pair) = opened();
+    for guard in [guard_with(&pair, state(&pair, 2, 10)).await, closing::away()] {
+        let (_orderer, address) = orderer(&chain).await;
+        let bob = Bob::start_with(address, chain.sealed(), &[(&pair, with_lock(&pair))], vec![guard]).await;
+        bob.payments.ready().await;
+        assert!(bob.goes_on(&pair.id()).await);
+        assert!(!can_forward(&bob));
+        bob.life.end().await;
+    }
+}
+
+#[tokio::test]
+async fn lock_can_be_forwarded_once_a_guard_has_confirmed_it() {
+    let (chain, pair) = opened();
+    let (_orderer, address) = orderer(&chain).await;
+    let guard = new_guard(&pair);
+    let guards = vec![connect_to(guard.clone())];
+    let bob = Bob::start_with(address, chain.sealed(), &[(&pair, with_lock(&pair))], guards).await;
+    until(|| can_forward(&bob)).await;
+    assert_eq!(
+        guard.kept(&pair.id()).await.unwrap().ledger,
+        with_lock(&pair).complete
+    );
+    bob.life.end().await;
+}
+
+async fn until_kept(guard: &local::Watcher, id: &Id, has_it: impl Fn(Watched) -> bool) {
+    until(|| guard.kept(id).now_or_never().flatten().is_some_and(&has_it)).await;
+}
+
+/// The payment is reported as soon as the write succeeds, which may be after the dispute window.
+#[tokio::test]
+async fn state_is_defended_while_a_full_disk_delays_its_write() {
+    let (chain, pair) = opened();
+    let (_orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
+    bob.payments.ready().await;
+    assert!(bob.goes_on(&pair.id()).await);
+    bob.own_file.fill();
+    pay(&bob, &pair, 5).await;
+    until_kept(&bob.guard, &pair.id(), |kept| kept.ledger.is_some()).await;
+    bob.life.end().await;
+}
+
+fn guards(pair: &Pair, elsewhere: Vec<remote::Watcher>) -> Guards {
+    Guards {
+        life: TaskGroup::default(),
+        own: new_guard(pair),
+        elsewhere,
+        without: WithoutGuard::Wait,
+    }
+}
+
+#[tokio::test]
+async fn guard_that_refuses_to_confirm_still_gets_the_preimage() {
+    let (mut chain, pair) = opened();
+    assert_eq!(
+        pair.register(&mut chain, Some(Part::Leader), None, Vec::new()),
+        Code::Ok
+    );
+    chain.wait_until(W + 1);
+    let (_orderer, address) = orderer(&chain).await;
+    let agent = Bob::start(address, chain.sealed(), &[]).await;
+    let guard = agent.payments.watcher_for_applications().of("bank");
+    let (guards, record) = (guards(&pair, vec![connect_to(guard.clone())]), with_lock(&pair));
+    let closing = Ct::new();
+    closing.cancel();
+    let guarded = guards.of(&record, Vec::new(), closing, &NoMember);
+    guarded.begin(record.complete.as_ref(), &[]).await.unwrap();
+    guarded.preimage(SECRET).await.unwrap();
+    until_kept(&guard, &pair.id(), |kept| {
+        kept.ledger == record.complete && !kept.preimages.is_empty()
+    })
+    .await;
+    assert!(!guarded.is_confirmed());
+    guards.life.end().await;
+    agent.life.end().await;
+}
+
+/// Every guard that this member reaches is Alice.
+#[derive(Clone)]
+struct GuardedByAlice;
+
+impl GuardedMember for GuardedByAlice {
+    fn has_started(&self) -> bool {
+        false
+    }
+
+    fn guard_account(&self, _guard: &remote::Watcher) -> Option<Account> {
+        Some(alice().account())
+    }
+
+    fn found_unknown_state(&self, _id: Id, _kept: Watched) {}
+}
+
+#[tokio::test]
+async fn partner_counts_only_as_the_sole_guard() {
+    let (_, pair) = opened();
+    let (partner, record) = (new_guard(&pair), with_lock(&pair));
+    let two = guards(&pair, vec![connect_to(partner.clone()), closing::away()]);
+    let beside_another = two.of(&record, Vec::new(), Ct::new(), &GuardedByAlice);
+    until_kept(&partner, &pair.id(), |kept| kept.ledger.is_some()).await;
+    let one = guards(&pair, vec![connect_to(partner)]);
+    let alone = one.of(&record, Vec::new(), Ct::new(), &GuardedByAlice);
+    until(|| alone.is_confirmed()).await;
+    assert!(alone.has_only_partner());
+    assert!(!beside_another.is_confirmed() && !beside_another.is_compared());
+    one.life.end().await;
+    two.life.end().await;
 }

@@ -72,6 +72,7 @@ struct Bob {
     guard: local::Watcher,
     heard: mpsc::Sender<PeerEvent>,
     file: File,
+    own_file: File,
     state: Store,
 }
 
@@ -88,7 +89,8 @@ impl Bob {
         known: &[(&Pair, Record)],
         elsewhere: Vec<remote::Watcher>,
     ) -> Self {
-        let (life, client, own) = (TaskGroup::default(), client(&[orderer]), open(&Disk::default()));
+        let own_file = File::default();
+        let (life, client, own) = (TaskGroup::default(), client(&[orderer]), own_file.open());
         let records = known
             .iter()
             .map(|(pair, record)| (record_key(&pair.id()), Some(record.encode_to_vec())));
@@ -132,6 +134,7 @@ impl Bob {
             guard,
             heard,
             file,
+            own_file,
             state,
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::watch::duties::has_ended;
+use crate::watch::guard::delay;
 use state::modules::clock;
 use state::modules::settlement::payment_channel;
 use state::modules::settlement::states::channel_id;
@@ -21,7 +22,9 @@ const GATE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) enum Undefended {
     #[error("the watching agent cannot defend it at the moment: {0}; try again later")]
     Closed(#[from] Closed),
-    #[error("the payment channel is paid out, or its dispute window has ended; do not rely on this state")]
+    #[error(
+        "the payment channel is paid out, or its dispute window has ended or is about to; do not rely on this state"
+    )]
     Ended,
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -38,11 +41,13 @@ impl Confirmer {
         self.pass_gate(params.window).await?;
         let id = channel_id(params);
         let beats_left = self.replica.read(|state| {
+            // A message needs up to D. Windows are at least four times as long, except in tests.
+            let needed = delay(state).min(params.window / 4);
             match payment_channel(state, &id).and_then(|channel| channel.dispute) {
                 Some(dispute) => dispute
                     .end
                     .checked_sub(clock::beat(state))
-                    .filter(|_| !dispute.paid),
+                    .filter(|left| *left >= needed && !dispute.paid),
                 None => Some(params.window).filter(|_| !has_ended(state, &id, params)),
             }
         });
