@@ -37,6 +37,8 @@ mod messages;
 mod orderers;
 mod owner;
 mod refusal;
+#[cfg(test)]
+mod scenarios;
 mod server;
 mod setup_file;
 

@@ -262,6 +262,41 @@ impl Links {
         let certificate = connection.peer().certificate();
         let organisation = certificate.and_then(|certificate| organisation_of(certificate, &config));
         let address = connection.peer().remote_addr.to_string();
+        self.admit(connection, organisation, address, guarded).await
+    }
+
+    /// Accepts the connections of a simulated machine. Returns false on a real one.
+    #[cfg(feature = "simulation")]
+    #[doc(hidden)]
+    pub fn listen_simulated(&self, guarded: &ServeGuardedAccount) -> bool {
+        let Some(host) = sdk::connection::simulation::host() else {
+            return false;
+        };
+        let (links, guarded, mut incoming) = (self.clone(), Arc::clone(guarded), host.listen());
+        self.0.life.spawn(async move {
+            while let Some(peer) = incoming.recv().await {
+                let organisation = organisation_of(&peer.certificate, &links.0.config.borrow());
+                let (accepting, guarded) = (links.clone(), Arc::clone(&guarded));
+                links.0.life.spawn(async move {
+                    drop(
+                        accepting
+                            .admit(peer.socket, organisation, String::new(), &guarded)
+                            .await,
+                    );
+                });
+            }
+        });
+        true
+    }
+
+    /// Serves an accepted connection, of a partner or of an agent that asks for a guard.
+    async fn admit(
+        &self,
+        connection: impl Stream + 'static,
+        organisation: Option<String>,
+        address: String,
+        guarded: &ServeGuardedAccount,
+    ) -> io::Result<()> {
         let met = self.meet(connection, false).await?;
         if !met.asks_for_guard {
             return self

@@ -239,7 +239,7 @@ impl Shared {
             return Err("the channel has no such service; next: see `ordain-agent relay status`".to_owned());
         };
         let Service { asset, price, .. } = &service;
-        if asset != chosen {
+        if !self.asset.allows(asset) {
             return Err(format!(
                 "a request costs {price} {asset}, but this gateway pays only in {chosen}; next: to pay in {asset}, name it in the \
                  gateway's stake and highest price, as {asset}=AMOUNT"

@@ -12,7 +12,7 @@ use crate::web::reach::AllowedTargets;
 /// ([`asset`](crate::asset)).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GatewayAssets {
-    /// The only asset in which the gateway pays, and that of [`GatewaySettings::price_max`].
+    /// The only asset in which the gateway pays, which is also the asset of [`GatewaySettings::price_max`].
     pub payment: Option<String>,
     /// The asset of [`GatewaySettings::challenge_above`]. Every claim in another asset is challenged.
     pub challenge: Option<String>,

@@ -432,6 +432,10 @@ async fn listen(
     address: SocketAddr,
     guarded: &ServeGuardedAccount,
 ) -> Result<(), MemberError> {
+    #[cfg(feature = "simulation")]
+    if links.listen_simulated(guarded) {
+        return Ok(());
+    }
     let failed = |reason: String| MemberError::Listen { address, reason };
     let until = Instant::now() + CLOSING_TIME_MAX;
     let listener = loop {

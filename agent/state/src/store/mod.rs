@@ -21,7 +21,6 @@ mod writer;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
 
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
@@ -142,10 +141,8 @@ impl Store {
             queue,
             open,
         };
-        let started = thread::Builder::new()
-            .name("store".to_owned())
-            .spawn(move || writer.run());
-        started
+        writer
+            .spawn()
             .map_err(|error: io::Error| failed(format!("no thread can be started to write it: {error}")))?;
         let store = Self { shared, jobs };
         format::check(&store)?;

@@ -1,5 +1,6 @@
 //! The thread that writes a store: all that waits goes to the disk together.
 
+use std::io;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -30,21 +31,46 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Goes on until the last handle of the store is gone.
-    pub(super) fn run(mut self) {
-        while let Some(first) = self.queue.blocking_recv() {
-            let mut bytes = size(&first.writes);
-            let mut jobs = vec![first];
-            while bytes < SHARED_BYTES_MAX
-                && let Ok(next) = self.queue.try_recv()
-            {
-                bytes += size(&next.writes);
-                jobs.push(next);
+    /// Starts a thread that writes until the last handle of the store is gone.
+    pub(super) fn spawn(mut self) -> io::Result<()> {
+        #[cfg(feature = "simulation")]
+        if sdk::connection::simulation::host().is_some() {
+            tokio::spawn(self.run_simulated());
+            return Ok(());
+        }
+        let run = move || {
+            while let Some(first) = self.queue.blocking_recv() {
+                self.write_waiting(first);
             }
-            let written = self.write(&jobs);
-            for job in jobs {
-                let _ = job.done.send(written.clone()); // who does not wait any more does not care
-            }
+        };
+        thread::Builder::new()
+            .name("store".to_owned())
+            .spawn(run)
+            .map(drop)
+    }
+
+    /// Runs as a task, since a paused clock would not wait for a thread. Writes take time, so that a crash can lose them.
+    #[cfg(feature = "simulation")]
+    async fn run_simulated(mut self) {
+        while let Some(first) = self.queue.recv().await {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+            self.write_waiting(first);
+        }
+    }
+
+    /// Writes `first` and the jobs that wait behind it in one transaction.
+    fn write_waiting(&mut self, first: Job) {
+        let mut bytes = size(&first.writes);
+        let mut jobs = vec![first];
+        while bytes < SHARED_BYTES_MAX
+            && let Ok(next) = self.queue.try_recv()
+        {
+            bytes += size(&next.writes);
+            jobs.push(next);
+        }
+        let written = self.write(&jobs);
+        for job in jobs {
+            let _ = job.done.send(written.clone()); // who does not wait any more does not care
         }
     }
 

@@ -1,5 +1,8 @@
 //! Connects to orderers: addresses, TCP, TLS, and HTTP/2 with windows for large blocks.
 
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod simulation;
 mod transport;
 
 use std::fmt;
@@ -176,11 +179,17 @@ pub struct Connection {
     channel: Channel,
     certificate_hash: Option<Bytes>,
     server_certificate: Option<Bytes>,
+    #[cfg(feature = "simulation")]
+    simulated: Option<Address>,
 }
 
 impl Target {
     /// Connects, and returns once HTTP/2 can be used.
     pub async fn connect(&self) -> Result<Connection, ConnectError> {
+        #[cfg(feature = "simulation")]
+        if let Some(host) = simulation::host() {
+            return simulation::connect(&*host, &self.address);
+        }
         let mut first = self.dial_in_time().await?;
         let server_certificate = first.inner().server_certificate();
         let answer = first.inner_mut().first_answer();
@@ -190,6 +199,8 @@ impl Target {
         Ok(Connection {
             channel: channel?,
             server_certificate,
+            #[cfg(feature = "simulation")]
+            simulated: None,
             certificate_hash: self.tls.as_ref().and_then(|tls| tls.certificate_hash().cloned()),
         })
     }
@@ -267,6 +278,11 @@ impl Target {
     }
 
     async fn dial(&self) -> Result<Transport, ConnectError> {
+        #[cfg(feature = "simulation")]
+        if let Some(host) = simulation::host() {
+            let peer = host.dial(&self.address).map(Transport::from);
+            return peer.map_err(|source| simulation::unreachable(&self.address, source));
+        }
         let Address { host, port } = &self.address;
         let address = || self.address.clone();
         let tcp = TcpStream::connect((host.as_str(), *port))
@@ -312,6 +328,10 @@ impl Connection {
         path: &'static str,
         request: Request<impl Stream<Item = Bytes> + Send + 'static>,
     ) -> Result<Streaming<Bytes>, Status> {
+        #[cfg(feature = "simulation")]
+        if let Some(address) = &self.simulated {
+            return simulation::stream(address, path, Box::pin(request.into_inner()));
+        }
         let mut grpc =
             tonic::client::Grpc::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
         grpc.ready()

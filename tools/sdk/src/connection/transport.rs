@@ -61,6 +61,17 @@ impl From<TlsConnection> for Transport {
     }
 }
 
+#[cfg(feature = "simulation")]
+impl From<super::simulation::Peer> for Transport {
+    fn from(peer: super::simulation::Peer) -> Self {
+        Self {
+            stream: Box::new(peer.socket),
+            server_certificate: Some(peer.certificate),
+            first: None,
+        }
+    }
+}
+
 impl Transport {
     /// The server's certificate in DER; none without TLS.
     pub(super) fn server_certificate(&self) -> Option<Bytes> {

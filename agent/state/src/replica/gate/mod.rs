@@ -106,6 +106,10 @@ struct Uptime {
 }
 
 fn wall_clock() -> SystemTime {
+    #[cfg(feature = "simulation")]
+    if let Some(host) = sdk::connection::simulation::host() {
+        return host.wall_clock();
+    }
     SystemTime::now()
 }
 

@@ -1,0 +1,273 @@
+//! Broadcast and Deliver of all nodes, with their faults. A call runs on the runtime of the agent that makes it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt as _};
+use parking_lot::{Mutex, MutexGuard};
+use prost::Message as _;
+use protos::envelope::Opened;
+use protos::wire::common::Status as Answer;
+use protos::wire::orderer::seek_info::{SeekBehavior, SeekContentType};
+use protos::wire::orderer::{
+    BroadcastResponse, DeliverResponse, SeekInfo, SeekPosition, deliver_response, seek_position,
+};
+use protos::{BlockNumber, SealedBlock, block};
+use sdk::connection::simulation::Requests;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tonic::Status;
+
+use super::chain::Chain;
+
+/// From the receipt of an envelope to its block.
+const COMMIT_TIME: Duration = Duration::from_millis(20);
+/// The height that a forging node claims.
+const FORGED_HEIGHT: u64 = 1_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Down,
+    /// Delays every block, including those that report its height.
+    Slow(Duration),
+    /// Reports its height promptly, and delays the blocks of streams.
+    Throttled(Duration),
+    /// Forwards envelopes, but has only this many blocks.
+    Lagging(u64),
+    /// Byzantine: has only this many blocks, and acknowledges envelopes without ordering them.
+    Censoring(u64),
+    /// Byzantine: serves blocks that no quorum has signed, and claims a great height.
+    Forging,
+}
+
+pub(super) struct Orderers {
+    chain: Mutex<Chain>,
+    /// The faulty node. Also notifies of new blocks.
+    fault: watch::Sender<Option<(usize, Fault)>>,
+    /// The first block of each node, except for the genesis block, which is never pruned.
+    pruned_below: Mutex<Vec<u64>>,
+    /// Responses without data, by block number. Most requests ask for the newest one.
+    headers: Mutex<BTreeMap<u64, Bytes>>,
+    /// The time that a healthy node takes for each block of a stream.
+    block_time: Duration,
+}
+
+/// An agent's connection to one node.
+#[derive(Clone)]
+pub(super) struct Route {
+    pub(super) orderers: Arc<Orderers>,
+    pub(super) node: usize,
+    /// While this is set, the agent's streams stall.
+    pub(super) is_isolated: watch::Receiver<bool>,
+}
+
+/// The progress of a Deliver request.
+struct Delivery {
+    route: Route,
+    next: u64,
+    last: u64,
+    seek: SeekInfo,
+}
+
+impl Orderers {
+    pub(super) fn new(chain: Chain, nodes: usize, block_time: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            chain: Mutex::new(chain),
+            fault: watch::Sender::new(None),
+            pruned_below: Mutex::new(vec![0; nodes]),
+            headers: Mutex::default(),
+            block_time,
+        })
+    }
+
+    pub(super) fn chain(&self) -> MutexGuard<'_, Chain> {
+        self.chain.lock()
+    }
+
+    /// Wakes the streams after blocks were appended.
+    pub(super) fn announce(&self) {
+        self.fault.send_modify(|_| {});
+    }
+
+    /// Makes one node faulty, and all others healthy.
+    pub(super) fn set_fault(&self, fault: Option<(usize, Fault)>) {
+        self.fault.send_replace(fault);
+    }
+
+    /// Deletes all blocks of a node but the newest one.
+    pub(super) fn prune(&self, node: usize) {
+        self.pruned_below.lock()[node] = self.chain().height() - 1;
+    }
+}
+
+impl Route {
+    pub(super) fn connect(&self) -> io::Result<()> {
+        if *self.is_isolated.borrow() {
+            return Err(io::ErrorKind::HostUnreachable.into());
+        }
+        if self.fault() == Some(Fault::Down) {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
+        Ok(())
+    }
+
+    pub(super) fn call(self, path: &str, requests: Requests) -> BoxStream<'static, Result<Bytes, Status>> {
+        if path.ends_with("/Broadcast") {
+            return requests
+                .then(move |envelope| self.clone().broadcast(envelope))
+                .boxed();
+        }
+        let deliver = move |request| Delivery::new(self.clone(), request).responses();
+        requests.take(1).flat_map(deliver).boxed()
+    }
+
+    fn fault(&self) -> Option<Fault> {
+        let (node, fault) = (*self.orderers.fault.borrow())?;
+        (node == self.node).then_some(fault)
+    }
+
+    fn height(&self) -> u64 {
+        match self.fault() {
+            Some(Fault::Lagging(height) | Fault::Censoring(height)) => height,
+            Some(Fault::Forging) => FORGED_HEIGHT,
+            _ => self.orderers.chain().height(),
+        }
+    }
+
+    /// Waits while the agent is isolated. Fails if the node is down.
+    async fn reach(&mut self) -> Result<(), Status> {
+        self.is_isolated
+            .wait_for(|is_isolated| !is_isolated)
+            .await
+            .unwrap();
+        self.connect()
+            .map_err(|error| Status::unavailable(error.to_string()))
+    }
+
+    async fn broadcast(mut self, envelope: Bytes) -> Result<Bytes, Status> {
+        sleep(COMMIT_TIME).await;
+        self.reach().await?;
+        if !matches!(self.fault(), Some(Fault::Censoring(_) | Fault::Forging)) {
+            let mut chain = self.orderers.chain();
+            // Clients of a BFT channel send each envelope to all nodes.
+            if !chain.envelopes.iter().any(|(ordered, _)| *ordered == envelope) {
+                chain.order(envelope);
+                self.orderers.announce();
+            }
+        }
+        let response = BroadcastResponse {
+            status: Answer::Success.into(),
+            info: String::new(),
+        };
+        Ok(response.encode_to_vec().into())
+    }
+}
+
+impl Delivery {
+    fn new(route: Route, request: Bytes) -> Self {
+        let seek = SeekInfo::decode(Opened::open(request).unwrap().data).unwrap();
+        let number =
+            |position: &Option<SeekPosition>| match position.as_ref().and_then(|at| at.r#type.as_ref()) {
+                Some(seek_position::Type::Oldest(_)) => route.orderers.pruned_below.lock()[route.node],
+                Some(seek_position::Type::Newest(_)) => route.height() - 1,
+                Some(seek_position::Type::Specified(at)) => at.number,
+                Some(seek_position::Type::NextCommit(_)) | None => route.height(),
+            };
+        Self {
+            next: number(&seek.start),
+            last: number(&seek.stop),
+            route,
+            seek,
+        }
+    }
+
+    fn responses(self) -> impl Stream<Item = Result<Bytes, Status>> {
+        stream::unfold(Some(self), |delivery| async move {
+            let mut delivery = delivery?;
+            Some(match delivery.next_block().await {
+                Ok(Ok(block)) => (Ok(block), Some(delivery)),
+                Ok(Err(answer)) => {
+                    let r#type = Some(deliver_response::Type::Status(answer.into()));
+                    (Ok(DeliverResponse { r#type }.encode_to_vec().into()), None)
+                }
+                Err(status) => (Err(status), None),
+            })
+        })
+    }
+
+    /// The next response with a block, or the final status.
+    async fn next_block(&mut self) -> Result<Result<Bytes, Answer>, Status> {
+        if self.next > self.last {
+            return Ok(Err(Answer::Success));
+        }
+        let mut changes = self.route.orderers.fault.subscribe();
+        loop {
+            self.route.reach().await?;
+            let pruned = 1..self.route.orderers.pruned_below.lock()[self.route.node];
+            let is_missing = self.next >= self.route.height();
+            if pruned.contains(&self.next)
+                || (is_missing && self.seek.behavior() == SeekBehavior::FailIfNotReady)
+            {
+                return Ok(Err(Answer::NotFound));
+            }
+            if !is_missing {
+                break;
+            }
+            changes.changed().await.unwrap();
+        }
+        let response = self.response();
+        if let Some(delay) = self.delay() {
+            sleep(delay).await;
+        }
+        self.next += 1;
+        Ok(Ok(response))
+    }
+
+    fn delay(&self) -> Option<Duration> {
+        let is_stream = self.last == u64::MAX;
+        match self.route.fault() {
+            Some(Fault::Slow(delay)) => Some(delay),
+            Some(Fault::Throttled(delay)) => is_stream.then_some(delay),
+            _ => is_stream.then_some(self.route.orderers.block_time),
+        }
+    }
+
+    fn response(&self) -> Bytes {
+        let orderers = &self.route.orderers;
+        let chain = orderers.chain();
+        let stored = |number: u64| chain.blocks.get(usize::try_from(number).unwrap());
+        let has_data = self.seek.content_type() == SeekContentType::Block || self.next == 0;
+        if self.route.fault() == Some(Fault::Forging) && self.next > 0 {
+            let previous = stored(self.next - 1)
+                .map(|block| *block.hash())
+                .unwrap_or_default();
+            let (replayed, _) = chain.envelopes[0].clone();
+            let forged = block::next(BlockNumber(self.next), &previous, vec![replayed]);
+            return block_response(&chain.seal(forged, 1), has_data);
+        }
+        let response = || block_response(stored(self.next).unwrap(), has_data);
+        if has_data {
+            return response();
+        }
+        orderers
+            .headers
+            .lock()
+            .entry(self.next)
+            .or_insert_with(response)
+            .clone()
+    }
+}
+
+fn block_response(block: &SealedBlock, has_data: bool) -> Bytes {
+    if has_data {
+        return [&block.deliver_frame_head()[..], block.bytes()].concat().into();
+    }
+    let mut header = block.decode().unwrap();
+    header.data = None;
+    let r#type = Some(deliver_response::Type::Block(header));
+    DeliverResponse { r#type }.encode_to_vec().into()
+}
