@@ -193,7 +193,7 @@ async fn of_others(channel: &ChannelConfig) -> Vec<Finding> {
 async fn of_agent(agent: &AgentArgs) -> Vec<Finding> {
     let answer = async {
         let transport = agent.open(Duration::ZERO).await?;
-        freshness::wait_for_confirmation(&transport).await;
+        freshness::wait_for_confirmation(&transport, freshness::CONFIRMATION_TIMEOUT).await;
         let mut api = AgentClient::new(transport);
         let answer = api.get_status(v1::GetStatusRequest {}).await?;
         Ok::<_, Failure>(answer.into_inner())

@@ -11,17 +11,17 @@ use crate::api::FreshnessClient;
 use crate::api::v1::{ListStaleChannelsRequest, StaleChannel};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long `doctor` gives an agent that has just started: more than a block takes with the usual settings.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long commands wait for an agent that has just started: more than a block takes with the usual settings.
+pub(super) const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Warns on standard error, once per command. `channel`: the only one that matters, if the command names it.
-pub(super) async fn warn_if_stale(transport: &Channel, channel: Option<&str>) {
+pub(super) async fn warn_if_stale(transport: &Channel, channel: Option<&str>, timeout: Duration) {
     static HAS_ASKED: AtomicBool = AtomicBool::new(false);
     if HAS_ASKED.swap(true, Ordering::Relaxed) {
         return;
     }
-    let stale = stale_channels(transport).await.into_iter();
+    let stale = wait_for_confirmation(transport, timeout).await.into_iter();
     let stale = stale.filter(|stale| channel.is_none_or(|channel| channel == stale.channel));
     let warnings = stale.map(|StaleChannel { channel, reason, .. }| {
         format!("the agent's view of channel {channel} may be out of date: {reason}; see ordain-agent doctor")
@@ -29,15 +29,14 @@ pub(super) async fn warn_if_stale(transport: &Channel, channel: Option<&str>) {
     output::warn(&warnings.collect::<Vec<_>>());
 }
 
-/// Waits briefly while an agent only lacks the block with its test message.
-pub(super) async fn wait_for_confirmation(transport: &Channel) {
-    let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
-    while stale_channels(transport)
-        .await
-        .iter()
-        .any(|stale| stale.is_confirming)
-        && Instant::now() < deadline
-    {
+/// Waits while an agent only lacks the block with its test message. Returns the channels that are still stale.
+pub(super) async fn wait_for_confirmation(transport: &Channel, timeout: Duration) -> Vec<StaleChannel> {
+    let deadline = Instant::now() + timeout;
+    loop {
+        let stale = stale_channels(transport).await;
+        if !stale.iter().any(|stale| stale.is_confirming) || Instant::now() >= deadline {
+            return stale;
+        }
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -98,6 +98,13 @@ impl AgentArgs {
         Ok(AgentClient::new(self.transport().await?))
     }
 
+    /// The same without waiting for the agent to confirm that it is current, which must never delay a close.
+    pub(crate) async fn connect_urgently(&self) -> Result<Agent, Failure> {
+        let transport = self.open(START_TIME_MAX).await?;
+        freshness::warn_if_stale(&transport, self.channel.as_deref(), Duration::ZERO).await;
+        Ok(AgentClient::new(transport))
+    }
+
     pub(crate) async fn connect_to_relay(&self) -> Result<Relay, Failure> {
         Ok(RelayClient::new(self.transport().await?))
     }
@@ -109,7 +116,12 @@ impl AgentArgs {
     /// For the client of any service. Warns if the agent is not current.
     async fn transport(&self) -> Result<Channel, Failure> {
         let transport = self.open(START_TIME_MAX).await?;
-        freshness::warn_if_stale(&transport, self.channel.as_deref()).await;
+        freshness::warn_if_stale(
+            &transport,
+            self.channel.as_deref(),
+            freshness::CONFIRMATION_TIMEOUT,
+        )
+        .await;
         Ok(transport)
     }
 

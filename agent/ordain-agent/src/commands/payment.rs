@@ -113,7 +113,11 @@ pub(super) fn window(text: &str) -> Result<Duration, String> {
 
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
-        let (mut api, channel) = (agent.connect().await?, agent.channel());
+        let mut api = match self.action {
+            Action::Close { .. } => agent.connect_urgently().await?,
+            _ => agent.connect().await?,
+        };
+        let channel = agent.channel();
         match self.action {
             Action::Open {
                 partner,
