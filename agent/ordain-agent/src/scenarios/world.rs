@@ -281,12 +281,12 @@ impl World {
         let (member, books, orderers) = (&self.member, &self.books, &self.orderers);
         match event {
             Event::MemberOpens => {
-                member.request(|member| member::open(member, PARTNER_DEPOSIT, INTERVAL * WINDOW_BEATS))
+                member.request(|member| member::open(member, PARTNER_DEPOSIT, INTERVAL * WINDOW_BEATS));
             }
             Event::MemberPays(amount) => member.request(|member| books.pay(member, amount)),
             Event::MemberTransfers(amount) => member.request(|member| books.transfer(member, amount)),
             Event::MemberBuys => {
-                member.request(|member| member::request_session(member, self.gateway.as_ref().unwrap()))
+                member.request(|member| member::request_session(member, self.gateway.as_ref().unwrap()));
             }
             Event::MemberEarns(amount) => books.issue(&mut orderers.chain(), EURO, amount),
             Event::MemberOutage(outage, time) => self.begin_member_outage(outage, time),
@@ -299,14 +299,14 @@ impl World {
                 self.partner.save();
             }
             Event::OrdererFault(node, fault) => {
-                orderers.set_fault(Some((node, self.at_current_height(fault))))
+                orderers.set_fault(Some((node, self.at_current_height(fault))));
             }
             Event::OrderersRecover => orderers.set_fault(None),
             Event::Prune(node) => orderers.prune(node),
             Event::PartnerOpens => self.partner.offer(&orderers.chain(), WINDOW_BEATS.into()),
             Event::PartnerPays(amount) => self.partner.pay(amount),
             Event::PartnerCloses { is_newest, flood } => {
-                self.partner.close(&mut orderers.chain(), is_newest, flood)
+                self.partner.close(&mut orderers.chain(), is_newest, flood);
             }
             Event::PartnerReplays => self.partner.replay(&mut orderers.chain()),
             Event::PartnerSellsFor(asset) => self.partner.sell(&mut orderers.chain(), asset),
