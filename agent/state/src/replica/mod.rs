@@ -110,6 +110,16 @@ pub struct Position {
     pub is_stuck: bool,
 }
 
+fn read_state<T>(store: &Store, read: impl FnOnce(&StateTx<'_>) -> T) -> Result<T, StoreError> {
+    let view = store.view()?;
+    let (none, fault) = (Writes::new(), std::cell::RefCell::default());
+    let value = read(&StateTx::new(&view, &none, &fault, ""));
+    match fault.into_inner() {
+        None => Ok(value),
+        Some(fault) => Err(store.error(fault.to_string())),
+    }
+}
+
 /// The copy of one channel. Cheap to clone.
 #[derive(Clone)]
 pub struct Replica {
@@ -135,7 +145,7 @@ impl Replica {
             warn(&client, lacks);
         }
         let (position, seen) = watch::channel(begin);
-        let gate = Gate::new(client.clone(), seen.clone());
+        let gate = Gate::new(client.clone(), store.clone(), seen.clone());
         let follower = Follower {
             client,
             source: Source::new(gate.clone()),
@@ -145,14 +155,13 @@ impl Replica {
             is_stuck: false,
         };
         life.spawn(follower.run());
-        let replica = Self {
+        gate.start(life);
+        Ok(Self {
             store,
             channel: ChannelTag(*genesis.hash()),
             position: seen,
-            gate: gate.clone(),
-        };
-        gate.start(&replica, life);
-        Ok(replica)
+            gate,
+        })
     }
 
     /// Others get it from the submitter, which sends its probes.
@@ -193,13 +202,7 @@ impl Replica {
 
     /// Reads the state as it is now, with the position that it belongs to.
     pub fn read<T>(&self, read: impl FnOnce(&StateTx<'_>) -> T) -> Result<T, StoreError> {
-        let view = self.store.view()?;
-        let (none, fault) = (Writes::new(), std::cell::RefCell::default());
-        let value = read(&StateTx::new(&view, &none, &fault, ""));
-        match fault.into_inner() {
-            None => Ok(value),
-            Some(fault) => Err(self.store.error(fault.to_string())),
-        }
+        read_state(&self.store, read)
     }
 
     /// Adds up all money, and returns the sums that are wrong. Takes a while where there are many accounts.

@@ -71,7 +71,11 @@ fn idle_replica(store: &Store, position: watch::Receiver<Position>) -> Replica {
     Replica {
         store: store.clone(),
         channel: ChannelTag(*MATERIAL.genesis.hash()),
-        gate: Gate::new(client(&[([127, 0, 0, 1], 1).into()]), position.clone()),
+        gate: Gate::new(
+            client(&[([127, 0, 0, 1], 1).into()]),
+            store.clone(),
+            position.clone(),
+        ),
         position,
     }
 }

@@ -101,6 +101,11 @@ impl Freshness {
         }
     }
 
+    /// The first setup fixes the interval permanently.
+    pub(super) fn has_interval(&self) -> bool {
+        !self.interval.is_zero()
+    }
+
     pub(super) fn set_interval(&mut self, interval: Duration) {
         self.interval = interval;
     }

@@ -28,9 +28,10 @@ use sdk::{Client, Orderer};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::{Position, Replica};
+use super::Position;
 use crate::life::TaskGroup;
 use crate::modules::{clock, setup};
+use crate::store::Store;
 use crate::submit::Submitter;
 use crate::wire::clock::{ClockMessage, Wake, clock_message};
 use freshness::{Freshness, ReplicaView};
@@ -85,6 +86,7 @@ pub struct Gate(Arc<Shared>);
 struct Shared {
     client: Client,
     orderers: Vec<Orderer>,
+    store: Store,
     position: watch::Receiver<Position>,
     state: Mutex<State>,
     /// Signals that a verdict may have changed.
@@ -145,7 +147,7 @@ fn delay(interval: Duration) -> Duration {
 }
 
 impl Gate {
-    pub(super) fn new(client: Client, position: watch::Receiver<Position>) -> Self {
+    pub(super) fn new(client: Client, store: Store, position: watch::Receiver<Position>) -> Self {
         let orderers = client.orderers();
         let state = State {
             clock: Uptime::new(),
@@ -155,6 +157,7 @@ impl Gate {
         Self(Arc::new(Shared {
             client,
             orderers,
+            store,
             position,
             state: Mutex::new(state),
             changed: watch::Sender::new(()),
@@ -162,11 +165,11 @@ impl Gate {
     }
 
     /// Starts polling the orderers. The gate stays closed until [`probe`](Self::probe) runs too.
-    pub(super) fn start(&self, replica: &Replica, life: &TaskGroup) {
+    pub(super) fn start(&self, life: &TaskGroup) {
         for index in 0..self.0.orderers.len() {
             life.spawn(self.clone().poll(index));
         }
-        life.spawn(self.clone().follow(replica.clone()));
+        life.spawn(self.clone().follow());
     }
 
     /// Whether the replica has all blocks that existed a few seconds ago, and the agent can respond to them.
@@ -262,7 +265,13 @@ impl Gate {
         let mut state = self.0.state.lock();
         let State { clock, core, .. } = &mut *state;
         let (now, before) = (clock.now(), (core.evidence(), core.is_confirmed()));
-        core.observe(view(&self.0.position.borrow()), now);
+        let replica = view(&self.0.position.borrow());
+        // Together with the position: in between, a channel whose setup has just been applied would seem to have none.
+        if !core.has_interval() {
+            let setup = super::read_state(&self.0.store, setup::current).unwrap_or_default();
+            core.set_interval(Duration::from_millis(setup.interval_ms));
+        }
+        core.observe(replica, now);
         let result = call(core, now);
         if (core.evidence(), core.is_confirmed()) != before {
             self.0.changed.send_replace(());
@@ -294,16 +303,10 @@ impl Gate {
     }
 
     /// Shows the core each position when it arrives, since the time between beats matters.
-    async fn follow(self, replica: Replica) {
-        let mut position = replica.position();
-        let mut interval = Duration::ZERO;
+    async fn follow(self) {
+        let mut position = self.0.position.clone();
         loop {
-            if interval.is_zero() {
-                // The first setup fixes it permanently.
-                let setup = replica.read(setup::current).unwrap_or_default();
-                interval = Duration::from_millis(setup.interval_ms);
-            }
-            self.update(|core, _| core.set_interval(interval));
+            self.update(|_, _| ());
             if position.changed().await.is_err() {
                 return;
             }
