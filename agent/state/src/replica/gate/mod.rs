@@ -264,7 +264,8 @@ impl Gate {
     fn update<T>(&self, call: impl FnOnce(&mut Freshness, Duration) -> T) -> T {
         let mut state = self.0.state.lock();
         let State { clock, core, .. } = &mut *state;
-        let (now, before) = (clock.now(), (core.evidence(), core.is_confirmed()));
+        let summary = |core: &Freshness| (core.evidence(), core.is_confirmed(), core.has_interval());
+        let (now, before) = (clock.now(), summary(core));
         let replica = view(&self.0.position.borrow());
         // Together with the position: in between, a channel whose setup has just been applied would seem to have none.
         if !core.has_interval() {
@@ -273,7 +274,7 @@ impl Gate {
         }
         core.observe(replica, now);
         let result = call(core, now);
-        if (core.evidence(), core.is_confirmed()) != before {
+        if summary(core) != before {
             self.0.changed.send_replace(());
         }
         result
