@@ -72,7 +72,7 @@ async fn a_transfer_whose_caller_has_gone_does_not_stand_for_the_next_one() {
         balances[0].1 == amount
     };
     let is_sent = async {
-        while north.submitter().open().is_empty() {
+        while north.open_orders().is_empty() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
