@@ -2,19 +2,16 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use client::ConnectionFile;
-use client::deliver::{BlockReader, DeliverService, Position, Seek};
+use client::deliver::{BlockReader, DeliverService};
 use serde::Serialize;
-use transaction_index::{BlockSummary, FillError, Location, TransactionIndex, fill, open_for};
+use transaction_index::{BlockSummary, IdPrefix, Location, Lookup, TransactionIndex, catch_up, open_for};
 
 use super::connect::{ReadArgs, Wait, connect, connect_to_read, lenient_client};
 use super::{Failure, output};
 
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
-/// How long the node may take to name its newest block.
-const NEWEST_BLOCK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Find the block that a transaction is in.
 ///
@@ -27,9 +24,9 @@ const NEWEST_BLOCK_TIMEOUT: Duration = Duration::from_secs(20);
 
 Exit status: 0 it was found; 1 it is in none of the blocks, or the node refuses.")]
 pub(super) struct Args {
-    /// Id of the transaction, or hash of a block: 64 digits from 0 to f.
-    #[arg(value_name = "TXID", value_parser = id)]
-    id: [u8; 32],
+    /// Transaction id or block hash, or a unique prefix of at least 4 digits.
+    #[arg(value_name = "TXID")]
+    id: IdPrefix,
     /// Print the result as one JSON object.
     #[arg(long)]
     json: bool,
@@ -38,11 +35,6 @@ pub(super) struct Args {
     cache: Option<PathBuf>,
     #[command(flatten)]
     read: ReadArgs,
-}
-
-fn id(text: &str) -> Result<[u8; 32], String> {
-    let id = hex::decode(text).ok().and_then(|id| id.try_into().ok());
-    id.ok_or_else(|| "an id has 64 digits from 0 to f".to_owned())
 }
 
 #[derive(Serialize)]
@@ -63,10 +55,7 @@ impl Args {
         let reader = BlockReader::new(reached.connection, signer, service);
         let folder = self.cache.unwrap_or_else(transaction_index::default_folder);
         let index = Arc::new(open_for(&reader, &folder).await?);
-        let place = match index.find(&self.id)? {
-            Some(place) => place,
-            None => search(&index, &reader, &self.id).await?,
-        };
+        let place = search(&index, &reader, &self.id).await?;
         if service == DeliverService::Orderer {
             let confirmed = confirm(&file, place, &self.id);
             Wait::default()
@@ -85,17 +74,17 @@ impl Args {
 }
 
 /// Checks a hit against the verified block if the channel is of type BFT: the index has the blocks of one node, unverified.
-async fn confirm(file: &ConnectionFile, place: Location, id: &[u8; 32]) -> Result<(), Failure> {
+async fn confirm(file: &ConnectionFile, place: Location, id: &IdPrefix) -> Result<(), Failure> {
     let client = lenient_client(file)?;
     let Some(mut blocks) = client.bft_blocks(place.block).await? else {
         return Ok(());
     };
     let has_id = blocks.next().await?.is_some_and(|block| match place.envelope {
-        None => block.hash() == id,
+        None => id.matches(block.hash()),
         Some(envelope) => {
             let (_, ids) = BlockSummary::read(&block);
             ids.iter()
-                .any(|(index, tx_id)| *index == envelope && tx_id.as_bytes() == id)
+                .any(|(index, tx_id)| *index == envelope && id.matches(tx_id.as_bytes()))
         }
     });
     if has_id {
@@ -108,28 +97,27 @@ async fn confirm(file: &ConnectionFile, place: Location, id: &[u8; 32]) -> Resul
     .hint("the node is faulty; ask another one with --orderer, and with an empty folder as --cache"))
 }
 
-/// Brings the index up to date, and looks again.
+/// Updates the index first: the chain may have been replaced, and a new block may make a prefix ambiguous.
 async fn search(
     index: &Arc<TransactionIndex>,
     reader: &BlockReader,
-    id: &[u8; 32],
+    id: &IdPrefix,
 ) -> Result<Location, Failure> {
-    let seek = Seek {
-        headers_only: true,
-        best_effort: true,
-        ..Seek::one(Position::Newest)
-    };
-    let newest = reader.one(seek, NEWEST_BLOCK_TIMEOUT).await?.number().0;
-    let bar = cli::progress::bar(newest + 1, BAR);
-    loop {
-        match fill(index, reader, Some(newest), |next| bar.set_position(next)).await {
-            Err(FillError::Emptied) => {}
-            filled => break filled?,
-        }
-    }
-    bar.finish_and_clear();
-    index.find(id)?.ok_or_else(|| {
-        Failure::new(format!("it is in none of the blocks up to {newest}"))
-            .hint("check the id and the channel; what was not committed yet may still come")
+    let bar = cli::progress::bar(0, BAR);
+    let height = catch_up(index, reader, |next, height| {
+        bar.set_length(height);
+        bar.set_position(next);
     })
+    .await?;
+    bar.finish_and_clear();
+    match index.find_prefix(id, height)? {
+        Lookup::Unique(location) => Ok(location),
+        Lookup::Ambiguous => {
+            Err(Failure::new(format!("several ids start with {id}")).hint("give more digits"))
+        }
+        Lookup::Missing => Err(
+            Failure::new(format!("it is in none of the blocks up to {}", height - 1))
+                .hint("check the id and the channel; a pending transaction may still be committed"),
+        ),
+    }
 }

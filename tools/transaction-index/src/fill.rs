@@ -37,7 +37,7 @@ pub enum FillError {
     #[error("the node has sent no block for {} s", SILENCE_MAX.as_secs())]
     Silent,
     /// The index was emptied: the node has another chain, or has deleted the next block. Call again.
-    #[error("the index begins anew, since the node has other blocks")]
+    #[error("the index is being rebuilt because the node has different blocks")]
     Emptied,
 }
 
@@ -94,18 +94,62 @@ async fn first_block(reader: &BlockReader) -> Result<u64, DeliverError> {
     Ok(first)
 }
 
-/// Adds the blocks that are missing up to block `last`; without it also new ones, until there is none for some seconds. Calls
-/// `progress` with the next block's number after each write.
+/// Makes the index agree with the node's chain up to its newest block, and returns the node's height. Calls `progress` with the
+/// number of blocks indexed so far and that height.
+pub async fn catch_up(
+    index: &Arc<TransactionIndex>,
+    reader: &BlockReader,
+    mut progress: impl FnMut(u64, u64),
+) -> Result<u64, FillError> {
+    let mut attempt = async || {
+        let newest = one(reader, Position::Newest).await?;
+        let height = newest.height().0;
+        fill(index, reader, Some(newest.number().0), |next| {
+            progress(next, height);
+        })
+        .await?;
+        Ok(height)
+    };
+    match attempt().await {
+        Err(FillError::Emptied) => attempt().await,
+        outcome => outcome,
+    }
+}
+
+/// The first block to request. Empties the index if its newest block that the node also has differs from the node's.
+async fn resume_at(index: &Arc<TransactionIndex>, reader: &BlockReader) -> Result<u64, FillError> {
+    let Some((_, next)) = range(index).await? else {
+        return Ok(first_block(reader).await?);
+    };
+    let mut shared = one(reader, Position::Newest).await?;
+    if shared.height().0 > next {
+        shared = match one(reader, Position::Number(BlockNumber(next - 1))).await {
+            // Pruned. The link of the next block is still checked.
+            Err(DeliverError::Refused { status: NOT_FOUND }) => return Ok(next),
+            block => block?,
+        };
+    }
+    if index
+        .hash(shared.number().0)?
+        .is_some_and(|hash| hash == shared.hash())
+    {
+        // A shorter chain may be a lagging node or a new chain, so later indexed blocks are kept and compared as they arrive.
+        return Ok(shared.height().0);
+    }
+    Err(emptied(index).await)
+}
+
+/// Adds the missing blocks up to block `last`. Without `last` it also adds new blocks, until none arrives for some seconds.
+///
+/// Calls `progress`, at the start and after each write, with the height up to which the index agrees with the node.
 pub async fn fill(
     index: &Arc<TransactionIndex>,
     reader: &BlockReader,
     last: Option<u64>,
     mut progress: impl FnMut(u64),
 ) -> Result<(), FillError> {
-    let next = match range(index).await? {
-        Some((_, next)) => next,
-        None => first_block(reader).await?,
-    };
+    let next = resume_at(index, reader).await?;
+    progress(next);
     if last.is_some_and(|last| next > last) {
         return Ok(());
     }
@@ -130,6 +174,7 @@ pub async fn fill(
             Ok(None) => {}
             Ok(Some(next)) => progress(next),
             Err(IndexError::BrokenLink { number }) => return Err(broken_link(index, reader, number).await),
+            Err(IndexError::Diverged { .. }) => return Err(emptied(index).await),
             Err(error) => return Err(error.into()),
         }
         match received {
@@ -141,8 +186,7 @@ pub async fn fill(
                 if !is_missing || first_block(reader).await? <= next {
                     return Err(error.into());
                 }
-                empty(index).await?;
-                return Err(FillError::Emptied);
+                return Err(emptied(index).await);
             }
         }
     }
@@ -157,10 +201,7 @@ async fn broken_link(index: &Arc<TransactionIndex>, reader: &BlockReader, number
     };
     match is_known.await {
         Ok(true) => IndexError::BrokenLink { number }.into(),
-        Ok(false) => empty(index)
-            .await
-            .err()
-            .map_or(FillError::Emptied, FillError::from),
+        Ok(false) => emptied(index).await,
         Err(error) => error,
     }
 }
@@ -170,9 +211,11 @@ async fn range(index: &Arc<TransactionIndex>) -> Result<Option<(u64, u64)>, Inde
     blocking(move || index.range()).await
 }
 
-async fn empty(index: &Arc<TransactionIndex>) -> Result<(), IndexError> {
+/// Clears the index, and returns the error that reports it.
+async fn emptied(index: &Arc<TransactionIndex>) -> FillError {
     let index = Arc::clone(index);
-    blocking(move || index.clear()).await
+    let cleared = blocking(move || index.clear()).await;
+    cleared.err().map_or(FillError::Emptied, FillError::from)
 }
 
 async fn blocking<T: Send + 'static>(

@@ -7,6 +7,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `summary` | what is kept of a block, and read of an envelope |
+//! | `prefix` | abbreviated ids |
 //! | `fill` | opening the index of a channel, and adding its blocks |
 //!
 //! The file may be lost: it is made again from the blocks. Several processes can use it at once, such as a console and
@@ -15,6 +16,7 @@
 #![warn(missing_docs)]
 
 mod fill;
+mod prefix;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -29,7 +31,8 @@ use protos::TxId;
 use protos::block::Hash;
 use redb::{Builder, ConcurrencyMode, Database, ReadableDatabase as _, ReadableTable, TableDefinition};
 
-pub use fill::{FillError, default_folder, fill, open_for};
+pub use fill::{FillError, catch_up, default_folder, fill, open_for};
+pub use prefix::{IdPrefix, IdPrefixError};
 pub use summary::{BlockSummary, EnvelopeHead};
 
 /// Only the user may read the index: access to blocks is subject to the policies of the channel.
@@ -71,8 +74,14 @@ pub enum IndexError {
         /// Number of the block.
         number: u64,
     },
+    /// The index has a different block with this number.
+    #[error("block {number} differs from the indexed block with that number")]
+    Diverged {
+        /// Number of the block.
+        number: u64,
+    },
     /// The file has impossible content.
-    #[error("the index of transactions is damaged: remove its folder, and start again")]
+    #[error("the index of transactions is corrupt: delete its folder and try again")]
     Damaged,
 }
 
@@ -94,6 +103,17 @@ pub struct Location {
     pub block: u64,
     /// Index of the envelope; none for the block itself.
     pub envelope: Option<u32>,
+}
+
+/// Result of a lookup by prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lookup {
+    /// No transaction id or block hash has the prefix.
+    Missing,
+    /// Exactly one has it.
+    Unique(Location),
+    /// Several have it.
+    Ambiguous,
 }
 
 /// A block to be added.
@@ -150,6 +170,13 @@ fn id(bytes: &[u8; 32]) -> Id {
     std::array::from_fn(|at| bytes[at])
 }
 
+fn location((block, envelope): (u64, u32)) -> Location {
+    Location {
+        block,
+        envelope: envelope.checked_sub(1),
+    }
+}
+
 impl TransactionIndex {
     /// Opens the file at `path`, or makes a new one. A damaged one is replaced.
     pub fn open(path: &Path) -> Result<Self, IndexError> {
@@ -193,7 +220,7 @@ impl TransactionIndex {
         Ok(first.zip(newest).map(|(first, newest)| (first, newest + 1)))
     }
 
-    /// Adds blocks that follow each other, up to one that does not. Those that it has already are passed over.
+    /// Adds consecutive blocks, up to the first one that does not fit the indexed chain. Skips blocks that are already indexed.
     pub fn append(&self, blocks: &[IndexedBlock]) -> Result<(), IndexError> {
         let write = self.database.begin_write()?;
         let mut outcome = Ok(());
@@ -202,7 +229,7 @@ impl TransactionIndex {
             let mut tip = newest(&known)?;
             let mut new_places: Vec<(Id, (u64, u32))> = Vec::new();
             for IndexedBlock { summary, ids } in blocks {
-                match is_new(tip.as_ref(), summary) {
+                match is_new(&known, tip.as_ref(), summary) {
                     Ok(true) => {}
                     Ok(false) => continue,
                     Err(error) => {
@@ -249,13 +276,32 @@ impl TransactionIndex {
     pub fn find(&self, wanted: &[u8; 32]) -> Result<Option<Location>, IndexError> {
         let places = self.database.begin_read()?.open_table(PLACES)?;
         let found = places.get(&id(wanted))?;
-        Ok(found.map(|place| {
-            let (block, envelope) = place.value();
-            Location {
-                block,
-                envelope: envelope.checked_sub(1),
+        Ok(found.map(|place| location(place.value())))
+    }
+
+    /// Finds the transaction or block whose id starts with `prefix`, in the blocks below `height`.
+    ///
+    /// Pass the height that [`catch_up`] or [`fill`] reported: later blocks may belong to a chain that was replaced.
+    pub fn find_prefix(&self, prefix: &IdPrefix, height: u64) -> Result<Lookup, IndexError> {
+        let places = self.database.begin_read()?.open_table(PLACES)?;
+        let keys = prefix.keys();
+        let mut lookup = Lookup::Missing;
+        for entry in places.range(keys.start()..=keys.end())? {
+            let found = location(entry?.1.value());
+            if found.block >= height {
+                continue;
             }
-        }))
+            if lookup != Lookup::Missing {
+                return Ok(Lookup::Ambiguous);
+            }
+            lookup = Lookup::Unique(found);
+        }
+        Ok(lookup)
+    }
+
+    /// The header hash of an indexed block.
+    fn hash(&self, number: u64) -> Result<Option<Vec<u8>>, IndexError> {
+        hash_in(&self.database.begin_read()?.open_table(BLOCKS)?, number)
     }
 
     /// The newest `count` blocks before `before` that `filter` chooses. Looks at `searched_max` blocks at most.
@@ -301,12 +347,27 @@ fn newest(blocks: &impl ReadableTable<u64, &'static [u8]>) -> Result<Option<(u64
     }))
 }
 
-fn is_new(tip: Option<&(u64, Vec<u8>)>, block: &BlockSummary) -> Result<bool, IndexError> {
+fn hash_in(
+    blocks: &impl ReadableTable<u64, &'static [u8]>,
+    number: u64,
+) -> Result<Option<Vec<u8>>, IndexError> {
+    let block = blocks.get(number)?;
+    Ok(block.map(|block| BlockSummary::decode(block.value()).unwrap_or_default().hash))
+}
+
+fn is_new(
+    known: &impl ReadableTable<u64, &'static [u8]>,
+    tip: Option<&(u64, Vec<u8>)>,
+    block: &BlockSummary,
+) -> Result<bool, IndexError> {
     let Some((newest, hash)) = tip else {
         return Ok(true);
     };
     if block.number <= *newest {
-        return Ok(false);
+        return match hash_in(known, block.number)? {
+            Some(hash) if hash != block.hash => Err(IndexError::Diverged { number: block.number }),
+            _ => Ok(false),
+        };
     }
     if block.number != newest + 1 || block.previous_hash != *hash {
         return Err(IndexError::BrokenLink { number: block.number });

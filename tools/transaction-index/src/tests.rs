@@ -220,3 +220,97 @@ async fn an_index_is_filled_up_to_the_newest_block_and_continued() {
     let other = tokio::time::timeout(Duration::from_secs(10), open_for(&reader, folder.path())).await;
     assert_eq!(other.unwrap().unwrap().range().unwrap(), again.range().unwrap());
 }
+
+fn prefix(id: &[u8]) -> IdPrefix {
+    hex::encode(id).parse().unwrap()
+}
+
+#[test]
+fn prefixes_are_read_as_pasted_or_rejected_with_the_cause() {
+    for text in ["3f2a9", " 0x3F2A9\r\n", "3f2a9…"] {
+        assert_eq!(text.parse::<IdPrefix>().unwrap().to_string(), "3f2a9");
+    }
+    assert_eq!("3f2".parse::<IdPrefix>(), Err(IdPrefixError::Length(3)));
+    assert_eq!("0".repeat(65).parse::<IdPrefix>(), Err(IdPrefixError::Length(65)));
+    assert_eq!("3f2aO".parse::<IdPrefix>(), Err(IdPrefixError::Character('o')));
+}
+
+#[test]
+fn prefix_lookup_needs_exactly_one_match_below_the_height() {
+    let (_folder, index) = new_index();
+    let mut blocks = indexed(&recorded()[..2]);
+    blocks[0].summary.hash = [&[0xab, 0xcd, 0x10][..], &[0xff; 29]].concat();
+    blocks[1].summary.previous_hash = blocks[0].summary.hash.clone();
+    blocks[1].summary.hash = [&[0xab, 0xcd, 0x20][..], &[0; 29]].concat();
+    index.append(&blocks).unwrap();
+    let find = |text: &str, height| index.find_prefix(&text.parse().unwrap(), height).unwrap();
+    let block = |block| {
+        Lookup::Unique(Location {
+            block,
+            envelope: None,
+        })
+    };
+    assert_eq!(find("abcd", 2), Lookup::Ambiguous);
+    assert_eq!(find("abcd", 1), block(0));
+    assert_eq!(find("abcd1", 2), block(0));
+    assert_eq!(find("abcd2", 2), block(1));
+    assert_eq!(find(&hex::encode(&blocks[1].summary.hash), 2), block(1));
+    assert_eq!(find("abcd3", 2), Lookup::Missing);
+}
+
+/// A chain of `height` blocks. All such chains have the same genesis block.
+fn chain(data: &'static str, height: u64) -> Vec<SealedBlock> {
+    let seal = |number, previous: &[u8; 32], entries| {
+        SealedBlock::seal(&protos::block::next(BlockNumber(number), previous, entries)).unwrap()
+    };
+    let mut blocks = vec![seal(0, &[0; 32], vec![])];
+    for number in 1..height {
+        blocks.push(seal(number, blocks.last().unwrap().hash(), vec![data.into()]));
+    }
+    blocks
+}
+
+#[tokio::test]
+async fn replaced_chain_is_noticed_at_any_height() {
+    let old = chain("old", 4);
+    for height in 1..=5 {
+        let (_folder, index) = new_index();
+        let index = Arc::new(index);
+        index.append(&indexed(&old)).unwrap();
+        let new = chain("new", height);
+        let (_orderer, address) =
+            FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, new.clone()).await;
+        let reached = catch_up(&index, &connect(address).await, |_, _| {}).await;
+        assert_eq!(reached.unwrap(), height);
+        let find = |block: &SealedBlock| index.find_prefix(&prefix(block.hash()), height).unwrap();
+        assert!(
+            old[1..].iter().all(|block| find(block) == Lookup::Missing),
+            "{height}"
+        );
+        assert!(
+            new.iter().all(|block| matches!(find(block), Lookup::Unique(_))),
+            "{height}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn lagging_node_does_not_empty_the_index() {
+    let (_folder, index) = new_index();
+    let index = Arc::new(index);
+    index.append(&indexed(&chain("old", 4))).unwrap();
+    let (_orderer, address) =
+        FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain("old", 2)).await;
+    assert_eq!(
+        catch_up(&index, &connect(address).await, |_, _| {})
+            .await
+            .unwrap(),
+        2
+    );
+    assert_eq!(index.range().unwrap(), Some((0, 4)));
+    let diverged = index.append(&indexed(&chain("new", 2))).unwrap_err();
+    assert!(
+        matches!(diverged, IndexError::Diverged { number: 1 }),
+        "{diverged}"
+    );
+}

@@ -1,0 +1,66 @@
+//! Abbreviated transaction ids and block hashes.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use crate::Id;
+
+/// Shorter prefixes are rarely unique, and more likely a mistake.
+const DIGITS_MIN: usize = 4;
+const DIGITS_MAX: usize = 64;
+
+/// The first hexadecimal digits of a transaction id or block hash, or all of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IdPrefix(String);
+
+/// Why a text is not an [`IdPrefix`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum IdPrefixError {
+    /// It has a character that is not a hexadecimal digit.
+    #[error("{0:?} is not a hexadecimal digit; an id has 64 digits from 0 to f")]
+    Character(char),
+    /// It has too few or too many digits.
+    #[error("an id has 64 digits from 0 to f, of which at least {DIGITS_MIN} are needed; found {0}")]
+    Length(usize),
+}
+
+impl FromStr for IdPrefix {
+    type Err = IdPrefixError;
+
+    /// Accepts either case, surrounding white space, a leading `0x`, and the ellipsis that tables append.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim().trim_end_matches(['…', '.']).to_ascii_lowercase();
+        let digits = text.strip_prefix("0x").unwrap_or(&text);
+        if let Some(other) = digits.chars().find(|char| !char.is_ascii_hexdigit()) {
+            return Err(IdPrefixError::Character(other));
+        }
+        if !(DIGITS_MIN..=DIGITS_MAX).contains(&digits.len()) {
+            return Err(IdPrefixError::Length(digits.len()));
+        }
+        Ok(Self(digits.to_owned()))
+    }
+}
+
+impl fmt::Display for IdPrefix {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+impl IdPrefix {
+    /// Whether `id` starts with these digits.
+    pub fn matches(&self, id: &[u8; 32]) -> bool {
+        hex::encode(id).starts_with(&self.0)
+    }
+
+    /// The index keys that start with these digits.
+    pub(crate) fn keys(&self) -> RangeInclusive<Id> {
+        let padded = |padding| {
+            let mut digits = self.0.chars().filter_map(|digit| digit.to_digit(16));
+            let mut next = || u128::from(digits.next().unwrap_or(padding));
+            (0..32).fold(0, |key: u128, _| key << 4 | next()).to_be_bytes()
+        };
+        padded(0)..=padded(0xf)
+    }
+}
