@@ -7,11 +7,10 @@ import (
 	"crypto/ecdsa"
 	"crypto/rand"
 	"crypto/sha256"
-	"crypto/x509"
+	"crypto/tls"
 	"encoding/asn1"
 	"encoding/hex"
 	"encoding/json"
-	"encoding/pem"
 	"fmt"
 	"log"
 	"math"
@@ -49,24 +48,43 @@ func open(connectionFile string) *channel {
 	}
 	check(json.Unmarshal(must(os.ReadFile(connectionFile)), &file))
 	folder := filepath.Dir(connectionFile)
-	onlyFile := func(name string) []byte {
-		path := filepath.Join(folder, file.Identity.MSP, name)
-		return must(os.ReadFile(filepath.Join(path, must(os.ReadDir(path))[0].Name())))
-	}
-	key, _ := pem.Decode(onlyFile("keystore"))
-	tls := must(credentials.NewClientTLSFromFile(filepath.Join(folder, file.TLS.CA), ""))
+	certificate, key := readIdentity(filepath.Join(folder, file.Identity.MSP))
+	trust := must(credentials.NewClientTLSFromFile(filepath.Join(folder, file.TLS.CA), ""))
 	connection := must(grpc.NewClient(
 		file.Orderers[0].Address,
-		grpc.WithTransportCredentials(tls),
+		grpc.WithTransportCredentials(trust),
 		// Blocks may be larger than the 4 MB that gRPC accepts by default.
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
 	))
 	return &channel{
 		name:    file.Channel,
-		key:     must(x509.ParsePKCS8PrivateKey(key.Bytes)).(crypto.Signer),
-		creator: encode(&msp.SerializedIdentity{Mspid: file.Identity.MSPID, IdBytes: onlyFile("signcerts")}),
+		key:     key,
+		creator: encode(&msp.SerializedIdentity{Mspid: file.Identity.MSPID, IdBytes: certificate}),
 		orderer: orderer.NewAtomicBroadcastClient(connection),
 	}
+}
+
+// readIdentity returns the certificate of an MSP folder and its key. The keystore may also have keys of earlier enrolments.
+func readIdentity(folder string) (certificate []byte, key crypto.Signer) {
+	for _, certificate := range readFiles(filepath.Join(folder, "signcerts")) {
+		for _, candidate := range readFiles(filepath.Join(folder, "keystore")) {
+			if pair, err := tls.X509KeyPair(certificate, candidate); err == nil {
+				return certificate, pair.PrivateKey.(crypto.Signer)
+			}
+		}
+	}
+	log.Fatalf("%s: no key in keystore belongs to a certificate in signcerts", folder)
+	return nil, nil
+}
+
+// readFiles returns the contents of the readable files in a folder.
+func readFiles(folder string) (contents [][]byte) {
+	for _, entry := range must(os.ReadDir(folder)) {
+		if content, err := os.ReadFile(filepath.Join(folder, entry.Name())); err == nil {
+			contents = append(contents, content)
+		}
+	}
+	return contents
 }
 
 func (c *channel) sign(message []byte) []byte {

@@ -15,6 +15,7 @@ import io.grpc.stub.MetadataUtils;
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.math.BigInteger;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
@@ -27,9 +28,11 @@ import java.security.cert.CertificateFactory;
 import java.security.interfaces.ECPrivateKey;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.time.Instant;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Base64;
 import java.util.HexFormat;
+import java.util.List;
 import msp.Identities.SerializedIdentity;
 import orderer.Ab;
 import orderer.AtomicBroadcastGrpc;
@@ -50,7 +53,11 @@ public final class Hello {
     JsonObject file = JsonParser.parseString(Files.readString(path)).getAsJsonObject();
     JsonObject identity = file.getAsJsonObject("identity");
     Path msp = path.resolveSibling(identity.get("msp").getAsString());
-    byte[] certificate = onlyFile(msp.resolve("signcerts"));
+    byte[] certificate =
+        pemFiles(msp.resolve("signcerts"), "CERTIFICATE").stream()
+            .findFirst()
+            .orElseThrow(() -> new IOException(msp.resolve("signcerts") + " has no certificate"))
+            .getBytes(StandardCharsets.ISO_8859_1);
     channel = file.get("channel").getAsString();
     creator =
         SerializedIdentity.newBuilder()
@@ -58,7 +65,7 @@ public final class Hello {
             .setIdBytes(ByteString.copyFrom(certificate))
             .build()
             .toByteString();
-    key = privateKey(certificate, onlyFile(msp.resolve("keystore")));
+    key = privateKey(certificate, msp.resolve("keystore"));
     String authorities = file.getAsJsonObject("tls").get("ca").getAsString();
     var tls = TlsChannelCredentials.newBuilder().trustManager(path.resolveSibling(authorities).toFile());
     JsonObject node = file.getAsJsonArray("orderers").get(0).getAsJsonObject();
@@ -69,21 +76,46 @@ public final class Hello {
             .build();
   }
 
-  private static byte[] onlyFile(Path folder) throws IOException {
+  /** The files of a folder that have a PEM block with this label, in order of name. */
+  private static List<String> pemFiles(Path folder, String label) throws IOException {
+    List<String> contents = new ArrayList<>();
     try (var files = Files.list(folder)) {
-      return Files.readAllBytes(files.findFirst().orElseThrow());
+      for (Path file : files.filter(Files::isRegularFile).filter(Files::isReadable).sorted().toList()) {
+        contents.add(Files.readString(file, StandardCharsets.ISO_8859_1));
+      }
     }
+    return contents.stream().filter(content -> content.contains("-----BEGIN " + label + "-----")).toList();
   }
 
-  private static PrivateKey privateKey(byte[] certificate, byte[] pem) throws GeneralSecurityException {
+  /** The key of the certificate. The keystore may also have keys of earlier enrolments. */
+  private static PrivateKey privateKey(byte[] certificate, Path keystore) throws IOException, GeneralSecurityException {
     var x509 = CertificateFactory.getInstance("X.509").generateCertificate(new ByteArrayInputStream(certificate));
-    String base64 = new String(pem).replaceAll("-----[^-]+-----", "");
-    var pkcs8 = new PKCS8EncodedKeySpec(Base64.getMimeDecoder().decode(base64));
-    return KeyFactory.getInstance(x509.getPublicKey().getAlgorithm()).generatePrivate(pkcs8);
+    for (String pem : pemFiles(keystore, "PRIVATE KEY")) {
+      try {
+        var pkcs8 = new PKCS8EncodedKeySpec(Base64.getMimeDecoder().decode(pem.replaceAll("-----[^-]+-----", "")));
+        PrivateKey candidate = KeyFactory.getInstance(x509.getPublicKey().getAlgorithm()).generatePrivate(pkcs8);
+        Signature probe = algorithm(candidate);
+        probe.initSign(candidate);
+        probe.update(certificate);
+        byte[] signature = probe.sign();
+        probe.initVerify(x509.getPublicKey());
+        probe.update(certificate);
+        if (probe.verify(signature)) {
+          return candidate;
+        }
+      } catch (GeneralSecurityException | IllegalArgumentException otherKindOfKey) {
+        // Try the next file.
+      }
+    }
+    throw new IOException(keystore + " has no key that belongs to the certificate");
+  }
+
+  private static Signature algorithm(PrivateKey key) throws GeneralSecurityException {
+    return Signature.getInstance(key instanceof ECPrivateKey ? "SHA256withECDSA" : "Ed25519");
   }
 
   private ByteString sign(byte[] message) throws GeneralSecurityException {
-    Signature signer = Signature.getInstance(key instanceof ECPrivateKey ? "SHA256withECDSA" : "Ed25519");
+    Signature signer = algorithm(key);
     byte[] signature;
     do {
       signer.initSign(key);

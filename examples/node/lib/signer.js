@@ -14,20 +14,35 @@ const P256_ORDER = BigInt('0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b
  */
 
 /**
+ * Parses the files of a folder in order of name, and skips those that cannot be read or parsed.
+ * @template T
+ * @param {string} folder
+ * @param {(content: Buffer) => T} parse
+ * @returns {T[]}
+ */
+function parseFiles(folder, parse) {
+  const names = readdirSync(folder).sort();
+  return names.flatMap((name) => {
+    try {
+      return [parse(readFileSync(join(folder, name)))];
+    } catch {
+      return [];
+    }
+  });
+}
+
+/**
  * Reads an MSP folder: its certificate, and the key that belongs to it.
  * @param {string} mspId
  * @param {string} folder
  * @returns {Identity}
  */
 function readIdentity(mspId, folder) {
-  /** @param {string} name */
-  const files = (name) => readdirSync(join(folder, name)).map((file) => readFileSync(join(folder, name, file)));
-  const pem = files('signcerts')[0];
-  if (!pem) throw new Error(`${join(folder, 'signcerts')} is empty`);
-  const certificate = new X509Certificate(pem);
-  const key = files('keystore')
-    .map((file) => createPrivateKey(file))
-    .find((candidate) => certificate.checkPrivateKey(candidate));
+  const [first] = parseFiles(join(folder, 'signcerts'), (pem) => ({ pem, certificate: new X509Certificate(pem) }));
+  if (!first) throw new Error(`${join(folder, 'signcerts')} has no certificate`);
+  const { pem, certificate } = first;
+  const keys = parseFiles(join(folder, 'keystore'), (file) => createPrivateKey(file));
+  const key = keys.find((candidate) => certificate.checkPrivateKey(candidate));
   if (!key) throw new Error(`${join(folder, 'keystore')} has no key that belongs to the certificate`);
   return { creator: encode({ 1: mspId, 2: pem }), key };
 }

@@ -29,10 +29,6 @@ export class Signer {
     #private;
 }
 /**
- * Who signs: MSP id and certificate as in headers, and the key.
- * @typedef {{ creator: Buffer, key: import('node:crypto').KeyObject }} Identity
- */
-/**
  * Reads an MSP folder: its certificate, and the key that belongs to it.
  * @param {string} mspId
  * @param {string} folder

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import hashlib
 import time
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TypeVar
 
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, utils
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -17,6 +20,7 @@ from .messages import HeaderType, encode
 P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
 PrivateKey = ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
+_T = TypeVar("_T")
 
 
 @dataclass(frozen=True)
@@ -36,15 +40,24 @@ class Identity:
         return utils.encode_dss_signature(r, min(s, P256_ORDER - s))
 
 
+def _parse_files(folder: Path, parse: Callable[[bytes], _T]) -> Iterator[tuple[Path, _T]]:
+    """Parses the files of a folder in order of name, and skips those that cannot be read or parsed."""
+    for path in sorted(folder.iterdir()):
+        try:
+            parsed = parse(path.read_bytes())
+        except (OSError, TypeError, ValueError, UnsupportedAlgorithm):
+            continue
+        yield path, parsed
+
+
 def read_identity(msp_id: str, folder: Path) -> Identity:
     """Reads an MSP folder: its certificate, and the key that belongs to it."""
-    certificate = next(iter(sorted((folder / "signcerts").iterdir())), None)
-    if certificate is None:
-        raise ValueError(f"{folder / 'signcerts'} is empty")
-    pem = certificate.read_bytes()
-    public_key = load_pem_x509_certificate(pem).public_key()
-    for path in (folder / "keystore").iterdir():
-        key = load_pem_private_key(path.read_bytes(), password=None)
+    first = next(_parse_files(folder / "signcerts", load_pem_x509_certificate), None)
+    if first is None:
+        raise ValueError(f"{folder / 'signcerts'} has no certificate")
+    certificate, parsed = first
+    pem, public_key = certificate.read_bytes(), parsed.public_key()
+    for _, key in _parse_files(folder / "keystore", lambda content: load_pem_private_key(content, password=None)):
         if isinstance(key, PrivateKey) and key.public_key() == public_key:
             return Identity(encode({1: msp_id, 2: pem}), key)
     raise ValueError(f"{folder / 'keystore'} has no P-256 or Ed25519 key that belongs to {certificate}")
