@@ -37,6 +37,7 @@ use protos::ChannelId;
 pub mod action;
 mod active;
 mod apply;
+mod backlog;
 mod candidates;
 mod compact;
 mod config_facts;
