@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use protos::BlockNumber;
 
+use super::parent::TraceParent;
 use super::span::{Attribute, Ids, Period, Span};
 
 /// The times of an envelope so far.
@@ -16,9 +17,9 @@ pub struct EnvelopeTrace {
 }
 
 impl EnvelopeTrace {
-    pub(super) fn begin(received: SystemTime) -> Self {
+    pub(super) fn begin(received: SystemTime, parent: Option<TraceParent>) -> Self {
         Self {
-            ids: Ids::random(),
+            ids: Ids::new(parent),
             received,
             checked: None,
             enqueued: None,

@@ -13,6 +13,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `envelope_trace` | [`EnvelopeTrace`]: the times of one envelope so far |
+//! | `parent` | [`TraceParent`]: the client's trace, which an envelope's spans join |
 //! | `blocks` | when recent blocks were written and delivered |
 //! | [`span`] | spans, and their form in OTLP |
 //! | `export` | the task that sends them |
@@ -26,6 +27,7 @@
 mod blocks;
 mod envelope_trace;
 mod export;
+mod parent;
 pub mod span;
 
 use std::sync::Arc;
@@ -40,6 +42,7 @@ use blocks::Blocks;
 use span::{Period, Span};
 
 pub use envelope_trace::EnvelopeTrace;
+pub use parent::TraceParent;
 
 /// Traces that wait for the exporter.
 const QUEUE_MAX: usize = 4096;
@@ -73,10 +76,12 @@ impl Telemetry {
         }))
     }
 
-    /// Begins the trace of an envelope that was received just now, if it is sampled.
-    pub fn sample(&self) -> Option<EnvelopeTrace> {
-        let is_sampled = self.0.threshold == u64::MAX || rand::random::<u64>() < self.0.threshold;
-        is_sampled.then(|| EnvelopeTrace::begin(SystemTime::now()))
+    /// Begins the trace of an envelope that was just received, if the client or this node samples it.
+    pub fn sample(&self, parent: Option<TraceParent>) -> Option<EnvelopeTrace> {
+        let is_sampled = parent.is_some_and(|parent| parent.is_sampled)
+            || self.0.threshold == u64::MAX
+            || rand::random::<u64>() < self.0.threshold;
+        is_sampled.then(|| EnvelopeTrace::begin(SystemTime::now(), parent))
     }
 
     /// Notes that a block is durable, which was handed over to be written at `since`.

@@ -5,6 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
+use super::parent::TraceParent;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Period {
     pub(super) begin: SystemTime,
@@ -43,13 +45,16 @@ pub enum Attribute {
 pub struct Ids {
     trace: [u8; 16],
     root: [u8; 8],
+    /// The client's span.
+    parent: Option<[u8; 8]>,
 }
 
 impl Ids {
-    pub(super) fn random() -> Self {
+    pub(super) fn new(parent: Option<TraceParent>) -> Self {
         Self {
-            trace: rand::random(),
+            trace: parent.map_or_else(rand::random, |parent| parent.trace),
             root: rand::random(),
+            parent: parent.map(|parent| parent.span),
         }
     }
 
@@ -57,7 +62,7 @@ impl Ids {
         Span {
             trace: self.trace,
             id: self.root,
-            parent: None,
+            parent: self.parent,
             name,
             period,
             attributes: of_channel(channel),

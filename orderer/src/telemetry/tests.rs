@@ -35,7 +35,7 @@ fn told(queued: &mut mpsc::Receiver<Vec<Span>>) -> BTreeMap<String, Value> {
 }
 
 fn trace(telemetry: &Telemetry) -> EnvelopeTrace {
-    let mut trace = telemetry.sample().unwrap();
+    let mut trace = telemetry.sample(None).unwrap();
     trace.checked();
     trace.enqueued();
     trace
@@ -45,7 +45,7 @@ fn trace(telemetry: &Telemetry) -> EnvelopeTrace {
 fn a_ratio_chooses_that_share() {
     let count = |ratio| {
         let (telemetry, _queued) = queued(ratio);
-        (0..10_000).filter(|_| telemetry.sample().is_some()).count()
+        (0..10_000).filter(|_| telemetry.sample(None).is_some()).count()
     };
     assert_eq!(count(0.0), 0);
     assert_eq!(count(1.0), 10_000);
@@ -101,7 +101,7 @@ fn a_block_that_was_delivered_before_its_envelope_arrived_is_told_as_well() {
 #[test]
 fn what_went_wrong_is_told() {
     let (telemetry, mut queue) = queued(1.0);
-    telemetry.refused(&telemetry.sample().unwrap(), "ch", "message was empty");
+    telemetry.refused(&telemetry.sample(None).unwrap(), "ch", "message was empty");
     let spans = told(&mut queue);
     assert_eq!(spans["broadcast"]["status"]["code"], 2);
     assert_eq!(spans["broadcast"]["status"]["message"], "message was empty");
@@ -115,4 +115,49 @@ fn a_full_queue_loses_spans_and_keeps_nobody_waiting() {
         telemetry.finish(&trace(&telemetry), &channel(), Ok(BlockNumber(number)));
     }
     assert_eq!(queue.len(), QUEUE_MAX);
+}
+
+const TRACE: &str = "0123456789abcdef0123456789abcdef";
+const SPAN: &str = "0123456789abcdef";
+
+fn parent(header: &str) -> Option<TraceParent> {
+    let header = (
+        http::HeaderName::from_static("traceparent"),
+        header.parse().unwrap(),
+    );
+    TraceParent::from_headers(&[header].into_iter().collect())
+}
+
+#[test]
+fn sampled_parent_is_joined_whatever_the_ratio() {
+    let (telemetry, mut queue) = queued(0.0);
+    assert!(
+        telemetry
+            .sample(parent(&format!("00-{TRACE}-{SPAN}-00")))
+            .is_none()
+    );
+    let trace = telemetry
+        .sample(parent(&format!("00-{TRACE}-{SPAN}-01")))
+        .unwrap();
+    telemetry.refused(&trace, "ch", "message was empty");
+    let spans = told(&mut queue);
+    assert!(spans.values().all(|span| span["traceId"] == TRACE));
+    assert_eq!(spans["broadcast"]["parentSpanId"], SPAN);
+    assert_eq!(spans["validate"]["parentSpanId"], spans["broadcast"]["spanId"]);
+}
+
+#[test]
+fn invalid_traceparent_is_ignored() {
+    assert!(parent(&format!("01-{TRACE}-{SPAN}-01-later")).is_some());
+    for header in [
+        String::new(),
+        format!("00-{TRACE}-{SPAN}"),
+        format!("00-{TRACE}-{SPAN}-01-extra"),
+        format!("ff-{TRACE}-{SPAN}-01"),
+        format!("00-{SPAN}-{SPAN}-01"),
+        format!("00-{}-{SPAN}-01", "0".repeat(32)),
+        format!("00-{TRACE}-{}-01", "0".repeat(16)),
+    ] {
+        assert_eq!(parent(&header), None, "{header}");
+    }
 }

@@ -37,6 +37,7 @@ use crate::config::Acknowledge;
 use crate::metrics::Metrics;
 use crate::multichannel::intake::Intake;
 use crate::tasks::Tasks;
+use crate::telemetry::TraceParent;
 use crate::tls::Peer;
 use refusals::Refusals;
 use stream::ThrottledClient;
@@ -78,12 +79,14 @@ impl Broadcast {
             Err(status) => return codec::refusal(&status, method.begin()),
         };
         let call = method.begin();
+        let trace_parent = TraceParent::from_headers(request.headers());
         let messages = MessageStream::new(request.into_body(), self.recv_bytes_max, self.budget.clone())
             .counting(method.messages_received());
         let stream = stream::Stream {
             service: Arc::clone(self),
             level,
             client: peer.remote_addr,
+            trace_parent,
             paced: self.paced(peer),
             _running: self.tasks.begin("broadcast stream", ""),
         };

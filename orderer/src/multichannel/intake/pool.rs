@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, oneshot};
 use super::{Checker, Enqueued, Refusal, Verdicts};
 use crate::multichannel::node_context::NodeContext;
 use crate::processor::verify_pool::{VerifyPool, Work, panic_text};
-use crate::telemetry::EnvelopeTrace;
+use crate::telemetry::{EnvelopeTrace, TraceParent};
 
 /// Batches in the pool for each thread. More would only add latency.
 const BATCHES_PER_THREAD_MAX: usize = 16;
@@ -111,8 +111,8 @@ impl Intake {
     }
 
     /// Puts a batch into the pool; waits while that has many. What passes is handed on by [`enqueue`](Self::enqueue).
-    pub async fn check(&self, batch: Vec<Bytes>) -> PendingCheck<CheckedBatch> {
-        let traces = self.sample(batch.len());
+    pub async fn check(&self, batch: Vec<Bytes>, parent: Option<TraceParent>) -> PendingCheck<CheckedBatch> {
+        let traces = self.sample(batch.len(), parent);
         let slot = Arc::clone(&self.slots).acquire_owned().await;
         let (sender, pending) = PendingCheck::new();
         self.put(batch, traces, move |checked| {
@@ -125,10 +125,14 @@ impl Intake {
 
     /// Checks the only envelope of a stream and hands it to its chain, both on one thread of the pool. It is ordered even
     /// if the client disconnects meanwhile.
-    pub async fn submit(self: &Arc<Self>, envelope: Bytes) -> Result<Result<Enqueued, Refusal>, CheckError> {
+    pub async fn submit(
+        self: &Arc<Self>,
+        envelope: Bytes,
+        parent: Option<TraceParent>,
+    ) -> Result<Result<Enqueued, Refusal>, CheckError> {
         let (sender, pending) = PendingCheck::new();
         let (intake, runtime) = (Arc::clone(self), Handle::current());
-        self.put(vec![envelope], self.sample(1), move |checked| {
+        self.put(vec![envelope], self.sample(1, parent), move |checked| {
             let mut enqueuing = Box::pin(async move {
                 let result = match checked {
                     Ok(batch) => intake.enqueue_only(batch).await.ok_or(CheckError::NoVerdict),
@@ -160,11 +164,11 @@ impl Intake {
     }
 
     /// Begins the traces of sampled envelopes.
-    fn sample(&self, count: usize) -> Vec<(usize, EnvelopeTrace)> {
+    fn sample(&self, count: usize, parent: Option<TraceParent>) -> Vec<(usize, EnvelopeTrace)> {
         let Some(telemetry) = &self.node.telemetry else {
             return Vec::new();
         };
-        let traces = (0..count).filter_map(|index| Some((index, telemetry.sample()?)));
+        let traces = (0..count).filter_map(|index| Some((index, telemetry.sample(parent)?)));
         traces.collect()
     }
 }
@@ -276,7 +280,7 @@ mod tests {
         let all = u32::try_from(BATCHES_PER_THREAD_MAX).unwrap();
         let others = Arc::clone(&intake.slots).acquire_many_owned(all).await.unwrap();
         let batch = vec![Bytes::from_static(b"late")];
-        let mut late = Box::pin(intake.check(batch));
+        let mut late = Box::pin(intake.check(batch, None));
         assert!(late.as_mut().now_or_never().is_none());
         drop(others);
         let checked = late.await.result().await;

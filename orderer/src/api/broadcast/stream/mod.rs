@@ -26,6 +26,7 @@ use crate::config::Acknowledge;
 use crate::metrics::Call;
 use crate::multichannel::intake::{CheckError, CheckedBatch, Enqueued, PendingCheck, Refusal};
 use crate::tasks::RunningTask;
+use crate::telemetry::TraceParent;
 
 /// Replies queued for a client that reads slowly; each may stand for a whole batch.
 const REPLIES_MAX: usize = 16;
@@ -37,6 +38,7 @@ pub(super) struct Stream {
     pub(super) service: Arc<Broadcast>,
     pub(super) level: Acknowledge,
     pub(super) client: SocketAddr,
+    pub(super) trace_parent: Option<TraceParent>,
     /// None: the client's rate is not limited.
     pub(super) paced: Option<ThrottledClient>,
     /// Counts the stream while it is open.

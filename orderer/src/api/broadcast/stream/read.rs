@@ -93,7 +93,7 @@ impl Stream {
     ) -> bool {
         self.keep(&batch);
         drop(permit.split(permit.num_permits().saturating_sub(units(&batch))));
-        let check = self.service.intake.check(batch).await;
+        let check = self.service.intake.check(batch, self.trace_parent).await;
         let permit = Arc::new(permit);
         next.send(ReaderOutput::Batch { check, permit }).await.is_ok()
     }

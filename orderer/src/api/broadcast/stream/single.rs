@@ -37,7 +37,7 @@ impl Stream {
 
     async fn submit(&self, envelope: Bytes) -> Answer {
         self.keep(std::slice::from_ref(&envelope));
-        match self.service.intake.submit(envelope).await {
+        match self.service.intake.submit(envelope, self.trace_parent).await {
             Ok(result) => Answer::new(result, None),
             Err(error) => self.failed(&error),
         }
