@@ -68,9 +68,8 @@ impl ClientTls {
             certificate: Mutex::new(None),
         });
         let authorities = authorities.inspected_by(Arc::clone(&presented) as _);
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let clock = Arc::new(ShiftedClock(self.time_shift));
-        let mut config = ClientConfig::builder_with_details(provider, clock)
+        let mut config = ClientConfig::builder_with_details(sdk::tls::provider(), clock)
             .with_safe_default_protocol_versions()?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(authorities))

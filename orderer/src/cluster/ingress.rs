@@ -106,6 +106,7 @@ impl Step {
         directory.runs(&key, is_other(request.headers()));
         // A stranger is refused after its first message, and gets no memory for it.
         let bytes_max = if directory.knows(&key) {
+            peer.window.widen();
             self.recv_bytes_max
         } else {
             self.recv_bytes_max.min(LARGE_BYTES_MIN)
@@ -179,6 +180,7 @@ impl Step {
         let proven = node_auth::authenticate(first.unwrap_or_default(), peer.session.as_ref(), directory);
         let (channel, key) = proven.map_err(|why| self.refuse(Refusal::access_denied(&why), &origin))?;
         directory.heard_of(&key, Instant::now());
+        peer.window.widen();
         messages.set_budget(self.budget_of(&key));
         Ok(Stream {
             step: self.clone(),

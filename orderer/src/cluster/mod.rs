@@ -28,8 +28,8 @@
 //! | [`catchup`] | fetches blocks that the node lacks |
 //! | [`onboarding`] | follows channels of which this node is no consenter |
 //!
-//! Flow control: listeners accept 1 MiB on a stream and 8 MiB on a connection, so a stream that is not read delays no
-//! other. Only streams with envelopes of other software stay unread while the chain's inbox is full; other messages are
+//! Flow control: a consenter's connection gets large windows (`http_server::window`), and a stream that is not read delays
+//! no other. Only streams with envelopes of other software stay unread while the chain's inbox is full; other messages are
 //! dropped then, and sent again.
 //!
 //! Not here: what the messages mean (`consensus`).

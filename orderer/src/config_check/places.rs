@@ -97,7 +97,7 @@ pub(super) fn address(listener: &str, listen: &Listen) -> Finding {
             "the {listener} listener: {listen} is in use, as it should be while the node runs"
         )),
         // Without IPv6, all interfaces of IPv4, as at the start.
-        Err(_) if listen.host.is_empty() && TcpListener::bind(("0.0.0.0", port)).is_ok() => {
+        Err(_) if listen.is_wildcard() && TcpListener::bind(("0.0.0.0", port)).is_ok() => {
             Finding::ok(format!("the {listener} listener: {listen} is free"))
         }
         Err(error) => Finding::problem(format!(

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, StatusCode};
 use http_body_util::Either;
-use http_server::http2::Serve;
-use hyper::body::{Body, Incoming};
+use http_server::http2::{RequestBody, Serve};
+use hyper::body::Body;
 use tonic::body::Body as TonicBody;
 use tonic::{Code, Status};
 use tonic_health::pb::health_server::HealthServer;
@@ -110,7 +110,7 @@ impl Routes {
 impl Serve for Routes {
     type Body = AnyBody;
 
-    async fn serve(&self, request: Request<Incoming>, peer: &Peer) -> Reply {
+    async fn serve(&self, request: Request<RequestBody>, peer: &Peer) -> Reply {
         self.call(request, peer).await
     }
 
@@ -126,7 +126,7 @@ impl Serve for Routes {
 impl Serve for ClusterRoutes {
     type Body = AnyBody;
 
-    async fn serve(&self, request: Request<Incoming>, peer: &Peer) -> Reply {
+    async fn serve(&self, request: Request<RequestBody>, peer: &Peer) -> Reply {
         if !is_grpc(&request) {
             return not_grpc();
         }

@@ -11,6 +11,7 @@
 //! | [`tls`] | TLS with files that are read again; connections with their clients |
 //! | [`reload`] | detects changed files |
 //! | [`http2`] | HTTP/2 connections of gRPC listeners |
+//! | [`window`] | flow-control windows, larger for authenticated peers |
 //! | [`guarded`] | limits for pings and for the time of request headers |
 //! | [`corked`] | gathers small writes |
 //! | [`http1`] | HTTP/1.1 connections, and what all routers have in common |
@@ -30,6 +31,7 @@ pub mod key_file;
 pub mod operations;
 pub mod reload;
 pub mod tls;
+pub mod window;
 
 use std::time::Duration;
 

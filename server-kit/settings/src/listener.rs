@@ -89,9 +89,15 @@ impl Listen {
         address.map_or(self.host == "localhost", |address| address.is_loopback())
     }
 
+    /// Whether it means every interface, on both IPv4 and IPv6.
+    pub fn is_wildcard(&self) -> bool {
+        let address: Result<IpAddr, _> = self.host.parse();
+        address.map_or(self.host.is_empty(), |address| address.is_unspecified())
+    }
+
     /// Host and port for binding.
     pub fn target(&self) -> (&str, u16) {
-        let host = if self.host.is_empty() { "::" } else { &self.host };
+        let host = if self.is_wildcard() { "::" } else { &self.host };
         (host, self.port)
     }
 }

@@ -65,10 +65,11 @@ pub mod participation;
 #[cfg(feature = "pkcs11")]
 pub mod pkcs11;
 mod submit;
-pub mod tls;
 pub mod verify;
 #[cfg(feature = "admin")]
 pub mod yaml;
+
+pub use ordain_tls as tls;
 
 pub use application::Client;
 pub use backoff::Backoff;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
+use ordain_tls::ShiftedClock;
+use ordain_tls::fault::connection_fault;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 use rustls::{ConfigBuilder, ServerConfig, Side, WantsVerifier};
-use sdk::tls::ShiftedClock;
-use sdk::tls::fault::connection_fault;
 use settings::ServerTls;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -163,7 +163,7 @@ impl Tls {
         clients: ClientCertificates,
         protocol: &'static [u8],
     ) -> Result<Self, TlsError> {
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let provider = ordain_tls::provider();
         let clock = Arc::new(ShiftedClock(settings.handshake_time_shift));
         let beginning = ServerConfig::builder_with_details(provider, clock)
             .with_safe_default_protocol_versions()

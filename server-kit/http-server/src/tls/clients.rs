@@ -1,10 +1,10 @@
 //! Verification of client certificates (`docs/spec/dropin.md` §1.2).
 
+use ordain_tls::{Authorities, SignatureVerifier};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use sdk::tls::{Authorities, SignatureVerifier};
 
 use super::roots::Roots;
 

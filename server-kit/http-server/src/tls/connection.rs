@@ -6,12 +6,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use ordain_tls::{SharedStream, TlsSession};
 use rustls::pki_types::CertificateDer;
-use sdk::tls::{SharedStream, TlsSession};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::server::TlsStream;
+
+use crate::window::ReceiveWindow;
 
 /// An accepted connection, after the handshake.
 #[derive(Debug)]
@@ -45,6 +47,7 @@ pub struct Peer {
     pub certificates: Arc<[CertificateDer<'static>]>,
     /// The TLS session; none without TLS.
     pub session: Option<TlsSession>,
+    pub window: ReceiveWindow,
 }
 
 impl Peer {
@@ -56,9 +59,10 @@ impl Peer {
 impl Connection {
     pub(super) fn plain(stream: TcpStream) -> io::Result<Self> {
         let peer = Peer {
-            remote_addr: stream.peer_addr()?,
+            remote_addr: remote_addr(&stream)?,
             certificates: Arc::from([]),
             session: None,
+            window: ReceiveWindow::default(),
         };
         Ok(Self {
             stream: Stream::Plain(stream),
@@ -69,13 +73,14 @@ impl Connection {
 
     pub(super) fn tls(stream: TlsStream<TcpStream>) -> io::Result<Self> {
         let (tcp, session) = stream.get_ref();
-        let remote_addr = tcp.peer_addr()?;
+        let remote_addr = remote_addr(tcp)?;
         let certificates = Arc::from(session.peer_certificates().unwrap_or_default());
         let stream = SharedStream::new(stream);
         let peer = Peer {
             remote_addr,
             certificates,
             session: Some(stream.session()),
+            window: ReceiveWindow::default(),
         };
         Ok(Self {
             stream: Stream::Tls(stream),
@@ -96,6 +101,12 @@ impl Connection {
     pub fn peer(&self) -> &Peer {
         &self.peer
     }
+}
+
+/// A dual-stack listener sees IPv4 clients as `::ffff:a.b.c.d`; this returns their IPv4 address.
+pub(super) fn remote_addr(stream: &TcpStream) -> io::Result<SocketAddr> {
+    let address = stream.peer_addr()?;
+    Ok(SocketAddr::new(address.ip().to_canonical(), address.port()))
 }
 
 impl tonic::transport::server::Connected for Connection {

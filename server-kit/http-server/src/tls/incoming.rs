@@ -1,7 +1,7 @@
 //! Accepts connections: performs handshakes concurrently, and queues the finished connections.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -11,18 +11,22 @@ use futures::Stream;
 use logging::limiter::{ClientErrorLimiter, LogLimiter, suppressed_note};
 use metrics::Counter;
 use settings::{Limits, Listen};
+use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::AbortHandle;
 
 use super::acceptor::{Acceptor, HandshakeError};
-use super::connection::{Connection, ConnectionSlot};
+use super::connection::{Connection, ConnectionSlot, remote_addr};
 
 /// Connections above the limit that get a refusal at a time; others are closed at once.
 const SURPLUS_MAX: usize = 64;
 
 /// Accepted connections that may wait for the server.
 const READY_MAX: usize = 64;
+
+/// Connections that the operating system queues until they are accepted.
+const BACKLOG: i32 = 1024;
 
 /// Pause after an accept that failed for lack of resources, such as file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -76,8 +80,8 @@ pub struct Incoming {
     accepting: AbortHandle,
 }
 
-/// Listens on `listen`; an empty host means every interface, only of IPv4 if the system has no IPv6. An address in use is
-/// tried again for some seconds.
+/// Listens on `listen`. A wildcard address covers IPv4 and, if the system has it, IPv6. An address in use is retried for
+/// a few seconds.
 pub async fn bind(listen: &Listen) -> io::Result<TcpListener> {
     let deadline = Instant::now() + RELEASE_TIME_MAX;
     loop {
@@ -91,12 +95,26 @@ pub async fn bind(listen: &Listen) -> io::Result<TcpListener> {
 }
 
 async fn bind_once(listen: &Listen) -> io::Result<TcpListener> {
-    match TcpListener::bind(listen.target()).await {
-        Err(error) if listen.host.is_empty() && error.kind() != io::ErrorKind::AddrInUse => {
-            TcpListener::bind(("0.0.0.0", listen.port)).await
+    if !listen.is_wildcard() {
+        return TcpListener::bind(listen.target()).await;
+    }
+    match bind_dual_stack(listen.port) {
+        Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
+            TcpListener::bind((Ipv4Addr::UNSPECIFIED, listen.port)).await
         }
         bound => bound,
     }
+}
+
+fn bind_dual_stack(port: u16) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::IPV6, Type::STREAM, None)?;
+    // The default depends on the system's settings.
+    socket.set_only_v6(false)?;
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into())?;
+    socket.listen(BACKLOG)?;
+    TcpListener::from_std(socket.into())
 }
 
 impl Incoming {
@@ -230,7 +248,7 @@ async fn shake_hands(
     said: Arc<ClientErrorLimiter>,
     (slot, _shaking): (ConnectionSlot, OwnedSemaphorePermit),
 ) {
-    let remote = stream.peer_addr().ok();
+    let remote = remote_addr(&stream).ok();
     let (host, remote) = match remote {
         Some(address) => (address.ip().to_string(), address.to_string()),
         None => ("unknown".to_owned(), "unknown".to_owned()),

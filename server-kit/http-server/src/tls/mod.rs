@@ -21,7 +21,7 @@
 //! TLS 1.2 and 1.3; keys are ECDSA, Ed25519 or RSA. Rules: `docs/spec/dropin.md` §1.2.
 //! Sessions are not resumed: that would skip the check of the client's certificate.
 //!
-//! Not here: outgoing connections, the rules for certificates (`sdk::tls::authorities`), and authorisation.
+//! Not here: outgoing connections, the rules for certificates (`ordain_tls::authorities`), and authorisation.
 
 pub mod acceptor;
 pub mod clients;
@@ -36,7 +36,7 @@ mod tests;
 
 use std::path::PathBuf;
 
-use sdk::tls::pair_fault;
+use ordain_tls::pair_fault;
 
 pub use acceptor::{Acceptor, end_of};
 pub use clients::ClientCertificates;

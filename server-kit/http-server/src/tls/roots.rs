@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
+use ordain_tls::Authorities;
+use ordain_tls::authorities::check_authority;
+use ordain_tls::fault::certificate_fault;
 use rustls::pki_types::CertificateDer;
-use sdk::tls::Authorities;
-use sdk::tls::authorities::check_authority;
-use sdk::tls::fault::certificate_fault;
 
 use super::{TlsError, files};
 

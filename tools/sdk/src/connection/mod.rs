@@ -3,6 +3,8 @@
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod simulation;
+#[cfg(test)]
+mod tls_tests;
 mod transport;
 
 use std::fmt;
@@ -53,8 +55,23 @@ pub struct Address {
 
 /// The text is not an [`Address`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no address; it should look like orderer.example.com:7050")]
-pub struct AddressError(String);
+#[error("{text:?} is no address{}; it should look like orderer.example.com:7050", cause(*.character))]
+pub struct AddressError {
+    text: String,
+    /// A character that no host name can contain.
+    character: Option<char>,
+}
+
+fn cause(character: Option<char>) -> String {
+    match character {
+        None => String::new(),
+        Some('@') => ", because it contains a login".to_owned(),
+        Some(other) => format!(
+            ", because a host name cannot contain {other:?} (U+{:04X})",
+            u32::from(other)
+        ),
+    }
+}
 
 impl Address {
     /// A name or IP address; IPv6 without brackets.
@@ -80,9 +97,21 @@ impl FromStr for Address {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
-        let bare = text.split_once("://").map_or(text, |(_, rest)| rest);
-        let refuse = || AddressError(text.to_owned());
-        let (host, port) = bare.rsplit_once(':').ok_or_else(refuse)?;
+        let trimmed = text.trim();
+        let bare = trimmed
+            .split_once("://")
+            .map_or(trimmed, |(_, rest)| rest.trim_end_matches('/'));
+        let is_legal =
+            |character: &char| character.is_ascii_alphanumeric() || "-._:[]%/".contains(*character);
+        let character = bare.chars().find(|character| !is_legal(character));
+        let refuse = || AddressError {
+            text: text.to_owned(),
+            character,
+        };
+        let (host, port) = bare
+            .rsplit_once(':')
+            .filter(|_| character.is_none())
+            .ok_or_else(refuse)?;
         let unbracketed = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
         let host = unbracketed.unwrap_or(host);
         if host.is_empty() || host.contains('/') || (host.contains(':') && unbracketed.is_none()) {
@@ -383,6 +412,22 @@ mod tests {
         }
         for bad in ["", "localhost", ":7050", "a:b", "a:70000", "::1:7050", "a/b:1"] {
             assert!(bad.parse::<Address>().is_err(), "{bad} was taken");
+        }
+    }
+
+    #[test]
+    fn pasted_address_is_read_or_rejected_with_the_cause() {
+        for pasted in [" o1.test:7050\r", "grpcs://o1.test:7050/"] {
+            assert_eq!(pasted.parse::<Address>().unwrap().to_string(), "o1.test:7050");
+        }
+        for (pasted, cause) in [
+            ("https://admin@o1.test:7050", "login"),
+            ("o1\u{200b}.test:7050", "U+200B"),
+            ("o1.test:7050,o2.test", "','"),
+            ("<b>x<b>:7051", "'<'"),
+        ] {
+            let error = pasted.parse::<Address>().unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
         }
     }
 

@@ -157,6 +157,7 @@ fn peer() -> Peer {
         remote_addr: "127.0.0.1:9".parse().unwrap(),
         certificates: Arc::from([]),
         session: None,
+        window: http_server::window::ReceiveWindow::default(),
     }
 }
 

@@ -89,6 +89,7 @@ impl World {
                 .map(|der| CertificateDer::from(*der))
                 .collect(),
             session: None,
+            window: crate::window::ReceiveWindow::default(),
         };
         let request = Request::builder()
             .method(method)

@@ -55,3 +55,24 @@ async fn a_listener_that_cannot_accept_says_so_once_and_not_at_each_attempt() {
     tokio::time::sleep(Duration::from_millis(400)).await;
     assert_eq!(warnings.0.load(Ordering::Relaxed), 1);
 }
+
+#[tokio::test]
+async fn wildcard_address_accepts_ipv4_and_ipv6() {
+    let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
+    let clients = if has_ipv6 {
+        &["127.0.0.1", "::1"][..]
+    } else {
+        &["127.0.0.1"]
+    };
+    for wildcard in ["0.0.0.0:0", "[::]:0", ":0"] {
+        let listen = settings::Listen::parse(wildcard).unwrap();
+        let plain = Acceptor::for_grpc(None, LIMIT).unwrap();
+        let mut incoming = Incoming::new(crate::tls::bind(&listen).await.unwrap(), plain).unwrap();
+        for &client in clients {
+            let address = (client, incoming.local_addr().port());
+            let _stream = tokio::net::TcpStream::connect(address).await.unwrap();
+            let accepted = incoming.accept().await.unwrap();
+            assert_eq!(accepted.peer().remote_addr.ip().to_string(), client);
+        }
+    }
+}

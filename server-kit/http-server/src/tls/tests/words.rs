@@ -3,9 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
+use ordain_tls::fault::certificate_fault;
+use ordain_tls::{Authorities, ClientCertificate, ClientTls, TlsConnection, server_name};
 use rustls::pki_types::UnixTime;
-use sdk::tls::fault::certificate_fault;
-use sdk::tls::{Authorities, ClientCertificate, ClientTls, TlsConnection, server_name};
 use testca::self_signed;
 
 use super::*;

@@ -64,7 +64,7 @@ mod tests {
     use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection, SupportedProtocolVersion};
 
     use super::*;
-    use crate::tls::{Authorities, ServerInspector, server_name};
+    use crate::{Authorities, ServerInspector, server_name};
 
     /// Takes every certificate.
     #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! TLS settings of a client: authorities, an optional certificate, an optional server name.
+//! TLS for clients, and the certificate checks that servers share with them.
 //!
 //! | module | holds |
 //! |---|---|
@@ -21,6 +21,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use rustls::client::WantsClientCert;
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -111,7 +112,8 @@ impl ClientTls {
             return Ok(Self::from_config(config, None));
         };
         let chain = certificates(client.certificate).map_err(TlsError::Certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(client.key).map_err(TlsError::Key)?;
+        let key =
+            PrivateKeyDer::from_pem_slice(without_byte_order_mark(client.key)).map_err(TlsError::Key)?;
         let shown = certified(chain, key).map_err(TlsError::Pair)?;
         Self::showing(Arc::new(shown), Authorities::new(trusted))
     }
@@ -157,7 +159,7 @@ impl ClientTls {
     }
 
     /// The expected name for `host`.
-    pub(crate) fn name_for(&self, host: &str) -> Result<ServerName<'static>, TlsError> {
+    pub fn name_for(&self, host: &str) -> Result<ServerName<'static>, TlsError> {
         self.server_name.clone().map_or_else(|| server_name(host), Ok)
     }
 
@@ -167,6 +169,16 @@ impl ClientTls {
         config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
         config
     }
+}
+
+/// The cryptography for TLS. It prefers the hybrid post-quantum key exchange, and falls back to X25519 without another
+/// round trip.
+pub fn provider() -> Arc<CryptoProvider> {
+    use aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
+    Arc::new(CryptoProvider {
+        kx_groups: vec![X25519MLKEM768, X25519, SECP256R1, SECP384R1],
+        ..aws_lc_rs::default_provider()
+    })
 }
 
 /// The system's clock, set back, so that certificates that expired within the shift are valid.
@@ -181,13 +193,12 @@ impl TimeProvider for ShiftedClock {
 }
 
 /// A configuration for HTTP without TLS, which the HTTP library requires. It accepts no server.
-pub(crate) fn trusting_nobody() -> Result<ClientConfig, TlsError> {
+pub fn trusting_nobody() -> Result<ClientConfig, TlsError> {
     Ok(trusting(Authorities::new(&[]))?.with_no_client_auth())
 }
 
 fn trusting(authorities: Authorities) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, TlsError> {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
+    let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(TlsError::AuthorityUnusable)?;
     Ok(builder
@@ -200,8 +211,7 @@ fn certified(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, rustls::Error> {
-    let provider = rustls::crypto::aws_lc_rs::default_provider();
-    let key = provider.key_provider.load_private_key(key)?;
+    let key = provider().key_provider.load_private_key(key)?;
     let leaf = chain.first().ok_or(rustls::Error::NoCertificatesPresented)?;
     let (_, leaf) = X509Certificate::from_der(leaf).map_err(|_| CertificateError::BadEncoding)?;
     let certified = leaf.public_key().raw;
@@ -211,158 +221,15 @@ fn certified(
     Ok(CertifiedKey::new(chain, key))
 }
 
+fn without_byte_order_mark(pem: &[u8]) -> &[u8] {
+    pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem)
+}
+
 /// All certificates of a PEM text, at least one.
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, pem::Error> {
-    let all = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>()?;
+    let all = CertificateDer::pem_slice_iter(without_byte_order_mark(pem)).collect::<Result<Vec<_>, _>>()?;
     if all.is_empty() {
         return Err(pem::Error::NoItemsFound);
     }
     Ok(all)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::path::Path;
-
-    use rustls::server::WebPkiClientVerifier;
-    use rustls::{RootCertStore, ServerConfig};
-    use tokio_rustls::TlsAcceptor;
-
-    use super::*;
-    use crate::connection::{ConnectError, Target};
-    use crate::deliver::{DeliverStream, Position, Resume, Seek};
-    use crate::fake_orderer::{FakeOrderer, Faults, signer, target};
-    use client::crypto::{self, KeyType, OrgKind, OrgPaths, OrgSpec};
-
-    fn org(root: &Path, key: KeyType) -> OrgPaths {
-        let org = OrgSpec::new(OrgKind::Orderer, "ord.test", key).with_node("o1", &["127.0.0.1"]);
-        crypto::make(root, &[org], SystemTime::now()).unwrap().remove(0)
-    }
-
-    /// Demands a client certificate of the same organisation.
-    fn acceptor(org: &OrgPaths) -> TlsAcceptor {
-        let folder = org.node_tls("o1.ord.test");
-        let read = |name: &str| fs::read(folder.join(name)).unwrap();
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates(&read("ca.crt")).unwrap());
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
-        let key = PrivateKeyDer::from_pem_slice(&read("server.key")).unwrap();
-        let mut config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_client_cert_verifier(verifier.build().unwrap())
-            .with_single_cert(certificates(&read("server.crt")).unwrap(), key)
-            .unwrap();
-        config.alpn_protocols = vec![b"h2".to_vec()];
-        TlsAcceptor::from(Arc::new(config))
-    }
-
-    fn client(org: &OrgPaths) -> ClientTls {
-        let folder = org.user_tls("Admin@ord.test");
-        let read = |name: &str| fs::read(folder.join(name)).unwrap();
-        let pair = ClientCertificate {
-            certificate: &read("client.crt"),
-            key: &read("client.key"),
-        };
-        ClientTls::new(&read("ca.crt"), Some(pair)).unwrap()
-    }
-
-    async fn deliver_over_mutual_tls(key: KeyType) {
-        let root = tempfile::tempdir().unwrap();
-        let org = org(root.path(), key);
-        let (orderer, address) = FakeOrderer::start(Faults::default(), 1, Some(acceptor(&org))).await;
-        let tls = client(&org);
-        let target = Target {
-            tls: Some(tls.clone()),
-            ..target(address)
-        };
-        let connection = target.connect().await.unwrap();
-        let seek = Seek::one(Position::Newest);
-        let mut stream = DeliverStream::new(&connection, signer(), seek, Resume::NEVER);
-        assert!(stream.next().await.unwrap().is_some());
-        let hash = orderer.seeks.lock()[0].tls_cert_hash.clone();
-        assert_eq!(Some(&hash), tls.certificate_hash());
-        assert_eq!(hash.len(), 32);
-    }
-
-    #[tokio::test]
-    async fn ed25519_certificates_serve_for_mutual_tls_and_bind_requests() {
-        deliver_over_mutual_tls(KeyType::Ed25519).await;
-    }
-
-    #[tokio::test]
-    async fn p256_certificates_serve_for_mutual_tls_and_bind_requests() {
-        deliver_over_mutual_tls(KeyType::P256).await;
-    }
-
-    #[tokio::test]
-    async fn a_server_of_another_authority_is_not_trusted() {
-        let (root, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let server = org(root.path(), KeyType::Ed25519);
-        let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, Some(acceptor(&server))).await;
-        let target = Target {
-            tls: Some(client(&org(other.path(), KeyType::Ed25519))),
-            ..target(address)
-        };
-        let error = target.connect().await.unwrap_err();
-        assert!(matches!(error, ConnectError::Tls { .. }), "{error}");
-    }
-
-    #[tokio::test]
-    async fn a_server_that_wants_a_client_certificate_says_so_to_who_connects_without() {
-        let root = tempfile::tempdir().unwrap();
-        let org = org(root.path(), KeyType::P256);
-        let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, Some(acceptor(&org))).await;
-        let authority = fs::read(org.node_tls("o1.ord.test").join("ca.crt")).unwrap();
-        let target = Target {
-            tls: Some(ClientTls::new(&authority, None).unwrap()),
-            ..target(address)
-        };
-        let error = target.connect().await.unwrap_err().to_string();
-        assert!(error.contains("tls: certificate required"), "{error}");
-    }
-
-    #[tokio::test]
-    async fn a_server_certificate_that_is_trusted_itself_needs_no_authority() {
-        let root = tempfile::tempdir().unwrap();
-        let org = org(root.path(), KeyType::P256);
-        let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, Some(acceptor(&org))).await;
-        let folder = org.node_tls("o1.ord.test");
-        let read = |name: &str| fs::read(folder.join(name)).unwrap();
-        let (certificate, key) = (read("server.crt"), read("server.key"));
-        let pair = ClientCertificate {
-            certificate: &certificate,
-            key: &key,
-        };
-        let tls = ClientTls::new(&certificate, Some(pair)).unwrap();
-        for (name, fits) in [("o1", true), ("o2", false)] {
-            let target = Target {
-                tls: Some(tls.clone().with_server_name(name).unwrap()),
-                ..target(address)
-            };
-            assert_eq!(target.connect().await.is_ok(), fits, "{name}");
-        }
-    }
-
-    #[tokio::test]
-    async fn an_expected_server_name_stands_in_for_the_address() {
-        let root = tempfile::tempdir().unwrap();
-        let org = org(root.path(), KeyType::Ed25519);
-        let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, Some(acceptor(&org))).await;
-        for (name, fits) in [("o1", true), ("o2", false)] {
-            let target = Target {
-                tls: Some(client(&org).with_server_name(name).unwrap()),
-                ..target(address)
-            };
-            assert_eq!(target.connect().await.is_ok(), fits, "{name}");
-        }
-    }
-
-    #[test]
-    fn a_file_without_certificate_is_named_so() {
-        let error = ClientTls::new(b"nothing here", None).unwrap_err().to_string();
-        assert!(error.contains("certificate authority file"), "{error}");
-    }
 }
