@@ -240,7 +240,7 @@ pub struct Debug {
 impl Config {
     /// Reads `file` and the `ORDERER_*` variables of `environment`, which take precedence, and checks everything.
     pub fn read(file: &Path, environment: &Environment) -> Result<Self, ConfigError> {
-        let text = std::fs::read_to_string(file).map_err(|source| SettingsError::Unreadable {
+        let text = ::settings::pasted::read_to_string(file).map_err(|source| SettingsError::Unreadable {
             file: file.to_owned(),
             source,
         })?;

@@ -7,15 +7,17 @@ use std::path::Path;
 
 use rustix::process::geteuid;
 
-/// Reads a file. If permission is denied, the error names the user of this process and the owner of the file.
+/// Reads a file, and removes the encoding that a Windows editor may have added. If permission is denied, the error names the user of this process and the owner of the file.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
-    fs::read(path).map_err(|error| {
-        if error.kind() != io::ErrorKind::PermissionDenied {
-            return error;
-        }
-        let owner = fs::metadata(path).ok().map(|file| (file.uid(), file.mode()));
-        io::Error::new(error.kind(), refusal(&error, geteuid().as_raw(), owner))
-    })
+    fs::read(path)
+        .map(settings::pasted::normalize_key)
+        .map_err(|error| {
+            if error.kind() != io::ErrorKind::PermissionDenied {
+                return error;
+            }
+            let owner = fs::metadata(path).ok().map(|file| (file.uid(), file.mode()));
+            io::Error::new(error.kind(), refusal(&error, geteuid().as_raw(), owner))
+        })
 }
 
 fn refusal(error: &io::Error, user: u32, owner: Option<(u32, u32)>) -> String {

@@ -146,7 +146,7 @@ fn list(text: &str) -> Vec<String> {
     let elements: Vec<&str> = inner.map_or_else(|| vec![text], |inner| inner.split(',').collect());
     elements
         .into_iter()
-        .map(|element| element.trim().trim_matches(['"', '\'']).to_owned())
+        .map(|element| yaml::pasted::trim(element).trim_matches(['"', '\'']).to_owned())
         .filter(|element| !element.is_empty())
         .collect()
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use yaml::pasted;
+
 use crate::Environment;
 use crate::error::{Origin, Problem};
 use crate::file::{NO_TEXTS, Raw, Setting};
@@ -123,11 +125,11 @@ impl Resolver<'_> {
     /// For keys that name a PEM file, a file with PEM in it is itself the value.
     fn content(&mut self, key: &str, named: &str, origin: &Origin) -> Option<String> {
         let path = self.folder.join(named);
-        match std::fs::read_to_string(&path) {
+        match pasted::read_to_string(&path) {
             Ok(text) if text.trim_start().starts_with("-----BEGIN") && self.names_files(key) => {
                 Some(path.display().to_string())
             }
-            Ok(text) => Some(text.trim().to_owned()),
+            Ok(text) => Some(pasted::trim(&text).to_owned()),
             Err(error) => {
                 self.problem(origin.clone(), format!("cannot read {}: {error}", path.display()));
                 None
@@ -198,7 +200,8 @@ impl Resolver<'_> {
     /// Reads `PREFIX_…_FILE`, unless the key is set otherwise.
     fn named_file(&mut self, key: &Key, environment: &Environment) -> Option<RawValue> {
         let variable = format!("{}_FILE", self.table.variable(key));
-        let named = environment.get(&variable).filter(|text| !text.is_empty())?;
+        let named = environment.get(&variable).map(|text| pasted::trim(text));
+        let named = named.filter(|text| !text.is_empty())?;
         let origin = Origin::Variable(variable);
         let content = self.content(&key.path.to_lowercase(), named, &origin)?;
         Some(RawValue {
@@ -212,7 +215,7 @@ impl Resolver<'_> {
         let variable = self.table.variable(key);
         let text = environment
             .get(&variable)
-            .map(|text| text.trim())
+            .map(|text| pasted::trim(text))
             .filter(|text| !text.is_empty())?;
         Some(RawValue {
             raw: Raw::Text(text.to_owned()),

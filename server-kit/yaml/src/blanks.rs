@@ -15,8 +15,12 @@ pub struct OddBlank {
 
 /// Whether `character` looks like a space or is invisible, and is neither space nor tab.
 pub fn is_odd(character: char) -> bool {
-    let invisible = matches!(character, '\u{200b}'..='\u{200d}' | '\u{2060}' | '\u{feff}');
-    invisible || (character.is_whitespace() && !character.is_ascii())
+    is_invisible(character) || (character.is_whitespace() && !character.is_ascii())
+}
+
+/// Zero-width characters, and the direction marks that Windows adds to copied text.
+fn is_invisible(character: char) -> bool {
+    matches!(character, '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}' | '\u{feff}')
 }
 
 /// The last one in `lines` (counted from 1) that changes the meaning: in the indentation, beside a colon, behind the dash of
@@ -72,7 +76,7 @@ pub fn described(character: char) -> String {
     let name = match character {
         '\u{a0}' | '\u{202f}' => "a no-break space",
         '\u{3000}' => "a full-width space",
-        '\u{200b}'..='\u{200d}' | '\u{2060}' | '\u{feff}' => "an invisible character",
+        _ if is_invisible(character) => "an invisible character",
         _ => "a special space",
     };
     let code = u32::from(character);

@@ -7,6 +7,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`blanks`] | characters that look like spaces |
+//! | [`pasted`] | text as editors save it and mail delivers it |
 //! | [`typo`] | suggestions for unknown names |
 //!
 //! Types are not guessed: a scalar keeps its text and whether it was quoted, since the files that are read here
@@ -24,6 +25,7 @@ pub mod blanks;
 mod build;
 mod cursor;
 mod error;
+pub mod pasted;
 pub mod typo;
 
 use std::path::{Path, PathBuf};
@@ -128,7 +130,7 @@ pub fn read(file: &Path) -> Result<Document, YamlError> {
         fault,
     };
     let bytes = std::fs::read(file).map_err(|error| whole(YamlFault::Unreadable(error)))?;
-    let text = String::from_utf8(bytes).map_err(|_| whole(YamlFault::NotText))?;
+    let text = pasted::decode(&bytes).ok_or_else(|| whole(YamlFault::NotText))?;
     parse(file, &text)
 }
 

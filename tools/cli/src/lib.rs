@@ -6,6 +6,7 @@
 //! | [`output`] | results on standard output: text, JSON |
 //! | [`table`] | rows in columns, colours |
 //! | [`prompt`] | asking before something that cannot be undone |
+//! | [`pasted`] | warnings about invisible and typographic characters in arguments |
 //! | [`progress`] | progress bars |
 //! | [`manual`] | completions and man pages, and the rules for help texts |
 //!
@@ -14,6 +15,7 @@
 pub mod failure;
 pub mod manual;
 pub mod output;
+pub mod pasted;
 pub mod progress;
 pub mod prompt;
 pub mod table;

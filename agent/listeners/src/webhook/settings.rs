@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use ::settings::{Listen, ServerTls};
+use ::settings::{Listen, ServerTls, pasted};
 
 use crate::settings::{RawSettings, SettingsError};
 
@@ -76,6 +76,11 @@ fn secret(texts: &mut RawSettings<'_>) -> Vec<u8> {
                 "Secret: {path} has fewer than {SECRET_BYTES_MIN} characters"
             ));
         }
+        Ok(secret) if str::from_utf8(secret.trim_ascii()).is_ok_and(|text| pasted::trim(text) != text) => {
+            texts.problem(format!(
+                "Secret: {path} begins or ends with an invisible character; delete it"
+            ));
+        }
         Ok(secret) => return secret.trim_ascii().to_vec(),
     }
     Vec::new()
@@ -121,6 +126,18 @@ mod tests {
                 .to_string()
                 .contains("others could read the events")
         );
+    }
+
+    #[test]
+    fn secret_saved_on_windows_is_read_without_its_encoding() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let saved = format!("\u{feff}{}\r\n", "s".repeat(32));
+        let utf16 = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for content in [utf16, saved.into_bytes()] {
+            std::fs::write(file.path(), content).unwrap();
+            let settings = read(&[("Secret", file.path().to_str().unwrap()), ("Types", "price")]);
+            assert_eq!(settings.unwrap().secret, [b's'; 32]);
+        }
     }
 
     #[test]

@@ -193,7 +193,7 @@ fn make(found: GetSetupResponse, from_block: u64, rules: Option<RulesArg>) -> St
 fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> Result<(), Failure> {
     let genesis = genesis(connection)?;
     let channel = ChannelTag(*genesis.hash());
-    let text = fs::read_to_string(file).map_err(|error| Failure::file(file, &error))?;
+    let text = ::settings::pasted::read_to_string(file).map_err(|error| Failure::file(file, &error))?;
     let setup = setup_file::parse(file, &text)?;
     let identity = identity.load()?;
     let is_own = |signature: &IdentitySignature| {
@@ -263,7 +263,7 @@ pub(super) fn genesis(connection: &ConnectionFile) -> Result<SealedBlock, Failur
 }
 
 async fn submit(agent: &AgentArgs, file: &Path) -> Result<(), Failure> {
-    let text = fs::read_to_string(file).map_err(|error| Failure::file(file, &error))?;
+    let text = ::settings::pasted::read_to_string(file).map_err(|error| Failure::file(file, &error))?;
     let setup = setup_file::parse(file, &text)?;
     let next = Setup::decode(setup.body.clone()).unwrap_or_default();
     let from_block = next.from_block;

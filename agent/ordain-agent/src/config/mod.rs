@@ -165,7 +165,7 @@ fn first_present(places: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
 }
 
 fn read(file: &Path) -> Result<String, SettingsError> {
-    std::fs::read_to_string(file).map_err(|source| SettingsError::Unreadable {
+    ::settings::pasted::read_to_string(file).map_err(|source| SettingsError::Unreadable {
         file: file.to_owned(),
         source,
     })

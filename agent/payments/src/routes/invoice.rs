@@ -45,7 +45,7 @@ impl Invoice {
 
     /// Parses and verifies an invoice for this channel.
     pub fn read(text: &str, channel: &ChannelTag) -> Result<Self, InvoiceError> {
-        let bytes = hex::decode(text.trim()).map_err(|_| InvoiceError)?;
+        let bytes = hex::decode(settings::pasted::unwrap_hex(text)).map_err(|_| InvoiceError)?;
         let message = wire::Invoice::decode(&bytes[..]).map_err(|_| InvoiceError)?;
         let mut invoice = Self {
             payee: Account::from_bytes(&message.payee).map_err(|_| InvoiceError)?,

@@ -96,6 +96,16 @@ fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
     if text.is_empty() {
         return None;
     }
+    if text
+        .split('/')
+        .nth(2)
+        .is_some_and(|authority| authority.contains('@'))
+    {
+        let what = "General.Tracing.Endpoint contains a login, which the node does not send; remove it, and use a \
+                    local collector that authenticates to the remote one";
+        assembly.problem("General.Tracing.Endpoint", what.to_owned());
+        return None;
+    }
     let whole = match text.trim_end_matches('/').matches('/').count() {
         2 => format!("{}/v1/traces", text.trim_end_matches('/')),
         _ => text.to_owned(),

@@ -72,7 +72,7 @@ fn content_of_file(setting: &Setting<'_>, entries: Vec<(&str, Setting<'_>)>) -> 
         return Err(path.expected("the path of a file"));
     };
     let file = scalar.text();
-    std::fs::read_to_string(&file).map_err(|error| path.at.wrong(format!("cannot read {file}: {error}")))
+    yaml::pasted::read_to_string(&file).map_err(|error| path.at.wrong(format!("cannot read {file}: {error}")))
 }
 
 impl Read for bool {

@@ -208,7 +208,8 @@ fn alternative_names(names: &[String]) -> Result<Vec<u8>, CryptoError> {
         match name.parse().map(|ip: IpAddr| ip.to_canonical()) {
             Ok(IpAddr::V4(ip)) => ips.push(der::element(0x87, &ip.octets())),
             Ok(IpAddr::V6(ip)) => ips.push(der::element(0x87, &ip.octets())),
-            Err(_) if name.is_ascii() => dns.push(der::element(0x82, name.as_bytes())),
+            // Clients accept an absolute name in an address, but not in a certificate.
+            Err(_) if name.is_ascii() => dns.push(der::element(0x82, name.trim_end_matches('.').as_bytes())),
             Err(_) => return Err(CryptoError::HostName { name: name.clone() }),
         }
     }

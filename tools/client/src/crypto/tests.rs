@@ -316,3 +316,16 @@ fn a_renewed_certificate_has_the_key_and_the_names_of_the_old_one_and_ends_with_
     let refused = renew(elsewhere.path(), &server, now).unwrap_err();
     assert!(matches!(refused, RenewalError::NoAuthority { .. }), "{refused}");
 }
+
+#[test]
+fn absolute_host_name_is_certified_without_its_dot() {
+    let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::P256).with_node("o", &["o.svc.test."]);
+    let tree = org.files(SystemTime::now()).unwrap();
+    let (_, certificate, _) = tree
+        .files()
+        .find(|(path, ..)| path.ends_with("tls/server.crt"))
+        .unwrap();
+    let der = ::pem::parse(certificate).unwrap().into_contents().into();
+    assert!(sdk::tls::holds_for(&der, "o.svc.test."));
+    assert!(sdk::tls::holds_for(&der, "o.svc.test"));
+}

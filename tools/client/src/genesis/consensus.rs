@@ -171,7 +171,7 @@ impl ConsenterSpec {
             path: path.to_owned(),
             source,
         })?;
-        Ok(read.into())
+        Ok(yaml::pasted::normalize_key(read).into())
     }
 }
 

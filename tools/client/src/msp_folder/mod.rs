@@ -81,6 +81,7 @@ fn pem_files(folder: &Path, warnings: &mut Vec<String>) -> Result<Vec<Bytes>, Ms
 
 fn read(path: &Path) -> Result<Bytes, MspFolderError> {
     fs::read(path)
+        .map(yaml::pasted::normalize_key)
         .map(Bytes::from)
         .map_err(|source| MspFolderError::Read {
             path: path.to_owned(),

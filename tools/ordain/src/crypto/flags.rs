@@ -28,8 +28,22 @@ pub(super) struct OrgFlags {
     #[arg(long, value_enum, requires = "organisations")]
     key: Option<KeyArg>,
     /// Additional DNS name or IP address for the nodes' TLS certificates. May be repeated.
-    #[arg(long, value_name = "NAME", default_values = ["localhost", "127.0.0.1", "::1"], requires = "organisations")]
+    #[arg(long, value_name = "NAME", default_values = ["localhost", "127.0.0.1", "::1"], requires = "organisations", value_parser = host_name)]
     san: Vec<String>,
+}
+
+const HOST_NAME_RULE: &str = "use only ASCII letters, digits, '.', '-' and '_', without a scheme or port";
+
+/// Parses a DNS name, a wildcard name or an IP address.
+fn host_name(text: &str) -> Result<String, String> {
+    let bare = text.trim().trim_start_matches('[').trim_end_matches(']');
+    let is_legal = |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
+    let name = bare.strip_prefix("*.").unwrap_or(bare);
+    let is_name = !name.is_empty() && name.chars().all(is_legal);
+    if is_name || bare.parse::<std::net::IpAddr>().is_ok() {
+        return Ok(bare.to_owned());
+    }
+    Err(format!("not a host name or IP address: {HOST_NAME_RULE}"))
 }
 
 /// `MSPID:DOMAIN[:key=N]...`
@@ -57,8 +71,11 @@ impl FromStr for OrgArg {
             nodes: None,
             users: None,
         };
-        if org.domain.contains('/') || org.domain.starts_with('.') {
-            return Err(format!("{:?} is not a valid domain", org.domain));
+        if org.domain.starts_with(['.', '*']) || host_name(&org.domain).is_err() {
+            return Err(format!(
+                "{:?} is not a valid domain: {HOST_NAME_RULE}",
+                org.domain
+            ));
         }
         for part in parts {
             let (key, number) = part.split_once('=').unwrap_or((part, ""));
@@ -78,6 +95,14 @@ impl FromStr for OrgArg {
 impl OrgArg {
     pub(crate) fn msp_id(&self) -> &str {
         &self.msp_id
+    }
+
+    /// Checks that the MSP id can name the organisation in a channel config.
+    pub(crate) fn check_name(&self) -> Result<(), String> {
+        configtx::tree::check_key(&self.msp_id).map_err(|error| {
+            let id = &self.msp_id;
+            format!("{id:?} cannot name an organisation in a channel config: {error}; use only ASCII letters, digits, '.' and '-'")
+        })
     }
 
     /// Whether the number of nodes or peers is given.
@@ -109,6 +134,9 @@ impl OrgFlags {
         root: &Path,
         make: impl Fn(&Path, &[OrgSpec]) -> Result<Vec<OrgPaths>, Failure>,
     ) -> Result<(), Failure> {
+        // A configtx.yaml can still use such an id, under another name.
+        let typed = self.orderer_org.iter().chain(&self.org);
+        output::warn(&typed.filter_map(|org| org.check_name().err()).collect::<Vec<_>>());
         let orgs = self.orgs();
         let mut manifest = existing_manifest(root)?;
         let specs: Vec<_> = orgs.iter().map(|(_, spec)| spec.clone()).collect();
@@ -182,6 +210,23 @@ mod tests {
         ] {
             assert!(bad.parse::<OrgArg>().is_err(), "{bad} was taken");
         }
+    }
+
+    #[test]
+    fn unusable_names_are_rejected_where_they_are_typed() {
+        for name in ["*.org.test", "o1.svc.", "::1", "[::1]", "10.0.0.1"] {
+            assert!(host_name(name).is_ok(), "{name}");
+        }
+        for name in ["", "o1:7050", "https://o1", "a,b", "büro.test"] {
+            assert!(host_name(name).is_err(), "{name}");
+        }
+        let check = |org: &str| org.parse::<OrgArg>().unwrap().check_name();
+        assert!(
+            check("Org_1:org1.test")
+                .unwrap_err()
+                .contains("illegal characters")
+        );
+        assert_eq!(check("Org-1:org1.test"), Ok(()));
     }
 
     #[test]

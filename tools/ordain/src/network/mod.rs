@@ -112,6 +112,9 @@ impl Args {
 impl Init {
     fn run(self) -> Result<(), Failure> {
         refuse_unless_empty(&self.folder)?;
+        for org in self.org.iter().chain([&self.orderer_org]) {
+            org.check_name().map_err(Failure::usage)?;
+        }
         let consensus = self.consensus.into();
         let keys = NetworkKeys::new(consensus, self.key_asked()?);
         let clients = self.clients(keys.clients)?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::{fmt, fs, io};
+use std::{fmt, io};
 
 use settings::table::{Base, Kind, ignored, key};
 use settings::{Assembly, Environment, SettingsError, Table};
@@ -95,7 +95,12 @@ fn key_ids(assembly: &mut Assembly<'_>, path: &str) -> BTreeMap<String, String> 
 
 /// Reads `pkcs11.yaml`. The variables `ORDAIN_PKCS11_*` take precedence.
 pub(crate) fn read_file(path: &Path) -> io::Result<Pkcs11Config> {
-    parse(path, &fs::read_to_string(path)?, &settings::environment()).map_err(io::Error::other)
+    parse(
+        path,
+        &settings::pasted::read_to_string(path)?,
+        &settings::environment(),
+    )
+    .map_err(io::Error::other)
 }
 
 fn parse(path: &Path, text: &str, environment: &Environment) -> Result<Pkcs11Config, SettingsError> {

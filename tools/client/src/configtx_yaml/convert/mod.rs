@@ -144,7 +144,7 @@ impl<'a> Converter<'a> {
     /// The content of a file. `what` names it in errors.
     fn content(&self, file: &Text, what: &str) -> Result<Bytes, Fault> {
         let path = self.folder.join(&file.text);
-        let content = fs::read(&path).map(Bytes::from);
+        let content = fs::read(&path).map(yaml::pasted::normalize_key).map(Bytes::from);
         content.map_err(|error| {
             file.at
                 .wrong(format!("cannot read the {what} {}: {error}", path.display()))
