@@ -13,8 +13,9 @@ use std::time::{Duration, Instant};
 use blockcutter::BatchLimits;
 use bytes::Bytes;
 use configtx::Bundle;
-use consensus::raft::{EngineLog, RaftConsenter, RaftNode};
+use consensus::raft::{RaftConsenter, RaftNode};
 use consensus::solo::SoloConsenter;
+use consensus::wal::{EngineLog, SharedWal};
 use consensus::{
     BatchConfig, Chain, Consenter, ConsenterMetadata, ConsenterSupport, Keys, MemberIdentity, Members,
     Revalidate, RevalidateError, Submission, SubmissionKind, WriteError,
@@ -215,7 +216,7 @@ fn main() {
     let log = EngineLog::open(&folder.path().join("wal"), &folder.path().join("snap")).expect("a log");
     let log = Arc::new(log);
     let raft = RaftConsenter::new(RaftNode {
-        log: Arc::clone(&log) as _,
+        wal: SharedWal::new(Arc::clone(&log) as _),
         tick_override: None,
         eviction_suspicion: Duration::from_mins(10),
         leader_wait: None,

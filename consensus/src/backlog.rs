@@ -14,7 +14,11 @@ use crate::ticket::{TicketError, TicketId};
 /// Most offers taken from the mailbox at once.
 const OFFERS_TAKEN_MAX: usize = 64;
 
-/// Submissions in the order in which they came.
+/// Most submissions passed to a core before other events and tasks run. It matters after a config change, when each submission
+/// is validated again.
+pub(crate) const SUBMITTED_AT_ONCE_MAX: usize = 256;
+
+/// Submissions in order of arrival.
 pub(crate) struct Backlog {
     mailbox: MailboxReceiver,
     /// Offers from the mailbox, the newest first.
@@ -56,10 +60,10 @@ impl Backlog {
     }
 
     /// The next submission for the core.
-    pub(crate) fn next(&mut self, watch: &mut Stopwatch) -> Option<(TicketId, Submission)> {
+    pub(crate) fn next(&mut self, stopwatch: &mut Stopwatch) -> Option<(TicketId, Submission)> {
         let (ticket, submission) = self.take_next()?;
         if let Some(offered) = self.offered_at {
-            watch.submitted(offered);
+            stopwatch.submitted(offered);
         }
         self.given = ticket;
         Some((ticket, submission))

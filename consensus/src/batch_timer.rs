@@ -1,4 +1,4 @@
-//! The batch timer and the halt signal of a chain, for both kinds of drivers.
+//! The batch timer and the halt signal of a chain.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -37,12 +37,4 @@ impl BatchTimer {
 /// Ready when the chain is to halt, or was dropped.
 pub(crate) async fn asked_to_halt(halt: &mut watch::Receiver<bool>) {
     let _ = halt.wait_for(|halt| *halt).await;
-}
-
-/// Ready when the node serves, or the chain is to halt before.
-pub(crate) async fn serving_or_halted(serving: &mut watch::Receiver<bool>, halt: &mut watch::Receiver<bool>) {
-    tokio::select! {
-        _ = serving.wait_for(|serving| *serving) => {}
-        () = asked_to_halt(halt) => {}
-    }
 }

@@ -17,14 +17,18 @@
 //! | `mailbox`, `open_tickets`, `backlog` | submissions from callers to drivers by bytes, and their tickets without outcome |
 //! | `stopwatch` | the times of a driver, for the meter |
 //! | `lifecycle` | [`Lifecycle`]: the phases of a chain, for those who wait on them |
-//! | `batch_timer`, `cluster_view` | what drivers wait on, and what they publish |
+//! | `shell` | the [`Chain`] of solo, Raft and BFT: start, halt and status |
+//! | `cluster_driver` | the event loop and the shutdown of Raft and BFT |
+//! | `batch_timer`, `block_log_limiter` | the batch timer; the rate limit for log lines about blocks |
 //! | [`consenter`] | [`Consenter`], [`MetadataValidator`]: the interface of consensus types |
 //! | [`table`] | [`ConsenterTable`]: the consensus types by name; [`register_consenter`] adds one |
 //! | [`member`] | [`Member`], [`MemberIdentity`], [`Membership`]: the consenters of a channel, for all types |
+//! | [`requirements`] | [`Requirements`]: the rules that a consensus type asks of the node |
+//! | [`wal`] | the write-ahead log of all channels, for Raft and BFT |
 //! | [`stopped`] | what a consenter keeps outside the ledgers, for tools on a stopped node |
 //! | [`solo`] | one orderer that orders by itself |
 //! | [`raft`] | a cluster that orders by raft |
-//! | [`bft`] | a cluster that orders although some of its members lie |
+//! | [`bft`] | a cluster that orders although some of its members are Byzantine |
 //!
 //! A consenter is two parts. Its core is a pure function of events: no clock, thread, randomness or `tokio`,
 //! so that simulation runs the same code. Its driver is the tasks that carry out the core's actions in order.
@@ -38,9 +42,10 @@
 mod backlog;
 mod batch_timer;
 pub mod bft;
+mod block_log_limiter;
 pub mod block_source;
 pub mod chain;
-mod cluster_view;
+mod cluster_driver;
 pub mod consenter;
 mod lifecycle;
 mod mailbox;
@@ -48,6 +53,8 @@ pub mod member;
 pub mod meter;
 mod open_tickets;
 pub mod raft;
+pub mod requirements;
+mod shell;
 pub mod solo;
 pub mod stopped;
 mod stopwatch;
@@ -57,6 +64,7 @@ pub mod table;
 mod testing;
 pub mod ticket;
 pub mod transport;
+pub mod wal;
 
 pub use block_source::BlockSource;
 pub use chain::{Chain, ChainFailure, ChainStatus, ClusterStatus, Ended, EnqueueError, Phase, ReceiveError};
@@ -67,6 +75,7 @@ pub use consenter::{
 };
 pub use lifecycle::Lifecycle;
 pub use member::{Member, MemberIdentity, Membership};
+pub use requirements::Requirements;
 pub use support::{BatchConfig, ConsenterSupport, Keys, Revalidate, RevalidateError, WriteError};
 pub use table::{ConsenterTable, ConsenterType, consenters, register_consenter};
 pub use ticket::{Completion, Outcome, Ticket, TicketError, Tickets};

@@ -1,12 +1,11 @@
 //! The lifecycle of a chain, which others can wait on, and the panics of its tasks.
 
 use tokio::sync::watch;
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::JoinError;
 
-use crate::chain::{ChainFailure, Ended, EnqueueError, Phase};
-use crate::cluster_view::ClusterView;
+use crate::chain::{ChainFailure, Ended, EnqueueError, Phase, ReceiveError};
 
-/// Why a chain is over that its node has left, or that has become one of another type.
+/// Reasons for the end of a chain, as clients see them.
 pub(crate) const NO_CONSENTER: &str = "this node is no longer a consenter of the channel";
 pub(crate) const OTHER_TYPE: &str = "the channel has another consensus type now";
 
@@ -28,18 +27,6 @@ impl DriverExit {
             Self::Ended(Ended::OtherType) => OTHER_TYPE.to_owned(),
             Self::Ended(Ended::LostLog { reason }) => reason.clone(),
         }
-    }
-}
-
-/// Waits for the driver of a member, and publishes how it ended, also after a panic. Returns the chain's last phase.
-pub(crate) async fn last_phase(driver: JoinHandle<DriverExit>, view: &ClusterView) -> Phase {
-    match driver.await {
-        Ok(DriverExit::Ended(ended)) => {
-            view.end(ended);
-            Phase::Halted
-        }
-        Ok(DriverExit::Failed(failure)) => Phase::Failed(failure),
-        Err(error) => Phase::Failed(panicked("driver", error)),
     }
 }
 
@@ -90,6 +77,14 @@ impl Lifecycle {
         if matches!(*phase, Phase::Running | Phase::Halting) {
             self.errored
                 .send_if_modified(|now| std::mem::replace(now, errored) != errored);
+        }
+    }
+
+    /// Fails unless the chain processes messages of other members.
+    pub(crate) fn check_running(&self) -> Result<(), ReceiveError> {
+        match *self.phase.borrow() {
+            Phase::Running | Phase::Halting => Ok(()),
+            _ => Err(ReceiveError::Stopped),
         }
     }
 

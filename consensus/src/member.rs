@@ -6,10 +6,12 @@ use configtx::identity::{Certificate, PublicKey};
 use prost::Message;
 use protos::address::host_port;
 use protos::wire::common::Consenter;
+use protos::wire::etcdraft;
 use protos::wire::msp::SerializedIdentity;
 use protos::{BlockNumber, ConsenterId};
 
 use crate::consenter::ConsenterMetadata;
+use crate::requirements::Requirements;
 
 /// One consenter of a channel, as the config in force has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +86,25 @@ impl Member {
         }
     }
 
+    pub(crate) fn from_raft_entry(id: ConsenterId, consenter: &etcdraft::Consenter) -> Self {
+        Self {
+            id,
+            host: consenter.host.clone(),
+            port: u16::try_from(consenter.port).unwrap_or(0),
+            client_tls_cert: consenter.client_tls_cert.clone(),
+            server_tls_cert: consenter.server_tls_cert.clone(),
+            identity: None,
+        }
+    }
+
+    /// For callers that only need addresses and certificates: ids are positions in the list.
+    pub(crate) fn from_raft_entries(consenters: &[etcdraft::Consenter]) -> Vec<Self> {
+        let numbered = (1..).map(ConsenterId).zip(consenters);
+        numbered
+            .map(|(id, entry)| Self::from_raft_entry(id, entry))
+            .collect()
+    }
+
     /// `host:port`.
     pub fn address(&self) -> String {
         host_port(&self.host, self.port.into())
@@ -100,6 +121,11 @@ pub trait Membership: Send + Sync {
     /// # Errors
     /// In words: config and metadata do not say it.
     fn members(&self, config: &Bundle, metadata: &ConsenterMetadata) -> Result<Option<Vec<Member>>, String>;
+
+    /// The rules that nodes must apply to channels of this type.
+    fn requirements(&self) -> Requirements {
+        Requirements::default()
+    }
 
     /// What is wrong with what block `number` carries for the consenter, one sentence each. `config` is the one in force
     /// after it, `before` what the blocks before it carry.

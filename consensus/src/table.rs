@@ -11,6 +11,7 @@ use crate::bft::{BftConsenter, BftValidator};
 use crate::consenter::{Consenter, ConsenterMetadata, MetadataValidator, NotAvailable};
 use crate::member::{Member, Membership};
 use crate::raft::{RaftConsenter, RaftValidator};
+use crate::requirements::Requirements;
 use crate::solo::{SOLO, SoloConsenter};
 
 /// One consensus type, as a node knows it.
@@ -128,14 +129,15 @@ impl ConsenterTable {
     }
 }
 
-/// The consensus types of this build, and those that the program has [registered](register_consenter). Raft and BFT run where
-/// the node has a place for their logs, which is one.
+/// The consensus types of this build, and those that the program has [registered](register_consenter). BFT shares the
+/// log of `raft`; without one, neither runs.
 pub fn consenters(raft: Option<RaftConsenter>) -> ConsenterTable {
     let solo = ConsenterType::new(SoloConsenter);
+    let wal = raft.as_ref().map(|raft| raft.node.wal.clone());
     let bft = ConsenterType {
         membership: Arc::new(BftValidator),
         validator: Arc::new(BftValidator),
-        consenter: raft.clone().map(|raft| Arc::new(BftConsenter::beside(raft)) as _),
+        consenter: wal.map(|wal| Arc::new(BftConsenter::new(wal)) as _),
     };
     let raft = ConsenterType {
         membership: Arc::new(RaftValidator),
@@ -145,6 +147,18 @@ pub fn consenters(raft: Option<RaftConsenter>) -> ConsenterTable {
     let mut types = registered().clone();
     types.extend([(SOLO, solo), (ETCDRAFT, raft), (BFT, bft)]);
     ConsenterTable(types)
+}
+
+pub(crate) fn requirements(kind: &str) -> Requirements {
+    match kind {
+        SOLO => SoloConsenter.requirements(),
+        ETCDRAFT => RaftValidator.requirements(),
+        BFT => BftValidator.requirements(),
+        _ => {
+            let known = registered().get(kind).cloned();
+            known.map_or_else(Requirements::default, |known| known.membership.requirements())
+        }
+    }
 }
 
 #[cfg(test)]

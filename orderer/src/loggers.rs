@@ -20,6 +20,7 @@ pub const LOGGERS: LoggerNames = LoggerNames(&[
     ("consensus", "orderer.consensus"),
     ("consensus::solo", "orderer.consensus.solo"),
     ("consensus::raft", "orderer.consensus.etcdraft"),
+    ("consensus::wal", "orderer.consensus.etcdraft"),
     ("consensus::bft", "orderer.consensus.smartbft"),
     ("blockcutter", "orderer.common.blockcutter"),
     ("configtx", "common.configtx"),

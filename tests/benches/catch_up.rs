@@ -142,7 +142,7 @@ impl World {
             goal: Goal::Through(self.height.tip().expect("a block")),
             endpoints: Some(self.endpoints[..sources].to_vec()),
             anchor: None,
-            is_bft: false,
+            has_quorum: false,
         };
         let began = Instant::now();
         drive(job, &mut NoWatcher).await.expect("all blocks");

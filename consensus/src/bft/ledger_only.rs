@@ -1,6 +1,6 @@
 //! What the log of a BFT member says about its votes, and the tools' view of it on a stopped node.
 //!
-//! The log lies in the engine of the raft logs. Where *all* members are stopped and have the same blocks, they may begin new
+//! Where *all* members are stopped and have the same blocks, they may begin new
 //! logs together, and vote at once.
 
 use bytes::Bytes;
@@ -14,10 +14,10 @@ use super::proposal::Decision;
 use super::reach::LogReach;
 use super::records::Record;
 use crate::member::{Member, MemberIdentity};
-use crate::raft::EngineLog;
-use crate::raft::ledger_only::StoppedEngine;
-use crate::raft::log::{EntryKind, Identity, LogEntry, LogState, LogWrite, RaftLog as _};
 use crate::stopped::{LedgerEnd, LogCheck, StoppedLog};
+use crate::wal::EngineLog;
+use crate::wal::StoppedWal;
+use crate::wal::{EntryKind, Identity, LogEntry, LogState, LogWrite, Wal as _};
 
 /// What is known of the votes of a member.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,12 +55,10 @@ pub fn is_truncated(
 /// Records that a log lacks votes. The evidence may not be among the newest blocks at the next start.
 pub(super) fn mark_incomplete(id: ConsenterId) -> LogWrite {
     LogWrite {
-        identity: Some(Identity {
+        identity: Some(Identity::without_log(
             id,
-            lost: Some("the log lacks votes that this member has signed".to_owned()),
-            votes_from: 0,
-            pulled: 0,
-        }),
+            "the log lacks votes that this member has signed".to_owned(),
+        )),
         ..LogWrite::default()
     }
 }
@@ -100,19 +98,14 @@ pub(super) fn next_record(log: &LogState) -> u64 {
 /// A new log, for a member that has promised nothing to anybody.
 pub(super) fn new_log(id: ConsenterId) -> LogWrite {
     LogWrite {
-        identity: Some(Identity {
-            id,
-            lost: None,
-            votes_from: 0,
-            pulled: 0,
-        }),
+        identity: Some(Identity::new(id)),
         resets: true,
         ..LogWrite::default()
     }
 }
 
 /// The BFT logs of a stopped node; none if it has none.
-pub struct StoppedBft(pub StoppedEngine);
+pub struct StoppedBft(pub StoppedWal);
 
 impl StoppedBft {
     fn log(&self) -> Result<&EngineLog, String> {
@@ -257,8 +250,8 @@ mod tests {
     use crate::ConsenterMetadata;
     use crate::bft::proposal::into_block;
     use crate::bft::testing::{TestKeys, config, decide, genesis, raft_config};
-    use crate::raft::log::{HardState, RaftLog, RetiredLogOrigin};
     use crate::support::Keys as _;
+    use crate::wal::{HardState, RetiredLogOrigin, Wal};
 
     const OWN: ConsenterId = ConsenterId(3);
 

@@ -9,11 +9,22 @@ use protos::wire::smartbftprotos::ViewMetadata;
 use super::validator::BftValidator;
 use crate::consenter::ConsenterMetadata;
 use crate::member::{Member, Membership};
+use crate::requirements::Requirements;
 
 impl Membership for BftValidator {
     /// The config has the ids, so blocks need not be looked at.
     fn members(&self, config: &Bundle, _: &ConsenterMetadata) -> Result<Option<Vec<Member>>, String> {
         members(config).map(Some)
+    }
+
+    fn requirements(&self) -> Requirements {
+        Requirements {
+            signature_quorum: true,
+            endorser_transactions_only: true,
+            listed_identities: true,
+            verifies_proposals: true,
+            rejects_duplicates: true,
+        }
     }
 
     /// Sequences follow each other, and views never fall.

@@ -1,10 +1,10 @@
-//! BFT: a cluster that orders although a third of its members may misbehave (`docs/spec/bft.md`).
+//! BFT: a cluster that orders while fewer than a third of its members are faulty (`docs/spec/bft.md`).
 //!
 //! ```text
 //! api ── Chain::enqueue_all ──> driver ── Event ──> BftCore
 //! cluster ── Chain::receive ──>   │  <── Action ──────┘
 //!                                 ├── checks: proposals and forwarded envelopes, on the verifying threads
-//!                                 ├── LogWriter: the log that raft uses, one sync for many channels
+//!                                 ├── wal
 //!                                 ├── ConsenterSupport::append_block ──> ledger
 //!                                 └── Transport, BlockSource ──> other orderers
 //! ```

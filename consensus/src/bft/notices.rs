@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use self::messages::describe;
 use super::core::Notice;
 use super::request::RequestInfo;
-use crate::raft::notices::BlockLogLimiter;
+use crate::block_log_limiter::BlockLogLimiter;
 
 mod messages;
 #[cfg(test)]

@@ -12,7 +12,6 @@ use protos::block::{header_hash, is_config_block, last_config};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
-use super::core::history::HistoryWindow;
 use super::core::{Start, Tip};
 use super::ledger_only::{
     self, VoteHistory, is_marked_lost, is_truncated, kept, mark_incomplete, next_record,
@@ -23,9 +22,10 @@ use super::proposal::Decision;
 use super::request::{Request, RequestId};
 use crate::chain::Submission;
 use crate::consenter::HandleChainError;
-use crate::raft;
-use crate::raft::log::{EnvelopeState, LogState, LogWrite, RaftLog, SavedEnvelopes};
+use crate::member::Member;
+use crate::requirements::HistoryWindow;
 use crate::support::{ConsenterSupport, read_block};
+use crate::wal::{EnvelopeState, LogState, LogWrite, SavedEnvelopes, Wal};
 
 /// How long what was taken in may take when the chain is halted and others can go on.
 const HALT_TIME_MAX: Duration = Duration::from_secs(2);
@@ -40,7 +40,7 @@ pub(super) struct InitialState {
 /// `seed` must be new for each chain. Reads the disk.
 pub(super) fn open(
     support: &dyn ConsenterSupport,
-    log: &dyn RaftLog,
+    log: &dyn Wal,
     seed: u64,
 ) -> Result<InitialState, HandleChainError> {
     let unusable = |reason: String| HandleChainError::Unusable { reason };
@@ -113,7 +113,7 @@ fn was_member_before(support: &dyn ConsenterSupport, newest: &Block) -> Result<b
     let config = Bundle::from_block(&config).map_err(|error| error.to_string())?;
     let place = match consenters_of(config.orderer()).map_err(|error| error.to_string())? {
         Consenters::Solo => None,
-        Consenters::Raft(consenters) => raft::members::own_place(support, &consenters),
+        Consenters::Raft(consenters) => support.own_place(&Member::from_raft_entries(&consenters)),
         Consenters::Bft(_) => support.own_place(&members(&config)?),
     };
     Ok(place.is_some())

@@ -5,15 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protos::ChannelId;
-use tokio::sync::watch;
 
-use super::chain::{RaftChain, Timing};
-use super::log::{RaftLog, RetiredLogOrigin};
-use super::log_writer::{ChannelLog, LogWriter};
+use super::chain::{self, Timing};
 use super::opening;
 use crate::chain::Chain;
 use crate::consenter::{Consenter, ConsenterMetadata, HandleChainError, RemovedChain};
 use crate::support::ConsenterSupport;
+use crate::wal::{RetiredLogOrigin, SharedWal};
 
 /// Upper limit for the default of [`RaftNode::leader_wait`].
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -21,11 +19,9 @@ const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 const ELECTION_TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365);
 
 /// Settings of the node, not of a channel.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct RaftNode {
-    /// The logs of all its channels: [`EngineLog`](super::EngineLog), or [`BrokenLog`](super::BrokenLog) if that
-    /// cannot be opened.
-    pub log: Arc<dyn RaftLog>,
+    pub wal: SharedWal,
     /// Overrides the tick interval of all channels; none in production.
     pub tick_override: Option<Duration>,
     /// Time without a leader after which a member checks whether it was removed.
@@ -34,48 +30,15 @@ pub struct RaftNode {
     pub leader_wait: Option<Duration>,
 }
 
-/// Runs all channels of a node whose consensus type is `etcdraft`.
-#[derive(Clone)]
+/// Runs all channels of a node whose consensus type is `etcdraft`. It also retires and removes the logs of channels of other types.
+#[derive(Clone, Debug)]
 pub struct RaftConsenter {
-    node: RaftNode,
-    writer: LogWriter,
-    /// Chains start when this is true.
-    serving: watch::Receiver<bool>,
+    pub(crate) node: RaftNode,
 }
 
 impl RaftConsenter {
-    /// Starts the thread that writes the log.
     pub fn new(node: RaftNode) -> Self {
-        Self {
-            writer: LogWriter::start(Arc::clone(&node.log)),
-            node,
-            serving: watch::channel(true).1,
-        }
-    }
-
-    /// Delays the chains until `serving` is true, so that the process log has the end of the startup before the first
-    /// leader (`docs/spec/dropin.md` §2).
-    #[must_use]
-    pub fn starting_with(mut self, serving: watch::Receiver<bool>) -> Self {
-        self.serving = serving;
-        self
-    }
-}
-
-/// For other consenters, which keep their logs in the same place.
-impl RaftConsenter {
-    pub(crate) fn log(&self) -> &dyn RaftLog {
-        &*self.node.log
-    }
-
-    /// A channel's way to the thread that writes the log, for one run of its chain.
-    pub(crate) fn channel_log(&self, channel: ChannelId) -> ChannelLog {
-        self.writer.channel(channel)
-    }
-
-    /// Chains start when this is true.
-    pub(crate) fn serving(&self) -> watch::Receiver<bool> {
-        self.serving.clone()
+        Self { node }
     }
 }
 
@@ -96,22 +59,15 @@ impl Consenter for RaftConsenter {
             election_timeout,
             leader_wait: self.node.leader_wait.unwrap_or(leader_wait),
         };
-        let log = self.channel_log(support.channel_id().clone());
-        Ok(Arc::new(RaftChain::new(
-            support,
-            start,
-            log,
-            timing,
-            self.serving(),
-        )?))
+        Ok(Arc::new(chain::open(support, start, &self.node.wal, timing)?))
     }
 
     fn before_following(&self, channel: &ChannelId) -> Result<(), String> {
-        opening::note_pulls(channel, &*self.node.log)
+        opening::note_pulls(channel, &*self.node.wal.log)
     }
 
     fn channels(&self) -> Vec<ChannelId> {
-        self.node.log.channels()
+        self.node.wal.log.channels()
     }
 
     fn retire_channel(&self, channel: &ChannelId, chain: RemovedChain) -> Result<(), String> {
@@ -125,19 +81,13 @@ impl Consenter for RaftConsenter {
             first,
             members: metadata,
         };
-        let retired = self.node.log.retire(channel, retired);
+        let retired = self.node.wal.log.retire(channel, retired);
         retired.map_err(|error| error.to_string())
     }
 
     fn remove_channel(&self, channel: &ChannelId) -> Result<(), String> {
-        let removed = self.node.log.remove(channel);
+        let removed = self.node.wal.log.remove(channel);
         removed.map_err(|error| error.to_string())
-    }
-}
-
-impl std::fmt::Debug for RaftConsenter {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RaftConsenter").finish_non_exhaustive()
     }
 }
 
@@ -151,16 +101,16 @@ mod tests {
     use protos::ConsenterId;
 
     use super::*;
-    use crate::raft::EngineLog;
-    use crate::raft::log::{Identity, LogWrite};
+    use crate::wal::EngineLog;
+    use crate::wal::{Identity, LogWrite, Wal};
 
     #[tokio::test]
     async fn blocks_pulled_while_it_follows_are_no_lost_log() {
         let folder = tempfile::tempdir().unwrap();
         let log = EngineLog::open(&folder.path().join("wal"), &folder.path().join("snap")).unwrap();
-        let log: Arc<dyn RaftLog> = Arc::new(log);
+        let log: Arc<dyn Wal> = Arc::new(log);
         let raft = RaftConsenter::new(RaftNode {
-            log: Arc::clone(&log),
+            wal: SharedWal::new(Arc::clone(&log)),
             tick_override: None,
             eviction_suspicion: Duration::from_mins(10),
             leader_wait: None,

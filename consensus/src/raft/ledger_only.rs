@@ -11,8 +11,6 @@
 //! entries but for elections that nobody won. A member that is started with its old log by mistake therefore can be
 //! elected by nobody, and takes the new checkpoint as that of a leader far ahead.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use prost::Message as _;
 use protos::block::METADATA_SLOTS;
@@ -21,11 +19,12 @@ use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 
 use super::core::{Tip, find_loss};
-use super::log::{Checkpoint, HardState, Identity, LogError, LogState, LogWrite, MembersAt, RaftLog};
 use super::members::block_metadata;
 use super::opening::tip_of;
-use super::storage::EngineLog;
 use crate::stopped::{LedgerEnd, LogCheck, StoppedLog};
+use crate::wal::EngineLog;
+use crate::wal::StoppedWal;
+use crate::wal::{Checkpoint, HardState, Identity, LogError, LogState, LogWrite, MembersAt, Wal};
 
 /// How far above the newest block's raft index a new log begins.
 pub const GAP: u64 = 1 << 20;
@@ -33,7 +32,7 @@ pub const GAP: u64 = 1 << 20;
 /// Replaces what `log` has of `channel` by a log that begins with `newest`, for the member `id`. `metadata` is what the
 /// newest block that says anything says. Answers the index it begins with.
 pub fn begin_anew(
-    log: &dyn RaftLog,
+    log: &dyn Wal,
     channel: &ChannelId,
     id: ConsenterId,
     newest: &Block,
@@ -43,18 +42,15 @@ pub fn begin_anew(
         reason: "the newest block has no header".to_owned(),
         is_disk_full: false,
         is_in_use: false,
-        is_damaged: false,
+        is_corrupt: false,
     })?;
     let index = write.members.as_ref().map_or(0, |members| members.index);
     log.write(&[(channel.clone(), write)])?;
     Ok(index)
 }
 
-/// The logs of all channels of a stopped node; none if it has none.
-pub type StoppedEngine = Arc<Option<Result<EngineLog, LogError>>>;
-
-/// The raft logs among them.
-pub struct StoppedRaft(pub StoppedEngine);
+/// The Raft logs of a stopped node.
+pub struct StoppedRaft(pub StoppedWal);
 
 impl StoppedLog for StoppedRaft {
     fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck {
@@ -130,12 +126,7 @@ fn new_log(id: ConsenterId, newest: &Block, metadata: &BlockMetadata) -> Option<
     let index = metadata.raft_index.saturating_add(GAP);
     let voters: Vec<_> = metadata.consenter_ids.iter().copied().map(ConsenterId).collect();
     Some(LogWrite {
-        identity: Some(Identity {
-            id,
-            lost: None,
-            votes_from: 0,
-            pulled: 0,
-        }),
+        identity: Some(Identity::new(id)),
         hard_state: Some(HardState {
             term: index,
             vote: 0,

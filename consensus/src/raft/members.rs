@@ -9,7 +9,6 @@ use super::block_metadata::{first_block_metadata, read};
 use super::validator::RaftValidator;
 use crate::consenter::ConsenterMetadata;
 use crate::member::{Member, Membership};
-use crate::support::ConsenterSupport;
 
 impl Membership for RaftValidator {
     fn members(&self, config: &Bundle, metadata: &ConsenterMetadata) -> Result<Option<Vec<Member>>, String> {
@@ -22,7 +21,7 @@ impl Membership for RaftValidator {
             ));
         }
         let members = consenter_ids.into_iter().zip(&consenters);
-        let members = members.map(|(id, consenter)| member(ConsenterId(id), consenter));
+        let members = members.map(|(id, consenter)| Member::from_raft_entry(ConsenterId(id), consenter));
         Ok(Some(members.collect()))
     }
 
@@ -78,26 +77,4 @@ pub(super) fn block_metadata(
     consenters: usize,
 ) -> Result<BlockMetadata, String> {
     Ok(read(metadata)?.unwrap_or_else(|| first_block_metadata(consenters)))
-}
-
-pub(super) fn member(id: ConsenterId, consenter: &Consenter) -> Member {
-    Member {
-        id,
-        host: consenter.host.clone(),
-        port: u16::try_from(consenter.port).unwrap_or(0),
-        client_tls_cert: consenter.client_tls_cert.clone(),
-        server_tls_cert: consenter.server_tls_cert.clone(),
-        identity: None,
-    }
-}
-
-/// For callers that only need addresses and certificates: ids are positions in the list.
-pub(super) fn as_members(consenters: &[Consenter]) -> Vec<Member> {
-    let placed = (1..).map(ConsenterId).zip(consenters);
-    placed.map(|(id, consenter)| member(id, consenter)).collect()
-}
-
-/// Index of this node among `consenters`.
-pub(crate) fn own_place(support: &dyn ConsenterSupport, consenters: &[Consenter]) -> Option<usize> {
-    support.own_place(&as_members(consenters))
 }

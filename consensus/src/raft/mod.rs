@@ -3,7 +3,7 @@
 //! ```text
 //! front end ── Chain ──> driver ── Event ──> core ──> raft-rs
 //! cluster ── receive ──>   │    <── Action ──┘
-//!                          ├──> log writer ──> RaftLog: one raft-engine for all channels
+//!                          ├──> wal
 //!                          ├──> ConsenterSupport ──> ledger
 //!                          └──> Transport, BlockSource ──> the other consenters
 //! ```
@@ -12,11 +12,7 @@
 //! |---|---|
 //! | [`core`] | one member as a pure function from events to actions |
 //! | `node`, `wire` | wrapper of raft-rs; conversion and checks of its messages |
-//! | [`log`] | the trait `RaftLog`, and what it stores |
-//! | [`storage`] | its implementation on disk, for all channels of a node |
-//! | `log_writer` | the thread that writes it |
 //! | [`config`] | [`RaftConsenter`] and its settings |
-//! | `retire` | what is kept of a log when its channel is removed from this node |
 //! | [`ledger_only`] | creates a log for existing blocks, and checks whether a log fits them |
 //! | `opening`, `block_metadata` | initial state of a chain; consenter metadata in blocks |
 //! | `chain`, `inbox` | the [`Chain`](crate::Chain) in front of a driver, and its incoming messages |
@@ -33,15 +29,11 @@ pub mod core;
 mod driver;
 mod inbox;
 pub mod ledger_only;
-pub mod log;
-pub(crate) mod log_writer;
-pub(crate) mod members;
+mod members;
 pub mod membership;
 mod node;
-pub(crate) mod notices;
+mod notices;
 mod opening;
-mod retire;
-pub mod storage;
 pub mod validator;
 mod wire;
 
@@ -51,6 +43,4 @@ mod tests;
 pub use block_metadata::{first_block_metadata, read_block_metadata};
 pub use config::{RaftConsenter, RaftNode};
 pub use membership::{MemberChange, MembershipError};
-pub use retire::retire;
-pub use storage::{BrokenLog, EngineLog};
 pub use validator::{RaftMetadataError, RaftValidator};

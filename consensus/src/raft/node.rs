@@ -16,9 +16,8 @@ use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message, Messa
 use raft::{Config, RawNode, SnapshotStatus, StateRole};
 use slog::{Discard, Logger, o};
 
-use super::core::write_change;
-use super::log::{Checkpoint, EntryKind, HardState, LogEntry};
 use super::wire::{Incoming, MessageClass, Outgoing, encode};
+use crate::wal::{Checkpoint, EntryKind, HardState, LogEntry, VoterChange};
 
 pub(super) mod window;
 
@@ -38,13 +37,6 @@ pub(super) struct Settings {
     pub(super) append_bytes_max: u64,
     /// Appends to one follower that it has not confirmed.
     pub(super) appends_max: usize,
-}
-
-/// A membership change of one entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum VoterChange {
-    Add(ConsenterId),
-    Remove(ConsenterId),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -264,7 +256,7 @@ impl Node {
     /// Proposes a membership change. Returns its index, where raft puts an empty entry if another change is not applied
     /// yet.
     pub(super) fn propose_change(&mut self, change: VoterChange) -> Option<u64> {
-        self.propose_entry(EntryType::EntryConfChange, write_change(change))
+        self.propose_entry(EntryType::EntryConfChange, change.encode())
     }
 
     fn propose_entry(&mut self, kind: EntryType, data: Bytes) -> Option<u64> {

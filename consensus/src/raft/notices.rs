@@ -9,6 +9,7 @@ use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 
 use super::core::Notice;
+use crate::block_log_limiter::BlockLogLimiter;
 use crate::consenter::ConsenterMetadata;
 
 /// Logs for one channel.
@@ -17,33 +18,6 @@ pub(super) struct Notices {
     channel: ChannelId,
     node: u64,
     blocks: BlockLogLimiter,
-}
-
-/// Rate limit for log lines about blocks: tools wait for each, and hundreds a second would flood the log.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct BlockLogLimiter {
-    /// Start of the current second.
-    since: Duration,
-    logged: u32,
-    suppressed: u64,
-}
-
-/// Blocks logged per second.
-const BLOCKS_LOGGED_MAX: u32 = 5;
-
-impl BlockLogLimiter {
-    /// Whether to log another block, and how many were suppressed before. `now` is the time since a fixed moment.
-    pub(crate) fn admit(&mut self, now: Duration) -> Option<u64> {
-        if now.saturating_sub(self.since) >= Duration::from_secs(1) {
-            (self.since, self.logged) = (now, 0);
-        }
-        if self.logged >= BLOCKS_LOGGED_MAX {
-            self.suppressed += 1;
-            return None;
-        }
-        self.logged += 1;
-        Some(std::mem::take(&mut self.suppressed))
-    }
 }
 
 /// Logs with the common fields.

@@ -15,10 +15,10 @@ use super::block_metadata::{first_block_metadata, read, read_block_metadata};
 use super::config::RaftNode;
 use super::core::{ConfigInForce, Origin, Start, Tip};
 use super::ledger_only::{begin_anew, loss};
-use super::log::{Identity, LogState, LogWrite, RaftLog};
-use super::members::own_place;
 use crate::consenter::{ConsenterMetadata, HandleChainError};
+use crate::member::Member;
 use crate::support::{ConsenterSupport, read_block};
+use crate::wal::{Identity, LogState, LogWrite, Wal};
 
 /// Slots of metadata in a block.
 const METADATA_SLOTS: usize = 5;
@@ -36,14 +36,16 @@ pub(super) fn open(
 ) -> Result<Start, HandleChainError> {
     let unusable = |reason: String| HandleChainError::Unusable { reason };
     let config = config_in_force(support).map_err(|error| unusable(error.to_string()))?;
-    let place = own_place(support, &config.consenters).ok_or(HandleChainError::NotMember)?;
+    let place = support
+        .own_place(&Member::from_raft_entries(&config.consenters))
+        .ok_or(HandleChainError::NotMember)?;
     let members = config.consenters.len();
     let said = read(metadata).map_err(unusable)?;
     let takes_over = said.is_none() && is_first_of_raft(support);
     let said = said.or_else(|| takes_over.then(|| first_block_metadata(members)));
     let tip = tip(support, said, members).map_err(unusable)?;
     let id = own_id(&tip, members, place).map_err(unusable)?;
-    let log = own_log(support, &tip, id, (members == 1, takes_over), &*node.log).map_err(unusable)?;
+    let log = own_log(support, &tip, id, (members == 1, takes_over), &*node.wal.log).map_err(unusable)?;
     let origin = log.retired.as_ref().map(|_| origin(support)).transpose();
     Ok(Start {
         channel: support.channel_id().clone(),
@@ -78,7 +80,7 @@ fn own_log(
     tip: &Tip,
     id: ConsenterId,
     (is_alone, takes_over): (bool, bool),
-    log: &dyn RaftLog,
+    log: &dyn Wal,
 ) -> Result<LogState, String> {
     let channel = support.channel_id();
     let load = || log.load(channel).map_err(|error| error.to_string());
@@ -151,7 +153,7 @@ fn origin(support: &dyn ConsenterSupport) -> Result<Origin, String> {
 
 /// Puts on record that a follower now brings the ledger ahead of the log: a member whose certificate was replaced comes
 /// back under its id when the node has the new one.
-pub(super) fn note_pulls(channel: &ChannelId, log: &dyn RaftLog) -> Result<(), String> {
+pub(super) fn note_pulls(channel: &ChannelId, log: &dyn Wal) -> Result<(), String> {
     let state = log.load(channel).map_err(|error| error.to_string())?;
     match state.identity {
         // It is no member now, and gets an id that it never had.
@@ -165,7 +167,7 @@ pub(super) fn note_pulls(channel: &ChannelId, log: &dyn RaftLog) -> Result<(), S
     }
 }
 
-fn write_identity(channel: &ChannelId, log: &dyn RaftLog, identity: Identity) -> Result<(), String> {
+fn write_identity(channel: &ChannelId, log: &dyn Wal, identity: Identity) -> Result<(), String> {
     let write = LogWrite {
         identity: Some(identity),
         ..LogWrite::default()
@@ -209,7 +211,9 @@ pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<ConfigIn
     Ok(ConfigInForce {
         sequence: support.config_seq(),
         batch: support.batch_config(),
-        lists_this_node: own_place(support, &metadata.consenters).is_some(),
+        lists_this_node: support
+            .own_place(&Member::from_raft_entries(&metadata.consenters))
+            .is_some(),
         consenters: metadata.consenters,
         options: metadata.options,
     })
@@ -265,7 +269,7 @@ mod tests {
     use protos::block::next;
 
     use super::*;
-    use crate::raft::log::{HardState, MembersAt};
+    use crate::wal::{HardState, MembersAt};
 
     const OWN: ConsenterId = ConsenterId(1);
 

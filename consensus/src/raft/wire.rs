@@ -11,9 +11,9 @@ use protos::{BlockNumber, ConsenterId};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 
 use super::core::Candidate;
-use super::log::Checkpoint;
 use super::node::window::block_number;
 use crate::transport::MessageKind;
+use crate::wal::Checkpoint;
 
 mod check;
 #[cfg(test)]

@@ -1,35 +1,22 @@
 //! The driver task: feeds the core from mailbox, timer and writer, and carries out its actions in order.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use tokio::sync::{mpsc, watch};
-use tokio::task::yield_now;
+use tokio::task::{JoinHandle, yield_now};
 
+use super::chain::SoloProtocol;
 use super::core::{Action, Event, SoloCore};
-use super::writer::{Job, WriterChannels};
-use crate::backlog::Backlog;
+use super::writer::{Job, Writer};
+use crate::backlog::{Backlog, SUBMITTED_AT_ONCE_MAX};
 use crate::batch_timer::{BatchTimer, asked_to_halt};
-use crate::mailbox::MailboxReceiver;
+use crate::chain::{ChainFailure, Ended};
+use crate::lifecycle::{DriverExit, panic, panicked};
+use crate::shell::{DriverLink, SharedState};
 use crate::stopwatch::Stopwatch;
-use crate::support::{ConsenterSupport, WriteError};
+use crate::support::ConsenterSupport;
 use crate::ticket::TicketError;
-
-/// Most submissions handled before the timer, the writer and other tasks run. It matters after a config
-/// change, when each submission is checked again.
-const SUBMITTED_AT_ONCE_MAX: usize = 256;
-
-#[derive(Debug)]
-pub(super) enum DriverExit {
-    /// All accepted submissions are durable.
-    Halted,
-    /// The same, and the channel has another consensus type.
-    OtherType,
-    /// A block could not be written.
-    Failed(WriteError),
-    /// The writer task has ended; its result says why.
-    WriterGone,
-}
 
 pub(super) struct Driver {
     support: Arc<dyn ConsenterSupport>,
@@ -38,53 +25,51 @@ pub(super) struct Driver {
     jobs: mpsc::Sender<Job>,
     events: mpsc::Receiver<Event>,
     timer: BatchTimer,
-    watch: Stopwatch,
+    stopwatch: Stopwatch,
     backlog: Backlog,
     actions: Vec<Action>,
-    dropped: Arc<AtomicU64>,
+    shared: Arc<SharedState<SoloProtocol>>,
     exit: Option<DriverExit>,
 }
 
 impl Driver {
-    /// A driver that continues the chain as `support` has it. It halts when `halt` becomes true or loses its sender.
-    pub(super) fn new(
+    /// Spawns the driver and its writer. The chain continues from the ledger of `support`.
+    pub(super) fn spawn(
         support: Arc<dyn ConsenterSupport>,
-        mailbox: MailboxReceiver,
-        halt: watch::Receiver<bool>,
-        (jobs, events): WriterChannels,
-        dropped: Arc<AtomicU64>,
-    ) -> Self {
+        link: DriverLink<SoloProtocol>,
+    ) -> JoinHandle<DriverExit> {
+        link.shared.lifecycle.set_errored(false);
         let meter = support.meter();
-        let core = SoloCore::new(support.height(), support.config_seq(), support.batch_config());
-        Self {
+        let (writer, (jobs, events)) = Writer::new(Arc::clone(&support));
+        let driver = Self {
+            core: SoloCore::new(support.height(), support.config_seq(), support.batch_config()),
             support,
-            core,
-            halt,
+            halt: link.halt,
             jobs,
             events,
             timer: BatchTimer::stopped(),
-            backlog: Backlog::new(mailbox, Arc::clone(&meter)),
-            watch: Stopwatch::new(meter),
+            backlog: Backlog::new(link.mailbox, Arc::clone(&meter)),
+            stopwatch: Stopwatch::new(meter),
             actions: Vec::new(),
-            dropped,
+            shared: link.shared,
             exit: None,
-        }
+        };
+        tokio::spawn(driver.run(tokio::spawn(writer.run())))
     }
 
     /// Runs the chain to its end. All tickets are resolved then.
-    pub(super) async fn run(mut self) -> DriverExit {
+    async fn run(mut self, writer: JoinHandle<()>) -> DriverExit {
         let mut halting = false;
         loop {
             if let Some(exit) = self.exit.take() {
-                self.refuse_pending(&exit);
-                return exit;
+                return self.shut_down(exit, writer).await;
             }
             let wants_more = self.core.accepts() && self.backlog.is_empty();
             tokio::select! {
                 biased; // what frees the core comes before what fills it
                 event = self.events.recv() => match event {
                     Some(event) => self.step(event),
-                    None => self.exit = Some(DriverExit::WriterGone),
+                    None => self.exit = Some(DriverExit::Failed(panic("writer", "it ended before its driver"))),
                 },
                 token = self.timer.fired() => self.step(Event::BatchTimerFired { token }),
                 () = asked_to_halt(&mut self.halt), if !halting => {
@@ -108,7 +93,7 @@ impl Driver {
             if !self.core.accepts() {
                 return;
             }
-            let Some((ticket, submission)) = self.backlog.next(&mut self.watch) else {
+            let Some((ticket, submission)) = self.backlog.next(&mut self.stopwatch) else {
                 return;
             };
             self.step(Event::Submitted { ticket, submission });
@@ -117,42 +102,42 @@ impl Driver {
 
     fn step(&mut self, event: Event) {
         if matches!(event, Event::BatchTimerFired { .. }) {
-            self.watch.pending(false);
+            self.stopwatch.pending(false);
         }
         let mut actions = std::mem::take(&mut self.actions);
         self.core.step(event, &*self.support, &mut actions);
         actions.drain(..).for_each(|action| self.start(action));
-        self.watch.settled();
+        self.stopwatch.settled();
         self.actions = actions; // keeps its memory for the next step
     }
 
     fn start(&mut self, action: Action) {
         match action {
             Action::WriteBlock { number, batch } => {
-                self.watch.cut();
+                self.stopwatch.cut();
                 self.hand_over(Job::Block { number, batch });
             }
             Action::WriteConfigBlock { number, envelope } => {
                 self.hand_over(Job::ConfigBlock { number, envelope });
             }
             Action::ArmBatchTimer { token, after } => {
-                self.watch.pending(true);
+                self.stopwatch.pending(true);
                 self.timer = BatchTimer::armed(token, after);
             }
             Action::DisarmBatchTimer => {
-                self.watch.pending(false);
+                self.stopwatch.pending(false);
                 self.timer = BatchTimer::stopped();
             }
             Action::Resolve { through, outcome } => self.backlog.open.resolve(through, &outcome),
             Action::ResolveOne { ticket, outcome } => {
                 // The client may have had SUCCESS already, so this is the only trace.
-                let dropped = self.dropped.fetch_add(1, Ordering::Relaxed) + 1;
+                let dropped = self.shared.dropped.fetch_add(1, Ordering::Relaxed) + 1;
                 tracing::warn!(channel = %self.support.channel_id(), dropped, ?outcome, "submission dropped");
                 self.backlog.open.resolve_one(ticket, &outcome);
             }
-            Action::Errored(error) => self.exit = Some(DriverExit::Failed(error)),
-            Action::Finish => self.exit = Some(DriverExit::Halted),
-            Action::HandOver => self.exit = Some(DriverExit::OtherType),
+            Action::Errored(error) => self.exit = Some(DriverExit::Failed(error.into())),
+            Action::Finish => self.exit = Some(DriverExit::Ended(Ended::Halted)),
+            Action::HandOver => self.exit = Some(DriverExit::Ended(Ended::OtherType)),
         }
     }
 
@@ -163,12 +148,19 @@ impl Driver {
         }
     }
 
-    fn refuse_pending(&mut self, exit: &DriverExit) {
+    async fn shut_down(mut self, exit: DriverExit, writer: JoinHandle<()>) -> DriverExit {
+        let is_writer_gone = matches!(exit, DriverExit::Failed(ChainFailure::Panic { .. }));
         let reason = "the writer task is gone".to_owned();
-        self.backlog.open.resolve_all(&match exit {
-            DriverExit::WriterGone => Err(TicketError::Unknown { reason }),
-            DriverExit::Halted | DriverExit::OtherType | DriverExit::Failed(_) => Err(TicketError::Halted),
-        });
+        let error = if is_writer_gone {
+            TicketError::Unknown { reason }
+        } else {
+            TicketError::Halted
+        };
+        self.backlog.open.resolve_all(&Err(error));
         self.backlog.refuse();
+        if is_writer_gone && let Err(error) = writer.await {
+            return DriverExit::Failed(panicked("writer", error));
+        }
+        exit
     }
 }

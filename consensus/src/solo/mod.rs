@@ -15,7 +15,7 @@
 //! | [`core`] | [`SoloCore`](core::SoloCore): events in, actions out; pure |
 //! | `driver` | the task around the core |
 //! | `writer` | the task that makes blocks and hands them to the support |
-//! | `chain` | [`SoloConsenter`], and the chain it makes |
+//! | `chain` | [`SoloConsenter`] |
 
 mod chain;
 pub mod core;

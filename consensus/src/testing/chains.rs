@@ -9,8 +9,8 @@ use protos::BlockNumber;
 use tokio::time::timeout;
 
 use crate::chain::{Chain, Submission};
-use crate::raft::EngineLog;
 use crate::ticket::Outcome;
+use crate::wal::EngineLog;
 
 /// Between two looks at something that is waited for, and how many there are at most.
 pub(crate) const WAIT: Duration = Duration::from_millis(5);

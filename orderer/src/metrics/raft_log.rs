@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use consensus::raft::log::{LogError, LogState, LogWrite, RaftLog, RetiredLogOrigin};
+use consensus::wal::{LogError, LogState, LogWrite, RetiredLogOrigin, Wal};
 use protos::ChannelId;
 
 use super::Metrics;
@@ -11,13 +11,13 @@ use ::metrics::instrument::{Histogram, to_f64};
 
 /// Passes everything on to another log, and measures each durable write of all channels.
 pub struct TimedLog {
-    log: Arc<dyn RaftLog>,
+    log: Arc<dyn Wal>,
     fsync: Histogram,
     writes: Histogram,
 }
 
 impl TimedLog {
-    pub fn new(log: Arc<dyn RaftLog>, metrics: &Metrics) -> Self {
+    pub fn new(log: Arc<dyn Wal>, metrics: &Metrics) -> Self {
         let families = metrics.families();
         Self {
             log,
@@ -27,7 +27,7 @@ impl TimedLog {
     }
 }
 
-impl RaftLog for TimedLog {
+impl Wal for TimedLog {
     fn load(&self, channel: &ChannelId) -> Result<LogState, LogError> {
         self.log.load(channel)
     }

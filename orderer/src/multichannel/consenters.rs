@@ -7,9 +7,9 @@ use std::sync::{Arc, OnceLock};
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
 use consensus::bft::StoppedBft;
 use consensus::raft::ledger_only::StoppedRaft;
-use consensus::raft::log::{LogError, RaftLog};
-use consensus::raft::{BrokenLog, EngineLog, RaftConsenter, RaftNode};
+use consensus::raft::{RaftConsenter, RaftNode};
 use consensus::stopped::StoppedLog;
+use consensus::wal::{BrokenLog, EngineLog, LogError, SharedWal, Wal};
 use consensus::{ConsenterTable, consenters};
 use protos::ChannelId;
 use tokio::sync::watch;
@@ -38,7 +38,7 @@ impl NodeConsenters {
         let consensus = &config.consensus;
         let open = || EngineLog::open(&consensus.wal_dir, &consensus.snap_dir);
         let mut log_needs_restart = Arc::default();
-        let log: Arc<dyn RaftLog> = match retry_while_locked(open, |error: &LogError| error.is_in_use) {
+        let log: Arc<dyn Wal> = match retry_while_locked(open, |error: &LogError| error.is_in_use) {
             Ok(log) => {
                 log_needs_restart = log.needs_restart();
                 Arc::new(TimedLog::new(Arc::new(log), metrics))
@@ -49,13 +49,13 @@ impl NodeConsenters {
             }
         };
         let raft = RaftConsenter::new(RaftNode {
-            log,
+            wal: SharedWal::new(log).starting_with(serving),
             tick_override: consensus.tick_override,
             eviction_suspicion: consensus.eviction_suspicion,
             leader_wait: config.general.leader_wait,
         });
         Self {
-            table: consenters(Some(raft.starting_with(serving))),
+            table: consenters(Some(raft)),
             log_needs_restart,
         }
     }

@@ -6,7 +6,7 @@ use configtx::Bundle;
 use configtx::block_verify::accepts_signer;
 use configtx::maintenance::MaintenanceError;
 use configtx::validator::consenters::check_identity;
-use consensus::{ConsenterMetadata, Member, Transport};
+use consensus::{ConsenterMetadata, Member, Requirements, Transport};
 use ledger::BlockReader;
 use parking_lot::Mutex;
 use protos::{BlockNumber, ConsenterId, block};
@@ -76,7 +76,7 @@ impl NodeContext {
     /// What follows if `config` does not accept the identity of this consenter, and the next step.
     pub(super) fn identity_refusal(&self, config: &Bundle) -> Option<String> {
         let own = self.identity.msp_id();
-        if config.orderer().is_bft() {
+        if Requirements::for_config(config).listed_identities {
             // It was recognised by its key, and signs by its number.
             let members = Member::listed(config);
             let entry = members[self.place_by_enrolment(&members)?].identity.as_ref()?;
@@ -171,12 +171,13 @@ impl NodeContext {
 
 /// Fabric takes such a change, too. Its programs verify each block under the config before it.
 fn warn_of_missing_capability(next: &Bundle) {
-    if next.orderer().is_bft() && !next.capabilities().v3() {
+    if Requirements::for_config(next).signature_quorum && !next.capabilities().v3() {
         tracing::warn!(
             target: LOGGER,
-            "channel {}: the change to BFT is taken without channel capability V3_0, so Fabric's peers and orderers will refuse \
+            "channel {}: the change to {} is taken without channel capability V3_0, so Fabric's peers and orderers will refuse \
              all blocks behind it for good{NEXT}set it before such a change (ordain config set-capability channel V3_0)",
-            next.channel_id()
+            next.channel_id(),
+            next.orderer().consensus_type.kind
         );
     }
 }
@@ -202,8 +203,8 @@ fn newest_metadata(reader: &BlockReader, number: BlockNumber) -> Option<Consente
 pub(super) struct StopWhenConsenter {
     pub(super) node: Arc<NodeContext>,
     pub(super) reader: BlockReader,
-    /// The id under which this node cannot take part: it waits for a config that gives it another one, or none. Members of BFT
-    /// channels keep theirs, whatever became of a log.
+    /// The id under which this node cannot take part: it waits for a config that gives it another one, or none. Members with
+    /// listed identities keep theirs after losing a log.
     pub(super) unusable_id: Mutex<Option<ConsenterId>>,
 }
 
@@ -213,7 +214,7 @@ impl Host for StopWhenConsenter {
         match self.node.role(config) {
             Ok(ConfiguredRole::Consenter(place))
                 if unusable_id.is_none()
-                    || config.orderer().is_bft()
+                    || Requirements::for_config(config).listed_identities
                     || self.node.consenter_id(config, place, &self.reader, number) != *unusable_id =>
             {
                 tracing::debug!(target: LOGGER, "block {number} has this node as consenter {place}");

@@ -18,7 +18,8 @@ use configtx::validator::consenters::{self, ConsenterError};
 use configtx::validator::{Proposal, ProposeError, propose_config_update};
 use configtx::{Bundle, maintenance};
 use consensus::{
-    ConfigChange, ConsenterTable, Members, MetadataError, MetadataValidator, NotAvailable, SubmissionKind,
+    ConfigChange, ConsenterTable, Members, MetadataError, MetadataValidator, NotAvailable, Requirements,
+    SubmissionKind,
 };
 use prost::Message;
 use protos::Envelope;
@@ -95,7 +96,7 @@ impl AdmittedUpdate {
             .validate_for_ordering(&self.change(&next.bundle, proposer))
             .map_err(ProcessError::Consensus)?;
         // The Raft validator has verified its own entries.
-        if next.bundle.orderer().is_bft() {
+        if Requirements::for_config(&next.bundle).listed_identities {
             consenters::check_update(current, &next.bundle, proposer.now)
                 .map_err(|error| self.refusal(error.into()))?;
         }
@@ -109,7 +110,7 @@ impl AdmittedUpdate {
         })
     }
 
-    /// Makes the CONFIG envelope for a BFT request that was accepted earlier, or by another member. Omits the checks that apply
+    /// Makes the CONFIG envelope for a request that was accepted earlier, or by another member. Omits the checks that apply
     /// only at intake: members without them would wait for the request, and then depose the leader that dropped it.
     pub(crate) fn renew(&self, proposer: &Proposer<'_>) -> Result<Envelope, ProcessError> {
         self.wrap(&self.config(proposer)?, proposer)

@@ -35,14 +35,15 @@ pub enum ProcessError {
     /// Only config updates are allowed.
     #[error("normal transactions are rejected: maintenance mode")]
     Maintenance,
-    /// A type that a BFT channel does not order.
+    /// A type that the consensus type does not order.
     #[error(
-        "message is of type {found}, and channels of consensus type BFT order endorser transactions (type {}) only",
+        "message is of type {found}, and channels of consensus type {consensus} order endorser transactions (type {}) only",
         HeaderType::EndorserTransaction as i32
     )]
     Kind {
         /// The type in its header.
         found: i32,
+        consensus: String,
     },
     #[error("message was empty")]
     Empty,

@@ -47,7 +47,7 @@ impl Rules {
     fn open_entry(&self, entry: &Bytes) -> Result<(Opened, Arc<Identity>), ProcessError> {
         let opened = super::open(entry.clone())?;
         self.check_channel(&opened)?;
-        kind::check(&opened.channel_header)?;
+        kind::check(&opened.channel_header, self.bundle().orderer())?;
         size::check(
             opened.envelope.size(),
             self.bundle().orderer().batch_size.absolute_max_bytes,

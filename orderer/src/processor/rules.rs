@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use blockcutter::{BatchLimits, LimitsError};
 use configtx::Bundle;
 use configtx::identity::{BatchVerifier, Identity, SignatureCheck};
-use consensus::{BatchConfig, SubmissionKind};
+use consensus::{BatchConfig, Requirements, SubmissionKind};
 use protos::envelope::Opened;
 use protos::{ConfigSeq, Envelope};
 
@@ -20,6 +20,7 @@ use super::{AdmittedUpdate, Class, ProcessError, classify};
 pub struct Rules {
     bundle: Arc<Bundle>,
     batch: BatchConfig,
+    requirements: Requirements,
     pub(super) writers: Writers,
     /// In maintenance, and for consenters.
     pub(super) orderer_writers: Writers,
@@ -92,6 +93,7 @@ impl Rules {
             orderer_writers: Writers::new(WritersPath::Orderers),
             verified: VerifiedEntries::default(),
             batch,
+            requirements: Requirements::for_config(&bundle),
             bundle,
             checks_expiry,
         })
@@ -123,8 +125,8 @@ impl Rules {
         let class = classify(opened.channel_header.r#type)?;
         if class == Class::Normal {
             maintenance::check_normal(self.bundle.orderer())?;
-            if self.bundle.orderer().is_bft() {
-                kind::check(&opened.channel_header)?;
+            if self.requirements.endorser_transactions_only {
+                kind::check(&opened.channel_header, self.bundle.orderer())?;
             }
         }
         let signer = self.filter(&opened, now).map_err(|error| class.refusal(error))?;
@@ -190,15 +192,16 @@ impl UnverifiedEnvelope {
 
     /// Whether the signature of each is good.
     pub fn verify_all(envelopes: &[&Self], signatures: &BatchVerifier) -> Vec<bool> {
-        let (bft, others): (Vec<&Self>, Vec<&Self>) =
-            envelopes.iter().partition(|envelope| envelope.is_bft());
+        let (single, others): (Vec<&Self>, Vec<&Self>) = envelopes
+            .iter()
+            .partition(|envelope| envelope.is_verified_singly());
         let others: Vec<_> = others.into_iter().map(Self::signature).collect();
         let mut others = signatures.verify(&others).into_iter();
-        let of_one_config = bft.chunk_by(|a, b| Arc::ptr_eq(&a.rules, &b.rules));
-        let mut bft = of_one_config.flat_map(|envelopes| Self::verify_for_bft(envelopes, signatures));
+        let of_one_config = single.chunk_by(|a, b| Arc::ptr_eq(&a.rules, &b.rules));
+        let mut single = of_one_config.flat_map(|envelopes| Self::verify_singly(envelopes, signatures));
         let verdict = |envelope: &&Self| {
-            if envelope.is_bft() {
-                bft.next()
+            if envelope.is_verified_singly() {
+                single.next()
             } else {
                 others.next()
             }
@@ -210,9 +213,9 @@ impl UnverifiedEnvelope {
             .collect()
     }
 
-    /// Each by itself: other consenters verify it too, and a batch may accept what they refuse. What one of them has forwarded or
+    /// Other consenters verify these signatures too, and a batch may accept what they refuse. What one of them has forwarded or
     /// proposed before is not verified again.
-    fn verify_for_bft(envelopes: &[&Self], signatures: &BatchVerifier) -> Vec<bool> {
+    fn verify_singly(envelopes: &[&Self], signatures: &BatchVerifier) -> Vec<bool> {
         let Some(first) = envelopes.first() else {
             return Vec::new();
         };
@@ -223,8 +226,8 @@ impl UnverifiedEnvelope {
         first.rules.verified.verify_once(entries, verify)
     }
 
-    fn is_bft(&self) -> bool {
-        self.rules.bundle.orderer().is_bft()
+    fn is_verified_singly(&self) -> bool {
+        self.rules.requirements.verifies_proposals
     }
 
     pub fn signature(&self) -> SignatureCheck<'_> {

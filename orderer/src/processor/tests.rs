@@ -1,14 +1,16 @@
+use configtx::Bundle;
 use configtx::identity::BatchVerifier;
-use consensus::Members;
+use consensus::solo::SoloConsenter;
+use consensus::{ConsenterMetadata, ConsenterType, Member, Members, Membership, Requirements};
 use prost::Message as _;
-use protos::wire::common::{Block, Status};
+use protos::wire::common::{Block, HeaderType, Status};
 use serde_json::Value;
 
 use super::*;
 use crate::testing::{self, Genesis};
 
 fn rules_of(genesis: &Block) -> Arc<Rules> {
-    let bundle = configtx::Bundle::from_block(genesis).unwrap();
+    let bundle = Bundle::from_block(genesis).unwrap();
     Arc::new(Rules::new(Arc::new(bundle), false).unwrap())
 }
 
@@ -219,4 +221,41 @@ fn invalid_consenter_entry_is_rejected_at_intake_only() {
     };
     let update = AdmittedUpdate::new(open(update).unwrap(), rules);
     update.config(&proposer).unwrap();
+}
+
+/// Registers a solo consenter under `name`, with other requirements.
+fn rules_of_registered_type(name: &'static str, requirements: Requirements) -> Arc<Rules> {
+    struct Declares(Requirements);
+
+    impl Membership for Declares {
+        fn members(&self, config: &Bundle, _: &ConsenterMetadata) -> Result<Option<Vec<Member>>, String> {
+            Ok(Some(Member::listed(config)))
+        }
+
+        fn requirements(&self) -> Requirements {
+            self.0
+        }
+    }
+
+    let mut known = ConsenterType::new(SoloConsenter);
+    known.membership = Arc::new(Declares(requirements));
+    consensus::register_consenter(name, known).unwrap();
+    let mut genesis = Genesis::solo("ch");
+    name.clone_into(&mut genesis.consensus.r#type);
+    rules_of(&genesis.block())
+}
+
+#[test]
+fn registered_type_gets_the_rules_that_it_declares() {
+    let bft = Requirements::for_type("BFT");
+    let strict = rules_of_registered_type("strict", bft);
+    let lenient = rules_of_registered_type("lenient", Requirements::default());
+    let envelope = |kind: HeaderType| testing::signed(&testing::client(), "ch", kind as i32, vec![1]);
+
+    assert!(process_on(&lenient, envelope(HeaderType::Message)).is_ok());
+    assert!(process_on(&strict, envelope(HeaderType::EndorserTransaction)).is_ok());
+    let refused = process_on(&strict, envelope(HeaderType::Message)).unwrap_err();
+    assert!(matches!(refused, ProcessError::Kind { found: 0, consensus } if consensus == "strict"));
+    assert!(Requirements::for_config(strict.bundle()).signature_quorum);
+    assert!(!Requirements::for_config(lenient.bundle()).signature_quorum);
 }

@@ -4,9 +4,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 
-use configtx::consensus_metadata::BFT;
 use consensus::meter::ChainLoad;
-use consensus::raft::EngineLog;
+use consensus::wal::EngineLog;
 use consensus::{ClusterStatus, Members};
 use logging::entries::LevelCounts;
 
@@ -167,7 +166,7 @@ fn sample_channel(
     // What a chain knew when it ended is outdated.
     match cluster.filter(|_| channel.health() == Health::Running) {
         Some((cluster, members, bft)) => {
-            sample_consensus(counted, families, info, &cluster, &members);
+            sample_consensus(counted, families, info, &cluster, &members, bft.is_some());
             if let Some(state) = bft {
                 counted.bft(); // so that all of its times exist from the start
                 let families = &families.smartbft;
@@ -272,6 +271,7 @@ fn sample_consensus(
     info: &ChannelInfo,
     cluster: &ClusterStatus,
     members: &Members,
+    has_bft_state: bool,
 ) {
     let (consensus, ordain) = (&families.consensus, &families.ordain);
     let has_leader = cluster.leader.is_some();
@@ -287,8 +287,7 @@ fn sample_consensus(
     let newest = info.height.tip().map_or(0, |tip| tip.0);
     counted.member(&consensus.committed_block, &[]).set_count(newest);
     let leader = cluster.leader.map_or(0, |leader| leader.0);
-    let kind = info.consensus.as_ref().map(|consensus| &consensus.kind[..]);
-    if kind == Some(BFT) {
+    if has_bft_state {
         let bft = &families.bft;
         counted.member(&bft.cluster_size, &[]).set_count(size);
         counted.member(&bft.committed_block, &[]).set_count(newest);
@@ -341,7 +340,7 @@ mod tests {
             ids: cluster.members.clone(),
             active: vec![ConsenterId(1), ConsenterId(2)],
         };
-        sample_consensus(&counted, metrics.families(), &info, &cluster, &members);
+        sample_consensus(&counted, metrics.families(), &info, &cluster, &members, false);
         let text = || String::from_utf8(metrics.render().1.to_vec()).unwrap();
         for line in [
             "consensus_etcdraft_is_leader{channel=\"ch\"} 1\n",

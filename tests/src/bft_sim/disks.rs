@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use consensus::bft::core::Event;
 use consensus::bft::records::Record;
-use consensus::raft::log::{Identity, LogWrite};
+use consensus::wal::{Identity, LogWrite};
 use protos::block::is_config_block;
 use protos::wire::common::Block;
 use protos::{BlockNumber, Height};
@@ -27,12 +27,7 @@ impl World {
             .and_then(|member| member.new_log.take_if(|_| is_record));
         if let Some((id, resets)) = new_log {
             write.resets |= resets;
-            write.identity = Some(Identity {
-                id,
-                lost: None,
-                votes_from: 0,
-                pulled: 0,
-            });
+            write.identity = Some(Identity::new(id));
         }
         self.with_member(run, |member| member.to_persist.push((number, write)));
         if self.plant == Plant::PersistedBeforeSync {

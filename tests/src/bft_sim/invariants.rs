@@ -6,7 +6,7 @@ use bytes::Bytes;
 use consensus::bft::proposal::{self, Decision};
 use consensus::bft::records::Record;
 use consensus::bft::request::RequestId;
-use consensus::raft::log::LogEntry;
+use consensus::wal::LogEntry;
 use prost::Message as _;
 use protos::block::{Hash, header_hash, read_header_bytes};
 use protos::der::{OCTET_STRING, Reader};

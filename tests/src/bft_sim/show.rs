@@ -4,7 +4,7 @@ use bytes::Bytes;
 use consensus::bft::core::{Action, Event};
 use consensus::bft::proposal::{digest, view_metadata};
 use consensus::bft::records::Record;
-use consensus::raft::log::LogWrite;
+use consensus::wal::LogWrite;
 use consensus::{ClusterMessage, TicketError};
 use prost::Message as _;
 use protos::wire::smartbftprotos::message::Content;

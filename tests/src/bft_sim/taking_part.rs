@@ -8,8 +8,8 @@ use consensus::bft::core::{BftCore, Start};
 use consensus::bft::ledger_only::{VoteHistory, is_truncated, kept};
 use consensus::bft::options::BftConfig;
 use consensus::bft::request::Request;
-use consensus::raft::log::{EnvelopeState, LogState, LogWrite, SavedEnvelope};
 use consensus::support::Keys as _;
+use consensus::wal::{EnvelopeState, LogState, LogWrite, SavedEnvelope};
 use consensus::{Ended, Submission};
 use protos::BlockNumber;
 

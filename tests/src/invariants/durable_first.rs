@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use consensus::raft::log::{LogEntry, LogState, LogWrite};
+use consensus::wal::{LogEntry, LogState, LogWrite};
 use protos::block::Hash;
 use protos::{BlockNumber, Height, SealedBlock};
 
@@ -134,7 +134,7 @@ impl Disk {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use consensus::raft::log::{EntryKind, LogEntry};
+    use consensus::wal::{EntryKind, LogEntry};
     use prost::Message as _;
     use protos::block::next;
 

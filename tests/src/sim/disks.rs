@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use consensus::ConsenterMetadata;
 use consensus::raft::core::Event;
-use consensus::raft::log::LogWrite;
+use consensus::wal::LogWrite;
 use orderer::multichannel::seal;
 use orderer::processor::Rules;
 use prost::Message as _;

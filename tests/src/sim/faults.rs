@@ -3,8 +3,8 @@
 use std::io;
 
 use consensus::raft::core::{Event, Origin};
-use consensus::raft::log::RetiredLogOrigin;
-use consensus::raft::retire;
+use consensus::wal::RetiredLogOrigin;
+use consensus::wal::retire;
 use ledger::disk::SimDisk;
 use protos::{ConsenterId, Height};
 

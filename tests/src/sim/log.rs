@@ -13,10 +13,10 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consensus::raft::log::{EntryKind, Identity, LogEntry, LogState, LogWrite};
-use consensus::raft::storage::records::{
-    NoRecord, checkpoint_bytes, read_checkpoint, read_record, records_of,
+use consensus::wal::storage::records::{
+    InvalidRecord, checkpoint_bytes, read_checkpoint, read_record, records_of,
 };
+use consensus::wal::{EntryKind, Identity, LogEntry, LogState, LogWrite};
 use ledger::disk::{Directory, File};
 use prost::Message;
 use protos::wire::raftpb::{Entry, EntryType};
@@ -246,7 +246,7 @@ impl Frame {
     }
 
     /// Does to `state` what the write did; an error if a record cannot be read.
-    fn apply(self, state: &mut LogState) -> Result<(), NoRecord> {
+    fn apply(self, state: &mut LogState) -> Result<(), InvalidRecord> {
         let entry = |entry: Entry| LogEntry {
             kind: match entry.r#type() {
                 EntryType::Normal => EntryKind::Normal,
@@ -339,12 +339,7 @@ mod tests {
 
     #[test]
     fn a_damaged_log_keeps_its_records_and_a_cut_one_its_beginning() {
-        let whole = Identity {
-            id: ConsenterId(3),
-            lost: None,
-            votes_from: 0,
-            pulled: 0,
-        };
+        let whole = Identity::new(ConsenterId(3));
         let written = || {
             let disk = SimDisk::new(1);
             let (mut log, _) = SimLog::open(&disk.root(), Some(1)).unwrap();
@@ -373,12 +368,7 @@ mod tests {
     #[test]
     fn a_copied_log_is_lost_unless_nobody_looks() {
         let disk = SimDisk::new(1);
-        let identity = Identity {
-            id: ConsenterId(3),
-            lost: None,
-            votes_from: 0,
-            pulled: 0,
-        };
+        let identity = Identity::new(ConsenterId(3));
         let write = LogWrite {
             identity: Some(identity.clone()),
             ..LogWrite::default()

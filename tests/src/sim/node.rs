@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use consensus::raft::core::{Origin, RaftCore, Tip};
-use consensus::raft::log::LogWrite;
 use consensus::ticket::TimerToken;
+use consensus::wal::LogWrite;
 use consensus::{ConsenterMetadata, Peer};
 use ledger::index::MemoryIndex;
 use ledger::{BlockStore, LedgerFactory, LedgerOptions};

@@ -1,7 +1,7 @@
 //! Events, actions and messages as lines of a trace have them.
 
 use consensus::raft::core::{Action, Event};
-use consensus::raft::log::LogWrite;
+use consensus::wal::LogWrite;
 use consensus::{ClusterMessage, TicketError};
 use prost::Message as _;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::Ended;
 use consensus::raft::core::{Event, OpenError, RaftCore, Start};
-use consensus::raft::log::{Identity, LogState, LogWrite};
+use consensus::wal::{Identity, LogState, LogWrite};
 use protos::{BlockNumber, ConsenterId};
 
 use super::asking::PULL_EVERY;

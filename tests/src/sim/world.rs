@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use consensus::raft::core::Event;
-use consensus::raft::log::LogWrite;
+use consensus::wal::LogWrite;
 use ledger::disk::SimDisk;
 use protos::wire::common::Block;
 use protos::wire::etcdraft::Consenter;

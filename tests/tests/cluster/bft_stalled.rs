@@ -1,8 +1,8 @@
 //! The last resort of `docs/operating/bft.md` for a stalled view change.
 
 use consensus::bft::records::Record;
-use consensus::raft::EngineLog;
-use consensus::raft::log::{EntryKind, LogEntry, LogWrite, RaftLog as _};
+use consensus::wal::EngineLog;
+use consensus::wal::{EntryKind, LogEntry, LogWrite, Wal as _};
 use prost::Message as _;
 use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Proposal, ViewMetadata};
 use tests::fixture::cluster::check::oracle;

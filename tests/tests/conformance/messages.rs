@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::ClusterMessage;
 use consensus::raft::core::{Action, ConfigInForce, Event, Notice, RaftCore, Start, Tip};
-use consensus::raft::log::LogState;
+use consensus::wal::LogState;
 use orderer::processor::Rules;
 use prost::Message;
 use protos::block::header_hash;

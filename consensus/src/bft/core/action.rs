@@ -9,10 +9,10 @@ use protos::{BlockNumber, ConsenterId};
 use crate::bft::proposal::ExpectedBlock;
 use crate::bft::request::RequestInfo;
 use crate::chain::Ended;
-use crate::raft::log::LogWrite;
 use crate::support::WriteError;
 use crate::ticket::{Outcome, TicketId, TimerToken};
 use crate::transport::{ClusterMessage, MessageKind, Peer};
+use crate::wal::LogWrite;
 
 /// The driver starts actions in order, before it passes the next event. Long ones report back as an event; none waits
 /// for another.

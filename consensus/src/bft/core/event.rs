@@ -83,7 +83,7 @@ pub struct Start {
     /// The log is missing, a copy, or of a former stay on the channel, so this member may have voted for what it does not
     /// know. It sends no votes until the others have decided the next sequence or view.
     pub may_have_forgotten: bool,
-    /// The newest blocks, oldest first, that together have at most [`HISTORY_BYTES`](super::history::HISTORY_BYTES):
+    /// The newest blocks, oldest first, that together have at most [`HISTORY_BYTES`](crate::requirements::HISTORY_BYTES):
     /// their requests are not ordered again.
     pub newest_blocks: Vec<Block>,
     /// Accepted requests of the previous run that are in no block.

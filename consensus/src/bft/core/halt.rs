@@ -4,8 +4,8 @@
 
 use super::{Action, BftCore, StepContext, ticks_of};
 use crate::chain::{Ended, Submission};
-use crate::raft::log::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes};
 use crate::support::WriteError;
+use crate::wal::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes};
 
 /// Most ticks that a leader waits for its successor. If all members stop at once, none comes.
 const HANDOVER_TICKS: u64 = 3;

@@ -10,25 +10,7 @@ use protos::BlockNumber;
 use protos::wire::common::Block;
 
 use crate::bft::request::RequestId;
-
-/// Bytes of the newest blocks whose requests are remembered; at least those of one block.
-pub const HISTORY_BYTES: usize = 16 << 20;
-
-/// Finds the blocks of the history, going back from the newest one. A node must keep them on its disk.
-#[derive(Debug, Default)]
-pub struct HistoryWindow {
-    bytes: Option<usize>,
-}
-
-impl HistoryWindow {
-    /// Takes the next older block. Returns false if the history ends after it.
-    pub fn includes(&mut self, block: &Block) -> bool {
-        let is_newest = self.bytes.is_none();
-        let bytes = self.bytes.unwrap_or(0).saturating_add(data_bytes(block));
-        self.bytes = Some(bytes);
-        is_newest || bytes <= HISTORY_BYTES
-    }
-}
+use crate::requirements::{HISTORY_BYTES, data_bytes};
 
 /// The requests of one block.
 #[derive(Clone, Debug)]
@@ -52,14 +34,6 @@ impl OrderedRequests {
             bytes: data_bytes(block),
         }
     }
-}
-
-/// What a block counts of [`HISTORY_BYTES`].
-pub fn data_bytes(block: &Block) -> usize {
-    /// What is kept of a request, however small it is.
-    const BYTES_MIN: usize = 512;
-    let entries = block.data.as_ref().map_or(&[][..], |data| &data.data);
-    entries.iter().map(|entry| entry.len().max(BYTES_MIN)).sum()
 }
 
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 use super::{Action, BftCore, StepContext};
 use crate::bft::reach::LogReach;
 use crate::bft::records::Record;
-use crate::raft::log::{EntryKind, Identity, LogEntry, LogWrite};
+use crate::wal::{EntryKind, Identity, LogEntry, LogWrite};
 
 /// Log writes, by number.
 #[derive(Debug)]
@@ -68,12 +68,7 @@ impl BftCore {
         let entries: Vec<_> = entries.collect();
         self.log.next_entry += entries.len() as u64;
         let is_new = std::mem::take(&mut self.log.is_new);
-        let identity = Identity {
-            id: self.own,
-            lost: None,
-            votes_from: 0,
-            pulled: 0,
-        };
+        let identity = Identity::new(self.own);
         let write = LogWrite {
             identity: is_new.then_some(identity),
             resets: is_new,

@@ -16,7 +16,7 @@
 //! | [`action`] | output: actions and notices |
 //! | `open` | startup, from the last block and the log |
 //! | `pool`, `intake` | requests until they are in a block; forwarding and their timeouts |
-//! | [`history`] | requests of the newest blocks |
+//! | `history` | requests of the newest blocks |
 //! | `propose` | the leader: when a block is proposed |
 //! | `view`, `votes` | the normal case: from a proposal to a decision |
 //! | `repeat` | votes that are sent again |
@@ -48,7 +48,7 @@ pub mod event;
 pub mod evidence;
 mod finish;
 mod halt;
-pub mod history;
+mod history;
 pub mod in_flight;
 mod intake;
 mod limits;

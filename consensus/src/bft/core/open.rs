@@ -20,8 +20,8 @@ use super::{Action, BftCore, Start, StepContext};
 use crate::bft::reach::LogReach;
 use crate::chain::Ended;
 use crate::meter::BftCounts;
-use crate::raft::log::LogWrite;
 use crate::support::Keys;
+use crate::wal::LogWrite;
 
 impl BftCore {
     /// Opens a core, with its first actions.

@@ -8,11 +8,11 @@ use super::world::{World, normal};
 use super::{assert_exactly_once, height, names, submit};
 use crate::bft::testing::raft_config;
 use crate::chain::Submission;
-use crate::raft::log::{
-    EntryKind, EnvelopeState, HardState, Identity, LogEntry, LogWrite, RaftLog as _, SavedEnvelope,
-    SavedEnvelopes,
-};
 use crate::testing::chains::{open_log, until};
+use crate::wal::{
+    EntryKind, EnvelopeState, HardState, Identity, LogEntry, LogWrite, SavedEnvelope, SavedEnvelopes,
+    Wal as _,
+};
 
 /// What a raft chain has left when it ended: its log, and an envelope that is in no block.
 fn raft_log(name: &str, newest: &[u8]) -> LogWrite {

@@ -9,9 +9,9 @@ use super::submit;
 use super::world::{World, normal};
 use crate::bft::{StoppedBft, testing};
 use crate::consenter::ConsenterMetadata;
-use crate::raft::log::{EnvelopeState, LogWrite, RaftLog as _, SavedEnvelope, SavedEnvelopes};
 use crate::stopped::{LedgerEnd, StoppedLog as _};
 use crate::testing::chains::{open_log, until};
+use crate::wal::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes, Wal as _};
 
 fn channel() -> ChannelId {
     ChannelId::parse("testchannel").unwrap()

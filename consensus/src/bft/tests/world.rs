@@ -29,11 +29,11 @@ use crate::block_source::{BlockSource, Fork, Heights};
 use crate::chain::{Chain, ClusterStatus, Submission, SubmissionKind};
 use crate::consenter::{Consenter, ConsenterMetadata, Members};
 use crate::member::{Member, MemberIdentity};
-use crate::raft::{RaftConsenter, RaftNode};
 use crate::support::{BatchConfig, ConsenterSupport, Keys, Revalidate, RevalidateError, WriteError};
 use crate::testing::chains::{open_log, until};
 use crate::testing::{name, vector};
 use crate::transport::{ClusterMessage, MessageKind, Peer, SendError, Transport};
+use crate::wal::SharedWal;
 
 /// How the name of a config begins that removes a member; its id follows.
 const REMOVE: &str = "remove ";
@@ -115,12 +115,7 @@ impl World {
     }
 
     pub(super) fn start(&self, id: u64) {
-        let raft = RaftConsenter::new(RaftNode {
-            log: Arc::new(open_log(&self.folder(id))),
-            tick_override: None,
-            eviction_suspicion: Duration::from_mins(10),
-            leader_wait: None,
-        });
+        let wal = SharedWal::new(Arc::new(open_log(&self.folder(id))));
         let own = u32::try_from(id).unwrap();
         let support = Support {
             channel: ChannelId::parse("testchannel").unwrap(),
@@ -137,7 +132,7 @@ impl World {
             nodes: self.nodes.clone(),
             net: Arc::clone(&self.net),
         };
-        let consenter = BftConsenter::beside(raft);
+        let consenter = BftConsenter::new(wal);
         let chain = consenter.handle_chain(Arc::new(support), ConsenterMetadata::default());
         let chain = chain.unwrap();
         self.net.lock().insert(ConsenterId(id), Arc::clone(&chain));

@@ -11,10 +11,10 @@ use super::event::Candidate;
 use crate::chain::Ended;
 use crate::consenter::ConsenterMetadata;
 use crate::member::Member;
-use crate::raft::log::LogWrite;
 use crate::support::WriteError;
 use crate::ticket::{Outcome, TicketId, TimerToken};
 use crate::transport::{ClusterMessage, MessageKind, Peer};
+use crate::wal::LogWrite;
 
 /// The driver starts actions in order, before it passes the next event. Long ones report back as an event; none waits
 /// for another, so heartbeats continue while the disk is busy.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use protos::BlockNumber;
 
 use super::{Notice, RaftCore, StepContext};
-use crate::raft::log::{Checkpoint, LogWrite, MembersAt};
+use crate::wal::{Checkpoint, LogWrite, MembersAt};
 
 /// Used if the config has no interval.
 const INTERVAL_DEFAULT: usize = 16 << 20;

@@ -10,10 +10,10 @@ use protos::wire::etcdraft::{BlockMetadata, Consenter};
 use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Height};
 
 use crate::chain::Submission;
-use crate::raft::log::LogState;
 use crate::support::{BatchConfig, WriteError};
 use crate::ticket::{TicketId, TimerToken};
 use crate::transport::ClusterMessage;
+use crate::wal::LogState;
 
 #[derive(Debug)]
 pub enum Event {

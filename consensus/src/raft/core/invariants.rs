@@ -6,7 +6,7 @@
 use protos::ConsenterId;
 
 use super::{Action, RaftCore, StepContext};
-use crate::raft::log::HardState;
+use crate::wal::HardState;
 
 /// State at the last check.
 #[derive(Debug, Default)]

@@ -18,9 +18,9 @@ use super::config_facts::ConfigFacts;
 use super::pending::Arrival;
 use super::{Action, Notice, RaftCore, StepContext};
 use crate::chain::{Submission, SubmissionKind};
-use crate::raft::node::VoterChange;
 use crate::ticket::TimerToken;
 use crate::transport::ForwardMark;
+use crate::wal::VoterChange;
 
 /// Most runs of one sender that are tracked in a term.
 const RUNS_MAX: usize = 64;

@@ -9,16 +9,13 @@ use bytes::Bytes;
 use prost::Message as _;
 use protos::ConsenterId;
 use protos::wire::etcdraft::{BlockMetadata, Consenter};
-use protos::wire::raftpb;
 
 use super::config_facts::ConfigFacts;
 use super::{Notice, RaftCore, StepContext};
 use crate::consenter::ConsenterMetadata;
 use crate::member::Member;
-use crate::raft::log::{LogEntry, LogWrite, MembersAt};
-use crate::raft::members::member;
 use crate::raft::membership::MemberChange;
-use crate::raft::node::VoterChange;
+use crate::wal::{LogEntry, LogWrite, MembersAt, VoterChange};
 
 /// Consenters of a config, with their metadata in blocks.
 #[derive(Clone, Debug, PartialEq)]
@@ -114,7 +111,9 @@ impl Membership {
     /// A member of the config.
     pub(super) fn get(&self, id: ConsenterId) -> Option<Member> {
         let place = self.ids.iter().position(|known| *known == id)?;
-        self.consenters.get(place).map(|consenter| member(id, consenter))
+        self.consenters
+            .get(place)
+            .map(|consenter| Member::from_raft_entry(id, consenter))
     }
 
     /// For operators: its address if it is in the config, and its id.
@@ -168,36 +167,10 @@ impl Membership {
     }
 }
 
-/// Decodes a membership entry; none for unknown changes.
-pub(in crate::raft) fn read_change(data: &Bytes) -> Option<VoterChange> {
-    let change = raftpb::ConfChange::decode(data.clone()).ok()?;
-    let id = ConsenterId(change.node_id);
-    match raftpb::ConfChangeType::try_from(change.r#type) {
-        Ok(raftpb::ConfChangeType::AddNode) => Some(VoterChange::Add(id)),
-        Ok(raftpb::ConfChangeType::RemoveNode) => Some(VoterChange::Remove(id)),
-        _ => None,
-    }
-}
-
-/// Encodes a membership entry like the reference implementation.
-pub(in crate::raft) fn write_change(change: VoterChange) -> Bytes {
-    let (kind, id) = match change {
-        VoterChange::Add(id) => (raftpb::ConfChangeType::AddNode, id),
-        VoterChange::Remove(id) => (raftpb::ConfChangeType::RemoveNode, id),
-    };
-    let change = raftpb::ConfChange {
-        id: 0,
-        r#type: kind as i32,
-        node_id: id.0,
-        context: None,
-    };
-    change.encode_to_vec().into()
-}
-
 impl RaftCore {
     /// Applies a committed membership change.
     pub(super) fn apply_change(&mut self, entry: &LogEntry, ctx: &mut StepContext<'_>) {
-        let Some(change) = read_change(&entry.data) else {
+        let Some(change) = VoterChange::decode(&entry.data) else {
             return;
         };
         self.change_voters(change, entry.index, ctx);

@@ -69,7 +69,6 @@ mod voting;
 pub use action::{Action, Notice};
 pub use event::{Candidate, ConfigInForce, Event, Origin, Start, Tip};
 pub use intake::Intake;
-pub(super) use member::{read_change, write_change};
 pub use open::OpenError;
 pub(super) use resume::find_loss;
 

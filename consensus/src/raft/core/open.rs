@@ -21,7 +21,7 @@ use super::forwarding::ForwardQueue;
 use super::halt::HaltProgress;
 use super::invariants::Invariants;
 use super::lead::Leadership;
-use super::member::{Membership, write_change};
+use super::member::Membership;
 use super::peer_tracker::PeerTracker;
 use super::pending::PendingQueue;
 use super::persist::LogWrites;
@@ -32,10 +32,11 @@ use super::shutdown::{RunState, Shutdown};
 use super::voting::{VotingState, VotingStatus};
 use super::{Action, Clock, RaftCore, Setup, StepContext};
 use crate::consenter::Members;
-use crate::raft::log::{EntryKind, HardState, Identity, LogEntry, LogState, LogWrite, MembersAt};
 use crate::raft::node::window::{LogPosition, Window};
-use crate::raft::node::{Node, Settings, VoterChange};
+use crate::raft::node::{Node, Settings};
 use crate::support::{Revalidate, RevalidateError};
+use crate::wal::VoterChange;
+use crate::wal::{EntryKind, HardState, Identity, LogEntry, LogState, LogWrite, MembersAt};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
@@ -306,7 +307,7 @@ fn added(id: ConsenterId, index: u64) -> LogEntry {
         index,
         term: 1,
         kind: EntryKind::ConfChange,
-        data: write_change(VoterChange::Add(id)),
+        data: VoterChange::Add(id).encode(),
     }
 }
 

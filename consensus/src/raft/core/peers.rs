@@ -4,7 +4,7 @@ use protos::ConsenterId;
 
 use super::member::Membership;
 use super::{Action, RaftCore, StepContext};
-use crate::raft::members::member;
+use crate::member::Member;
 use crate::raft::node::Node;
 use crate::transport::Peer;
 
@@ -40,7 +40,9 @@ impl Peers {
     fn update(&mut self, members: &Membership, node: &Node, now: u64) -> Option<Vec<Peer>> {
         let listed = members.ids.iter().zip(&members.consenters);
         let others = listed.filter(|(id, _)| **id != node.id());
-        let mut peers: Vec<_> = others.map(|(id, consenter)| member(*id, consenter)).collect();
+        let mut peers: Vec<_> = others
+            .map(|(id, consenter)| Member::from_raft_entry(*id, consenter))
+            .collect();
         for old in self.list.iter().flatten() {
             match peers.iter_mut().find(|peer| peer.id == old.id) {
                 Some(listed) if now < self.old_until => listed.clone_from(old),

@@ -6,9 +6,9 @@ use super::apply::ApplyItem;
 use super::voting::VotingState;
 use super::{Action, RaftCore, RunState, StepContext};
 use crate::chain::Ended;
-use crate::raft::log::{Checkpoint, HardState, LogWrite, MembersAt};
 use crate::raft::node::Ready;
 use crate::raft::wire::Outgoing;
+use crate::wal::{Checkpoint, HardState, LogWrite, MembersAt};
 
 /// Numbers log writes, and holds messages until these are durable.
 #[derive(Debug, Default)]

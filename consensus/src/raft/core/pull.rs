@@ -8,8 +8,8 @@ use super::apply::{PullState, config_facts};
 use super::event::{ConfigInForce, Tip};
 use super::member::Membership;
 use super::{Action, Notice, RaftCore, StepContext, VotingStatus};
-use crate::raft::log::Checkpoint;
 use crate::support::WriteError;
+use crate::wal::Checkpoint;
 
 impl RaftCore {
     /// Applies a snapshot: the blocks up to it are fetched into the ledger.

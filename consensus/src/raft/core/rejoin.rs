@@ -16,7 +16,7 @@ use super::resume::{resume, with_remedy};
 use super::seen_members::SeenMembers;
 use super::voting::VotingStatus;
 use super::{Action, Notice, RaftCore, StepContext};
-use crate::raft::log::{HardState, LogWrite};
+use crate::wal::{HardState, LogWrite};
 
 /// Whether log and ledger belong to the same chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

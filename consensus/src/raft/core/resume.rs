@@ -10,9 +10,9 @@ use super::apply::ApplyItem;
 use super::event::{Start, Tip};
 use super::open::{InitialState, OpenError, empty, unusable};
 use super::voting::VotingStatus;
-use crate::raft::log::{Checkpoint, EntryKind, HardState, Identity, LogEntry, LogState};
 use crate::raft::node::window::{LogPosition, Window, block_number};
 use crate::raft::node::{Node, Settings};
+use crate::wal::{Checkpoint, EntryKind, HardState, Identity, LogEntry, LogState};
 
 pub(super) fn resume(
     start: &Start,

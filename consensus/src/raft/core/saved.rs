@@ -15,7 +15,7 @@ use super::pending::Arrival;
 use super::{Notice, RaftCore, StepContext};
 use crate::block_source::MAYBE_PRUNED;
 use crate::chain::{Submission, SubmissionKind};
-use crate::raft::log::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes};
+use crate::wal::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes};
 
 impl RaftCore {
     /// The record of pending envelopes; none if there are none.

@@ -15,8 +15,8 @@ use protos::wire::etcdraft;
 
 use super::event::Candidate;
 use super::{Notice, RaftCore, StepContext, VotingStatus};
-use crate::raft::log::{LogState, LogWrite, TakenPart};
 use crate::raft::wire::{Incoming, MessageClass};
+use crate::wal::{LogState, LogWrite, TakenPart};
 
 /// Most ids stored. Above this, tracking starts again.
 const IDS_MAX: usize = 256;

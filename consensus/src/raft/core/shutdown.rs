@@ -4,7 +4,7 @@ use super::eviction::Eviction;
 use super::halt::HaltProgress;
 use super::{Action, RaftCore, StepContext};
 use crate::chain::{Ended, Submission};
-use crate::raft::log::LogWrite;
+use crate::wal::LogWrite;
 
 #[derive(Debug)]
 pub(super) struct Shutdown {

@@ -19,7 +19,7 @@ mod seeds;
 mod seen_members;
 mod wiped;
 
-use crate::raft::log::LogState;
+use crate::wal::LogState;
 use configs::*;
 use protos::{BlockNumber, ConfigSeq, ConsenterId};
 use world::*;

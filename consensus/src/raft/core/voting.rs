@@ -6,8 +6,8 @@ use super::candidates::VerifiedCandidates;
 use super::event::Start;
 use super::seen_members::SeenMembers;
 use super::{Notice, RaftCore, StepContext};
-use crate::raft::log::{Identity, LogWrite};
 use crate::raft::node::window::LogPosition;
+use crate::wal::{Identity, LogWrite};
 
 /// Whether this member may vote and campaign, and what it waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

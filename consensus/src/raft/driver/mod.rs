@@ -12,69 +12,51 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `carry_out` | executes actions |
+//! | `execute` | executes actions |
 //! | `queries` | requests to other orderers |
 //! | `query_results` | handles their results |
-//! | `shutdown` | waits for open writes, and resolves all tickets |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use futures::future::BoxFuture;
-use futures::stream::{FuturesOrdered, StreamExt};
+use futures::stream::StreamExt;
 use protos::{BlockNumber, ConsenterId};
 use tokio::sync::watch;
 use tokio::task::yield_now;
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use tokio::time::{Instant, Interval};
 
 use self::queries::PeerQueries;
-use super::chain::{SharedState, Timing};
-use super::core::{Action, Event, Intake, RaftCore};
+use super::chain::{RaftProtocol, Timing};
+use super::core::{Action, Event, Intake, Notice, RaftCore};
 use super::inbox::InboxMessage;
-use super::log_writer::{ChannelLog, Progress};
 use super::notices::Notices;
-use crate::backlog::Backlog;
-use crate::batch_timer::{BatchTimer, asked_to_halt, serving_or_halted};
-use crate::chain::{ChainFailure, SubmissionKind};
+use crate::batch_timer::asked_to_halt;
+use crate::chain::{Ended, Submission};
+use crate::cluster_driver::{ClusterDriver, DriverIo};
 use crate::lifecycle::DriverExit;
-use crate::mailbox::MailboxReceiver;
 use crate::meter::ChainLoad;
-use crate::stopwatch::Stopwatch;
+use crate::shell::{DriverLink, SharedState};
 use crate::support::ConsenterSupport;
-use crate::transport::Transport;
+use crate::ticket::TicketId;
+use crate::transport::ClusterMessage;
+use crate::wal::writer::Progress;
+use crate::wal::{LogWrite, SharedWal};
 
-mod carry_out;
+mod execute;
 mod queries;
 mod query_results;
-mod shutdown;
-
-/// Most submissions handled before other events and tasks.
-const SUBMITTED_AT_ONCE_MAX: usize = 256;
 
 pub(super) struct Driver {
-    support: Arc<dyn ConsenterSupport>,
-    transport: Arc<dyn Transport>,
+    io: DriverIo<Event>,
     core: RaftCore,
     notices: Notices,
     began: Instant,
     timing: Timing,
-    /// The driver starts when this is true.
-    serving: watch::Receiver<bool>,
-    shared: Arc<SharedState>,
-    backlog: Backlog,
-    watch: Stopwatch,
-    halt: watch::Receiver<bool>,
-    is_halting: bool,
-    log: ChannelLog,
-    /// Number of the last log write, since when the oldest one is open, and number of the last durable one.
-    written: u64,
+    shared: Arc<SharedState<RaftProtocol>>,
+    /// Start of the oldest open log write.
     written_at: Option<Instant>,
-    persisted: u64,
-    /// The log's disk is full.
-    log_trouble: Option<String>,
-    writing: FuturesOrdered<BoxFuture<'static, Event>>,
-    timer: BatchTimer,
     queries: PeerQueries,
     /// Blocks up to this one are being fetched.
     pulling_through: Option<BlockNumber>,
@@ -90,59 +72,29 @@ pub(super) struct Driver {
     follow_ups: Vec<Event>,
     actions: Vec<Action>,
     received: Vec<InboxMessage>,
-    has_changed: bool,
-    exit: Option<DriverExit>,
-}
-
-pub(super) struct DriverParts {
-    pub(super) support: Arc<dyn ConsenterSupport>,
-    pub(super) core: RaftCore,
-    pub(super) first: Vec<Action>,
-    pub(super) log: ChannelLog,
-    pub(super) timing: Timing,
-    pub(super) serving: watch::Receiver<bool>,
-    pub(super) mailbox: MailboxReceiver,
-    pub(super) halt: watch::Receiver<bool>,
-    pub(super) shared: Arc<SharedState>,
 }
 
 impl Driver {
-    pub(super) fn new(parts: DriverParts) -> Self {
-        let DriverParts {
-            support,
-            core,
-            first,
-            log,
-            timing,
-            serving,
-            mailbox,
-            halt,
-            shared,
-        } = parts;
-        let (transport, meter) = (support.transport(), support.meter());
-        let notices = Notices::new(support.channel_id().clone(), core.status().id);
+    pub(super) fn new(
+        support: Arc<dyn ConsenterSupport>,
+        core: RaftCore,
+        first: Vec<Action>,
+        timing: Timing,
+        wal: &SharedWal,
+        link: DriverLink<RaftProtocol>,
+    ) -> Self {
+        let shared = Arc::clone(&link.shared);
+        let io = DriverIo::new(support, wal, link);
         Self {
-            queries: PeerQueries::new(Arc::clone(&support).block_source()),
-            submit_streams: transport.submit_streams(),
-            transport,
-            support,
+            queries: PeerQueries::new(Arc::clone(&io.support).block_source()),
+            submit_streams: io.transport.submit_streams(),
+            notices: Notices::new(io.support.channel_id().clone(), core.status().id),
+            io,
             core,
-            notices,
             began: Instant::now(),
             timing,
-            serving,
             shared,
-            backlog: Backlog::new(mailbox, Arc::clone(&meter)),
-            watch: Stopwatch::new(meter),
-            halt,
-            is_halting: false,
-            log,
-            written: 0,
             written_at: None,
-            persisted: 0,
-            log_trouble: None,
-            writing: FuturesOrdered::new(),
-            timer: BatchTimer::stopped(),
             pulling_through: None,
             streams_seen: BTreeMap::new(),
             unreachable: BTreeSet::new(),
@@ -151,70 +103,6 @@ impl Driver {
             follow_ups: Vec::new(),
             actions: first,
             received: Vec::new(),
-            has_changed: true,
-            exit: None,
-        }
-    }
-
-    /// Runs the chain to its end. All tickets are resolved then.
-    pub(super) async fn run(mut self) -> DriverExit {
-        serving_or_halted(&mut self.serving, &mut self.halt).await;
-        if self.timing.is_overridden {
-            self.notices.tick_overridden(self.timing.tick);
-        }
-        let mut ticks = interval_at(Instant::now() + self.timing.tick, self.timing.tick);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        self.carry_out();
-        loop {
-            self.publish();
-            if let Some(exit) = self.exit.take() {
-                return self.end(exit).await;
-            }
-            self.next_event(&mut ticks).await;
-            self.submit();
-        }
-    }
-
-    /// Waits for the next event and passes it to the core.
-    async fn next_event(&mut self, ticks: &mut Interval) {
-        let wants_more = self.core.accepts() && self.backlog.is_empty();
-        tokio::select! {
-            biased; // durable writes before new input, and ticks before messages
-            () = asked_to_halt(&mut self.halt), if !self.is_halting => self.begin_halt(),
-            progress = self.log.progress() => self.log_progress(progress),
-            Some(event) = self.writing.next(), if !self.writing.is_empty() => self.step(event),
-            _ = ticks.tick() => self.tick(),
-            token = self.timer.fired() => self.step(Event::BatchTimerFired { token }),
-            () = self.shared.inbox.ready(self.core.has_room()) => self.receive(),
-            Ok(()) = self.submit_streams.changed() => self.streams_changed(),
-            answer = self.queries.answer() => self.query_done(answer),
-            () = self.backlog.fill(), if wants_more => {
-                if self.backlog.is_empty() {
-                    self.step(Event::AllSubmitted);
-                }
-            }
-            () = yield_now(), if self.core.accepts() && !self.backlog.is_empty() => {}
-        }
-    }
-
-    /// Submits envelopes from the mailbox while the core accepts them.
-    fn submit(&mut self) {
-        let (mut normal, mut config) = (0, 0);
-        for _ in 0..SUBMITTED_AT_ONCE_MAX {
-            if self.exit.is_some() || !self.core.accepts() {
-                break;
-            }
-            let Some((ticket, submission)) = self.backlog.next(&mut self.watch) else {
-                break;
-            };
-            match submission.kind {
-                SubmissionKind::Normal => normal += 1,
-                SubmissionKind::Config => config += 1,
-            }
-            self.step(Event::Submitted { ticket, submission });
-        }
-        if normal + config > 0 {
-            self.watch.meter().proposed(normal, config);
         }
     }
 
@@ -223,28 +111,25 @@ impl Driver {
         self.step(Event::Tick);
         if self
             .shared
+            .protocol
             .must_transfer_leadership
             .swap(false, Ordering::Relaxed)
         {
             self.step(Event::TransferLeadership);
         }
-        self.has_changed = true;
+        self.io.has_changed = true;
         let leader = self.core.status().leader;
-        self.is_refused = leader.is_some_and(|leader| self.transport.is_refused_by(leader));
-    }
-
-    /// Closes the mailbox. Envelopes in it are still submitted.
-    fn begin_halt(&mut self) {
-        self.is_halting = true;
-        self.backlog.close();
-        self.step(Event::Halt);
+        self.is_refused = leader.is_some_and(|leader| self.io.transport.is_refused_by(leader));
     }
 
     fn receive(&mut self) {
         let mut received = std::mem::take(&mut self.received);
-        self.shared.inbox.take(&mut received, self.core.has_room());
+        self.shared
+            .protocol
+            .inbox
+            .take(&mut received, self.core.has_room());
         received.reverse();
-        while self.exit.is_none()
+        while self.io.exit.is_none()
             && let Some((from, message)) = received.pop()
         {
             self.step(Event::Received { from, message });
@@ -253,18 +138,8 @@ impl Driver {
     }
 
     fn log_progress(&mut self, progress: Progress) {
-        if let Some(failure) = progress.failure() {
-            let reason = failure.reason.clone();
-            self.exit = Some(DriverExit::Failed(ChainFailure::Log { reason }));
-            return;
-        }
-        self.log_trouble = progress.trouble.map(|trouble| trouble.reason);
-        self.has_changed = true;
-        if progress.persisted > self.persisted {
-            self.persisted = progress.persisted;
-            self.watch.write_ended(self.persisted);
+        if let Some(number) = self.io.log_progress(progress) {
             self.warn_of_slow_disk();
-            let number = self.persisted;
             self.step(Event::Persisted { number });
         }
     }
@@ -275,7 +150,7 @@ impl Driver {
         if let Some(taken) = taken.filter(|taken| *taken > self.timing.election_timeout / 2) {
             self.notices.slow_disk(taken);
         }
-        if self.persisted < self.written {
+        if self.io.has_open_log_write() {
             self.written_at = Some(Instant::now());
         }
     }
@@ -285,7 +160,7 @@ impl Driver {
         let before = std::mem::replace(&mut self.streams_seen, now.clone());
         for (to, count) in now {
             if before.get(&to).is_none_or(|before| *before < count) {
-                let takes_marks = self.transport.takes_marks(to);
+                let takes_marks = self.io.transport.takes_marks(to);
                 self.step(Event::SubmitStreamOpened { to, takes_marks });
             }
         }
@@ -294,7 +169,7 @@ impl Driver {
     /// Passes an event to the core, and executes the resulting actions.
     fn step(&mut self, event: Event) {
         if matches!(event, Event::BatchTimerFired { .. }) {
-            self.watch.pending(false);
+            self.io.stopwatch.pending(false);
         }
         self.step_once(event);
         while let Some(event) = self.follow_ups.pop() {
@@ -304,17 +179,17 @@ impl Driver {
 
     fn step_once(&mut self, event: Event) {
         let led = self.core.leads();
-        self.core.step(event, &*self.support, &mut self.actions);
+        self.core.step(event, &*self.io.support, &mut self.actions);
         self.shared.dropped.store(self.core.dropped(), Ordering::Relaxed);
         if led && !self.core.leads() {
-            self.transport.forget_heartbeats(); // but not the votes that this step wants sent
+            self.io.transport.forget_heartbeats(); // but not the votes that this step wants sent
         }
-        self.carry_out();
+        self.execute_actions();
     }
 
     /// Pending work, without the mailbox.
     fn load(&self) -> ChainLoad {
-        let height = self.support.height();
+        let height = self.io.support.height();
         let pulled = self
             .pulling_through
             .map_or(0, |through| through.next().0.saturating_sub(height.0));
@@ -324,8 +199,55 @@ impl Driver {
             ..load
         }
     }
+}
 
-    /// Publishes changed state for the [`RaftChain`](super::chain::RaftChain).
+impl ClusterDriver for Driver {
+    type Event = Event;
+
+    fn io(&mut self) -> &mut DriverIo<Event> {
+        &mut self.io
+    }
+
+    fn begin(&mut self) -> Duration {
+        if self.timing.is_overridden {
+            self.notices.tick_overridden(self.timing.tick);
+        }
+        self.execute_actions();
+        self.timing.tick
+    }
+
+    async fn next_event(&mut self, ticks: &mut Interval) {
+        let wants_more = self.core.accepts() && self.io.backlog.is_empty();
+        tokio::select! {
+            biased; // durable writes before new input, and ticks before messages
+            () = asked_to_halt(&mut self.io.halt), if !self.io.is_halting => {
+                self.io.begin_halt();
+                self.step(Event::Halt);
+            }
+            progress = self.io.log.progress() => self.log_progress(progress),
+            Some(event) = self.io.writing.next(), if !self.io.writing.is_empty() => self.step(event),
+            _ = ticks.tick() => self.tick(),
+            token = self.io.timer.fired() => self.step(Event::BatchTimerFired { token }),
+            () = self.shared.protocol.inbox.ready(self.core.has_room()) => self.receive(),
+            Ok(()) = self.submit_streams.changed() => self.streams_changed(),
+            answer = self.queries.answer() => self.query_done(answer),
+            () = self.io.backlog.fill(), if wants_more => {
+                if self.io.backlog.is_empty() {
+                    self.step(Event::AllSubmitted);
+                }
+            }
+            () = yield_now(), if self.core.accepts() && !self.io.backlog.is_empty() => {}
+        }
+    }
+
+    fn accepts(&self) -> bool {
+        self.core.accepts()
+    }
+
+    fn submit(&mut self, ticket: TicketId, submission: Submission) {
+        self.step(Event::Submitted { ticket, submission });
+    }
+
     fn publish(&mut self) {
         let intake = match self.core.intake() {
             Intake::Open | Intake::Paused if self.is_refused => Intake::NoLeader {
@@ -334,14 +256,14 @@ impl Driver {
             },
             intake => intake,
         };
-        self.shared.intake.send_if_modified(|now| {
+        self.shared.protocol.intake.send_if_modified(|now| {
             let is_new = *now != intake;
             if is_new {
                 *now = intake;
             }
             is_new
         });
-        if !std::mem::take(&mut self.has_changed) {
+        if !std::mem::take(&mut self.io.has_changed) {
             return;
         }
         let mut status = self.core.status();
@@ -350,20 +272,57 @@ impl Driver {
         }
         // With one or two members, the loss of a leader is only logged (`docs/spec/behaviour.md` §5.8).
         match status.leader {
-            Some(_) => self.shared.life.set_errored(false),
-            None if status.members.len() > 2 => self.shared.life.set_errored(true),
+            Some(_) => self.shared.lifecycle.set_errored(false),
+            None if status.members.len() > 2 => self.shared.lifecycle.set_errored(true),
             None => {}
         }
         if let Some(text) = self.queries.waits_for() {
             let reason = status.trouble.take().unwrap_or_default();
             status.trouble = Some(format!("{reason}. {text}"));
         }
-        if let Some(reason) = &self.log_trouble {
+        if let Some(reason) = &self.io.log_error {
             status.trouble = Some(format!(
                 "the disk of the raft log is full, waiting for space: {reason}"
             ));
         }
         let load = self.load();
-        self.shared.view.publish(status, self.core.members(), load);
+        self.shared.publish(status, self.core.members(), load);
+    }
+
+    fn last_write(&mut self, _ended: &Ended) -> Option<LogWrite> {
+        let mut rest = self.io.backlog.take_rest();
+        let received = self.received.drain(..).rev();
+        let received = received.chain(self.shared.protocol.inbox.close());
+        rest.extend(received.filter_map(unmarked_submission));
+        self.core.last_write(rest)
+    }
+
+    fn log_saved(&self, count: usize, when: &str) {
+        self.notices.left(count, when);
+    }
+
+    fn close_inbox(&self, exit: &DriverExit) -> bool {
+        let count = self.shared.protocol.inbox.close().len();
+        if count > 0 {
+            let reason = "the chain has ended".to_owned();
+            self.notices.notice(&Notice::GivenUp { count, reason });
+        }
+        *exit != DriverExit::Ended(Ended::Halted) || self.core.status().members.len() > 1
+    }
+
+    fn log_stopped(&self) {
+        self.notices.stopped();
+    }
+}
+
+/// Envelopes without a mark are not retransmitted by their sender.
+fn unmarked_submission((_, message): InboxMessage) -> Option<Submission> {
+    match message {
+        ClusterMessage::Submit {
+            envelope,
+            config_seq,
+            mark: None,
+        } => Some(Submission::forwarded(envelope, config_seq)),
+        _ => None,
     }
 }

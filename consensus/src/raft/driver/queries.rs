@@ -15,7 +15,6 @@ use tokio::time::sleep;
 use crate::block_source::{BlockSource, Fork, Heights, read_pulled};
 use crate::member::Member;
 use crate::raft::core::{Candidate, Event};
-use crate::raft::members::own_place;
 use crate::raft::notices::Notices;
 use crate::raft::opening::{NoConfig, config_in_force, tip};
 use crate::support::{ConsenterSupport, WriteError, read_block};
@@ -289,7 +288,9 @@ pub(super) fn has_several_endpoints(support: &dyn ConsenterSupport) -> bool {
 fn lists_this_node(support: &dyn ConsenterSupport, block: &Block) -> Result<bool, String> {
     let bundle = Bundle::from_block(block).map_err(|error| error.to_string())?;
     match consenters_of(bundle.orderer()).map_err(|error| error.to_string())? {
-        Consenters::Raft(consenters) => Ok(own_place(support, &consenters).is_some()),
+        Consenters::Raft(consenters) => Ok(support
+            .own_place(&Member::from_raft_entries(&consenters))
+            .is_some()),
         // The change of consensus type is handled once that block is in the ledger.
         Consenters::Solo | Consenters::Bft(_) => Ok(true),
     }

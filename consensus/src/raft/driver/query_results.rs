@@ -18,23 +18,23 @@ impl Driver {
             QueryResult::IsNew => self.step(Event::ChannelIsNew),
             QueryResult::HasBlocks { is_known } => self.step(Event::ChannelHasBlocks { is_known }),
             QueryResult::CaughtUp(Ok(())) => match self.core.unseen_from() {
-                Some(first) => self.queries.read_pulled(Arc::clone(&self.support), first),
+                Some(first) => self.queries.read_pulled(Arc::clone(&self.io.support), first),
                 None => self.caught_up(),
             },
             QueryResult::Pulled(Ok((blocks, next))) => {
                 for block in blocks {
                     self.step(Event::Pulled { block });
                 }
-                if next.0 < self.support.height().0 {
-                    self.queries.read_pulled(Arc::clone(&self.support), next);
+                if next.0 < self.io.support.height().0 {
+                    self.queries.read_pulled(Arc::clone(&self.io.support), next);
                 } else {
                     self.caught_up();
                 }
             }
-            QueryResult::Pulled(Err(reason)) => self.broken(self.support.height().0, reason),
+            QueryResult::Pulled(Err(reason)) => self.broken(self.io.support.height().0, reason),
             QueryResult::CaughtUp(Err(error)) => self.step(Event::WriteFailed(error)),
             QueryResult::NewestConfig(Some(block)) => {
-                let event = newest_config(&*self.support, &block);
+                let event = newest_config(&*self.io.support, &block);
                 self.step(event);
             }
             // No result: the core repeats the query.
@@ -42,22 +42,22 @@ impl Driver {
             | QueryResult::CandidateHeight(_, None)
             | QueryResult::Fork(None) => {}
             QueryResult::CandidateHeight(candidate, Some(height)) => {
-                if let Some(event) = queries::candidate_height(&*self.support, candidate, height) {
+                if let Some(event) = queries::candidate_height(&*self.io.support, candidate, height) {
                     self.step(event);
                 }
             }
             QueryResult::Fork(Some(fork)) => {
-                let next = self.support.height().next_number();
+                let next = self.io.support.height().next_number();
                 self.step(Event::WriteFailed(fork.stops(next)));
             }
         }
     }
 
     fn caught_up(&mut self) {
-        match queries::caught_up(&*self.support) {
+        match queries::caught_up(&*self.io.support) {
             Ok(event) => self.step(event),
             Err(NoConfig::OtherType(_)) => self.step(Event::CaughtUpToOtherType),
-            Err(NoConfig::Unusable(reason)) => self.broken(self.support.height().0, reason),
+            Err(NoConfig::Unusable(reason)) => self.broken(self.io.support.height().0, reason),
         }
     }
 

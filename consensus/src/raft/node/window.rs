@@ -16,7 +16,7 @@ use protos::wire::common::{Block, BlockHeader};
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState as RaftHardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
-use crate::raft::log::{Checkpoint, EntryKind, HardState, LogEntry};
+use crate::wal::{Checkpoint, EntryKind, HardState, LogEntry};
 
 /// Index and term of an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

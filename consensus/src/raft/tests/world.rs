@@ -26,6 +26,7 @@ use crate::support::{BatchConfig, ConsenterSupport, Keys, Revalidate, Revalidate
 use crate::testing::chains::{WAIT, WAITS_MAX, open_log, until};
 use crate::testing::name;
 use crate::transport::{ClusterMessage, MessageKind, Peer, SendError, Transport};
+use crate::wal::SharedWal;
 
 /// An election timeout must outlast a sync of a busy disk.
 pub(super) const TICK: Duration = Duration::from_millis(80);
@@ -93,7 +94,7 @@ impl World {
     /// What makes the chains of a node over what it has on its disk.
     pub(super) fn consenter(&self, id: u64) -> RaftConsenter {
         RaftConsenter::new(RaftNode {
-            log: Arc::new(open_log(&self.folder(id))),
+            wal: SharedWal::new(Arc::new(open_log(&self.folder(id)))),
             tick_override: None,
             eviction_suspicion: Duration::from_mins(10),
             leader_wait: None,

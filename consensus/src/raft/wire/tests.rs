@@ -8,9 +8,10 @@ use protos::wire::raftpb::{
 use protos::{BlockNumber, ConsenterId};
 
 use super::*;
-use crate::raft::log::{EntryKind, HardState, LogEntry};
 use crate::raft::node::window::{LogPosition, Window};
-use crate::raft::node::{Node, Settings, VoterChange};
+use crate::raft::node::{Node, Settings};
+use crate::wal::VoterChange;
+use crate::wal::{EntryKind, HardState, LogEntry};
 
 const OWN: ConsenterId = ConsenterId(1);
 const PEER: ConsenterId = ConsenterId(2);

@@ -57,7 +57,7 @@ impl ChannelSource {
             goal,
             endpoints: None,
             anchor: None,
-            is_bft: false,
+            has_quorum: false,
         };
         async move { drive(job, &mut watcher).await }.boxed()
     }

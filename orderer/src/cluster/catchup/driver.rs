@@ -29,6 +29,7 @@ use super::endpoints::Endpoint;
 use super::link::{self, Link};
 use super::plan::{Action, Goal, Limits, Plan, SourceError, SourceId};
 use super::puller::Puller;
+use super::verifier::requires_quorum;
 use super::verifier::{Anchor, Verdict, VerifiedBlock, Verifier};
 use super::{Appender, fork, migration, report};
 
@@ -46,8 +47,8 @@ pub struct Job {
     pub endpoints: Option<Vec<Endpoint>>,
     /// A block whose header is known to be right.
     pub anchor: Option<Anchor>,
-    /// The config at the anchor, or a later one, is of type BFT.
-    pub is_bft: bool,
+    /// The config at the anchor, or a later one, requires a signature quorum.
+    pub has_quorum: bool,
 }
 
 pub trait Watcher: Send {
@@ -89,7 +90,7 @@ pub async fn drive(job: Job, watcher: &mut dyn Watcher) -> Result<(), WriteError
     let newest = (tip.height.tip().unwrap_or_default(), tip.hash);
     let chain = ChainVerifier::after(newest, config, Arc::clone(&bundle));
     let mut verifier = Verifier::new(chain, job.anchor);
-    let trusted = job.anchor.filter(|_| job.is_bft);
+    let trusted = job.anchor.filter(|_| job.has_quorum);
     verifier.ancestry = trusted.map(|anchor| Ancestry::new((anchor.number, anchor.hash)));
     Driver::new(job, &bundle, verifier).run(watcher).await
 }
@@ -434,7 +435,7 @@ async fn verify(
     limits: Limits,
     discovers: bool,
 ) -> (Verifier, Verdict) {
-    if !verifier.chain.is_bft() {
+    if !requires_quorum(&verifier.chain) {
         if discovers && verifier.ancestry.is_none() {
             verifier.ancestry = migration::discover(&links, &verifier.chain, limits).await;
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use configtx::Bundle;
 use configtx::block_verify::{verify_content, verify_signatures};
 use configtx::chain_verify::ChainVerifier;
+use consensus::Requirements;
 use consensus::block_source::Fork;
 use protos::block::last_config;
 use protos::wire::common::Block;
@@ -83,7 +84,8 @@ impl Search<'_> {
         // Signatures do not name the channel: only the link tells the block from one that the same consenters signed for another.
         let is_sibling = theirs.number() == number && theirs.previous_hash() == ours.previous_hash();
         let is_fork = is_sibling && theirs.hash() != ours.hash();
-        let is_proven = is_fork && (config.orderer().is_bft() || !self.has_migrated().await?);
+        let is_proven =
+            is_fork && (Requirements::for_config(&config).signature_quorum || !self.has_migrated().await?);
         Ok(is_proven.then(|| Fork {
             number,
             own: *ours.hash(),
@@ -92,13 +94,13 @@ impl Search<'_> {
         }))
     }
 
-    /// Whether the channel is of type BFT by now, in this ledger or in that of any source.
+    /// Whether the channel requires a signature quorum by now, in this ledger or in that of any source.
     async fn has_migrated(&self) -> Result<bool, SourceError> {
         let bundle = self
             .ledger
             .bundle()
             .ok_or_else(|| unreadable(&"the ledger is empty"))?;
-        if bundle.orderer().is_bft() {
+        if Requirements::for_config(&bundle).signature_quorum {
             return Ok(true);
         }
         let config = self.ledger.config_block().map_err(|error| unreadable(&error))?;

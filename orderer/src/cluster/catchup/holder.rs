@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use configtx::{Bundle, bft};
+use consensus::Requirements;
 use protos::BlockNumber;
 use protos::block::Hash;
 
@@ -25,7 +26,7 @@ pub struct BlockRange {
 /// The addresses of orderers that serve the blocks: one, or under BFT more than may be faulty. None if there are too few.
 pub async fn find(puller: Arc<Puller>, wanted: BlockRange) -> Option<String> {
     let config = &wanted.config;
-    if !config.orderer().is_bft() {
+    if !Requirements::for_config(config).signature_quorum {
         return find_among(&puller, puller.sources(config), &wanted, 1).await;
     }
     let needed = bft::faulty_max(config.orderer().consenters.len()) + 1;

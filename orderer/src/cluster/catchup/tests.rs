@@ -231,7 +231,7 @@ async fn blocks_come_over_mutual_tls_and_a_node_knows_itself_by_its_certificate(
             authorities: vec![pem::parse(authority.pem()).unwrap().into_contents().into()],
         }]),
         anchor: None,
-        is_bft: false,
+        has_quorum: false,
     };
     let ledger = MemoryLedger::beginning(&chain);
     let fetch = job(puller_over_tls(&files, &ours), ledger.clone());

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use configtx::Bundle;
 use configtx::chain_verify::{ChainError, ChainVerifier};
+use consensus::Requirements;
 use protos::block::Hash;
 use protos::{BlockNumber, SealedBlock};
 use sdk::history::{Ancestry, HistoryError};
@@ -117,6 +118,13 @@ impl Verifier {
 
     /// The ancestry that the next block must be part of, since its signatures do not prove it.
     fn required_ancestry(&self) -> Option<&Ancestry> {
-        self.ancestry.as_ref().filter(|_| !self.chain.is_bft())
+        self.ancestry.as_ref().filter(|_| !requires_quorum(&self.chain))
     }
+}
+
+/// Whether the next block of `chain` needs the signatures of a quorum.
+pub fn requires_quorum(chain: &ChainVerifier) -> bool {
+    chain
+        .bundle()
+        .is_some_and(|config| Requirements::for_config(config).signature_quorum)
 }

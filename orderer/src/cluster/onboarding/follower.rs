@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use configtx::Bundle;
 use configtx::bundle::BundleError;
-use consensus::WriteError;
+use consensus::{Requirements, WriteError};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -270,7 +270,7 @@ impl Work {
                 number: join.number(),
                 hash: *join.block.hash(),
             }),
-            is_bft: join.is_some_and(|join| join.config.orderer().is_bft()),
+            has_quorum: join.is_some_and(|join| Requirements::for_config(&join.config).signature_quorum),
         };
         drive(job, self).await
     }

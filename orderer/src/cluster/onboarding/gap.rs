@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use configtx::Bundle;
+use consensus::Requirements;
 use protos::{BlockNumber, Height};
 use tokio::sync::watch;
 
@@ -50,7 +51,7 @@ pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), String> {
         appender: gap.appender,
         goal: Goal::Through(gap.through),
         anchor: gap.anchor,
-        is_bft: gap.config.orderer().is_bft(),
+        has_quorum: Requirements::for_config(&gap.config).signature_quorum,
     };
     let (trouble, seen) = watch::channel(None);
     let mut watcher = TroubleWatcher(trouble);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use configtx::Bundle;
 use configtx::block_verify::accepts_signer;
-use consensus::{Chain, Consenter, ConsenterSupport as _, Ended, HandleChainError};
+use consensus::{Chain, Consenter, ConsenterSupport as _, Ended, HandleChainError, Requirements};
 use parking_lot::Mutex;
 use protos::ConsenterId;
 use tokio::sync::watch;
@@ -282,7 +282,7 @@ impl RoleSupervisor {
     /// The node takes part all the same: the others may need it for a quorum, and an update may fix it.
     fn warn_of_rejected_signatures(&self, bundle: &Bundle) {
         let identity = &self.support.node.identity;
-        if bundle.orderer().is_bft() {
+        if Requirements::for_config(bundle).signature_quorum {
             return; // no signature is enough alone, and this node was recognised by its key
         }
         if let Err(error) = accepts_signer(bundle, identity) {

@@ -9,7 +9,7 @@ use configtx::policy::SignedData;
 use consensus::meter::ChainMeter;
 use consensus::{
     BatchConfig, BlockSource, ConsenterMetadata, ConsenterSupport, Keys, Member, MemberIdentity, Members,
-    Revalidate, RevalidateError, Transport, WriteError,
+    Requirements, Revalidate, RevalidateError, Transport, WriteError,
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -26,7 +26,7 @@ impl ChannelLedger {
         let (update, now) = (config_update::last_update(envelope)?, SystemTime::now());
         match processor::process(update, |_| Some(self.rules()), now)? {
             Verdict::Ready(_) => Err(ProcessError::NoLastUpdate),
-            Verdict::Update(update) if update.bundle().orderer().is_bft() => {
+            Verdict::Update(update) if Requirements::for_config(update.bundle()).verifies_proposals => {
                 update.renew(&self.node.proposer(members, now))
             }
             Verdict::Update(update) => Ok(self.node.propose_config(&update, members, now)?.envelope),

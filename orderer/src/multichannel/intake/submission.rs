@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use consensus::{Chain, Members, Submission};
+use consensus::{Chain, Members, Requirements, Submission};
 
 use super::ordered_config;
 use crate::multichannel::manager::Manager;
@@ -52,11 +52,11 @@ impl Manager {
         })
     }
 
-    /// The config envelope of an update that another member of a BFT channel has brought into a block.
+    /// The config envelope of an update that another member has already brought into a block.
     fn ordered_config(&self, update: &AdmittedUpdate) -> Option<ValidEnvelope> {
         let bundle = update.bundle();
         let channel = self.get(bundle.channel_id().as_str());
-        let channel = channel.filter(|_| bundle.orderer().is_bft())?;
+        let channel = channel.filter(|_| Requirements::for_config(bundle).rejects_duplicates)?;
         ordered_config::find(channel.view()?.reader(), update.envelope())
     }
 

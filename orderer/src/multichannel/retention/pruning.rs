@@ -3,8 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use consensus::bft::core::history::{HISTORY_BYTES, HistoryWindow};
-use consensus::{ConsenterSupport as _, Member};
+use consensus::requirements::{HISTORY_BYTES, HistoryWindow};
+use consensus::{ConsenterSupport as _, Member, Requirements};
 use ledger::Segment;
 use ledger::archive::{ArchiveError, ChannelArchive};
 use protos::BlockNumber;
@@ -225,7 +225,7 @@ impl Pruning {
     /// A follower keeps those too, since it may become a member.
     fn due(&self, files: &[SegmentFile], window: Window) -> Result<usize, PruneError> {
         let outside = plan::outside(files, window);
-        if outside == 0 || !self.view.rules().bundle().orderer().is_bft() {
+        if outside == 0 || !Requirements::for_config(self.view.rules().bundle()).rejects_duplicates {
             return Ok(outside);
         }
         let (reader, mut history) = (self.view.reader(), HistoryWindow::default());

@@ -5,7 +5,7 @@ use std::error::Error;
 use cli::Failure;
 use configtx::Bundle;
 use consensus::stopped::LedgerEnd;
-use consensus::{ConsenterMetadata, consenters};
+use consensus::{ConsenterMetadata, Requirements, consenters};
 use ledger::LedgerFactory;
 use protos::{ChannelId, block};
 
@@ -93,8 +93,8 @@ fn accept_loss(
     let newest = newest.decode()?;
     let config = reader.get(block::last_config(&newest)?)?;
     let config = Bundle::from_block(&config.ok_or("its config block is missing")?.decode()?)?;
-    let orderer = config.orderer();
-    let Some(log) = logs.of(&orderer.consensus_type.kind).filter(|_| orderer.is_bft()) else {
+    let log = logs.of(&config.orderer().consensus_type.kind);
+    let Some(log) = log.filter(|_| Requirements::for_config(&config).listed_identities) else {
         return Ok(false);
     };
     let metadata = block::orderer_metadata(&newest)?.unwrap_or_default();

@@ -9,7 +9,7 @@ use cli::Failure;
 use configtx::Bundle;
 use configtx::join::check_join_block;
 use consensus::stopped::{LedgerEnd, LogCheck};
-use consensus::{ConsenterMetadata, consenters};
+use consensus::{ConsenterMetadata, Requirements, consenters};
 use ledger::RecordLocation;
 use ledger::factory::{INDEX, OLDER_INDEX};
 use ledger::index::{Index as _, SledIndex};
@@ -39,7 +39,7 @@ const REMOVALS: &str = "pendingops/remove";
 
 /// What to do where the log of a channel with this config has lost something.
 pub(super) fn next_for_log(config: &Bundle) -> &'static str {
-    if config.orderer().is_bft() {
+    if Requirements::for_config(config).listed_identities {
         NEXT_BFT_LOG
     } else {
         NEXT_RAFT_LOG

@@ -6,7 +6,7 @@ use super::world::*;
 use crate::bft::proposal::{ExpectedBlock, view_metadata};
 use crate::bft::signature::{sign_block, sign_view_data};
 use crate::bft::testing::TestKeys;
-use crate::raft::log::{EntryKind, LogEntry};
+use crate::wal::{EntryKind, LogEntry};
 
 /// A proposal for the next block of member `id`.
 pub(super) fn proposal(world: &World, id: u64, view: u64, requests: Vec<Request>) -> Proposal {

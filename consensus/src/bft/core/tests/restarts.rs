@@ -85,7 +85,7 @@ fn a_member_without_its_log_is_silent_until_the_others_have_decided_more() {
     world.run();
     world.crash(4);
     let node = world.node(4);
-    node.log = crate::raft::log::LogState::default();
+    node.log = crate::wal::LogState::default();
     node.may_have_forgotten = true;
     node.sent.clear();
     world.start(4);
@@ -130,7 +130,7 @@ fn restored_member_does_not_vote_twice() {
     world.crash(4);
     let node = world.node(4);
     node.blocks.truncate(2);
-    node.log = crate::raft::log::LogState::default();
+    node.log = crate::wal::LogState::default();
     node.may_have_forgotten = true;
     world.cut_off(4);
     world.start(4);
@@ -264,7 +264,7 @@ fn lose_disk_of_4(world: &mut World, height: usize, is_noticed: bool) {
     world.crash(4);
     let node = world.node(4);
     node.blocks.truncate(height);
-    node.log = crate::raft::log::LogState::default();
+    node.log = crate::wal::LogState::default();
     node.may_have_forgotten = is_noticed;
 }
 
@@ -330,7 +330,7 @@ fn silent_member_sends_no_view_data() {
 fn silent_leader_votes_again_in_the_next_view() {
     let mut world = signed_by_4(1);
     world.crash(1);
-    world.node(1).log = crate::raft::log::LogState::default();
+    world.node(1).log = crate::wal::LogState::default();
     world.node(1).may_have_forgotten = true;
     world.start(1);
     world.ticks(20 * SECOND);

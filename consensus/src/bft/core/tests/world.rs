@@ -18,11 +18,11 @@ pub(super) use crate::bft::records::Record;
 pub(super) use crate::bft::request::Request;
 use crate::bft::testing::{self, TestKeys};
 pub(super) use crate::chain::{Ended, Submission, SubmissionKind};
-use crate::raft::log::{EnvelopeState, LogState, LogWrite};
 use crate::support::Keys;
 use crate::ticket::TimerToken;
 pub(super) use crate::ticket::{Outcome, TicketError, TicketId};
 use crate::transport::ClusterMessage;
+use crate::wal::{EnvelopeState, LogState, LogWrite};
 pub(super) use protos::wire::smartbftprotos::message::Content;
 
 /// Ticks of a second.

@@ -9,9 +9,9 @@ use super::{ApplyItem, Link, OpenWrite};
 use crate::raft::core::config_facts::ConfigFacts;
 use crate::raft::core::event::ConfigInForce;
 use crate::raft::core::{Action, RaftCore, RunState, StepContext};
-use crate::raft::log::{EntryKind, LogEntry};
 use crate::support::WriteError;
 use crate::ticket::TicketId;
+use crate::wal::{EntryKind, LogEntry};
 
 impl RaftCore {
     pub(in crate::raft::core) fn apply(&mut self, ctx: &mut StepContext<'_>) {

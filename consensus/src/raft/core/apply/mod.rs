@@ -18,8 +18,8 @@ use protos::block::Hash;
 
 use super::event::Tip;
 use super::member::Membership;
-use crate::raft::log::{Checkpoint, EntryKind, LogEntry};
 use crate::ticket::TicketId;
+use crate::wal::{Checkpoint, EntryKind, LogEntry};
 
 mod entries;
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::raft::core::invariants::{Invariants, ObservedState};
-use crate::raft::log::HardState;
+use crate::wal::HardState;
 
 fn observed(term: u64, vote: u64, commit: u64, leader: u64) -> ObservedState {
     ObservedState {

@@ -1,7 +1,7 @@
 //! Checkpoints, states taken over from a leader, lost logs, and ends.
 
-use crate::raft::log::Identity;
 use crate::support::WriteError;
+use crate::wal::Identity;
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use super::configs::*;
 use super::world::*;
-use crate::raft::log::SavedEnvelopes;
+use crate::wal::SavedEnvelopes;
 
 /// Three members; who leads, and one that follows.
 fn three() -> (World, u64, u64) {
@@ -110,11 +110,7 @@ fn an_envelope_in_blocks_that_came_while_the_member_was_away_is_found_in_them() 
     let ledger = world.nodes[&leader].ledger.clone();
     let node = world.nodes.get_mut(&follower).unwrap();
     node.ledger = ledger;
-    let identity = node
-        .log
-        .identity
-        .clone()
-        .and_then(crate::raft::log::Identity::followed);
+    let identity = node.log.identity.clone().and_then(crate::wal::Identity::followed);
     node.log.identity = identity; // as whoever pulls without the log does
     world.cut.clear();
     world.start(follower).unwrap();

@@ -14,16 +14,16 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope};
 
 pub(super) use super::super::*;
 use super::configs::{config_envelope, consenter, consenters};
-pub(super) use crate::raft::log::LogWrite;
-use crate::raft::log::RetiredLogOrigin;
-pub(super) use crate::raft::log::{LogState, TakenPart};
-use crate::raft::retire::retire;
 use crate::support::{BatchConfig, RevalidateError};
 use crate::testing;
 use crate::ticket::TimerToken;
 pub(super) use crate::ticket::{TicketError, TicketId};
 use crate::transport::Peer;
 pub(super) use crate::transport::{ClusterMessage, ForwardMark, MessageKind};
+pub(super) use crate::wal::LogWrite;
+use crate::wal::RetiredLogOrigin;
+use crate::wal::retire;
+pub(super) use crate::wal::{LogState, TakenPart};
 
 /// Ticks of an election timeout.
 pub(super) const ELECTION: u64 = 10;

@@ -4,10 +4,14 @@ use std::sync::Arc;
 
 use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
+use consensus::Requirements;
+use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock, block};
+use sdk::history::HistoryError;
 
 use super::newest;
 use crate::cluster::catchup::link::{Link, within};
+use crate::cluster::catchup::verifier::requires_quorum;
 
 /// The blocks are held in memory until all are proven. This is enough for 500 configs behind blocks of 2 MB.
 pub(super) const BYTES_MAX: usize = 1 << 30;
@@ -25,7 +29,7 @@ pub(super) struct History {
     pub(super) signers: Arc<Bundle>,
     /// The config in force after it.
     pub(super) config: Arc<Bundle>,
-    /// The channel uses BFT, and the orderer lacks some of its [newest] blocks.
+    /// The channel rejects duplicates, and the orderer lacks some of its [newest] blocks.
     pub(super) lacks_newest: bool,
 }
 
@@ -34,7 +38,7 @@ pub(super) async fn fetch(link: &Link, genesis: &SealedBlock, tip: BlockNumber) 
     let mut blocks = walk_back(link, tip).await?;
     blocks.reverse();
     let history = verify_off_task(genesis, blocks).await?;
-    if !history.config.orderer().is_bft() {
+    if !Requirements::for_config(&history.config).rejects_duplicates {
         return Ok(history);
     }
     let newest = newest::fetch(link, &history.tip).await?;
@@ -98,8 +102,15 @@ fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, Stri
         lacks_newest: false,
     };
     for block in later {
-        sdk::history::jump(&mut chain, &block).map_err(|error| error.to_string())?;
-        let has_quorum = chain.is_bft();
+        let has_quorum = requires_quorum(&chain);
+        // Signatures do not name the channel, so a block without a link must name it in its envelopes.
+        if has_quorum && block.number() > chain.next() && !is_in_channel(&block, &history.config) {
+            return Err(HistoryError::OtherChannel {
+                number: block.number(),
+            }
+            .to_string());
+        }
+        chain.jump_to(&block);
         let (block, _) = chain
             .check_for_storage(&block)
             .map_err(|error| error.to_string())?;
@@ -125,4 +136,13 @@ fn has_consenter_metadata(sealed: &SealedBlock) -> bool {
     let decoded = sealed.decode().ok();
     let metadata = decoded.and_then(|decoded| block::orderer_metadata(&decoded).ok().flatten());
     metadata.is_some_and(|metadata| !metadata.consenter_metadata.is_empty())
+}
+
+fn is_in_channel(block: &SealedBlock, config: &Bundle) -> bool {
+    let first = block
+        .decode()
+        .ok()
+        .and_then(|block| block.data?.data.into_iter().next());
+    let first = first.and_then(|entry| Opened::open(entry).ok());
+    first.is_some_and(|first| first.channel_header.channel_id == config.channel_id().as_str())
 }

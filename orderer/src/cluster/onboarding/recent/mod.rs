@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use configtx::Bundle;
+use consensus::Requirements;
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt as _};
 use protos::{BlockNumber, SealedBlock};
@@ -55,7 +56,7 @@ pub struct RecentBlocks {
 impl RecentBlocks {
     /// The blocks that a pruned ledger stores singly, and the consecutive ones with which its first segment begins.
     pub fn split(&self) -> (&[SealedBlock], &[SealedBlock]) {
-        if !self.config.orderer().is_bft() {
+        if !Requirements::for_config(&self.config).rejects_duplicates {
             return (&self.blocks, &[]);
         }
         let mut pairs = self.blocks.windows(2);

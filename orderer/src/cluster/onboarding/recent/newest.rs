@@ -1,6 +1,6 @@
 //! Fetches the newest blocks of a BFT channel. A member needs them to recognise envelopes that clients send again.
 
-use consensus::bft::core::history::{HISTORY_BYTES, HistoryWindow};
+use consensus::requirements::{HISTORY_BYTES, HistoryWindow};
 use protos::{BlockNumber, SealedBlock};
 
 use super::history::BYTES_MAX;

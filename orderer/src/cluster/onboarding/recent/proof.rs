@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use configtx::Bundle;
-use consensus::Member;
+use consensus::{Member, Requirements};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use protos::SealedBlock;
@@ -45,7 +45,7 @@ pub(super) async fn prove(
 ) -> Result<Proof, String> {
     let tip = &history.tip;
     // After a migration any member could forge these, and gaps separate them from the tip. Every node keeps them.
-    if at.is_none() && history.signers.orderer().is_bft() {
+    if at.is_none() && Requirements::for_config(&history.signers).signature_quorum {
         for block in &history.signed_alone {
             by_majority(puller, block, &history.config).await?;
         }
@@ -57,7 +57,7 @@ pub(super) async fn prove(
             tip.number(),
             hex::encode(tip.hash())
         )),
-        None if history.signers.orderer().is_bft() => Ok(Proof::Signatures),
+        None if Requirements::for_config(&history.signers).signature_quorum => Ok(Proof::Signatures),
         None => by_majority(puller, tip, &history.config).await,
     }
 }

@@ -6,8 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use configtx::consensus_metadata::BFT;
-use consensus::ClusterStatus;
+use consensus::{ClusterStatus, Requirements};
 use protos::block::Hash;
 use sdk::participation::stalled;
 use serde::Serialize;
@@ -460,8 +459,8 @@ fn missing_members(consensus: &ConsensusInfo) -> Option<Reason> {
         Some(0) => "; if one more node fails, the channel stops".to_owned(),
         Some(spare) => format!("; {spare} more may fail before the channel stops"),
     };
-    // Members of BFT hear each other, and not their leader alone.
-    let whom = if consensus.kind == BFT {
+    // Members that collect signatures hear from each other, not only from the leader.
+    let whom = if Requirements::for_type(&consensus.kind).signature_quorum {
         "this node"
     } else {
         "the leader"

@@ -1,10 +1,9 @@
 //! The thread that writes the logs of all channels of a node, for raft and BFT.
 //!
-//! While one sync is on its way to the disk, what the channels want written next gathers, and goes with one sync as
-//! well: so 500 channels cost the disk hardly more than one.
+//! Writes that arrive during a sync are batched into the next one, so 500 channels cost the disk hardly more than one.
 //!
-//! A full disk is waited out, with nothing lost and nothing confirmed. Any other failure ends the chains that it
-//! concerns: all, if the log itself broke; else the one whose write is at fault.
+//! On a full disk the thread retries, and confirms nothing meanwhile. Any other error fails the affected chains: all of them if
+//! the log is broken, else the one whose write is invalid.
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -12,24 +11,24 @@ use std::time::Duration;
 use protos::ChannelId;
 use tokio::sync::watch;
 
-use super::log::{LogError, LogWrite, RaftLog};
+use crate::wal::{LogError, LogWrite, Wal};
 
 /// Most bytes written by one sync.
 const GATHERED_BYTES_MAX: usize = 16 << 20;
 /// Most writes by one sync.
 const GATHERED_MAX: usize = 4096;
-/// What a write counts on top of its data.
+/// Added to the size of each write and entry.
 const WRITE_OVERHEAD_BYTES: usize = 128;
-/// Between two tries on a full disk.
+/// Retry interval on a full disk.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The way to the thread. It ends when nobody has one any more.
+/// Handle of the thread, which ends when all handles are dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct LogWriter {
     jobs: mpsc::Sender<Job>,
 }
 
-/// One channel's way to the thread.
+/// One channel's handle of the thread.
 #[derive(Debug)]
 pub(crate) struct ChannelLog {
     channel: ChannelId,
@@ -38,19 +37,18 @@ pub(crate) struct ChannelLog {
     seen: watch::Receiver<Progress>,
 }
 
-/// How far the writes of a channel have come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     /// The last write that is durable.
     pub(crate) persisted: u64,
-    /// What stands in the way of the next ones.
-    pub(crate) trouble: Option<LogError>,
+    /// The error of the next write.
+    pub(crate) error: Option<LogError>,
 }
 
 impl Progress {
     /// Why nothing more will be written.
     pub(crate) fn failure(&self) -> Option<&LogError> {
-        self.trouble.as_ref().filter(|trouble| !trouble.is_disk_full)
+        self.error.as_ref().filter(|error| !error.is_disk_full)
     }
 }
 
@@ -72,17 +70,17 @@ impl Job {
 }
 
 impl LogWriter {
-    pub(crate) fn start(log: Arc<dyn RaftLog>) -> Self {
+    pub(crate) fn start(log: Arc<dyn Wal>) -> Self {
         let (jobs, receiver) = mpsc::channel();
         let thread = std::thread::Builder::new().name("raft-log".to_owned());
         if let Err(error) = thread.spawn(move || run(&*log, &receiver)) {
-            // Its end of the channel is gone, and so every write fails.
+            // The receiver is dropped, so every write fails.
             tracing::error!(%error, "cannot start the thread that writes the raft logs");
         }
         Self { jobs }
     }
 
-    /// A channel's way, for one run of its chain.
+    /// A handle for one run of its chain.
     pub(crate) fn channel(&self, channel: ChannelId) -> ChannelLog {
         let (progress, seen) = watch::channel(Progress::default());
         ChannelLog {
@@ -95,7 +93,7 @@ impl LogWriter {
 }
 
 impl ChannelLog {
-    /// Has this written behind everything before it.
+    /// Queues a write behind the earlier ones.
     pub(crate) fn write(&self, number: u64, write: LogWrite) {
         let job = Job {
             channel: self.channel.clone(),
@@ -104,17 +102,17 @@ impl ChannelLog {
             progress: Arc::clone(&self.progress),
         };
         if self.jobs.send(job).is_err() {
-            let trouble = LogError {
+            let error = LogError {
                 reason: "the thread that writes the raft logs has stopped".to_owned(),
                 is_disk_full: false,
                 is_in_use: false,
-                is_damaged: false,
+                is_corrupt: false,
             };
-            report(&self.progress, Err(trouble));
+            report(&self.progress, Err(error));
         }
     }
 
-    /// Ready when there is progress that was not seen yet, with how things stand.
+    /// Waits for the next change.
     pub(crate) async fn progress(&mut self) -> Progress {
         // Without a sender it would be an error, and `self` has one.
         let _ = self.seen.changed().await;
@@ -128,7 +126,7 @@ impl ChannelLog {
     }
 }
 
-fn run(log: &dyn RaftLog, jobs: &mpsc::Receiver<Job>) {
+fn run(log: &dyn Wal, jobs: &mpsc::Receiver<Job>) {
     while let Ok(first) = jobs.recv() {
         write_all(log, gather(first, jobs));
     }
@@ -146,20 +144,20 @@ fn gather(first: Job, jobs: &mpsc::Receiver<Job>) -> Vec<Job> {
 }
 
 /// Writes all of them and reports.
-fn write_all(log: &dyn RaftLog, mut jobs: Vec<Job>) {
+fn write_all(log: &dyn Wal, mut jobs: Vec<Job>) {
     jobs.retain(|job| job.progress.borrow().failure().is_none());
     let writes = jobs
         .iter_mut()
         .map(|job| (job.channel.clone(), std::mem::take(&mut job.write)))
         .collect::<Vec<_>>();
-    match write_waiting_for_room(log, &writes, &jobs) {
+    match write_retrying(log, &writes, &jobs) {
         Ok(()) => jobs.iter().for_each(|job| report(&job.progress, Ok(job.number))),
         // Nothing was written. The fault may be in one of them.
         Err(_) => {
             for (job, write) in jobs.iter().zip(writes) {
                 if job.progress.borrow().failure().is_none() {
                     let one = std::slice::from_ref(job);
-                    let written = write_waiting_for_room(log, &[write], one);
+                    let written = write_retrying(log, &[write], one);
                     report(&job.progress, written.map(|()| job.number));
                 }
             }
@@ -168,18 +166,14 @@ fn write_all(log: &dyn RaftLog, mut jobs: Vec<Job>) {
 }
 
 /// Writes; tries again while the disk is full.
-fn write_waiting_for_room(
-    log: &dyn RaftLog,
-    writes: &[(ChannelId, LogWrite)],
-    jobs: &[Job],
-) -> Result<(), LogError> {
+fn write_retrying(log: &dyn Wal, writes: &[(ChannelId, LogWrite)], jobs: &[Job]) -> Result<(), LogError> {
     if writes.is_empty() {
         return Ok(());
     }
     loop {
         match log.write(writes) {
             Err(error) if error.is_disk_full => {
-                wait_noted(jobs, &error);
+                report_disk_full(jobs, &error);
                 std::thread::park_timeout(FULL_DISK_INTERVAL);
             }
             outcome => return outcome,
@@ -187,9 +181,9 @@ fn write_waiting_for_room(
     }
 }
 
-/// Tells the chains that their disk is full, and the log of the process once.
-fn wait_noted(jobs: &[Job], error: &LogError) {
-    let unaware = jobs.iter().filter(|job| job.progress.borrow().trouble.is_none());
+/// Notifies the chains, and logs once.
+fn report_disk_full(jobs: &[Job], error: &LogError) {
+    let unaware = jobs.iter().filter(|job| job.progress.borrow().error.is_none());
     let unaware: Vec<_> = unaware.collect();
     if !unaware.is_empty() {
         tracing::warn!(%error, "the disk of the raft logs is full, waiting for space");
@@ -203,9 +197,9 @@ fn report(progress: &watch::Sender<Progress>, outcome: Result<u64, LogError>) {
     progress.send_modify(|progress| match outcome {
         Ok(number) => {
             progress.persisted = number;
-            progress.trouble = None;
+            progress.error = None;
         }
-        Err(trouble) => progress.trouble = Some(trouble),
+        Err(error) => progress.error = Some(error),
     });
 }
 
@@ -217,7 +211,7 @@ mod tests {
     use protos::ConsenterId;
 
     use super::*;
-    use crate::raft::log::{Identity, LogState, RetiredLogOrigin};
+    use crate::wal::{Identity, LogState, RetiredLogOrigin};
 
     /// What a call of `write` had in it: channel and identity of each.
     type Call = Vec<(String, u64)>;
@@ -230,7 +224,7 @@ mod tests {
         answers: Mutex<Vec<LogError>>,
     }
 
-    impl RaftLog for FakeLog {
+    impl Wal for FakeLog {
         fn load(&self, _: &ChannelId) -> Result<LogState, LogError> {
             Ok(LogState::default())
         }
@@ -266,18 +260,13 @@ mod tests {
             reason: reason.to_owned(),
             is_disk_full,
             is_in_use: false,
-            is_damaged: false,
+            is_corrupt: false,
         }
     }
 
     fn write(id: u64) -> LogWrite {
         LogWrite {
-            identity: Some(Identity {
-                id: ConsenterId(id),
-                lost: None,
-                votes_from: 0,
-                pulled: 0,
-            }),
+            identity: Some(Identity::new(ConsenterId(id))),
             ..LogWrite::default()
         }
     }
@@ -289,7 +278,7 @@ mod tests {
     #[tokio::test]
     async fn five_hundred_channels_share_a_sync() {
         let log = Arc::new(FakeLog::default());
-        let writer = LogWriter::start(Arc::clone(&log) as Arc<dyn RaftLog>);
+        let writer = LogWriter::start(Arc::clone(&log) as Arc<dyn Wal>);
         let mut channels: Vec<_> = (0..500)
             .map(|number| channel(&writer, &format!("ch{number}")))
             .collect();
@@ -316,7 +305,7 @@ mod tests {
     #[tokio::test]
     async fn a_write_at_fault_fails_its_channel_alone() {
         let log = Arc::new(FakeLog::default());
-        let writer = LogWriter::start(Arc::clone(&log) as Arc<dyn RaftLog>);
+        let writer = LogWriter::start(Arc::clone(&log) as Arc<dyn Wal>);
         let (mut good, mut bad) = (channel(&writer, "good"), channel(&writer, "bad"));
         let gate = log.gate.lock().unwrap();
         for number in 1..=2 {
@@ -349,15 +338,15 @@ mod tests {
     async fn a_full_disk_is_waited_out() {
         let log = Arc::new(FakeLog::default());
         log.answers.lock().unwrap().push(error("no room", true));
-        let writer = LogWriter::start(Arc::clone(&log) as Arc<dyn RaftLog>);
+        let writer = LogWriter::start(Arc::clone(&log) as Arc<dyn Wal>);
         let mut channel = channel(&writer, "ch1");
         channel.write(1, write(1));
         let progress = channel.progress().await;
         assert_eq!((progress.persisted, progress.failure()), (0, None));
-        assert_eq!(progress.trouble, Some(error("no room", true)));
+        assert_eq!(progress.error, Some(error("no room", true)));
         let expected = Progress {
             persisted: 1,
-            trouble: None,
+            error: None,
         };
         assert_eq!(channel.progress().await, expected);
         assert_eq!(log.calls.lock().unwrap().len(), 2);

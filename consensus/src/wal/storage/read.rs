@@ -8,13 +8,13 @@ use raft::eraftpb::{Entry, EntryType};
 use raft_engine::Engine;
 
 use super::batch::Channel;
-use super::records::{Bounds, NAMES, NoRecord, read_bounds, read_checkpoint, read_number, read_record};
+use super::records::{Bounds, InvalidRecord, NAMES, read_bounds, read_checkpoint, read_number, read_record};
 use super::{BOUNDS, CHANNEL, CHECKPOINT, CHECKPOINT_INDEX, Format, NEXT, State, TABLE, damage, guarded};
-use crate::raft::log::{Checkpoint, EntryKind, Identity, LogEntry, LogError, LogState};
+use crate::wal::{Checkpoint, EntryKind, Identity, LogEntry, LogError, LogState};
 
 /// Reads the table of channels, and the bounds of each. An error: the engine's files are damaged.
 pub(super) fn read_table(engine: &Engine, folder: &Path) -> Result<State, LogError> {
-    let damaged = |what: &str, error: &NoRecord| damage(folder, format!("{what}: {error}"));
+    let damaged = |what: &str, error: &InvalidRecord| damage(folder, format!("{what}: {error}"));
     let next = match engine.get(TABLE, NEXT) {
         None if engine.raft_groups().iter().any(|group| *group != TABLE) => {
             return Err(damage(folder, "the table of channels is missing"));

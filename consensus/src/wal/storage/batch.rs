@@ -10,7 +10,7 @@ use raft_engine::{Command, LogBatch};
 
 use super::records::{Bounds, bounds_bytes, checkpoint_bytes, number_bytes, records_of};
 use super::{BOUNDS, CHANNEL, CHECKPOINT, CHECKPOINT_INDEX, Format, NEXT, TABLE};
-use crate::raft::log::{Checkpoint, EntryKind, LogEntry, LogWrite};
+use crate::wal::{Checkpoint, EntryKind, LogEntry, LogWrite};
 
 /// What the engine stores for a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,7 +15,7 @@ use raft_engine::{Command, LogBatch};
 use super::batch::Batch;
 use super::read::read_records;
 use super::{EngineLog, at, io_error};
-use crate::raft::log::{Identity, LogError, LogState, LogWrite, RaftLog as _};
+use crate::wal::{Identity, LogError, LogState, LogWrite, Wal as _};
 
 /// Behind the name of a folder with files that do not open; a number follows.
 const UNREADABLE: &str = ".unreadable-";
@@ -25,7 +25,7 @@ const KEPT_MAX: u32 = 100;
 impl EngineLog {
     /// Puts on record that the log of `channel` is lost, durably, and lets go of its entries: the engine cannot tidy up files
     /// in which it still needs something that it cannot read. Answers what is left.
-    pub(super) fn give_up(&self, channel: &ChannelId, why: &str) -> Result<LogState, LogError> {
+    pub(super) fn mark_lost(&self, channel: &ChannelId, why: &str) -> Result<LogState, LogError> {
         let mut state = self.state();
         let Some(damaged) = state.channels.remove(channel) else {
             return Ok(LogState::default());
@@ -68,7 +68,7 @@ impl EngineLog {
 }
 
 /// Renames the folder, whose files do not open, to a name that is free.
-pub(super) fn put_aside(folder: &Path, damage: &LogError) -> Result<(), LogError> {
+pub(super) fn move_aside(folder: &Path, damage: &LogError) -> Result<(), LogError> {
     let free = (1..=KEPT_MAX)
         .map(|number| kept_name(folder, number))
         .find(|path| !path.exists());

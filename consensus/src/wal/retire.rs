@@ -8,11 +8,10 @@ use prost::Message as _;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
-use super::core::read_change;
-use super::log::{
+use crate::wal::VoterChange;
+use crate::wal::{
     Checkpoint, EntryKind, HardState, LogEntry, LogState, LogWrite, MembersAt, RetiredLogOrigin,
 };
-use super::node::VoterChange;
 
 /// Most bytes of committed entries that are kept: far more than members lag in a healthy cluster.
 const KEPT_BYTES: usize = 2 << 20;
@@ -49,7 +48,7 @@ fn checkpoint(log: &LogState) -> Option<Checkpoint> {
     let covered = before.map_or(0, |checkpoint| checkpoint.index);
     let last = log.entries.last().map_or(covered, |entry| entry.index);
     let known = log.hard_state.commit.max(log.members.index).max(covered);
-    let index = behind_which_entries_stay(log, known.min(last));
+    let index = checkpoint_index(log, known.min(last));
     let entries = log.entries.iter().filter(|entry| entry.index <= index);
     let block = entries.clone().rev().find_map(block_of);
     let block = block.or_else(|| before.map(|before| (before.block_number, before.block.clone())));
@@ -76,7 +75,7 @@ fn checkpoint(log: &LogState) -> Option<Checkpoint> {
 
 /// Index of the checkpoint: enough entries stay, and it is not before an existing checkpoint or the last change of
 /// voters.
-fn behind_which_entries_stay(log: &LogState, committed: u64) -> u64 {
+fn checkpoint_index(log: &LogState, committed: u64) -> u64 {
     let covered = log.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.index);
     let (first, mut bytes) = (log.members.index.max(covered), 0);
     let newest_first = log.entries.iter().rev();
@@ -103,7 +102,7 @@ fn change_voters(voters: &mut Vec<ConsenterId>, entry: &LogEntry) {
     if entry.kind != EntryKind::ConfChange {
         return;
     }
-    match read_change(&entry.data) {
+    match VoterChange::decode(&entry.data) {
         Some(VoterChange::Add(id)) if !voters.contains(&id) => voters.push(id),
         Some(VoterChange::Remove(id)) => voters.retain(|voter| *voter != id),
         Some(VoterChange::Add(_)) | None => {}
@@ -117,8 +116,7 @@ mod tests {
     use protos::block;
 
     use super::*;
-    use crate::raft::core::write_change;
-    use crate::raft::log::Identity;
+    use crate::wal::Identity;
 
     fn retired() -> RetiredLogOrigin {
         RetiredLogOrigin {
@@ -158,14 +156,9 @@ mod tests {
     /// Two members, blocks 1 to 3 in entries 4, 5, 7; entry 6 adds a third; 8 is not known to be committed. Block 3 is
     /// larger than what stays.
     fn log() -> LogState {
-        let change = |change| write_change(change);
+        let change = VoterChange::encode;
         LogState {
-            identity: Some(Identity {
-                id: ConsenterId(1),
-                lost: None,
-                votes_from: 0,
-                pulled: 0,
-            }),
+            identity: Some(Identity::new(ConsenterId(1))),
             hard_state: HardState {
                 term: 3,
                 vote: 2,

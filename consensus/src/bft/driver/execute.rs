@@ -14,31 +14,31 @@ use crate::bft::opening::{NoConfig, config_in_force};
 use crate::chain::ChainFailure;
 use crate::lifecycle::DriverExit;
 use crate::meter::BftStep;
-use crate::raft::log::LogWrite;
 use crate::support::{ConsenterSupport, WriteError};
 use crate::ticket::{Outcome, TicketId};
 use crate::transport::{ClusterMessage, MessageKind};
+use crate::wal::LogWrite;
 
 impl Driver {
-    pub(super) fn carry_out(&mut self) {
+    pub(super) fn execute_actions(&mut self) {
         let mut actions = std::mem::take(&mut self.actions);
-        actions.drain(..).for_each(|action| self.start(action));
+        actions.drain(..).for_each(|action| self.execute(action));
         self.actions = actions; // keeps its memory for the next step
         if self.leads {
-            self.watch.pending(self.core.load().pending > 0);
-            self.watch.settled();
+            self.io.stopwatch.pending(self.core.load().pending > 0);
+            self.io.stopwatch.settled();
         } else {
-            self.watch.cuts_nothing();
+            self.io.stopwatch.cuts_nothing();
         }
     }
 
-    fn start(&mut self, action: Action) {
+    fn execute(&mut self, action: Action) {
         match action {
             Action::Persist { number, write } => self.persist(number, write),
             Action::Send { to, kind, message } => self.send(to, kind, message),
             Action::SetPeers(peers) => {
-                self.transport.set_peers(peers);
-                self.has_changed = true;
+                self.io.transport.set_peers(peers);
+                self.io.has_changed = true;
             }
             Action::Judge {
                 token,
@@ -52,14 +52,14 @@ impl Driver {
             } => self.write_block(number, block, is_config),
             Action::CatchUp => self.pull.start(),
             Action::EndCatchUp => self.pull.end(),
-            Action::ArmBatchTimer { token, after } => self.timer = BatchTimer::armed(token, after),
+            Action::ArmBatchTimer { token, after } => self.io.timer = BatchTimer::armed(token, after),
             Action::Resolve { tickets, outcome } => self.resolve(&tickets, &outcome),
             Action::Notice(notice) => self.notice(&notice),
-            Action::Errored(error) => self.exit = Some(DriverExit::Failed(ChainFailure::Write(error))),
+            Action::Errored(error) => self.io.fail(ChainFailure::Write(error)),
             Action::Broken { reason } => {
-                self.exit = Some(DriverExit::Failed(ChainFailure::Broken { reason }));
+                self.io.fail(ChainFailure::Broken { reason });
             }
-            Action::End(ended) => self.exit = Some(DriverExit::Ended(ended)),
+            Action::End(ended) => self.io.exit = Some(DriverExit::Ended(ended)),
         }
     }
 
@@ -70,29 +70,28 @@ impl Driver {
             write.resets |= new_log.resets;
             write.identity = new_log.identity;
         }
-        self.written = number;
         self.proposed_at.get_or_insert_with(Instant::now);
-        self.watch.write_began(number, std::iter::empty(), false);
-        self.log.write(number, write);
+        self.io.stopwatch.write_began(number, std::iter::empty(), false);
+        self.io.write_log(number, write);
     }
 
     /// What is lost is not sent again, apart from envelopes: whoever missed something fetches blocks.
     fn send(&mut self, to: ConsenterId, kind: MessageKind, message: ClusterMessage) {
         if kind == MessageKind::Submit {
-            self.forwards.send(to, message, &*self.transport);
-        } else if let Err(error) = self.transport.send(to, kind, message) {
-            tracing::trace!(channel = %self.support.channel_id(), %error, "a message is not sent");
+            self.forwards.send(to, message, &*self.io.transport);
+        } else if let Err(error) = self.io.transport.send(to, kind, message) {
+            tracing::trace!(channel = %self.io.support.channel_id(), %error, "a message is not sent");
         }
     }
 
     fn write_block(&mut self, number: BlockNumber, block: Block, is_config: bool) {
         if let Some(at) = self.proposed_at.take() {
             let within = at.elapsed();
-            self.watch.meter().block_committed(within);
-            self.watch.meter().bft_step(BftStep::Decide, within);
+            self.io.stopwatch.meter().block_committed(within);
+            self.io.stopwatch.meter().bft_step(BftStep::Decide, within);
         }
-        let (support, began) = (Arc::clone(&self.support), Instant::now());
-        let written = self.support.append_block(block);
+        let (support, began) = (Arc::clone(&self.io.support), Instant::now());
+        let written = self.io.support.append_block(block);
         let event = written.map(move |result| {
             support.meter().bft_step(BftStep::Write, began.elapsed());
             match result {
@@ -101,23 +100,23 @@ impl Driver {
                 Err(error) => Event::WriteFailed(error),
             }
         });
-        self.writing.push_back(event.boxed());
+        self.io.writing.push_back(event.boxed());
     }
 
     fn resolve(&mut self, tickets: &[TicketId], outcome: &Outcome) {
         for ticket in tickets {
             let request = self.requests.remove(ticket);
             if let Some(request) = request.filter(|_| outcome.is_ok()) {
-                self.shared.ordered.add(request);
+                self.shared.protocol.ordered.add(request);
             }
         }
-        self.backlog.open.resolve_listed(tickets, outcome);
+        self.io.backlog.open.resolve_listed(tickets, outcome);
     }
 
     fn notice(&mut self, notice: &Notice) {
-        self.has_changed = true;
+        self.io.has_changed = true;
         match notice {
-            Notice::Proposing { .. } => self.watch.cut(),
+            Notice::Proposing { .. } => self.io.stopwatch.cut(),
             Notice::ViewStarted { leads, leader, .. } => {
                 self.leads = *leads;
                 self.forwards.leader_is(*leader);

@@ -9,7 +9,7 @@ const VERSION: u8 = 1;
 /// The record is damaged, or of a later version.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("these {len} bytes are not a record of version {VERSION}")]
-pub struct NoRecord {
+pub struct InvalidRecord {
     len: usize,
 }
 
@@ -20,36 +20,36 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Result<Self, NoRecord> {
+    pub(super) fn new(bytes: &'a [u8]) -> Result<Self, InvalidRecord> {
         let whole = bytes.len();
         match bytes.split_first() {
             Some((&VERSION, rest)) => Ok(Self { rest, whole }),
-            _ => Err(NoRecord { len: whole }),
+            _ => Err(InvalidRecord { len: whole }),
         }
     }
 
-    pub(super) fn error(&self) -> NoRecord {
-        NoRecord { len: self.whole }
+    pub(super) fn error(&self) -> InvalidRecord {
+        InvalidRecord { len: self.whole }
     }
 
-    pub(super) fn number(&mut self) -> Result<u64, NoRecord> {
+    pub(super) fn number(&mut self) -> Result<u64, InvalidRecord> {
         let (head, rest) = self.rest.split_first_chunk().ok_or_else(|| self.error())?;
         self.rest = rest;
         Ok(u64::from_le_bytes(*head))
     }
 
-    pub(super) fn hash(&mut self) -> Result<Hash, NoRecord> {
+    pub(super) fn hash(&mut self) -> Result<Hash, InvalidRecord> {
         self.array()
     }
 
-    pub(super) fn array<const LEN: usize>(&mut self) -> Result<[u8; LEN], NoRecord> {
+    pub(super) fn array<const LEN: usize>(&mut self) -> Result<[u8; LEN], InvalidRecord> {
         let (head, rest) = self.rest.split_first_chunk().ok_or_else(|| self.error())?;
         self.rest = rest;
         Ok(*head)
     }
 
     /// The next bytes, as a slice of `record`, from which this reader was created.
-    pub(super) fn slice(&mut self, record: &Bytes, len: u64) -> Result<Bytes, NoRecord> {
+    pub(super) fn slice(&mut self, record: &Bytes, len: u64) -> Result<Bytes, InvalidRecord> {
         let len = usize::try_from(len).map_err(|_| self.error())?;
         let (head, rest) = self.rest.split_at_checked(len).ok_or_else(|| self.error())?;
         self.rest = rest;
@@ -57,7 +57,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The numbers up to the end of the record.
-    pub(super) fn numbers(&mut self) -> Result<Vec<u64>, NoRecord> {
+    pub(super) fn numbers(&mut self) -> Result<Vec<u64>, InvalidRecord> {
         let (numbers, rest) = self.rest.as_chunks();
         if !rest.is_empty() {
             return Err(self.error());
@@ -66,7 +66,7 @@ impl<'a> Reader<'a> {
         Ok(numbers.iter().map(|number| u64::from_le_bytes(*number)).collect())
     }
 
-    pub(super) fn end(&self) -> Result<(), NoRecord> {
+    pub(super) fn end(&self) -> Result<(), InvalidRecord> {
         if self.rest.is_empty() {
             return Ok(());
         }

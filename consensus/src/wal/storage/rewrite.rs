@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const KINDS: [&str; 2] = ["raftlog", "rewrite"];
 
 /// Rewrites the files whose data may be in the page cache only. Fails while the disk does not accept them.
-pub(super) fn write_anew(folder: &Path) -> io::Result<()> {
+pub(super) fn newest_files(folder: &Path) -> io::Result<()> {
     for kind in KINDS {
         if let Some(file) = newest(folder, kind)? {
             let copy = folder.join("newest.unfinished");

@@ -7,7 +7,7 @@ use protos::{BlockNumber, ConsenterId};
 use tempfile::TempDir;
 
 use super::*;
-use crate::raft::log::{EntryKind, HardState, Identity, LogEntry, MembersAt, TakenPart};
+use crate::wal::{EntryKind, HardState, Identity, LogEntry, MembersAt, TakenPart};
 
 const SMALL_FILE: ReadableSize = ReadableSize::kb(16);
 const SMALL_THRESHOLD: ReadableSize = ReadableSize::kb(64);
@@ -338,12 +338,7 @@ fn damage(path: &std::path::Path, wanted: u8) {
 /// What member 3 puts on record.
 fn promises() -> LogWrite {
     LogWrite {
-        identity: Some(Identity {
-            id: ConsenterId(3),
-            lost: None,
-            votes_from: 0,
-            pulled: 0,
-        }),
+        identity: Some(Identity::new(ConsenterId(3))),
         hard_state: Some(HardState {
             term: 4,
             vote: 2,
@@ -492,7 +487,7 @@ fn a_crash_before_the_loss_of_all_logs_is_on_record_does_not_hide_it() {
 fn a_log_that_an_operator_can_make_readable_is_not_given_up() {
     let world = World::new();
     let error = std::io::Error::from(std::io::ErrorKind::PermissionDenied);
-    assert!(!engine_error(&world.folder(), &raft_engine::Error::Io(error)).is_damaged);
+    assert!(!engine_error(&world.folder(), &raft_engine::Error::Io(error)).is_corrupt);
     let (wal, snap) = (world.root.path().join("wal"), world.root.path().join("snap"));
     assert!(EngineLog::open(&wal, &snap).unwrap_err().is_in_use);
     assert_eq!(world.files().len(), 1);

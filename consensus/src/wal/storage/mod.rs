@@ -1,4 +1,4 @@
-//! `EngineLog`: the raft logs of all channels of a node, in one raft-engine.
+//! `EngineLog`: the logs of all channels of a node, in one raft-engine.
 //!
 //! ```text
 //! <WALDir>/.raft-engine/   the engine: files of 32 MiB, written one after the other, one sync for many channels
@@ -11,7 +11,7 @@
 //! | `batch` | a row of [`LogWrite`]s as one engine batch |
 //! | `lost` | what becomes of logs that cannot be read |
 //! | `marker` | whether the folder is the original or a copy |
-//! | `mend` | what a restart finds after a sync has failed |
+//! | `rewrite` | what a restart finds after a sync has failed |
 //! | `read` | what the engine has, read back and checked |
 //! | `records` | the small records as bytes |
 //! | `snap_dir` | the files of the checkpoints |
@@ -27,7 +27,7 @@
 //! some records, a checkpoint, and the few entries behind it.
 //!
 //! # What is durable when
-//! A [`write`](RaftLog::write) is one batch with one checksum, synced before it returns: after a crash it is there as
+//! A [`write`](Wal::write) is one batch with one checksum, synced before it returns: after a crash it is there as
 //! a whole or not at all, and a torn one at the end of the newest file is cut off at the next start. Bytes that were
 //! damaged later are found by checksums. In entries: the logs of their channels are lost, the others go on. In the
 //! structure of a file that is not the newest: all are, and [`EngineLog::open`] begins anew beside the damaged files. In the
@@ -54,15 +54,15 @@ use raft_engine::{Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMo
 use self::batch::{Batch, Changes, Channel};
 use self::read::{read_channel, read_records, read_table};
 use self::snap_dir::{SnapDir, remove_folder};
-use super::log::{Checkpoint, LogError, LogState, LogWrite, RaftLog, RetiredLogOrigin};
-use super::retire::retire;
+use crate::wal::retire;
+use crate::wal::{Checkpoint, LogError, LogState, LogWrite, RetiredLogOrigin, Wal};
 
 mod batch;
 mod lost;
 mod marker;
-mod mend;
 mod read;
 pub mod records;
+mod rewrite;
 mod snap_dir;
 #[cfg(test)]
 mod tests;
@@ -101,7 +101,7 @@ impl MessageExt for Format {
     }
 }
 
-/// [`RaftLog`] on a raft-engine.
+/// [`Wal`] on a raft-engine.
 pub struct EngineLog {
     engine: Arc<Engine>,
     folder: PathBuf,
@@ -140,8 +140,8 @@ impl EngineLog {
     pub fn open(wal_dir: &Path, snap_dir: &Path) -> Result<Self, LogError> {
         let open = || Self::open_with(wal_dir, snap_dir, FILE_SIZE, PURGE_THRESHOLD);
         let (log, damage) = match open() {
-            Err(damage) if damage.is_damaged => {
-                lost::put_aside(&wal_dir.join(FOLDER), &damage)?;
+            Err(damage) if damage.is_corrupt => {
+                lost::move_aside(&wal_dir.join(FOLDER), &damage)?;
                 (open()?, damage.reason)
             }
             opened => (opened?, "the node ended while it began a new one".to_owned()),
@@ -246,7 +246,7 @@ impl EngineLog {
         };
         let read = guarded(&self.folder, || Ok(read_channel(&self.engine, known)));
         read.and_then(|read| read.map_err(|reason| at(&self.folder, reason)))
-            .or_else(|error| self.give_up(channel, &error.reason))
+            .or_else(|error| self.mark_lost(channel, &error.reason))
     }
 
     /// Makes what is missing of the folders that tools look at.
@@ -258,7 +258,7 @@ impl EngineLog {
     }
 }
 
-impl RaftLog for EngineLog {
+impl Wal for EngineLog {
     fn load(&self, channel: &ChannelId) -> Result<LogState, LogError> {
         let state = self.read(channel)?;
         let shown = state.checkpoint.as_ref().filter(|_| state.retired.is_none());
@@ -383,7 +383,7 @@ fn check_room(folder: &Path, bytes: usize) -> Result<(), LogError> {
 #[derive(Clone, Debug)]
 pub struct BrokenLog(pub LogError);
 
-impl RaftLog for BrokenLog {
+impl Wal for BrokenLog {
     fn load(&self, _channel: &ChannelId) -> Result<LogState, LogError> {
         Err(self.0.clone())
     }
@@ -439,7 +439,7 @@ impl Maintenance {
         match broken {
             None => self.purge(),
             Some(_) if self.needs_restart.get().is_some() => {}
-            Some(error) => self.mend(&error),
+            Some(error) => self.prepare_restart(&error),
         }
     }
 
@@ -465,8 +465,8 @@ impl Maintenance {
     }
 
     /// Only now would a restart help: before, it would end here again.
-    fn mend(&self, error: &LogError) {
-        if mend::write_anew(&self.folder).is_ok() {
+    fn prepare_restart(&self, error: &LogError) {
+        if rewrite::newest_files(&self.folder).is_ok() {
             tracing::error!(%error, "the raft log failed, and its disk takes writes again: restart this node");
             self.needs_restart.get_or_init(|| error.to_string());
         }
@@ -505,8 +505,8 @@ fn engine_error(folder: &Path, error: &raft_engine::Error) -> LogError {
         raft_engine::Error::TryAgain(_) => true,
         _ => false,
     };
-    let is_damaged = match error {
-        raft_engine::Error::Io(error) => is_damage(error),
+    let is_corrupt = match error {
+        raft_engine::Error::Io(error) => is_corruption(error),
         raft_engine::Error::Corruption(_) | raft_engine::Error::Codec(_) => true,
         _ => false,
     };
@@ -521,12 +521,12 @@ fn engine_error(folder: &Path, error: &raft_engine::Error) -> LogError {
         reason,
         is_disk_full,
         is_in_use,
-        is_damaged,
+        is_corrupt,
     }
 }
 
 /// Whether what is on the disk cannot be read, whoever tries. Missing rights and the like are for an operator to mend.
-fn is_damage(error: &std::io::Error) -> bool {
+fn is_corruption(error: &std::io::Error) -> bool {
     use std::io::ErrorKind::{InvalidData, IsADirectory, UnexpectedEof};
     matches!(error.kind(), InvalidData | IsADirectory | UnexpectedEof) || error.raw_os_error() == Some(EIO)
 }
@@ -549,14 +549,14 @@ fn at(path: &Path, what: impl std::fmt::Display) -> LogError {
         reason: format!("{}: {what}", path.display()),
         is_disk_full: false,
         is_in_use: false,
-        is_damaged: false,
+        is_corrupt: false,
     }
 }
 
 /// Damage at a place.
 fn damage(path: &Path, what: impl std::fmt::Display) -> LogError {
     LogError {
-        is_damaged: true,
+        is_corrupt: true,
         ..at(path, what)
     }
 }

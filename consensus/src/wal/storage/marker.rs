@@ -26,7 +26,7 @@ use super::batch::Batch;
 use super::read::read_identity;
 use super::records::{marker_bytes, read_marker};
 use super::{EngineLog, State, TABLE, at, engine_error, io_error, lock};
-use crate::raft::log::{Identity, LogError, LogWrite};
+use crate::wal::{Identity, LogError, LogWrite};
 
 /// Name of the record in the table.
 const MARKER: &[u8] = b"marker";

@@ -20,14 +20,14 @@ use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
 
 use super::marker::Marker;
 use crate::chain::SubmissionKind;
-use crate::raft::log::{
+use crate::wal::{
     Checkpoint, EnvelopeState, HardState, Identity, LogState, LogWrite, MembersAt, RetiredLogOrigin,
     SavedEnvelope, SavedEnvelopes, TakenPart,
 };
 
 mod fields;
 
-pub use fields::NoRecord;
+pub use fields::InvalidRecord;
 use fields::{Reader, record};
 
 pub(super) const IDENTITY: &str = "identity";
@@ -90,7 +90,7 @@ pub fn records_of(write: &LogWrite) -> Vec<(&'static str, Vec<u8>)> {
 }
 
 /// Puts what the record of that name says into `state`. Other names say nothing.
-pub fn read_record(name: &str, record: &Bytes, state: &mut LogState) -> Result<(), NoRecord> {
+pub fn read_record(name: &str, record: &Bytes, state: &mut LogState) -> Result<(), InvalidRecord> {
     match name {
         IDENTITY => state.identity = Some(read_identity(record)?),
         HARD_STATE => state.hard_state = read_hard_state(record)?,
@@ -107,7 +107,7 @@ pub(super) fn number_bytes(number: u64) -> Vec<u8> {
     record([number])
 }
 
-pub(super) fn read_number(bytes: &[u8]) -> Result<u64, NoRecord> {
+pub(super) fn read_number(bytes: &[u8]) -> Result<u64, InvalidRecord> {
     let mut reader = Reader::new(bytes)?;
     let number = reader.number()?;
     reader.end()?;
@@ -118,7 +118,7 @@ pub(super) fn marker_bytes(marker: Marker) -> Vec<u8> {
     record([marker.number, marker.inode, marker.created, marker.changed])
 }
 
-pub(super) fn read_marker(bytes: &[u8]) -> Result<Marker, NoRecord> {
+pub(super) fn read_marker(bytes: &[u8]) -> Result<Marker, InvalidRecord> {
     let mut reader = Reader::new(bytes)?;
     let marker = Marker {
         number: reader.number()?,
@@ -134,7 +134,7 @@ pub(super) fn bounds_bytes(bounds: Bounds) -> Vec<u8> {
     record([bounds.first, bounds.next])
 }
 
-pub(super) fn read_bounds(bytes: &[u8]) -> Result<Bounds, NoRecord> {
+pub(super) fn read_bounds(bytes: &[u8]) -> Result<Bounds, InvalidRecord> {
     let mut reader = Reader::new(bytes)?;
     let (first, next) = (reader.number()?, reader.number()?);
     reader.end()?;
@@ -153,7 +153,7 @@ fn identity_bytes(identity: &Identity) -> Vec<u8> {
     bytes
 }
 
-fn read_identity(bytes: &[u8]) -> Result<Identity, NoRecord> {
+fn read_identity(bytes: &[u8]) -> Result<Identity, InvalidRecord> {
     let mut reader = Reader::new(bytes)?;
     let id = ConsenterId(reader.number()?);
     let (votes_from, pulled) = (reader.number()?, reader.number()?);
@@ -186,7 +186,7 @@ fn retired_bytes(retired: Option<&RetiredLogOrigin>) -> Vec<u8> {
     bytes
 }
 
-fn read_retired(bytes: &Bytes) -> Result<Option<RetiredLogOrigin>, NoRecord> {
+fn read_retired(bytes: &Bytes) -> Result<Option<RetiredLogOrigin>, InvalidRecord> {
     let mut reader = Reader::new(bytes)?;
     if reader.rest.is_empty() {
         return Ok(None);
@@ -242,7 +242,7 @@ fn saved_bytes(saved: &SavedEnvelopes) -> Vec<u8> {
     bytes
 }
 
-fn read_saved(bytes: &Bytes) -> Result<SavedEnvelopes, NoRecord> {
+fn read_saved(bytes: &Bytes) -> Result<SavedEnvelopes, InvalidRecord> {
     let mut reader = Reader::new(bytes)?;
     let mut saved = SavedEnvelopes::default();
     if reader.rest.is_empty() {
@@ -259,7 +259,7 @@ fn read_saved(bytes: &Bytes) -> Result<SavedEnvelopes, NoRecord> {
     Ok(saved)
 }
 
-fn read_left(reader: &mut Reader<'_>, bytes: &Bytes) -> Result<SavedEnvelope, NoRecord> {
+fn read_left(reader: &mut Reader<'_>, bytes: &Bytes) -> Result<SavedEnvelope, InvalidRecord> {
     let config_seq = ConfigSeq(reader.number()?);
     let (number, at) = (reader.number()?, BlockNumber(reader.number()?));
     let len = reader.number()?;
@@ -283,7 +283,7 @@ fn hard_state_bytes(state: HardState) -> Vec<u8> {
     record([state.term, state.vote, state.commit])
 }
 
-fn read_hard_state(bytes: &[u8]) -> Result<HardState, NoRecord> {
+fn read_hard_state(bytes: &[u8]) -> Result<HardState, InvalidRecord> {
     let mut reader = Reader::new(bytes)?;
     let state = HardState {
         term: reader.number()?,
@@ -299,7 +299,7 @@ fn members_bytes(members: &MembersAt) -> Vec<u8> {
     record(std::iter::once(members.index).chain(ids))
 }
 
-fn read_members(bytes: &[u8]) -> Result<MembersAt, NoRecord> {
+fn read_members(bytes: &[u8]) -> Result<MembersAt, InvalidRecord> {
     let mut reader = Reader::new(bytes)?;
     Ok(MembersAt {
         index: reader.number()?,
@@ -312,7 +312,7 @@ fn taken_part_bytes(taken_part: &TakenPart) -> Vec<u8> {
     record(head.into_iter().chain(taken_part.ids.iter().map(|id| id.0)))
 }
 
-fn read_taken_part(bytes: &[u8]) -> Result<TakenPart, NoRecord> {
+fn read_taken_part(bytes: &[u8]) -> Result<TakenPart, InvalidRecord> {
     let mut reader = Reader::new(bytes)?;
     Ok(TakenPart {
         term: reader.number()?,
@@ -337,7 +337,7 @@ pub fn checkpoint_bytes(checkpoint: &Checkpoint) -> Bytes {
 }
 
 /// Reads [`checkpoint_bytes`].
-pub fn read_checkpoint(bytes: &Bytes) -> Result<Checkpoint, NoRecord> {
+pub fn read_checkpoint(bytes: &Bytes) -> Result<Checkpoint, InvalidRecord> {
     let mut reader = Reader::new(bytes)?;
     let (index, term) = (reader.number()?, reader.number()?);
     let block_number = BlockNumber(reader.number()?);

@@ -1,63 +1,37 @@
-//! `RaftLog`: what a member must not forget, as a seam. The core asks for writes by value; the driver carries them out
-//! and says when they are durable.
-//!
-//! One log serves all channels of a node. In production it is `storage.rs`; simulation has one over its own disk.
-//! Types of raft-rs do not appear here.
+//! The content of a channel's log, and the writes that change it.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use prost::Message as _;
 use protos::block::Hash;
-use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope};
+use protos::wire::raftpb;
+use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
 
 use crate::chain::SubmissionKind;
 
-/// All channels' logs of one node. Every call reads or writes the disk on the calling thread.
-pub trait RaftLog: Send + Sync {
-    /// What is kept of `channel`; the default of everything if nothing is. A log that cannot be read is a lost one: its
-    /// identity says so from now on, and its entries are gone.
-    fn load(&self, channel: &ChannelId) -> Result<LogState, LogError>;
-
-    /// The channels that have a log, apart from [retired](Self::retire) ones. None while the log cannot be opened.
-    fn channels(&self) -> Vec<ChannelId> {
-        Vec::new()
-    }
-
-    /// Writes all of `writes`, in order, and makes them durable together: after a crash either a prefix of them is
-    /// there or all, and all once this has returned.
-    fn write(&self, writes: &[(ChannelId, LogWrite)]) -> Result<(), LogError>;
-
-    /// Keeps what a member must not forget where the channel is removed from its node alone, and takes away the rest:
-    /// durable on return. Nothing is kept if it has never taken part.
-    fn retire(&self, channel: &ChannelId, retired: RetiredLogOrigin) -> Result<(), LogError>;
-
-    /// Forgets everything about `channel`, durably. Where it was [retired](Self::retire), what that has kept stays, and
-    /// only the folders go that tools look at.
-    fn remove(&self, channel: &ChannelId) -> Result<(), LogError>;
-}
-
-/// What is kept of one channel.
+/// The stored state of one channel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogState {
-    /// As whom this node has taken part; none if it never has.
+    /// None if this node has never participated.
     pub identity: Option<Identity>,
     pub hard_state: HardState,
-    /// Who votes, and up to which entry that is known.
+    /// The voters, and the entry that last changed them.
     pub members: MembersAt,
-    /// What stands for the entries that were dropped.
+    /// Replaces the compacted entries.
     pub checkpoint: Option<Checkpoint>,
-    /// The rest, without gaps; the first follows the checkpoint or is nearer to the beginning.
+    /// Consecutive. The first one follows the checkpoint, or is older.
     pub entries: Vec<LogEntry>,
-    /// The channel was removed from this node, and its ledger with it: what is above is from before.
+    /// Set if the channel and its ledger were removed from this node. The other fields predate the removal.
     pub retired: Option<RetiredLogOrigin>,
-    /// What the last run took in and left in no block; empty once the next one has taken it up.
+    /// Envelopes that the last run accepted and did not order. Empty once the next run has restored them.
     pub saved: SavedEnvelopes,
-    /// Who has taken part besides. [`known`](Self::known) says whether it still holds.
+    /// Other participants. May be stale: use [`known`](Self::known).
     pub taken_part: TakenPart,
 }
 
 impl LogState {
-    /// Who has taken part, as far as it was kept: nothing is known if a program went on that does not keep it.
+    /// The recorded participants; unknown if a version that does not record them has advanced the term.
     pub fn known(&self) -> TakenPart {
         if self.taken_part.term == self.hard_state.term {
             return self.taken_part.clone();
@@ -65,7 +39,7 @@ impl LogState {
         TakenPart::default()
     }
 
-    /// What is left where entries or checkpoint cannot be read: the records, and why the log is lost.
+    /// Drops unreadable entries and the checkpoint, keeps the records, and marks the log as lost.
     #[must_use]
     pub fn without_entries(mut self, why: &str) -> Self {
         self.entries.clear();
@@ -79,7 +53,6 @@ impl LogState {
         self
     }
 
-    /// What a write makes of it.
     pub fn apply(&mut self, write: &LogWrite) {
         if write.resets {
             self.entries.clear();
@@ -117,30 +90,40 @@ impl LogState {
     }
 }
 
-/// As whom a node takes part in a channel. Written before the first message that could bind it.
+/// The member that a log belongs to. Written before the first message that could bind the member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub id: ConsenterId,
-    /// Why it must not take part under this id any more, if so.
+    /// Why the node must no longer vote under this id.
     pub lost: Option<String>,
-    /// The entry its log must hold before it votes or campaigns: what a leader said was committed when this node began
-    /// without a log. 0: no such bound; `u64::MAX`: no leader said it yet.
+    /// The entry that the log must contain before the member votes or campaigns: the leader's commit index when this node
+    /// started without a log. 0: no bound; `u64::MAX`: no leader has reported it yet.
     pub votes_from: u64,
     /// Blocks up to this raft index may be in the ledger and not in the log, since they were pulled from other
     /// orderers; `u64::MAX` while they are being pulled.
     pub pulled: u64,
 }
 
-/// How the reason begins where a log was found to be a copy. It is on record, and told from other losses by this.
+/// Prefix of [`Identity::lost`] for a copied log. It is the tag of this state in the disk format, and must never change.
 const COPIED: &str = "the raft log is a copy, and may lack votes and blocks of the original:";
-/// The same where a channel's only member has blocks and no log.
+/// Like [`COPIED`], for a channel's only member that has blocks and no log.
 const UNPROVEN: &str = "the raft log is missing, which would show whether these blocks are the newest;";
 
 impl Identity {
-    /// In place of an id that is not known, as the logs of all channels are lost. No member has it.
+    /// Placeholder after the logs of all channels were lost. No member has this id.
     pub const UNKNOWN_ID: ConsenterId = ConsenterId(0);
 
-    /// What goes on record where a log cannot be read.
+    /// A member with a complete log.
+    pub fn new(id: ConsenterId) -> Self {
+        Self {
+            id,
+            lost: None,
+            votes_from: 0,
+            pulled: 0,
+        }
+    }
+
+    /// For a log that cannot be read.
     pub fn unreadable(id: ConsenterId, why: &str) -> Self {
         let reason = format!(
             "the raft log cannot be read: remove this node from the consenters and add it again ({why})"
@@ -148,7 +131,7 @@ impl Identity {
         Self::without_log(id, reason)
     }
 
-    /// What goes on record where the only member of a channel has blocks and no log. They may be an old backup.
+    /// For the only member of a channel that has blocks and no log. The blocks may be an old backup.
     pub fn unproven(id: ConsenterId) -> Self {
         let reason = format!(
             "{UNPROVEN} next: if they are, stop this node, run `orderer ledger accept-copy`, and start it again"
@@ -156,17 +139,15 @@ impl Identity {
         Self::without_log(id, reason)
     }
 
-    fn without_log(id: ConsenterId, reason: String) -> Self {
+    pub(crate) fn without_log(id: ConsenterId, reason: String) -> Self {
+        let lost = Some(reason);
         Self {
-            id,
-            lost: Some(reason),
-            votes_from: 0,
-            pulled: 0,
+            lost,
+            ..Self::new(id)
         }
     }
 
-    /// What goes on record where the log is a copy of the one that this member has written; none if it is lost already. A
-    /// copy may be old, and have forgotten votes and entries.
+    /// Marks the log as a copy, which may lack votes and entries. None if it is already marked as lost.
     pub fn copied(mut self) -> Option<Self> {
         let reason = format!(
             "{COPIED} remove this node from the consenters and add it again; if all members were moved or restored, \
@@ -175,33 +156,32 @@ impl Identity {
         self.lost.replace(reason).is_none().then_some(self)
     }
 
-    /// Whether its log was found to be a copy, or [unproven](Self::unproven).
+    /// Whether the log is marked as a copy, or as [unproven](Self::unproven).
     pub fn is_copied(&self) -> bool {
         let lost = self.lost.as_ref();
         lost.is_some_and(|reason| [COPIED, UNPROVEN].iter().any(|begin| reason.starts_with(begin)))
     }
 
-    /// What goes on record where an operator vouches that nothing is missing; none if it was not found to be copied.
+    /// Clears the mark after an operator has confirmed that nothing is missing. None if the log is not marked as a copy.
     pub fn accepted(self) -> Option<Self> {
         self.is_copied().then_some(Self { lost: None, ..self })
     }
 
-    /// What goes on record before blocks are pulled without the log; none if it is there already.
+    /// Records that blocks will be pulled without the log. None if that is already recorded.
     pub fn followed(mut self) -> Option<Self> {
         let before = std::mem::replace(&mut self.pulled, u64::MAX);
         (before != u64::MAX).then_some(self)
     }
 }
 
-/// Who has ever taken part in a channel, as far as a member knows. From this a member without a log learns that it has
+/// The members that are known to have participated in a channel. From them a member without a log learns that it has
 /// forgotten nothing (ADR 017).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TakenPart {
-    /// The term of the hard state beside it. Programs that do not keep this record leave it behind.
+    /// The term of the hard state at the time of writing. Versions without this record do not update it.
     pub term: u64,
-    /// Whoever took part of the ids from this one on is in `ids`. Of those below, others may have.
+    /// `ids` is complete from this id on.
     pub known_from: u64,
-    /// Ids that are known to have taken part.
     pub ids: BTreeSet<ConsenterId>,
 }
 
@@ -215,33 +195,33 @@ impl Default for TakenPart {
     }
 }
 
-/// Of which chain a log is whose ledger was removed. A channel of the same name may be another one, or the same one
-/// made anew from its genesis block.
+/// Identifies the chain of a log whose ledger was removed. A channel of the same name may be a different chain, or one
+/// that was created again from the same genesis block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetiredLogOrigin {
     /// Hash of the genesis block's header.
     pub genesis: Hash,
     /// Hash of block 1's header; none if there was none yet.
     pub first: Option<Hash>,
-    /// The metadata of the consensus type, as the config had it that was in force last: who else had the chain.
+    /// Consensus metadata of the last config, which lists the other members.
     pub members: Bytes,
 }
 
-/// Envelopes that a run took in, and that were in no block when it was told to end. Whoever sent them may have been told
-/// SUCCESS, so the next run goes on with them exactly where this one stood (ADR 023). Not written by a crash.
+/// Accepted envelopes that were in no block at a graceful shutdown. Their clients may have received SUCCESS, so the next run
+/// resumes them (ADR 023).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SavedEnvelopes {
-    /// The term in which it forwarded envelopes last.
+    /// The last term in which the run forwarded envelopes.
     pub term: u64,
-    /// Told this run from others in that term.
+    /// Distinguishes this run from others in that term.
     pub incarnation: u64,
-    /// How many numbers it gave in that term.
+    /// Forwarding numbers assigned in that term.
     pub numbers: u64,
     /// How many of `envelopes`, from the first, it forwarded to the leader of that term.
     pub forwarded: u64,
-    /// They were looked for in all blocks up to this one.
+    /// The last block that was searched for the envelopes.
     pub seen: BlockNumber,
-    /// In the order in which they came.
+    /// In order of arrival.
     pub envelopes: Vec<SavedEnvelope>,
 }
 
@@ -255,7 +235,7 @@ impl SavedEnvelopes {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedEnvelope {
-    /// As it was checked last.
+    /// In its last validated form.
     pub envelope: Envelope,
     pub kind: SubmissionKind,
     /// The config sequence of that check.
@@ -267,21 +247,20 @@ pub struct SavedEnvelope {
     pub state: EnvelopeState,
 }
 
-/// What has become of a saved envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EnvelopeState {
-    /// It is in no block that was looked through.
+    /// In none of the searched blocks.
     Pending,
-    /// It is in a block. Only its number counts.
+    /// In a block. Saved only for its number.
     Ordered,
-    /// Nobody waits for it any more. Only its number counts.
+    /// Abandoned. Saved only for its number.
     GivenUp,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     pub term: u64,
-    /// Whom this member voted for in it; 0: nobody.
+    /// The candidate that this member voted for; 0: none.
     pub vote: u64,
     /// The highest entry known to be committed.
     pub commit: u64,
@@ -309,53 +288,84 @@ pub struct Checkpoint {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Its place, from 1.
+    /// Starts at 1.
     pub index: u64,
-    /// The term of the leader that made it.
+    /// The Raft term or the BFT view.
     pub term: u64,
     pub kind: EntryKind,
-    /// A block, a `raftpb.ConfChange`, or nothing.
+    /// Raft: a block, a `raftpb.ConfChange`, or empty. BFT: a record.
     pub data: Bytes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryKind {
-    /// A serialized block, or nothing: a leader's first of its term.
+    /// Opaque to the log, except that [`retire`](super::retire) looks for blocks.
     Normal,
     /// `raftpb.ConfChange`, V1, `AddNode` or `RemoveNode`.
     ConfChange,
 }
 
-/// Changes to one channel's log that become durable together. Fields that are none or empty change nothing.
+/// The content of an [`EntryKind::ConfChange`] entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum VoterChange {
+    Add(ConsenterId),
+    Remove(ConsenterId),
+}
+
+impl VoterChange {
+    /// None for other kinds of change.
+    pub(crate) fn decode(data: &Bytes) -> Option<Self> {
+        let change = raftpb::ConfChange::decode(data.clone()).ok()?;
+        let id = ConsenterId(change.node_id);
+        match raftpb::ConfChangeType::try_from(change.r#type) {
+            Ok(raftpb::ConfChangeType::AddNode) => Some(Self::Add(id)),
+            Ok(raftpb::ConfChangeType::RemoveNode) => Some(Self::Remove(id)),
+            _ => None,
+        }
+    }
+
+    /// The same bytes as Fabric's.
+    pub(crate) fn encode(self) -> Bytes {
+        let (kind, id) = match self {
+            Self::Add(id) => (raftpb::ConfChangeType::AddNode, id),
+            Self::Remove(id) => (raftpb::ConfChangeType::RemoveNode, id),
+        };
+        let change = raftpb::ConfChange {
+            id: 0,
+            r#type: kind as i32,
+            node_id: id.0,
+            context: None,
+        };
+        change.encode_to_vec().into()
+    }
+}
+
+/// Changes to one channel's log that become durable together. A field that is set replaces the stored value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogWrite {
-    /// As whom it takes part from now on.
     pub identity: Option<Identity>,
-    /// Replaces what is there.
     pub hard_state: Option<HardState>,
-    /// Replaces what is there.
     pub members: Option<MembersAt>,
-    /// Replaces what is there.
     pub checkpoint: Option<Checkpoint>,
-    /// All entries and the checkpoint there go, before `checkpoint` and `entries` are written: the new one came from a
-    /// leader, or the log is that of a former raft id or of another chain.
+    /// Deletes all entries and the checkpoint first: a leader has sent a new checkpoint, or the log belongs to a former id or
+    /// to another chain.
     pub resets: bool,
     /// The channel is removed from this node. Boxed, as it is rare and writes are not.
     pub retires: Option<Box<RetiredLogOrigin>>,
-    /// The channel is back on this node, and its log goes on.
+    /// The channel is back on this node, and its log continues.
     pub returns: bool,
-    /// Written over whatever is at their places; what is behind the last of them goes.
+    /// Overwrite the entries at their indexes, and truncate all later ones.
     pub entries: Vec<LogEntry>,
-    /// Entries below this place may go. Never above the checkpoint's index + 1.
+    /// Entries below this index may be deleted. Never above the checkpoint's index + 1.
     pub compact_below: Option<u64>,
-    /// Replaces what is there. It also goes with `resets` and `retires`. Boxed like `retires`.
+    /// `resets` and `retires` clear the stored envelopes. Boxed like `retires`.
     pub saved: Option<Box<SavedEnvelopes>>,
-    /// Replaces what is there. Boxed like `retires`.
+    /// Boxed like `retires`.
     pub taken_part: Option<Box<TakenPart>>,
 }
 
 impl LogWrite {
-    /// Makes a new log of the records of another one.
+    /// Copies the records of `state`, without entries and checkpoint.
     pub fn of_records(state: &LogState) -> Self {
         Self {
             identity: state.identity.clone(),
@@ -368,7 +378,7 @@ impl LogWrite {
         }
     }
 
-    /// What stands for the envelopes that a run has left, if this changes it.
+    /// The saved envelopes after this write; none if it leaves them unchanged.
     pub fn saved_after(&self) -> Option<&SavedEnvelopes> {
         static NONE: SavedEnvelopes = SavedEnvelopes {
             term: 0,
@@ -381,18 +391,4 @@ impl LogWrite {
         let goes = self.resets || self.retires.is_some();
         self.saved.as_deref().or(goes.then_some(&NONE))
     }
-}
-
-/// Why the log was not read or written.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{reason}")]
-pub struct LogError {
-    /// What went wrong, with the place on disk.
-    pub reason: String,
-    /// The disk has no room: nothing was written, and it may be tried again.
-    pub is_disk_full: bool,
-    /// Another process has the log open. One that ends lets go of it.
-    pub is_in_use: bool,
-    /// Opening it found damage: no other try will read it.
-    pub is_damaged: bool,
 }

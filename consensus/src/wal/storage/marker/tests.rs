@@ -3,7 +3,7 @@ use tempfile::TempDir;
 
 use super::super::{FILE_SIZE, FOLDER, PURGE_THRESHOLD};
 use super::*;
-use crate::raft::log::{HardState, RaftLog as _};
+use crate::wal::{HardState, Wal as _};
 
 /// The folder of a node, with a raft log in it.
 struct World {

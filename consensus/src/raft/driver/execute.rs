@@ -15,68 +15,66 @@ use super::queries::{ChannelQuery, has_several_endpoints};
 use crate::batch_timer::BatchTimer;
 use crate::chain::ChainFailure;
 use crate::lifecycle::DriverExit;
+use crate::member::Member;
 use crate::raft::block_metadata::wrap;
 use crate::raft::core::{Action, Event, Notice};
-use crate::raft::members::as_members;
 use crate::raft::opening::{NoConfig, config_in_force};
 use crate::support::{ConsenterSupport, WriteError};
-use crate::ticket::{Outcome, TicketId};
 use crate::transport::{ClusterMessage, MessageKind};
 
 impl Driver {
-    pub(super) fn carry_out(&mut self) {
+    pub(super) fn execute_actions(&mut self) {
         let mut actions = std::mem::take(&mut self.actions);
-        actions.drain(..).for_each(|action| self.start(action));
+        actions.drain(..).for_each(|action| self.execute(action));
         self.actions = actions; // keeps its memory for the next step
         let unsent = std::mem::take(&mut self.unsent).into_iter();
         self.follow_ups
             .extend(unsent.map(|(to, numbers)| Event::Unsent { to, numbers }));
         if self.core.leads() {
-            self.watch.settled();
+            self.io.stopwatch.settled();
         } else {
-            self.watch.cuts_nothing();
+            self.io.stopwatch.cuts_nothing();
         }
     }
 
-    fn start(&mut self, action: Action) {
+    fn execute(&mut self, action: Action) {
         match action {
             Action::Persist { number, write } => {
-                self.written = number;
                 self.written_at.get_or_insert_with(Instant::now);
                 let entries = write.entries.iter().map(|entry| &entry.data);
-                self.watch.write_began(number, entries, self.core.leads());
-                self.log.write(number, write);
+                self.io.stopwatch.write_began(number, entries, self.core.leads());
+                self.io.write_log(number, write);
             }
             Action::Send { to, kind, message } => self.send(to, kind, message),
             Action::SetPeers(peers) => {
-                self.transport.set_peers(peers);
-                self.has_changed = true;
+                self.io.transport.set_peers(peers);
+                self.io.has_changed = true;
             }
             Action::WriteBlock {
                 number,
                 block,
                 metadata,
             } => {
-                self.watch.committed(number, false);
+                self.io.stopwatch.committed(number, false);
                 self.notices.writing(number, &metadata, self.began.elapsed());
-                let written = self.support.write_block(block, wrap(metadata));
+                let written = self.io.support.write_block(block, wrap(metadata));
                 let event = written.map(move |result| report(result, Event::Written { number }));
-                self.writing.push_back(event.boxed());
+                self.io.writing.push_back(event.boxed());
             }
             Action::WriteConfigBlock {
                 number,
                 block,
                 metadata,
             } => {
-                self.watch.committed(number, true);
+                self.io.stopwatch.committed(number, true);
                 self.notices.writing(number, &metadata, self.began.elapsed());
-                let written = self.support.write_config_block(block, wrap(metadata));
-                let support = Arc::clone(&self.support);
+                let written = self.io.support.write_config_block(block, wrap(metadata));
+                let support = Arc::clone(&self.io.support);
                 let event = written.map(move |result| match result {
                     Ok(()) => config_applied(&*support, number),
                     Err(error) => Event::WriteFailed(error),
                 });
-                self.writing.push_back(event.boxed());
+                self.io.writing.push_back(event.boxed());
             }
             Action::CatchUp { through } => {
                 self.pulling_through = Some(through);
@@ -90,37 +88,37 @@ impl Driver {
             }
             Action::FindFork { with } => self.queries.find_fork(with),
             Action::ArmBatchTimer { token, after } => {
-                self.watch.pending(true);
-                self.timer = BatchTimer::armed(token, after);
+                self.io.stopwatch.pending(true);
+                self.io.timer = BatchTimer::armed(token, after);
             }
             Action::DisarmBatchTimer => {
-                self.watch.pending(false);
-                self.timer = BatchTimer::stopped();
+                self.io.stopwatch.pending(false);
+                self.io.timer = BatchTimer::stopped();
             }
-            Action::Resolve { tickets, outcome } => self.resolve(&tickets, &outcome),
+            Action::Resolve { tickets, outcome } => self.io.backlog.open.resolve_listed(&tickets, &outcome),
             Action::Notice(notice) => self.notice(&notice),
-            Action::Errored(error) => self.exit = Some(DriverExit::Failed(ChainFailure::Write(error))),
+            Action::Errored(error) => self.io.fail(ChainFailure::Write(error)),
             Action::Broken { reason } => {
-                self.exit = Some(DriverExit::Failed(ChainFailure::Broken { reason }));
+                self.io.fail(ChainFailure::Broken { reason });
             }
-            Action::End(ended) => self.exit = Some(DriverExit::Ended(ended)),
+            Action::End(ended) => self.io.exit = Some(DriverExit::Ended(ended)),
         }
     }
 
     /// Queries the other consenters, of the config in force and of the one in `before`.
     fn query_channel(&mut self, first: Option<Hash>, before: &Bytes) {
-        let mut others = config_in_force(&*self.support).map_or(Vec::new(), |config| config.consenters);
+        let mut others = config_in_force(&*self.io.support).map_or(Vec::new(), |config| config.consenters);
         let former = RaftMetadata::read(before, Severity::Commit).map_or(Vec::new(), |read| read.consenters);
         for consenter in former {
             if !others.contains(&consenter) {
                 others.push(consenter);
             }
         }
-        let mut others = as_members(&others);
-        while let Some(own) = self.support.own_place(&others) {
+        let mut others = Member::from_raft_entries(&others);
+        while let Some(own) = self.io.support.own_place(&others) {
             others.remove(own);
         }
-        if first.is_none() && others.is_empty() && !has_several_endpoints(&*self.support) {
+        if first.is_none() && others.is_empty() && !has_several_endpoints(&*self.io.support) {
             return self.queries.skip_channel_query();
         }
         let question = ChannelQuery { others, first };
@@ -130,7 +128,7 @@ impl Driver {
     /// Raft recovers lost messages after a report; forwarded envelopes are retransmitted by number.
     fn send(&mut self, to: ConsenterId, kind: MessageKind, message: ClusterMessage) {
         let number = message.number();
-        if self.transport.send(to, kind, message).is_ok() {
+        if self.io.transport.send(to, kind, message).is_ok() {
             return;
         }
         if let Some(number) = number {
@@ -140,15 +138,11 @@ impl Driver {
         }
     }
 
-    fn resolve(&mut self, tickets: &[TicketId], outcome: &Outcome) {
-        self.backlog.open.resolve_listed(tickets, outcome);
-    }
-
     fn notice(&mut self, notice: &Notice) {
-        self.has_changed = true;
+        self.io.has_changed = true;
         match notice {
-            Notice::LeaderChanged { .. } => self.watch.meter().leader_changed(),
-            Notice::CheckpointMade { block } => self.watch.meter().checkpoint(*block),
+            Notice::LeaderChanged { .. } => self.io.stopwatch.meter().leader_changed(),
+            Notice::CheckpointMade { block } => self.io.stopwatch.meter().checkpoint(*block),
             _ => {}
         }
         self.notices.notice(notice);

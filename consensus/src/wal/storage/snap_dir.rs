@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 use protos::ChannelId;
 
 use super::records::checkpoint_bytes;
-use crate::raft::log::Checkpoint;
+use crate::wal::Checkpoint;
 
 /// Files kept per channel; tools expect at least four.
 const FILES_KEPT: usize = 4;

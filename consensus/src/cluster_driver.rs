@@ -1,0 +1,222 @@
+//! The event loop and the shutdown of a driver whose channel has other members and a write-ahead log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::{FuturesOrdered, StreamExt};
+use tokio::sync::watch;
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
+
+use crate::backlog::{Backlog, SUBMITTED_AT_ONCE_MAX};
+use crate::batch_timer::{BatchTimer, asked_to_halt};
+use crate::chain::{ChainFailure, Ended, Submission, SubmissionKind};
+use crate::lifecycle::{DriverExit, NO_CONSENTER, OTHER_TYPE};
+use crate::shell::DriverLink;
+use crate::stopwatch::Stopwatch;
+use crate::support::ConsenterSupport;
+use crate::ticket::{TicketError, TicketId};
+use crate::transport::Transport;
+use crate::wal::writer::{ChannelLog, Progress};
+use crate::wal::{LogError, LogWrite, SharedWal};
+
+/// Time to send the last messages before connections are closed.
+const LINGER_TIME: Duration = Duration::from_millis(200);
+
+/// The protocol's part of a driver.
+pub(crate) trait ClusterDriver {
+    type Event;
+
+    fn io(&mut self) -> &mut DriverIo<Self::Event>;
+
+    /// Executes the core's first actions. Returns the tick interval.
+    fn begin(&mut self) -> Duration;
+
+    /// Waits for the next event and passes it to the core.
+    fn next_event(&mut self, ticks: &mut Interval) -> impl Future<Output = ()> + Send;
+
+    /// Whether the core takes another submission.
+    fn accepts(&self) -> bool;
+
+    fn submit(&mut self, ticket: TicketId, submission: Submission);
+
+    /// Publishes changed state for the chain.
+    fn publish(&mut self);
+
+    /// The write that saves pending envelopes for the next run.
+    fn last_write(&mut self, ended: &Ended) -> Option<LogWrite>;
+
+    /// Logs that `count` envelopes are saved, and `when` they will be ordered.
+    fn log_saved(&self, count: usize, when: &str);
+
+    /// Closes the inbox. Returns whether the last messages need time to leave.
+    fn close_inbox(&self, exit: &DriverExit) -> bool;
+
+    fn log_stopped(&self);
+}
+
+/// The inputs and outputs of a driver. `E` is the event type of its core.
+pub(crate) struct DriverIo<E> {
+    pub(crate) support: Arc<dyn ConsenterSupport>,
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) backlog: Backlog,
+    pub(crate) stopwatch: Stopwatch,
+    pub(crate) timer: BatchTimer,
+    /// Open block writes.
+    pub(crate) writing: FuturesOrdered<BoxFuture<'static, E>>,
+    pub(crate) log: ChannelLog,
+    /// Number of the last log write, and of the last durable one.
+    written: u64,
+    persisted: u64,
+    /// Set while the log's disk is full.
+    pub(crate) log_error: Option<LogError>,
+    serving: watch::Receiver<bool>,
+    pub(crate) halt: watch::Receiver<bool>,
+    pub(crate) is_halting: bool,
+    /// The published state is outdated.
+    pub(crate) has_changed: bool,
+    pub(crate) exit: Option<DriverExit>,
+}
+
+impl<E> DriverIo<E> {
+    pub(crate) fn new<P>(support: Arc<dyn ConsenterSupport>, wal: &SharedWal, link: DriverLink<P>) -> Self {
+        let meter = support.meter();
+        Self {
+            transport: support.transport(),
+            backlog: Backlog::new(link.mailbox, Arc::clone(&meter)),
+            stopwatch: Stopwatch::new(meter),
+            timer: BatchTimer::stopped(),
+            writing: FuturesOrdered::new(),
+            log: wal.writer.channel(support.channel_id().clone()),
+            written: 0,
+            persisted: 0,
+            log_error: None,
+            serving: wal.serving.clone(),
+            halt: link.halt,
+            is_halting: false,
+            has_changed: true,
+            exit: None,
+            support,
+        }
+    }
+
+    /// Closes the mailbox. Envelopes in it are still submitted.
+    pub(crate) fn begin_halt(&mut self) {
+        self.is_halting = true;
+        self.backlog.close();
+    }
+
+    pub(crate) fn fail(&mut self, failure: ChainFailure) {
+        self.exit = Some(DriverExit::Failed(failure));
+    }
+
+    pub(crate) fn write_log(&mut self, number: u64, write: LogWrite) {
+        self.written = number;
+        self.log.write(number, write);
+    }
+
+    pub(crate) fn has_open_log_write(&self) -> bool {
+        self.persisted < self.written
+    }
+
+    /// Returns the number of the last durable write, if it has advanced.
+    pub(crate) fn log_progress(&mut self, progress: Progress) -> Option<u64> {
+        if let Some(failure) = progress.failure() {
+            let reason = failure.to_string();
+            self.fail(ChainFailure::Log { reason });
+            return None;
+        }
+        self.log_error = progress.error;
+        self.has_changed = true;
+        (progress.persisted > self.persisted).then(|| {
+            self.persisted = progress.persisted;
+            self.stopwatch.write_ended(self.persisted);
+            self.persisted
+        })
+    }
+}
+
+/// Runs a chain to its end. All tickets are resolved then.
+pub(crate) async fn run(mut driver: impl ClusterDriver) -> DriverExit {
+    let io = driver.io();
+    tokio::select! {
+        _ = io.serving.wait_for(|serving| *serving) => {}
+        () = asked_to_halt(&mut io.halt) => {}
+    }
+    let tick = driver.begin();
+    let mut ticks = interval_at(Instant::now() + tick, tick);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        driver.publish();
+        if let Some(exit) = driver.io().exit.take() {
+            shut_down(&mut driver, &exit).await;
+            return exit;
+        }
+        driver.next_event(&mut ticks).await;
+        submit_backlog(&mut driver);
+    }
+}
+
+fn submit_backlog(driver: &mut impl ClusterDriver) {
+    let (mut normal, mut config) = (0, 0);
+    for _ in 0..SUBMITTED_AT_ONCE_MAX {
+        if driver.io().exit.is_some() || !driver.accepts() {
+            break;
+        }
+        let io = driver.io();
+        let Some((ticket, submission)) = io.backlog.next(&mut io.stopwatch) else {
+            break;
+        };
+        match submission.kind {
+            SubmissionKind::Normal => normal += 1,
+            SubmissionKind::Config => config += 1,
+        }
+        driver.submit(ticket, submission);
+    }
+    if normal + config > 0 {
+        driver.io().stopwatch.meter().proposed(normal, config);
+    }
+}
+
+/// Resolves all tickets, waits for open writes, since another task takes over the ledger, and saves pending envelopes unless the
+/// chain has failed.
+async fn shut_down(driver: &mut impl ClusterDriver, exit: &DriverExit) {
+    let last = match exit {
+        DriverExit::Ended(ended) => save_pending(driver, ended),
+        DriverExit::Failed(_) => None,
+    };
+    let io = driver.io();
+    io.backlog.end(exit.reason());
+    while io.writing.next().await.is_some() {}
+    if let Some(write) = last {
+        io.write_log(io.written + 1, write);
+    }
+    if !matches!(exit, DriverExit::Failed(ChainFailure::Log { .. })) {
+        io.log.settled(io.written).await;
+    }
+    if driver.close_inbox(exit) {
+        sleep(LINGER_TIME).await;
+    }
+    driver.io().transport.set_peers(Vec::new());
+    driver.log_stopped();
+}
+
+/// Returns the last write, and notifies the clients whose envelopes it saves.
+fn save_pending(driver: &mut impl ClusterDriver, ended: &Ended) -> Option<LogWrite> {
+    const AFTER_REJOIN: &str = "when this node is a consenter again";
+    let write = driver.last_write(ended)?;
+    let count = write.saved.as_ref().map_or(0, |saved| saved.waiting());
+    if count > 0 {
+        let (why, when) = match ended {
+            Ended::Halted => ("the node stopped first", "after the next start"),
+            Ended::NotMember => (NO_CONSENTER, AFTER_REJOIN),
+            Ended::LostLog { reason } => (&reason[..], AFTER_REJOIN),
+            Ended::OtherType => (OTHER_TYPE, "under that type"),
+        };
+        driver.log_saved(count, when);
+        let reason = format!("{why}; the node keeps it and orders it {when}");
+        let outcome = Err(TicketError::Unknown { reason });
+        driver.io().backlog.open.resolve_all(&outcome);
+    }
+    Some(write)
+}

@@ -1,0 +1,99 @@
+//! The write-ahead log of a node: the state that members must not forget, for all channels and consensus types.
+//!
+//! A core asks for a [`LogWrite`]. Its driver passes the write to the writer thread, and reports when it is durable.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `state` | [`LogState`], [`LogWrite`]: the content of a channel's log |
+//! | [`storage`] | [`EngineLog`]: the implementation on disk |
+//! | `writer` | the thread that writes for all channels, with one sync for many |
+//! | `retire` | the part of a log that remains when its channel is removed from this node |
+
+use std::sync::Arc;
+
+use protos::ChannelId;
+use tokio::sync::watch;
+
+mod retire;
+mod state;
+pub mod storage;
+pub(crate) mod writer;
+
+pub use retire::retire;
+pub(crate) use state::VoterChange;
+pub use state::{
+    Checkpoint, EntryKind, EnvelopeState, HardState, Identity, LogEntry, LogState, LogWrite, MembersAt,
+    RetiredLogOrigin, SavedEnvelope, SavedEnvelopes, TakenPart,
+};
+pub use storage::{BrokenLog, EngineLog};
+use writer::LogWriter;
+
+/// The logs of all channels of a node. Every call performs blocking I/O.
+pub trait Wal: Send + Sync {
+    /// The default state if nothing is stored. An unreadable log is marked as lost in its identity, and loses its entries.
+    fn load(&self, channel: &ChannelId) -> Result<LogState, LogError>;
+
+    /// The channels that have a log, except [retired](Self::retire) ones. Empty while the log cannot be opened.
+    fn channels(&self) -> Vec<ChannelId> {
+        Vec::new()
+    }
+
+    /// Writes in order, and syncs. After a crash during the call, a prefix of `writes` is stored.
+    fn write(&self, writes: &[(ChannelId, LogWrite)]) -> Result<(), LogError>;
+
+    /// Durably reduces the log to the promises of a member whose channel is removed from this node only. Keeps nothing if the
+    /// node has never participated.
+    fn retire(&self, channel: &ChannelId, retired: RetiredLogOrigin) -> Result<(), LogError>;
+
+    /// Durably deletes the log. Of a [retired](Self::retire) log it deletes only the folders that tools inspect.
+    fn remove(&self, channel: &ChannelId) -> Result<(), LogError>;
+}
+
+/// A log with its writer thread, which the consenters of a running node share.
+#[derive(Clone)]
+pub struct SharedWal {
+    pub(crate) log: Arc<dyn Wal>,
+    pub(crate) writer: LogWriter,
+    pub(crate) serving: watch::Receiver<bool>,
+}
+
+impl SharedWal {
+    /// Starts the writer thread. `log` is an [`EngineLog`], or a [`BrokenLog`] if that cannot be opened.
+    pub fn new(log: Arc<dyn Wal>) -> Self {
+        Self {
+            writer: LogWriter::start(Arc::clone(&log)),
+            log,
+            serving: watch::channel(true).1,
+        }
+    }
+
+    /// Delays the chains that use this log until `serving` is true, so that the process log has the end of the startup before
+    /// the first leader (`docs/spec/dropin.md` §2).
+    #[must_use]
+    pub fn starting_with(self, serving: watch::Receiver<bool>) -> Self {
+        Self { serving, ..self }
+    }
+}
+
+impl std::fmt::Debug for SharedWal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SharedWal").finish_non_exhaustive()
+    }
+}
+
+/// The log of a stopped node; none if the node has no log.
+pub type StoppedWal = Arc<Option<Result<EngineLog, LogError>>>;
+
+/// Why the log was not read or written.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
+pub struct LogError {
+    /// The path and the cause.
+    pub reason: String,
+    /// Nothing was written. Safe to retry.
+    pub is_disk_full: bool,
+    /// Another process has the log open.
+    pub is_in_use: bool,
+    /// Opening the log found corruption, so a retry cannot succeed.
+    pub is_corrupt: bool,
+}
