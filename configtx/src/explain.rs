@@ -116,7 +116,7 @@ fn asked(
             let path = policy.path().to_owned();
             policies
                 .entry(path.clone())
-                .or_insert_with(|| policy.state(&signers.accepted));
+                .or_insert_with(|| policy.state_for(&signers.accepted));
             AskedPolicy::Known(path)
         }
     }

@@ -1,11 +1,10 @@
 //! Organisations: the groups below Orderer, Application and the consortia, each with an MSP.
 
-use prost::Message;
 use protos::wire::common::OrdererAddresses;
-use protos::wire::msp::{FabricMspConfig, MspConfig};
+use protos::wire::msp::MspConfig;
 use protos::wire::protos::{AnchorPeer, AnchorPeers};
 
-use crate::identity::{MspLevel, MspManager, MspManagerError};
+use crate::identity::{MspLevel, MspManager, MspManagerError, msp_id};
 use crate::keys;
 use crate::structure::{GroupAt, StructureError};
 
@@ -68,12 +67,10 @@ impl Msps {
     fn add(&mut self, org: &GroupAt<'_>) -> Result<String, StructureError> {
         let config: MspConfig = org.value(keys::MSP)?;
         let path = org.path();
-        let name = FabricMspConfig::decode(config.config.clone())
-            .map_err(|source| StructureError::Decode {
-                path: format!("{path}/{}", keys::MSP),
-                source,
-            })?
-            .name;
+        let name = msp_id(&config).map_err(|source| StructureError::Decode {
+            path: format!("{path}/{}", keys::MSP),
+            source,
+        })?;
         if name.is_empty() {
             return Err(StructureError::MspIdEmpty { org: path });
         }

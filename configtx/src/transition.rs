@@ -52,15 +52,15 @@ fn check_consensus_type(old: &Bundle, new: &Bundle) -> Result<(), TransitionErro
 }
 
 fn check_msp_ids(old: &Bundle, new: &Bundle) -> Result<(), TransitionError> {
-    for (org, msp) in old.msps().orgs() {
-        let Some(after) = new.msps().org(org) else {
+    for (org, before) in old.msps().org_msp_ids() {
+        let Some(after) = new.msps().org_msp_id(org) else {
             continue;
         };
-        if msp.name() != after.name() {
+        if before != after {
             return Err(TransitionError::MspId {
                 org: org.to_owned(),
-                old: msp.name().to_owned(),
-                new: after.name().to_owned(),
+                old: before.to_owned(),
+                new: after.to_owned(),
             });
         }
     }

@@ -24,6 +24,17 @@ pub(crate) fn vectors() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/vectors/ed25519")
 }
 
+pub(crate) fn idemix_vector(name: &str) -> Bytes {
+    std::fs::read(vectors().join("../idemix").join(name))
+        .unwrap()
+        .into()
+}
+
+/// The config of a channel with an Idemix organisation.
+pub(crate) fn idemix_channel() -> configtx::Bundle {
+    configtx::Bundle::from_block(&Block::decode(idemix_vector("genesis.block")).unwrap()).unwrap()
+}
+
 /// The identity in an MSP folder below the vectors' `crypto`.
 pub(crate) fn identity(msp_id: &str, folder: &str) -> SigningIdentity {
     identity_of(&vectors(), msp_id, folder)

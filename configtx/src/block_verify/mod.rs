@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! verify_block = verify_link        number and previous hash
-//!              + verify_content     five slots, well-formed data, data hash
+//!              + verify_content     metadata slots, well-formed data, data hash
 //!              + verify_signatures  policy BlockValidation of the config in force before the block
 //! ```
 //!
@@ -14,7 +14,7 @@ mod signatures;
 mod tests;
 
 use prost::Message;
-use protos::block::{self, IllFormed, METADATA_SLOTS, MetadataError, SLOT_SIGNATURES};
+use protos::block::{self, IllFormed, MetadataError, SLOT_SIGNATURES};
 use protos::wire::common::{Block, BlockHeader, Consenter, Metadata, Orderers};
 use protos::{BlockNumber, SealedBlock};
 
@@ -24,6 +24,9 @@ use crate::identity::SigningIdentity;
 use crate::keys::{BLOCK_VALIDATION_PATH, ORDERER, ORDERERS};
 use crate::policy::PolicyError;
 pub(crate) use signatures::SlotOutline;
+
+/// Blocks written before Fabric 1.4.2 lack the fifth slot, which no hash or signature covers.
+const METADATA_SLOTS_MIN: usize = 4;
 
 /// Why a block is not the next block of its channel.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,7 +44,7 @@ pub enum BlockVerifyError {
     #[error("previous hash of block {number} is not the hash of the block before it")]
     PreviousHash { number: BlockNumber },
     /// It has too few metadata slots.
-    #[error("block {number} has {found} metadata slots, expected {METADATA_SLOTS}")]
+    #[error("block {number} has {found} metadata slots, expected at least {METADATA_SLOTS_MIN}")]
     MetadataSlots { number: BlockNumber, found: usize },
     /// Its data is not well formed.
     #[error("block {number}: {source}")]
@@ -103,7 +106,7 @@ pub fn verify_content(block: &Block) -> Result<(), BlockVerifyError> {
     let header = header(block)?;
     let number = BlockNumber(header.number);
     let found = block.metadata.as_ref().map_or(0, |slots| slots.metadata.len());
-    if found < METADATA_SLOTS {
+    if found < METADATA_SLOTS_MIN {
         return Err(BlockVerifyError::MetadataSlots { number, found });
     }
     let data = block.data.as_ref().ok_or(BlockVerifyError::Data {

@@ -2,7 +2,6 @@
 //! size of the block.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
@@ -13,7 +12,7 @@ use protos::wire::common::{
 };
 
 use super::{BlockVerifyError, header};
-use crate::identity::Identity;
+use crate::identity::AnyIdentity;
 use crate::keys::BLOCK_VALIDATION_PATH;
 use crate::policy::{Policy, PolicyError, RejectedSignature, SignedData, verified_signer};
 use crate::{Bundle, bft};
@@ -50,7 +49,7 @@ struct Checked {
     index: usize,
     is_by_number: bool,
     made_for: Option<u64>,
-    signer: Result<Arc<Identity>, RejectedSignature>,
+    signer: Result<AnyIdentity, RejectedSignature>,
 }
 
 /// Checks `BlockValidation` of `bundle`, and returns slot 0 with only the signatures that count: valid, made for one view, and one
@@ -156,7 +155,7 @@ fn evaluate<'a>(policy: &Policy, together: &[&'a Checked]) -> Result<Vec<&'a Che
     let mut seen = BTreeSet::new();
     valid.retain(|&(_, signer)| seen.insert(signer.signer_key()));
     valid.sort_by_key(|(one, _)| one.index);
-    let signers: Vec<_> = valid.iter().map(|(_, signer)| Arc::clone(signer)).collect();
+    let signers: Vec<_> = valid.iter().map(|&(_, signer)| signer.clone()).collect();
     let rejected = together.iter().rev().find_map(|one| one.signer.as_ref().err());
     policy.evaluate_verified(&signers, together.len(), rejected)?;
     valid.retain(|(_, signer)| policy.names(signer));

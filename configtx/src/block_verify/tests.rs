@@ -151,8 +151,8 @@ fn a_block_whose_content_was_touched_is_refused() {
         BlockVerifyError::MetadataSlots { number, found: 0 }
     );
     assert_eq!(
-        changed(|b| b.metadata.as_mut().unwrap().metadata.truncate(4)),
-        BlockVerifyError::MetadataSlots { number, found: 4 }
+        changed(|b| b.metadata.as_mut().unwrap().metadata.truncate(3)),
+        BlockVerifyError::MetadataSlots { number, found: 3 }
     );
     assert_eq!(
         changed(|b| b.data = None),

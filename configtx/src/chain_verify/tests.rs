@@ -250,3 +250,14 @@ fn unsigned_last_config_slot_does_not_choose_the_config() {
     let error = verifier.check(&changed).unwrap_err();
     assert!(matches!(error, ChainError::LastConfig { .. }), "{error}");
 }
+
+#[test]
+fn blocks_with_four_metadata_slots_verify_and_keep_their_bytes() {
+    let mut verifier = ChainVerifier::default();
+    for block in chain("ecdsa/chain/raft-three") {
+        let old = altered(&block, |_, slots| slots.truncate(4));
+        let (stored, _) = verifier.check_for_storage(&old).unwrap();
+        assert_eq!(stored.bytes(), old.bytes());
+    }
+    assert!(verifier.next() > BlockNumber(1));
+}

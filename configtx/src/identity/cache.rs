@@ -1,9 +1,8 @@
 //! A bounded cache of identities by their serialized bytes.
 
 use std::fmt;
-use std::sync::Arc;
 
-use super::Identity;
+use super::AnyIdentity;
 use super::generation_cache::GenerationCache;
 
 /// Identities in one generation, where nothing else is said.
@@ -14,7 +13,7 @@ const GENERATION_MAX: usize = 2048;
 const IDENTITY_BYTES_MAX: usize = 4 << 10;
 
 /// Recently used identities by their serialized bytes.
-pub struct IdentityCache(GenerationCache<Arc<Identity>>);
+pub struct IdentityCache(GenerationCache<AnyIdentity>);
 
 impl IdentityCache {
     /// An empty cache. It keeps at least the last `generation_max` identities, and at most twice as many, about 5 KiB
@@ -24,14 +23,14 @@ impl IdentityCache {
     }
 
     /// The identity with these bytes, if it was used recently.
-    pub fn get(&self, serialized: &[u8]) -> Option<Arc<Identity>> {
+    pub fn get(&self, serialized: &[u8]) -> Option<AnyIdentity> {
         self.0.get(serialized)
     }
 
     /// Keeps a copy of the bytes, unless they are long.
-    pub fn insert(&self, serialized: &[u8], identity: Arc<Identity>) {
+    pub fn insert(&self, serialized: &[u8], identity: impl Into<AnyIdentity>) {
         if serialized.len() <= IDENTITY_BYTES_MAX {
-            self.0.insert(serialized, identity);
+            self.0.insert(serialized, identity.into());
         }
     }
 

@@ -12,6 +12,7 @@
 //! | [`certificate`] | [`Certificate`]: one parsed X.509 certificate |
 //! | [`chain`] | chains up to a root, judged as the reference judges them |
 //! | [`msp`] | [`Msp`]: one organisation's roots and rules; which identity is valid |
+//! | `idemix`, `any` | [`IdemixIdentity`]: an anonymous identity; [`AnyIdentity`]: either kind |
 //! | [`manager`] | [`MspManager`]: all MSPs of a channel |
 //! | `cache`, `generation_cache` | [`IdentityCache`]: identities that were read already |
 //! | [`go_reader`] | detects certificates that peers and other orderers cannot read |
@@ -28,6 +29,7 @@
 //!
 //! Not here: clocks, files, and random numbers, except those that ECDSA signatures and batch verification need.
 
+mod any;
 mod cache;
 pub mod certificate;
 pub mod chain;
@@ -36,6 +38,7 @@ mod extensions;
 mod external_key;
 mod generation_cache;
 pub mod go_reader;
+mod idemix;
 pub mod key;
 pub mod manager;
 pub mod msp;
@@ -58,6 +61,8 @@ use prost::Message as _;
 use protos::der;
 use protos::wire::msp::SerializedIdentity;
 
+pub use self::idemix::{IdemixError, IdemixIdentity};
+pub use any::AnyIdentity;
 pub use cache::IdentityCache;
 pub use certificate::{Certificate, CertificateError};
 pub use chain::{ChainError, LinkFault};
@@ -67,7 +72,7 @@ pub use go_reader::GoFault;
 pub use key::{
     BatchVerifier, HashFamily, KeyAlgorithm, KeyError, PublicKey, SignatureCheck, Signer, verify_each,
 };
-pub use manager::{MspManager, MspManagerError};
+pub use manager::{IDEMIX_MSP, MspManager, MspManagerError, msp_id};
 pub use msp::{AuthorityFault, BrokenRule, IdentityError, Msp, MspError, MspLevel};
 pub use principal::Principal;
 pub use signing::{SigningIdentity, SigningIdentityError};

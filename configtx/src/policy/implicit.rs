@@ -6,7 +6,7 @@ use protos::wire::common::ImplicitMetaPolicy;
 use protos::wire::common::implicit_meta_policy::Rule;
 
 use super::Policy;
-use crate::identity::Identity;
+use crate::identity::AnyIdentity;
 
 #[derive(Debug)]
 pub(super) struct ImplicitMeta {
@@ -58,7 +58,7 @@ impl ImplicitMeta {
         }
     }
 
-    pub(super) fn holds(&self, identities: &[Arc<Identity>]) -> bool {
+    pub(super) fn holds(&self, identities: &[AnyIdentity]) -> bool {
         let mut holding = self.policies.iter().filter(|policy| policy.holds(identities));
         match self.threshold {
             Threshold::AtLeast(0) => true,

@@ -1,9 +1,7 @@
 //! Explains why signers do not satisfy a policy: which identities have none of its roles.
 
-use std::sync::Arc;
-
 use super::{Policy, Rule};
-use crate::identity::{Identity, IdentityError, Principal};
+use crate::identity::{AnyIdentity, IdentityError, Principal};
 
 /// Roles and organizational units that are listed. A policy may ask for thousands.
 const LISTED_MAX: usize = 8;
@@ -19,10 +17,9 @@ pub(crate) enum RejectedSignature {
 
 impl Policy {
     /// Why `identities`, the valid ones of `given` signatures, do not satisfy it.
-    pub(super) fn lack(&self, identities: &[Arc<Identity>], given: usize) -> String {
+    pub(super) fn lack(&self, identities: &[AnyIdentity], given: usize) -> String {
         let asked = self.principals();
-        let is_unfit =
-            |identity: &&Arc<Identity>| !asked.iter().any(|principal| identity.satisfies(principal));
+        let is_unfit = |identity: &&AnyIdentity| !asked.iter().any(|principal| identity.satisfies(principal));
         match identities.iter().find(is_unfit) {
             Some(unfit) => misfit(unfit, &asked),
             None => format!(
@@ -33,7 +30,7 @@ impl Policy {
     }
 
     /// Whether `identity` has any of the roles that the policy asks for.
-    pub(crate) fn names(&self, identity: &Identity) -> bool {
+    pub(crate) fn names(&self, identity: &AnyIdentity) -> bool {
         self.principals().iter().any(|one| identity.satisfies(one))
     }
 
@@ -56,13 +53,21 @@ impl Policy {
 }
 
 /// `Org1MSP (OU=peer) is none of Org1MSP.admin, Org1MSP.client`
-fn misfit(identity: &Identity, asked: &[&Principal]) -> String {
+fn misfit(identity: &AnyIdentity, asked: &[&Principal]) -> String {
     if let Err(fault) = identity.validate() {
         return fault.to_string();
     }
     let msp_id = identity.msp_id();
-    let units = identity.organizational_units().iter();
-    let units = listed(units.map(|unit| format!("OU={unit}")));
+    let (units, lacks_node_ous) = match identity {
+        AnyIdentity::X509(identity) => {
+            let units = identity.organizational_units().iter();
+            (
+                listed(units.map(|unit| format!("OU={unit}"))),
+                !identity.msp().has_node_ous(),
+            )
+        }
+        AnyIdentity::Idemix(identity) => (format!("Idemix, OU={}", identity.organizational_unit()), false),
+    };
     let units = if units.is_empty() { "no OU" } else { &units };
     // The principals of its own organisation are the most useful. If there are none, all are listed.
     let of_own = asked.iter().filter(|principal| principal.is_of(msp_id));
@@ -73,10 +78,10 @@ fn misfit(identity: &Identity, asked: &[&Principal]) -> String {
     if roles.is_empty() {
         return "nobody can satisfy it".to_owned();
     }
-    let hint = if identity.msp().has_node_ous() {
-        ""
-    } else {
+    let hint = if lacks_node_ous {
         "; NodeOUs are not enabled in its MSP, so an OU gives no role"
+    } else {
+        ""
     };
     format!("{msp_id} ({units}) is none of {roles}{hint}")
 }

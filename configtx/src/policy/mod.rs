@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::identity::{Identity, MspManager, Principal};
+use crate::identity::{AnyIdentity, Identity, MspManager, Principal};
 
 use implicit::ImplicitMeta;
 pub(crate) use lack::RejectedSignature;
@@ -84,7 +84,7 @@ impl Policy {
     /// Evaluates over the distinct signers behind the valid ones of `given` signatures. `rejected` is the fault of an invalid one.
     pub(crate) fn evaluate_verified(
         &self,
-        signers: &[Arc<Identity>],
+        signers: &[AnyIdentity],
         given: usize,
         rejected: Option<&RejectedSignature>,
     ) -> Result<(), PolicyError> {
@@ -94,16 +94,17 @@ impl Policy {
         }
     }
 
-    /// Evaluates over identities whose signatures are known to be good and of which each occurs once.
-    pub fn evaluate_identities(&self, identities: &[Arc<Identity>]) -> Result<(), PolicyError> {
-        self.decide(identities, || self.lack(identities, identities.len()))
+    /// Evaluates over distinct signers whose signatures are already verified.
+    pub fn evaluate_signers(&self, signers: &[AnyIdentity]) -> Result<(), PolicyError> {
+        self.decide(signers, || self.lack(signers, signers.len()))
     }
 
-    fn decide(
-        &self,
-        identities: &[Arc<Identity>],
-        reason: impl FnOnce() -> String,
-    ) -> Result<(), PolicyError> {
+    /// [`evaluate_signers`](Self::evaluate_signers) for X.509 identities.
+    pub fn evaluate_identities(&self, identities: &[Arc<Identity>]) -> Result<(), PolicyError> {
+        self.evaluate_signers(&as_signers(identities))
+    }
+
+    fn decide(&self, identities: &[AnyIdentity], reason: impl FnOnce() -> String) -> Result<(), PolicyError> {
         if self.holds(identities) {
             return Ok(());
         }
@@ -120,10 +121,10 @@ impl Policy {
             rule.add_asked(&mut asked);
         }
         let named = asked.into_iter().flat_map(Principal::msp_ids);
-        named.filter(|msp_id| self.msps.msp(msp_id).is_none()).collect()
+        named.filter(|msp_id| !self.msps.contains(msp_id)).collect()
     }
 
-    fn holds(&self, identities: &[Arc<Identity>]) -> bool {
+    fn holds(&self, identities: &[AnyIdentity]) -> bool {
         match &self.rule {
             Rule::Signature(rule) => rule.holds(identities),
             Rule::ImplicitMeta(rule) => rule.holds(identities),
@@ -137,16 +138,20 @@ impl fmt::Debug for Policy {
     }
 }
 
+fn as_signers(identities: &[Arc<Identity>]) -> Vec<AnyIdentity> {
+    identities.iter().cloned().map(AnyIdentity::X509).collect()
+}
+
 /// The identities behind signatures that verify, in order, each once.
 ///
 /// An identity that does not read is skipped, and so is a bad signature; a later good one of the same
 /// identity still counts. Nothing is validated here beyond what reading an identity needs.
-pub fn accepted_identities(msps: &MspManager, signed: &[SignedData<'_>]) -> Vec<Arc<Identity>> {
+pub fn accepted_identities(msps: &MspManager, signed: &[SignedData<'_>]) -> Vec<AnyIdentity> {
     accept(msps, signed).0
 }
 
 /// The same, and why the last one that does not count does not.
-fn accept(msps: &MspManager, signed: &[SignedData<'_>]) -> (Vec<Arc<Identity>>, Option<RejectedSignature>) {
+fn accept(msps: &MspManager, signed: &[SignedData<'_>]) -> (Vec<AnyIdentity>, Option<RejectedSignature>) {
     let (mut valid, mut uncounted) = (Vec::new(), None);
     for one in signed {
         match verified_signer(msps, one) {
@@ -158,7 +163,7 @@ fn accept(msps: &MspManager, signed: &[SignedData<'_>]) -> (Vec<Arc<Identity>>, 
 }
 
 /// The first identity of each signer, in order.
-pub(crate) fn distinct_signers(identities: Vec<Arc<Identity>>) -> Vec<Arc<Identity>> {
+pub(crate) fn distinct_signers(identities: Vec<AnyIdentity>) -> Vec<AnyIdentity> {
     if identities.len() < 2 {
         return identities;
     }
@@ -171,8 +176,8 @@ pub(crate) fn distinct_signers(identities: Vec<Arc<Identity>>) -> Vec<Arc<Identi
 pub(crate) fn verified_signer(
     msps: &MspManager,
     signed: &SignedData<'_>,
-) -> Result<Arc<Identity>, RejectedSignature> {
-    let identity = msps.identity(signed.identity)?;
+) -> Result<AnyIdentity, RejectedSignature> {
+    let identity = msps.any_identity(signed.identity)?;
     if !identity.verify(signed.data, signed.signature) {
         return Err(RejectedSignature::Signature);
     }

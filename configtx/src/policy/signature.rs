@@ -5,13 +5,12 @@
 //! of signatures and of rules matters.
 
 use std::fmt;
-use std::sync::Arc;
 
 use protos::wire::common::signature_policy::Type;
 use protos::wire::common::{SignaturePolicy as WireRule, SignaturePolicyEnvelope};
 
 use super::PolicyFault;
-use crate::identity::{Identity, MspManager, Principal};
+use crate::identity::{AnyIdentity, MspManager, Principal};
 
 #[derive(Debug)]
 pub(super) struct SignaturePolicy {
@@ -71,7 +70,7 @@ impl SignaturePolicy {
         }
     }
 
-    pub(super) fn holds(&self, identities: &[Arc<Identity>]) -> bool {
+    pub(super) fn holds(&self, identities: &[AnyIdentity]) -> bool {
         let mut used_up = UsedIdentities {
             used: vec![false; identities.len()],
             order: Vec::new(),
@@ -80,7 +79,7 @@ impl SignaturePolicy {
     }
 
     /// Leaves `used_up` as it was when the rule fails.
-    fn evaluate(&self, rule: &Rule, identities: &[Arc<Identity>], used_up: &mut UsedIdentities) -> bool {
+    fn evaluate(&self, rule: &Rule, identities: &[AnyIdentity], used_up: &mut UsedIdentities) -> bool {
         match rule {
             Rule::SignedBy(index) => {
                 let principal = &self.principals[*index];

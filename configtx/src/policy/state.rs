@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::implicit::ImplicitMeta;
 use super::signature::SignaturePolicy;
-use super::{Policy, Rule};
-use crate::identity::Identity;
+use super::{Policy, Rule, as_signers};
+use crate::identity::{AnyIdentity, Identity};
 
 /// The state of a policy for a set of signers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub enum Asks {
 pub struct SignerName {
     /// The MSP of the signer.
     pub msp_id: String,
-    /// Subject of the signer's certificate.
+    /// Subject of the signer's certificate, or the start of its Idemix pseudonym.
     pub subject: String,
 }
 
@@ -50,6 +50,18 @@ impl Identity {
         SignerName {
             msp_id: self.msp_id().to_owned(),
             subject: self.certificate().subject().to_owned(),
+        }
+    }
+}
+
+impl AnyIdentity {
+    pub fn name(&self) -> SignerName {
+        match self {
+            Self::X509(identity) => identity.name(),
+            Self::Idemix(identity) => SignerName {
+                msp_id: identity.msp_id().to_owned(),
+                subject: identity.to_string(),
+            },
         }
     }
 }
@@ -90,6 +102,10 @@ impl PolicyState {
 impl Policy {
     /// The state of the policy if `identities` have signed.
     pub fn state(&self, identities: &[Arc<Identity>]) -> PolicyState {
+        self.state_for(&as_signers(identities))
+    }
+
+    pub(crate) fn state_for(&self, identities: &[AnyIdentity]) -> PolicyState {
         PolicyState {
             path: self.path().to_owned(),
             satisfied: self.holds(identities),
@@ -101,15 +117,19 @@ impl Policy {
     }
 }
 
-fn signatures(rule: &SignaturePolicy, identities: &[Arc<Identity>]) -> Asks {
+fn signatures(rule: &SignaturePolicy, identities: &[AnyIdentity]) -> Asks {
     let principals = rule.principals();
-    let is_asked = |identity: &&Arc<Identity>| principals.iter().any(|one| identity.satisfies(one));
+    let is_asked = |identity: &&AnyIdentity| principals.iter().any(|one| identity.satisfies(one));
     let is_open = |principal: &&crate::identity::Principal| {
         !identities.iter().any(|identity| identity.satisfies(principal))
     };
     Asks::Signatures {
         rule: rule.to_string(),
-        signed: identities.iter().filter(is_asked).map(|one| one.name()).collect(),
+        signed: identities
+            .iter()
+            .filter(is_asked)
+            .map(AnyIdentity::name)
+            .collect(),
         open: principals
             .iter()
             .filter(is_open)
@@ -118,11 +138,11 @@ fn signatures(rule: &SignaturePolicy, identities: &[Arc<Identity>]) -> Asks {
     }
 }
 
-fn sub_policies(rule: &ImplicitMeta, identities: &[Arc<Identity>]) -> Asks {
+fn sub_policies(rule: &ImplicitMeta, identities: &[AnyIdentity]) -> Asks {
     let parts = rule.policies().iter();
     Asks::SubPolicies {
         needed: rule.needed(),
         sub_groups: rule.sub_groups(),
-        parts: parts.map(|policy| policy.state(identities)).collect(),
+        parts: parts.map(|policy| policy.state_for(identities)).collect(),
     }
 }

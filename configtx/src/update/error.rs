@@ -92,6 +92,11 @@ pub enum UpdateError {
     /// The signatures are not enough.
     #[error(transparent)]
     Denied(#[from] Denied),
+    /// The X.509 signatures are not enough, and this build cannot verify others.
+    #[error(
+        "{0}; to verify signatures of the channel's Idemix organisation, build with the Cargo feature `idemix` of `sdk`"
+    )]
+    IdemixDisabled(Denied),
     /// A group lists a member that does not exist.
     #[error(transparent)]
     Member(#[from] MissingMember),

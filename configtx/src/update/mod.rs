@@ -24,7 +24,7 @@ use protos::wire::common::{
 };
 
 use crate::Bundle;
-use crate::identity::{Identity, MspManager};
+use crate::identity::{AnyIdentity, MspManager};
 use crate::policy::{Policy, PolicyTree, SignerName, distinct_signers};
 use crate::tree::{Element, Key, Kind, MissingMember, Tree, check_key};
 use crate::unknown_field::{self, UnknownField};
@@ -72,7 +72,7 @@ pub struct Signers {
     /// Signatures given.
     pub given: usize,
     /// The identities whose signature verified, in order, each once.
-    pub accepted: Vec<Arc<Identity>>,
+    pub accepted: Vec<AnyIdentity>,
 }
 
 impl Update {
@@ -175,7 +175,7 @@ impl Update {
                 .map_err(|source| UpdateError::SignatureHeader { index, source })?;
             // Each message has a copy of the whole update, so only one exists at a time, and only for a readable identity.
             let message = || [&one.signature_header[..], &self.signed[..]].concat();
-            let signer = msps.identity(&header.creator).ok();
+            let signer = msps.any_identity(&header.creator).ok();
             valid.extend(signer.filter(|signer| signer.verify(&message(), &one.signature)));
         }
         Ok(Signers {
@@ -208,11 +208,15 @@ impl Update {
         if unmet.is_empty() {
             return Ok(());
         }
-        Err(UpdateError::Denied(Denied {
+        let denied = Denied {
             unmet,
             given: signers.given,
             counted: signers.names(),
-        }))
+        };
+        if !cfg!(feature = "idemix") && current.msps().has_idemix() {
+            return Err(UpdateError::IdemixDisabled(denied));
+        }
+        Err(UpdateError::Denied(denied))
     }
 }
 
@@ -278,7 +282,7 @@ fn governing_group(key: &Key) -> &str {
 impl Signers {
     /// Each signer that counts, in words.
     pub fn names(&self) -> Vec<SignerName> {
-        self.accepted.iter().map(|signer| signer.name()).collect()
+        self.accepted.iter().map(AnyIdentity::name).collect()
     }
 }
 
@@ -298,7 +302,7 @@ impl<'a> Verdicts<'a> {
         if let Some(known) = self.known.get(policy.path()) {
             return *known;
         }
-        let holds = policy.evaluate_identities(&self.signers.accepted).is_ok();
+        let holds = policy.evaluate_signers(&self.signers.accepted).is_ok();
         self.known.insert(policy.path().to_owned(), holds);
         holds
     }

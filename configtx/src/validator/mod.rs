@@ -20,6 +20,7 @@ use protos::{ChannelId, ConfigSeq};
 use crate::Bundle;
 use crate::bundle::{BundleError, UnsupportedCapabilities};
 use crate::config_block::{ConfigBlock, ConfigBlockError};
+use crate::identity::{AnyIdentity, IdentityError};
 use crate::keys::BLOCK_VALIDATION_PATH;
 use crate::transition::{self, TransitionError};
 use crate::tree::{Key, Tree};
@@ -79,6 +80,9 @@ pub enum IntakeRefusal {
         /// In the update, or in the block of the config in force.
         field: UnknownField,
     },
+    /// An Idemix signer whose proof is for another pseudonym.
+    #[error("a signer of the update is refused: {0}")]
+    Signer(#[source] IdentityError),
     /// An implicit policy with an unknown rule.
     #[error("policy {policy} has a rule other than ANY, ALL and MAJORITY")]
     UnknownRule { policy: String },
@@ -148,6 +152,13 @@ pub fn propose_config_update(current: &Bundle, data: Bytes) -> Result<Proposal, 
     let outcome = update.apply(current)?;
     // First, since lost elements need no signatures, and a bundle is expensive.
     refuse_loss(&update, outcome.lost, current)?;
+    if current.msps().has_idemix() {
+        let signers = update.signers(current.msps())?.accepted;
+        signers
+            .iter()
+            .try_for_each(AnyIdentity::check_pseudonym)
+            .map_err(IntakeRefusal::Signer)?;
+    }
     let bundle = Bundle::new(current.channel_id().clone(), outcome.config)?;
     bundle.check_supported()?;
     transition::check(current, &bundle)?;

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use configtx::config_block::ConfigBlock;
-use configtx::identity::{BatchVerifier, Identity};
+use configtx::identity::{AnyIdentity, BatchVerifier};
 use configtx::policy::SignedData;
 use prost::Message as _;
 use protos::envelope::Opened;
@@ -44,7 +44,7 @@ impl Rules {
     }
 
     /// All checks of a proposed entry but that of its signature; returns its signer too.
-    fn open_entry(&self, entry: &Bytes) -> Result<(Opened, Arc<Identity>), ProcessError> {
+    fn open_entry(&self, entry: &Bytes) -> Result<(Opened, AnyIdentity), ProcessError> {
         let opened = super::open(entry.clone())?;
         self.check_channel(&opened)?;
         kind::check(&opened.channel_header, self.bundle().orderer())?;

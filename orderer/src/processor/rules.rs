@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use blockcutter::{BatchLimits, LimitsError};
 use configtx::Bundle;
-use configtx::identity::{BatchVerifier, Identity, SignatureCheck};
+use configtx::identity::{AnyIdentity, BatchVerifier, SignatureCheck};
 use consensus::{BatchConfig, Requirements, SubmissionKind};
 use protos::envelope::Opened;
 use protos::{ConfigSeq, Envelope};
@@ -35,7 +35,7 @@ pub struct Rules {
 pub struct UnverifiedEnvelope {
     opened: Opened,
     class: Class,
-    signer: Arc<Identity>,
+    signer: AnyIdentity,
     rules: Arc<Rules>,
 }
 
@@ -149,7 +149,7 @@ impl Rules {
     }
 
     /// The filters that need no signature; returns the signer.
-    fn filter(&self, opened: &Opened, now: SystemTime) -> Result<Arc<Identity>, ProcessError> {
+    fn filter(&self, opened: &Opened, now: SystemTime) -> Result<AnyIdentity, ProcessError> {
         empty::check(&opened.payload)?;
         let limits = &self.bundle.orderer().batch_size;
         size::check(opened.envelope.size(), limits.absolute_max_bytes)?;
@@ -163,18 +163,20 @@ impl Rules {
         let known = writers.known(creator);
         if self.checks_expiry {
             let expires_at = match &known {
-                Some(signer) => Some(signer.expires_at()),
+                Some(signer) => signer.expires_at(),
                 None => configtx::identity::expires_at(creator),
             };
             if expiry::expired_for(expires_at, now).is_some() {
                 return Err(ProcessError::Expired);
             }
         }
-        match (known, &header) {
-            (Some(signer), _) => Ok(signer),
-            (None, Ok(_)) => writers.authorise(&self.bundle, creator),
-            (None, Err(error)) => Err(ProcessError::SignatureHeader(error.clone())),
-        }
+        let signer = match (known, &header) {
+            (Some(signer), _) => signer,
+            (None, Ok(_)) => writers.authorise(&self.bundle, creator)?,
+            (None, Err(error)) => return Err(ProcessError::SignatureHeader(error.clone())),
+        };
+        signer.check_pseudonym().map_err(|error| writers.denied(&error))?;
+        Ok(signer)
     }
 }
 

@@ -53,6 +53,20 @@ fn differences(folder: &std::path::Path) -> Vec<String> {
 }
 
 #[test]
+fn idemix_member_writes_only_with_its_proven_pseudonym() {
+    let rules = Arc::new(Rules::new(Arc::new(testing::idemix_channel()), false).unwrap());
+    // The second round finds the signers in the cache.
+    for _ in 0..2 {
+        process_on(&rules, testing::idemix_vector("message-member.pb")).unwrap();
+        let error = process_on(&rules, testing::idemix_vector("message-mismatch.pb")).unwrap_err();
+        assert_eq!(error.status(), Status::Forbidden);
+        assert!(error.to_string().contains("another pseudonym"), "{error}");
+    }
+    // The BFT vectors and this channel share the ECDSA organisations.
+    process_on(&rules, testing::message(&testing::bft_client(), "idemix", "x")).unwrap();
+}
+
+#[test]
 fn every_envelope_of_the_vectors_gets_its_status() {
     for set in ["ed25519", "ecdsa"] {
         let folder = testing::vectors().join("..").join(set);

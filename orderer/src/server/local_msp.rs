@@ -89,13 +89,19 @@ fn load_from_files(general: &General) -> Result<SigningIdentity, LocalMspError> 
         Some(folder) => folder.clone(),
         None => general.local_msp_dir.join("keystore"),
     };
-    let mut refused = None;
-    for key in files(&keystore)? {
-        let key = String::from_utf8_lossy(&read(&key)?).into_owned();
-        match SigningIdentity::new(&general.local_msp_id, &pem, &key) {
-            Ok(identity) => return Ok(identity),
-            Err(error) => refused = Some(error),
+    let (mut unreadable, mut refused) = (None, None);
+    for file in files(&keystore)? {
+        match read(&file)
+            .map(|key| SigningIdentity::new(&general.local_msp_id, &pem, &String::from_utf8_lossy(&key)))
+        {
+            Ok(Ok(identity)) => return Ok(identity),
+            Ok(Err(error)) => refused = Some(error),
+            Err(error) => unreadable = Some(error),
         }
+    }
+    // An unreadable file matters only if no other file has the key.
+    if let Some(error) = unreadable {
+        return Err(error);
     }
     match refused {
         Some(source) => Err(LocalMspError::NoKey {

@@ -87,6 +87,7 @@ impl NodesArgs {
                 file: None,
             });
         };
+        crate::connect::refuse_profile(&file)?;
         file.admin_tls = admin_tls::of(&file, None).await?;
         of_file(&file, self.tls)
     }

@@ -15,6 +15,8 @@
 //! Paths are relative to the file's own folder. `genesis`, `tls`, `admin_tls`, `operations_tls`, `admin` and
 //! `operations` may be missing, and of a `tls` its `certificate` with `key`, and `server_name`. Further `identities` may be listed, such as ones
 //! with another type of key; commands that can use them say so.
+//!
+//! [`ConnectionFile::read`] also accepts Fabric's [connection profiles](crate::connection_profile).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,6 +27,7 @@ use protos::ChannelId;
 use serde::{Deserialize, Serialize};
 
 use crate::connection::{AddressError, Target};
+use crate::connection_profile::{ConnectionProfile, ProfileError};
 use crate::envelope::EnvelopeSigner;
 use crate::msp_folder::{self, MspFolderError};
 #[cfg(feature = "admin")]
@@ -64,7 +67,7 @@ pub struct ConnectionFile {
 pub struct IdentityFiles {
     /// MSP id of the organisation.
     pub msp_id: String,
-    /// MSP folder with `signcerts` and `keystore`.
+    /// MSP folder with `signcerts` and `keystore`, or a connection profile with a user.
     pub msp: PathBuf,
 }
 
@@ -72,7 +75,7 @@ pub struct IdentityFiles {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsFiles {
-    /// The trusted authorities.
+    /// The trusted CAs, or a connection profile that has them.
     pub ca: PathBuf,
     /// The client certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -102,8 +105,8 @@ pub struct OrdererAddresses {
 /// Why a connection file, or a file that it names, is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectionFileError {
-    /// A file cannot be read or written.
-    #[error("cannot access {}: {source}", path.display())]
+    /// A file cannot be read or written, or a connection profile is unusable: see [`ProfileError::find`].
+    #[error("cannot {} {}: {source}", operation(source), path.display())]
     Io {
         /// The file.
         path: PathBuf,
@@ -152,7 +155,14 @@ pub enum ConnectionFileError {
     Admin(#[from] AdminError),
 }
 
-fn io_error(path: &Path) -> impl FnOnce(io::Error) -> ConnectionFileError {
+fn operation(error: &io::Error) -> &'static str {
+    match ProfileError::find(error) {
+        Some(_) => "use the connection profile",
+        None => "access",
+    }
+}
+
+pub(crate) fn io_error(path: &Path) -> impl FnOnce(io::Error) -> ConnectionFileError {
     let path = path.to_owned();
     move |source| ConnectionFileError::Io { path, source }
 }
@@ -161,6 +171,9 @@ impl ConnectionFile {
     /// Reads `path`, and makes relative paths in it relative to the working directory.
     pub fn read(path: &Path) -> Result<Self, ConnectionFileError> {
         let text = fs::read(path).map_err(io_error(path))?;
+        if let Some(profile) = ConnectionProfile::parse(path, &text)? {
+            return profile.connection_file(None);
+        }
         // Editors on Windows may write a byte-order mark.
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
         let mut file: Self = serde_json::from_slice(text).map_err(|source| ConnectionFileError::Parse {
@@ -228,11 +241,16 @@ impl ConnectionFile {
         if self.orderers.is_empty() {
             return Err(ConnectionFileError::NoAddress("orderer address"));
         }
+        // A server name in the file applies to all nodes, and overrides those of a profile.
+        let files = self.tls.as_ref().filter(|files| files.server_name.is_none());
+        let profile = files.and_then(|files| ConnectionProfile::read(&files.ca));
         let target = |orderer: &OrdererAddresses| {
-            Ok(Target {
-                address: orderer.address.parse()?,
-                tls: tls.clone(),
-            })
+            let address = orderer.address.parse()?;
+            let tls = match (&profile, tls.clone()) {
+                (Some(profile), Some(shared)) => profile.node_tls(&address, shared)?,
+                (_, tls) => tls,
+            };
+            Ok(Target { address, tls })
         };
         self.orderers.iter().map(target).collect()
     }
@@ -259,7 +277,10 @@ fn load_tls(files: Option<&TlsFiles>) -> Result<Option<ClientTls>, ConnectionFil
 impl IdentityFiles {
     /// Reads the identity.
     pub fn load(&self) -> Result<SigningIdentity, ConnectionFileError> {
-        Ok(msp_folder::signing_identity(&self.msp, &self.msp_id)?)
+        match ConnectionProfile::read(&self.msp) {
+            Some(profile) => profile.signing_identity(&self.msp_id),
+            None => Ok(msp_folder::signing_identity(&self.msp, &self.msp_id)?),
+        }
     }
 }
 
@@ -267,9 +288,11 @@ impl TlsFiles {
     /// Reads the certificates and keys.
     pub fn load(&self) -> Result<ClientTls, ConnectionFileError> {
         let read = |path: &Path| fs::read(path).map_err(io_error(path));
-        let pair = match (&self.certificate, &self.key) {
-            (Some(certificate), Some(key)) => Some((read(certificate)?, read(key)?)),
-            (None, None) => None,
+        let profile = ConnectionProfile::read(&self.ca);
+        let pair = match (&self.certificate, &self.key, &profile) {
+            (Some(certificate), Some(key), _) => Some((read(certificate)?, read(key)?)),
+            (None, None, Some(profile)) => profile.tls_client()?,
+            (None, None, None) => None,
             _ => return Err(ConnectionFileError::HalfPair),
         };
         let client = pair
@@ -286,7 +309,8 @@ impl TlsFiles {
                 source,
             }
         };
-        let tls = ClientTls::new(&read(&self.ca)?, client).map_err(failed)?;
+        let cas = profile.map_or_else(|| read(&self.ca), |profile| profile.tls_cas())?;
+        let tls = ClientTls::new(&cas, client).map_err(failed)?;
         match &self.server_name {
             Some(name) => tls.with_server_name(name).map_err(failed),
             None => Ok(tls),

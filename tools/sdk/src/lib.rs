@@ -48,6 +48,7 @@ mod channel;
 mod codec;
 pub mod connection;
 pub mod connection_file;
+pub mod connection_profile;
 mod consensus;
 mod cursor;
 pub mod deliver;

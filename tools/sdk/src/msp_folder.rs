@@ -51,14 +51,14 @@ pub enum MspFolderError {
     },
 }
 
-/// Reads the signing identity: the certificate in `signcerts` and the key in `keystore`, or in the token that
+/// Reads the signing identity: the certificate in `signcerts` and its key in `keystore`, or in the token that
 /// [`PKCS11_FILE`] names.
 pub fn signing_identity(folder: &Path, msp_id: &str) -> Result<SigningIdentity, MspFolderError> {
     let invalid = |source| MspFolderError::Identity {
         path: folder.to_owned(),
         source,
     };
-    let certificate = read_first(&folder.join("signcerts"), "certificate", Certificate::text_of)?;
+    let certificate = first_certificate(&folder.join("signcerts"))?;
     let path = folder.join(PKCS11_FILE);
     // A broken link counts too: a key file is never used in place of the token.
     if path.symlink_metadata().is_ok() {
@@ -66,10 +66,33 @@ pub fn signing_identity(folder: &Path, msp_id: &str) -> Result<SigningIdentity, 
             Certificate::from_pem(certificate.as_bytes()).map_err(|error| invalid(error.into()))?;
         return in_token(&path, msp_id, certificate).map_err(|source| MspFolderError::Read { path, source });
     }
-    let key = read_first(&folder.join("keystore"), "private key", |file| {
-        String::from_utf8(file.to_vec()).ok()
-    })?;
-    SigningIdentity::new(msp_id, &certificate, &key).map_err(invalid)
+    with_matching_key(msp_id, &certificate, &folder.join("keystore"))
+}
+
+/// Pairs `certificate` with its key in `keystore`. Other files are ignored, since each enrolment leaves the previous key behind.
+pub(crate) fn with_matching_key(
+    msp_id: &str,
+    certificate: &str,
+    keystore: &Path,
+) -> Result<SigningIdentity, MspFolderError> {
+    let (mut unreadable, mut refused) = (None, None);
+    for path in files(keystore)? {
+        match fs::read(&path)
+            .map(|key| SigningIdentity::new(msp_id, certificate, &String::from_utf8_lossy(&key)))
+        {
+            Ok(Ok(identity)) => return Ok(identity),
+            // A key of another certificate explains more than a file that is not a key.
+            Ok(Err(source @ SigningIdentityError::Mismatch { .. })) => refused = Some(source),
+            Ok(Err(source)) => refused = refused.or(Some(source)),
+            Err(source) => unreadable = Some(MspFolderError::Read { path, source }),
+        }
+    }
+    let path = keystore.parent().unwrap_or(keystore).to_owned();
+    let refused = refused.map(|source| MspFolderError::Identity { path, source });
+    Err(unreadable.or(refused).unwrap_or_else(|| MspFolderError::Missing {
+        path: keystore.to_owned(),
+        what: "private key",
+    }))
 }
 
 #[cfg(feature = "pkcs11")]
@@ -85,21 +108,17 @@ fn in_token(_: &Path, _: &str, _: Certificate) -> io::Result<SigningIdentity> {
     ))
 }
 
-/// The content of the first file that `read` accepts; others are ignored.
-fn read_first(
-    folder: &Path,
-    what: &'static str,
-    read: impl Fn(&[u8]) -> Option<String>,
-) -> Result<String, MspFolderError> {
+/// The first certificate in `folder`; other files are ignored.
+fn first_certificate(folder: &Path) -> Result<String, MspFolderError> {
     for path in files(folder)? {
         let file = fs::read(&path).map_err(|source| MspFolderError::Read { path, source })?;
-        if let Some(text) = read(&file) {
+        if let Some(text) = Certificate::text_of(&file) {
             return Ok(text);
         }
     }
     Err(MspFolderError::Missing {
         path: folder.to_owned(),
-        what,
+        what: "certificate",
     })
 }
 
@@ -123,4 +142,40 @@ pub fn files(folder: &Path) -> Result<Vec<PathBuf>, MspFolderError> {
     }
     paths.sort();
     Ok(paths)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn matching_key_is_found_among_other_keystore_files() {
+        let users = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../tests/vectors/ecdsa/crypto/peerOrganizations/org1.vec.test/users"
+        );
+        let folder = tempfile::tempdir().unwrap();
+        let copy = |user: &str, from: &str, to: &str| {
+            let to = folder.path().join(to);
+            fs::create_dir_all(to.parent().unwrap()).unwrap();
+            fs::copy(format!("{users}/{user}@org1.vec.test/msp/{from}"), to).unwrap();
+        };
+        copy(
+            "User1",
+            "signcerts/User1@org1.vec.test-cert.pem",
+            "signcerts/cert.pem",
+        );
+        copy("Admin", "keystore/priv_sk", "keystore/a_sk");
+        copy("User1", "config.yaml", "keystore/z.txt");
+        fs::write(folder.path().join("keystore/.DS_Store"), [0xff, 0]).unwrap();
+        let error = signing_identity(folder.path(), "Org1MSP").unwrap_err();
+        assert!(
+            error.to_string().contains("does not belong to certificate"),
+            "{error}"
+        );
+
+        copy("User1", "keystore/priv_sk", "keystore/b_sk");
+        let identity = signing_identity(folder.path(), "Org1MSP").unwrap();
+        assert!(identity.certificate().subject().contains("User1"));
+    }
 }

@@ -381,7 +381,7 @@ const ED25519: [u8; 3] = [0x2b, 0x65, 0x70];
 const EC_PUBLIC_KEY: [u8; 7] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
 const RSA_ENCRYPTION: [u8; 9] = [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01];
 
-fn public_key(info: &SubjectPublicKeyInfo<'_>) -> Option<PublicKey> {
+pub(super) fn public_key(info: &SubjectPublicKeyInfo<'_>) -> Option<PublicKey> {
     let parameters = info.algorithm.parameters.as_ref();
     let key = &info.subject_public_key.data;
     let oid = info.algorithm.algorithm.as_bytes();

@@ -20,6 +20,7 @@ mod signer;
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 
 use aws_lc_rs::digest;
 use aws_lc_rs::signature::{self as aws, ParsedPublicKey};
@@ -27,6 +28,7 @@ use ed25519_dalek::{Signature, VerifyingKey};
 use p224::ecdsa::signature::hazmat::PrehashVerifier;
 
 use super::ecdsa::{Curve, Pair};
+use super::idemix::scheme::{IssuerKey, Pseudonym};
 pub use batch::BatchVerifier;
 pub use signer::{KeyError, Signer};
 
@@ -71,12 +73,14 @@ pub enum KeyAlgorithm {
     Ed25519,
     /// RSA: for certificate authorities only, never for messages.
     Rsa,
+    /// An Idemix pseudonym, which no certificate has.
+    Idemix,
 }
 
 impl KeyAlgorithm {
     /// True for the four curves.
     pub fn is_ecdsa(self) -> bool {
-        !matches!(self, Self::Ed25519 | Self::Rsa)
+        !matches!(self, Self::Ed25519 | Self::Rsa | Self::Idemix)
     }
 
     fn from_curve(curve: Curve) -> Self {
@@ -104,6 +108,7 @@ enum Kind {
     P224(Box<p224::ecdsa::VerifyingKey>),
     Ecdsa(Curve, ParsedPublicKey),
     Rsa,
+    Pseudonym(Arc<IssuerKey>, Box<Pseudonym>),
 }
 
 impl PublicKey {
@@ -149,6 +154,14 @@ impl PublicKey {
         })
     }
 
+    /// An Idemix pseudonym. Its signatures are bound to the key of the issuer.
+    pub(super) fn pseudonym(issuer: Arc<IssuerKey>, pseudonym: Pseudonym) -> Self {
+        Self {
+            raw: pseudonym.to_bytes().into(),
+            kind: Kind::Pseudonym(issuer, Box::new(pseudonym)),
+        }
+    }
+
     /// What kind of key it is.
     pub fn algorithm(&self) -> KeyAlgorithm {
         match &self.kind {
@@ -156,6 +169,7 @@ impl PublicKey {
             Kind::P224(_) => KeyAlgorithm::EcdsaP224,
             Kind::Ecdsa(curve, _) => KeyAlgorithm::from_curve(*curve),
             Kind::Rsa => KeyAlgorithm::Rsa,
+            Kind::Pseudonym(..) => KeyAlgorithm::Idemix,
         }
     }
 
@@ -168,7 +182,7 @@ impl PublicKey {
         match &self.kind {
             Kind::P224(_) => Some(Curve::P224),
             Kind::Ecdsa(curve, _) => Some(*curve),
-            Kind::Ed25519(_) | Kind::Rsa => None,
+            Kind::Ed25519(_) | Kind::Rsa | Kind::Pseudonym(..) => None,
         }
     }
 
@@ -180,6 +194,7 @@ impl PublicKey {
             Kind::P224(key) => verify_p224(key, hash, message, signature),
             Kind::Ecdsa(curve, key) => verify_ecdsa(*curve, key, hash, message, signature),
             Kind::Rsa => false,
+            Kind::Pseudonym(issuer, signer) => issuer.verify_signature(signer, message, signature).is_ok(),
         }
     }
 

@@ -8,18 +8,63 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use protos::wire::common::MspPrincipal;
-use protos::wire::msp::MspConfig;
+use protos::wire::msp::{FabricMspConfig, IdemixMspConfig, MspConfig};
 
-use super::Identity;
 use super::cache::IdentityCache;
+use super::idemix::{IdemixError, IdemixMsp};
 use super::msp::{IdentityError, Msp, MspError, MspLevel, decode};
 use super::principal::Principal;
+use super::{AnyIdentity, Identity};
+
+/// `MSPConfig.type` of Idemix MSPs.
+pub const IDEMIX_MSP: i32 = 1;
+
+/// The MSP ID in an X.509 or Idemix definition.
+pub fn msp_id(config: &MspConfig) -> Result<String, prost::DecodeError> {
+    let settings = config.config.clone();
+    match config.r#type {
+        IDEMIX_MSP => Ok(IdemixMspConfig::decode(settings)?.name),
+        _ => Ok(FabricMspConfig::decode(settings)?.name),
+    }
+}
+
+#[derive(Clone)]
+enum AnyMsp {
+    X509(Msp),
+    Idemix(Arc<IdemixMsp>),
+}
+
+impl AnyMsp {
+    fn new(config: &MspConfig, level: MspLevel) -> Result<Self, MspError> {
+        match config.r#type {
+            IDEMIX_MSP => Ok(Self::Idemix(Arc::new(IdemixMsp::new(
+                config.config.clone(),
+                level,
+            )?))),
+            _ => Msp::new(config, level).map(Self::X509),
+        }
+    }
+
+    fn name(&self) -> &str {
+        match self {
+            Self::X509(msp) => msp.name(),
+            Self::Idemix(msp) => msp.name(),
+        }
+    }
+
+    fn x509(&self) -> Option<&Msp> {
+        match self {
+            Self::X509(msp) => Some(msp),
+            Self::Idemix(_) => None,
+        }
+    }
+}
 
 /// The MSPs of one configuration and the identities read with them.
 #[derive(Default)]
 pub struct MspManager {
-    by_name: BTreeMap<String, Msp>,
-    by_org: BTreeMap<String, Msp>,
+    by_name: BTreeMap<String, AnyMsp>,
+    by_org: BTreeMap<String, AnyMsp>,
     cache: IdentityCache,
 }
 
@@ -53,7 +98,7 @@ impl MspManager {
     ) -> Result<Self, MspManagerError> {
         let mut manager = Self::default();
         // Maps, since a config may have any number of organisations.
-        let mut by_settings = BTreeMap::<Vec<u8>, Msp>::new();
+        let mut by_settings = BTreeMap::<Vec<u8>, AnyMsp>::new();
         for (org, config) in orgs {
             let msp = match by_settings.entry(config.encode_to_vec()) {
                 Entry::Occupied(known) => known.get().clone(),
@@ -66,13 +111,13 @@ impl MspManager {
     }
 
     /// Sets up an MSP, whose name must be new.
-    fn new_msp(&self, org: &str, config: &MspConfig, level: MspLevel) -> Result<Msp, MspManagerError> {
-        let msp = Msp::new(config, level).map_err(|source| MspManagerError::Msp {
+    fn new_msp(&self, org: &str, config: &MspConfig, level: MspLevel) -> Result<AnyMsp, MspManagerError> {
+        let msp = AnyMsp::new(config, level).map_err(|source| MspManagerError::Msp {
             org: org.to_owned(),
             source: Box::new(source),
         })?;
         let known = self.by_name.get(msp.name());
-        match known.and_then(|known| self.orgs().find(|(_, other)| other.name() == known.name())) {
+        match known.and_then(|known| self.org_msp_ids().find(|(_, other)| *other == known.name())) {
             None => Ok(msp),
             Some((first, _)) => Err(MspManagerError::Conflict {
                 msp_id: msp.name().to_owned(),
@@ -82,47 +127,87 @@ impl MspManager {
         }
     }
 
+    /// Checks one X.509 or Idemix definition by itself.
+    pub fn check_definition(config: &MspConfig, level: MspLevel) -> Result<(), MspError> {
+        AnyMsp::new(config, level).map(drop)
+    }
+
     /// Reads an encoded `SerializedIdentity` under the MSP it names; does not validate it.
     ///
     /// Recently used identities come from a cache.
-    pub fn identity(&self, serialized: &[u8]) -> Result<Arc<Identity>, IdentityError> {
+    pub fn any_identity(&self, serialized: &[u8]) -> Result<AnyIdentity, IdentityError> {
         if let Some(identity) = self.cache.get(serialized) {
             return Ok(identity);
         }
         let named = decode(serialized)?;
-        let Some(msp) = self.by_name.get(&named.mspid) else {
-            return Err(IdentityError::UnknownMsp { msp_id: named.mspid });
+        let identity = match self.by_name.get(&named.mspid) {
+            Some(AnyMsp::X509(msp)) => AnyIdentity::X509(Arc::new(msp.identity(&named.id_bytes)?)),
+            Some(AnyMsp::Idemix(msp)) => AnyIdentity::Idemix(Arc::new(msp.identity(&named.id_bytes)?)),
+            None => return Err(IdentityError::UnknownMsp { msp_id: named.mspid }),
         };
-        let identity = Arc::new(msp.identity(&named.id_bytes)?);
         self.cache.insert(serialized, identity.clone());
         Ok(identity)
     }
 
-    /// Decodes a principal; a certificate in it is read with these MSPs.
+    /// Like [`any_identity`](Self::any_identity), for callers that need a certificate.
+    pub fn identity(&self, serialized: &[u8]) -> Result<Arc<Identity>, IdentityError> {
+        match self.any_identity(serialized)? {
+            AnyIdentity::X509(identity) => Ok(identity),
+            AnyIdentity::Idemix(identity) => Err(IdentityError::Idemix {
+                msp_id: identity.msp_id().to_owned(),
+                source: IdemixError::NotX509,
+            }),
+        }
+    }
+
+    /// Decodes a principal; an identity in it is read with these MSPs.
     pub fn principal(&self, principal: &MspPrincipal) -> Principal {
-        Principal::new(principal, &|serialized| {
-            let identity = self.identity(serialized).ok()?;
-            Some((identity.msp_id().to_owned(), Bytes::clone(identity.der())))
-        })
+        Principal::new(principal, &|serialized| self.any_identity(serialized).ok())
     }
 
+    /// The X.509 MSP with this ID.
     pub fn msp(&self, msp_id: &str) -> Option<&Msp> {
-        self.by_name.get(msp_id)
+        self.by_name.get(msp_id)?.x509()
     }
 
-    /// The MSP of the organisation whose group has this path.
+    /// The X.509 MSP of the organisation whose group has this path.
     pub fn org(&self, path: &str) -> Option<&Msp> {
-        self.by_org.get(path)
+        self.by_org.get(path)?.x509()
     }
 
-    /// Every MSP once, by MSP ID.
+    /// Every X.509 MSP once, by MSP ID.
     pub fn msps(&self) -> impl Iterator<Item = &Msp> {
-        self.by_name.values()
+        self.by_name.values().filter_map(AnyMsp::x509)
     }
 
-    /// Every organisation's path and MSP.
+    /// The path and MSP of every X.509 organisation.
     pub fn orgs(&self) -> impl Iterator<Item = (&str, &Msp)> {
-        self.by_org.iter().map(|(path, msp)| (path.as_str(), msp))
+        self.by_org
+            .iter()
+            .filter_map(|(path, msp)| Some((path.as_str(), msp.x509()?)))
+    }
+
+    /// Whether an X.509 or Idemix MSP has this ID.
+    pub fn contains(&self, msp_id: &str) -> bool {
+        self.by_name.contains_key(msp_id)
+    }
+
+    /// The IDs of all X.509 and Idemix MSPs, sorted.
+    pub fn msp_ids(&self) -> impl Iterator<Item = &str> {
+        self.by_name.keys().map(String::as_str)
+    }
+
+    pub(crate) fn has_idemix(&self) -> bool {
+        self.by_name.values().any(|msp| msp.x509().is_none())
+    }
+
+    /// The path and MSP ID of every organisation.
+    pub(crate) fn org_msp_ids(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.by_org.iter().map(|(path, msp)| (path.as_str(), msp.name()))
+    }
+
+    pub(crate) fn org_msp_id(&self, path: &str) -> Option<&str> {
+        self.by_org.get(path).map(AnyMsp::name)
     }
 
     /// The TLS authorities of all organisations, in DER.

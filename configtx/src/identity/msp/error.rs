@@ -2,14 +2,18 @@
 
 use crate::identity::certificate::CertificateError;
 use crate::identity::chain::ChainError;
+use crate::identity::idemix::IdemixError;
 use crate::identity::key::KeyAlgorithm;
 
 /// Why settings make no MSP.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MspError {
-    /// Not an X.509 MSP. Idemix is not supported at any level.
-    #[error("msp type {found} is not supported, only X.509 (0) is")]
+    /// An unknown type, or an Idemix definition that was given to [`Msp::new`](super::Msp::new).
+    #[error("msp type {found} is not supported here; the types are X.509 (0) and Idemix (1)")]
     Type { found: i32 },
+    /// The definition of an Idemix MSP is invalid.
+    #[error("msp {msp_id}: {source}")]
+    Idemix { msp_id: String, source: IdemixError },
     /// The settings do not decode.
     #[error("msp settings do not decode")]
     Malformed,
@@ -114,6 +118,9 @@ pub enum IdentityError {
     /// There is not exactly one chain to a root of the MSP.
     #[error("msp {msp_id}: {source}")]
     Chain { msp_id: String, source: ChainError },
+    /// An identity of an Idemix MSP is malformed, invalid or not usable here.
+    #[error("msp {msp_id}: {source}")]
+    Idemix { msp_id: String, source: IdemixError },
     /// A rule of validity is broken.
     #[error("msp {msp_id}, certificate {subject}: {rule}")]
     Invalid {

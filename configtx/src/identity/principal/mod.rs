@@ -12,7 +12,7 @@ use protos::wire::common::{
 };
 
 use super::msp::{MspLevel, NodeRole};
-use super::{Certificate, Identity};
+use super::{AnyIdentity, Certificate, IdemixIdentity, Identity};
 
 /// Deepest nesting of combined principals; deeper ones are never satisfied. Each level is a message of its
 /// own, so no decoder's limit bounds it, and reading them takes stack.
@@ -24,8 +24,8 @@ const COMBINED_DEPTH_MAX: usize = 64;
 #[derive(Debug)]
 pub struct Principal(Kind);
 
-/// Turns an encoded `SerializedIdentity` into its MSP ID and certificate in DER, without validating it.
-type ReadIdentity<'a> = dyn Fn(&[u8]) -> Option<(String, Bytes)> + 'a;
+/// Reads an encoded `SerializedIdentity` without validating it.
+type ReadIdentity<'a> = dyn Fn(&[u8]) -> Option<AnyIdentity> + 'a;
 
 #[derive(Debug)]
 enum Kind {
@@ -39,7 +39,15 @@ enum Kind {
         msp_id: String,
         der: Bytes,
     },
+    /// One Idemix identity, as a `SerializedIdentity`.
+    Pseudonym {
+        msp_id: String,
+        serialized: Bytes,
+    },
+    /// Any identity with a certificate.
     Anyone,
+    /// Any Idemix identity.
+    Anonymous,
     All(Vec<Principal>),
     Nobody,
 }
@@ -55,7 +63,7 @@ impl Principal {
         let kind = match Classification::try_from(principal.principal_classification) {
             Ok(Classification::Role) => role(bytes),
             Ok(Classification::OrganizationUnit) => OrganizationUnit::decode(bytes).ok().map(Kind::Unit),
-            Ok(Classification::Identity) => read(&bytes).map(|(msp_id, der)| Kind::Exactly { msp_id, der }),
+            Ok(Classification::Identity) => read(&bytes).map(|identity| exactly(&identity, bytes)),
             Ok(Classification::Anonymity) => anonymity(bytes),
             Ok(Classification::Combined) if depth < COMBINED_DEPTH_MAX => {
                 let member = |member: &MspPrincipal| Self::nested(member, read, depth + 1);
@@ -77,10 +85,12 @@ impl Principal {
     /// The MSPs whose members it allows.
     pub(crate) fn msp_ids(&self) -> Vec<&str> {
         match &self.0 {
-            Kind::Role { msp_id, .. } | Kind::Exactly { msp_id, .. } => vec![msp_id.as_str()],
+            Kind::Role { msp_id, .. } | Kind::Exactly { msp_id, .. } | Kind::Pseudonym { msp_id, .. } => {
+                vec![msp_id.as_str()]
+            }
             Kind::Unit(unit) => vec![unit.msp_identifier.as_str()],
             Kind::All(members) => members.iter().flat_map(Self::msp_ids).collect(),
-            Kind::Anyone | Kind::Nobody => Vec::new(),
+            Kind::Anyone | Kind::Anonymous | Kind::Nobody => Vec::new(),
         }
     }
 
@@ -95,7 +105,29 @@ impl Principal {
             Kind::All(members) => {
                 has_combinations && members.iter().all(|member| member.is_satisfied_by(identity))
             }
-            Kind::Nobody => false,
+            Kind::Pseudonym { .. } | Kind::Anonymous | Kind::Nobody => false,
+        }
+    }
+
+    /// Whether `identity` satisfies it, provided that its proof is valid.
+    pub(super) fn matches_claims(&self, identity: &IdemixIdentity) -> bool {
+        let is_of = |msp_id: &str| identity.msp_id() == msp_id;
+        let is_v1_3 = identity.level() >= MspLevel::V1_3;
+        match &self.0 {
+            Kind::Role { msp_id, role } if is_of(msp_id) => match role {
+                MspRoleType::Member => true,
+                MspRoleType::Admin => identity.is_admin(),
+                MspRoleType::Client => is_v1_3,
+                MspRoleType::Peer | MspRoleType::Orderer => false,
+            },
+            Kind::Unit(unit) => {
+                is_of(&unit.msp_identifier)
+                    && unit.organizational_unit_identifier == identity.organizational_unit()
+            }
+            Kind::Pseudonym { serialized, .. } => identity.serialized() == *serialized,
+            Kind::Anonymous => is_v1_3,
+            Kind::All(members) => is_v1_3 && members.iter().all(|member| member.matches_claims(identity)),
+            Kind::Role { .. } | Kind::Exactly { .. } | Kind::Anyone | Kind::Nobody => false,
         }
     }
 }
@@ -118,7 +150,9 @@ impl fmt::Display for Principal {
                 Ok(certificate) => write!(f, "{msp_id} ({})", certificate.subject()),
                 Err(_) => write!(f, "{msp_id} with a certificate of its own"),
             },
+            Kind::Pseudonym { msp_id, .. } => write!(f, "{msp_id} with a specific pseudonym"),
             Kind::Anyone => f.write_str("anyone"),
+            Kind::Anonymous => f.write_str("any Idemix identity"),
             Kind::All(members) => {
                 let members: Vec<_> = members.iter().map(Self::to_string).collect();
                 write!(f, "({})", members.join(" and "))
@@ -137,10 +171,23 @@ fn role(bytes: Bytes) -> Option<Kind> {
     })
 }
 
-/// An identity with a certificate is never anonymous.
+fn exactly(identity: &AnyIdentity, serialized: Bytes) -> Kind {
+    let msp_id = identity.msp_id().to_owned();
+    match identity {
+        AnyIdentity::X509(identity) => Kind::Exactly {
+            msp_id,
+            der: identity.der().clone(),
+        },
+        AnyIdentity::Idemix(_) => Kind::Pseudonym { msp_id, serialized },
+    }
+}
+
 fn anonymity(bytes: Bytes) -> Option<Kind> {
     let decoded = MspIdentityAnonymity::decode(bytes).ok()?;
-    (decoded.anonymity_type == AnonymityType::Nominal as i32).then_some(Kind::Anyone)
+    match AnonymityType::try_from(decoded.anonymity_type).ok()? {
+        AnonymityType::Nominal => Some(Kind::Anyone),
+        AnonymityType::Anonymous => Some(Kind::Anonymous),
+    }
 }
 
 fn is_valid(identity: &Identity) -> bool {

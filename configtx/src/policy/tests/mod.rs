@@ -57,7 +57,7 @@ impl World {
         PolicyTree::new(root, &self.msps)
     }
 
-    fn accepted(&self, signed: &[&Signed]) -> Vec<Arc<Identity>> {
+    fn accepted(&self, signed: &[&Signed]) -> Vec<AnyIdentity> {
         accepted_identities(&self.msps, &views(signed))
     }
 }

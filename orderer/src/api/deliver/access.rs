@@ -78,5 +78,31 @@ fn may_read(request: &SeekRequest, rules: &Rules) -> Result<(), AccessDenied> {
     };
     policy.evaluate(&[signed]).map_err(|error| AccessDenied::Policy {
         reason: error.to_string(),
+    })?;
+    // A policy that needs no signature also admits a creator that cannot be read.
+    let reader = bundle.msps().any_identity(request.creator());
+    let checked = reader.map_or(Ok(()), |reader| reader.check_pseudonym());
+    checked.map_err(|error| AccessDenied::Policy {
+        reason: error.to_string(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::testing;
+
+    #[test]
+    fn idemix_member_reads_only_with_its_proven_pseudonym() {
+        let rules = Rules::new(Arc::new(testing::idemix_channel()), false).unwrap();
+        let check = |name| {
+            let request = SeekRequest::parse(testing::idemix_vector(name)).unwrap();
+            Access::of(&request, false).check(&request, &rules, SystemTime::now())
+        };
+        check("seek-member.pb").unwrap();
+        let error = check("seek-mismatch.pb").unwrap_err();
+        assert!(error.to_string().contains("another pseudonym"), "{error}");
+    }
 }

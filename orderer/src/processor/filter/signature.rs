@@ -4,11 +4,10 @@
 //! signer and config. An envelope then costs one look-up and its signature. Only allowed signers are remembered, so
 //! outsiders cannot fill the memory.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use configtx::Bundle;
-use configtx::identity::{Identity, IdentityCache};
+use configtx::identity::{AnyIdentity, IdentityCache};
 use configtx::keys;
 use configtx::policy::PolicyError;
 
@@ -58,28 +57,31 @@ impl Writers {
     }
 
     /// The signer with these identity bytes, if it was authorised before.
-    pub fn known(&self, creator: &[u8]) -> Option<Arc<Identity>> {
+    pub fn known(&self, creator: &[u8]) -> Option<AnyIdentity> {
         self.known.get(creator)
     }
 
     /// The signer with these identity bytes, if it satisfies the policy.
-    pub fn signer(&self, bundle: &Bundle, creator: &[u8]) -> Result<Arc<Identity>, ProcessError> {
+    pub fn signer(&self, bundle: &Bundle, creator: &[u8]) -> Result<AnyIdentity, ProcessError> {
         self.known(creator)
             .map_or_else(|| self.authorise(bundle, creator), Ok)
     }
 
     /// Checks whether the signer with these identity bytes satisfies the policy.
-    pub fn authorise(&self, bundle: &Bundle, creator: &[u8]) -> Result<Arc<Identity>, ProcessError> {
+    pub fn authorise(&self, bundle: &Bundle, creator: &[u8]) -> Result<AnyIdentity, ProcessError> {
         let path = self.path.as_str();
         let policy = bundle.policy(path).ok_or(ProcessError::NoPolicy { path })?;
-        let identity = bundle.identify(creator).map_err(|error| self.denied(&error))?;
+        let identity = bundle
+            .msps()
+            .any_identity(creator)
+            .map_err(|error| self.denied(&error))?;
         policy
-            .evaluate_identities(std::slice::from_ref(&identity))
+            .evaluate_signers(std::slice::from_ref(&identity))
             .map_err(|error| match error {
                 PolicyError::NotSatisfied { reason, .. } => self.denied(&reason),
                 unknown @ PolicyError::Unknown { .. } => self.denied(&unknown),
             })?;
-        self.known.insert(creator, Arc::clone(&identity));
+        self.known.insert(creator, identity.clone());
         Ok(identity)
     }
 
@@ -108,7 +110,7 @@ impl Writers {
         self.denied(&"the signature does not verify")
     }
 
-    fn denied(&self, reason: &dyn std::fmt::Display) -> ProcessError {
+    pub fn denied(&self, reason: &dyn std::fmt::Display) -> ProcessError {
         ProcessError::Denied {
             path: self.path.as_str(),
             reason: reason.to_string(),

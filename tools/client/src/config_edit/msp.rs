@@ -4,11 +4,11 @@
 //! (`docs/spec/rules.md` §8.1). So a change applies to every group with this MSP id.
 
 use bytes::Bytes;
-use configtx::identity::Certificate;
+use configtx::identity::{Certificate, IDEMIX_MSP};
 use configtx::keys;
 use prost::Message as _;
 use protos::wire::common::{Config, ConfigGroup};
-use protos::wire::msp::{FabricMspConfig, MspConfig};
+use protos::wire::msp::{FabricMspConfig, IdemixMspConfig, MspConfig};
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _};
 
 use super::EditError;
@@ -134,5 +134,8 @@ pub(super) fn msp_id(path: &str, org: &ConfigGroup) -> Result<String, EditError>
         return Err(EditError::NoValue { path });
     };
     let msp: MspConfig = decode(&path, &value.value)?;
-    decode(&path, &msp.config).map(|msp: FabricMspConfig| msp.name)
+    match msp.r#type {
+        IDEMIX_MSP => decode(&path, &msp.config).map(|msp: IdemixMspConfig| msp.name),
+        _ => decode(&path, &msp.config).map(|msp: FabricMspConfig| msp.name),
+    }
 }

@@ -433,6 +433,40 @@ fn an_organisation_that_others_describe_is_an_empty_group_and_no_member() {
 }
 
 #[test]
+fn idemix_organisation_gets_public_keys_without_the_signer() {
+    use prost::Message as _;
+    use protos::wire::msp::{IdemixMspConfig, MspConfig};
+
+    let folder = tempfile::tempdir().unwrap();
+    for (name, content) in [
+        ("msp/IssuerPublicKey", "ipk"),
+        ("msp/RevocationPublicKey", "rpk"),
+        ("user/SignerConfig", "secret"),
+    ] {
+        let path = folder.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, content).unwrap();
+    }
+    let policy = "{Type: Signature, Rule: \"OR('A.member')\"}";
+    let text = format!(
+        "Organizations: [{{Name: O, ID: A, MSPType: idemix, MSPDir: {}, Policies: {{Readers: &P {policy}, Writers: *P, Admins: *P}}}}]",
+        folder.path().display()
+    );
+    let group = read(&text, &[]).unwrap().organization("O").unwrap().group;
+    let msp = MspConfig::decode(group.values["MSP"].value.clone()).unwrap();
+    let expected = IdemixMspConfig {
+        name: "A".into(),
+        ipk: "ipk".into(),
+        revocation_pk: "rpk".into(),
+        ..IdemixMspConfig::default()
+    };
+    assert_eq!(
+        (msp.r#type, IdemixMspConfig::decode(msp.config).unwrap()),
+        (1, expected)
+    );
+}
+
+#[test]
 fn a_top_level_orderer_must_be_complete_when_an_organisation_is_printed() {
     let text = "Orderer: {OrdererType: BFT}\nOrganizations: [{Name: A, SkipAsForeign: true}]\n";
     let error = read(text, &[])

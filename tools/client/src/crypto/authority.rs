@@ -75,26 +75,34 @@ impl Authority {
         })
     }
 
-    /// Reads the authority in `folder`: the first file that ends in `_sk`, and the first that ends in `.pem`.
+    /// Reads the authority in `folder`: the first file that ends in `.pem`, and its key in a file that ends in `_sk`.
     ///
     /// Its name and identifier come from the certificate; `subject` is for certificates that it issues.
     pub(super) fn open(folder: &Path, subject: &SubjectSpec, now: SystemTime) -> Result<Self, CryptoError> {
-        let (key_path, certificate_path) = (find(folder, "_sk")?, find(folder, ".pem")?);
-        let (key, certificate) = (read(&key_path)?, read(&certificate_path)?);
+        let (key_paths, certificate_path) = (find(folder, "_sk")?, find(folder, ".pem")?.remove(0));
+        let certificate = read(&certificate_path)?;
         let unfit = |path: &Path, reason| CryptoError::Authority {
             path: path.to_owned(),
             reason,
         };
-        let key = private_key(&key).map_err(|reason| unfit(&key_path, reason))?;
         let der = pem::parse(&certificate).map_err(|_| unfit(&certificate_path, NO_CERTIFICATE))?;
         let (_, parsed) = X509Certificate::from_der(der.contents())
             .map_err(|_| unfit(&certificate_path, "not a valid X.509 certificate"))?;
-        if parsed.public_key().raw != key.public_key_info()? {
-            return Err(unfit(
-                &certificate_path,
-                "not the certificate of the key beside it",
-            ));
-        }
+        let matching_key = |path: &PathBuf| {
+            let key = private_key(&read(path)?).map_err(|reason| unfit(path, reason))?;
+            if parsed.public_key().raw != key.public_key_info()? {
+                return Err(unfit(
+                    &certificate_path,
+                    "not the certificate of the key beside it",
+                ));
+            }
+            Ok(key)
+        };
+        let key = key_paths[1..]
+            .iter()
+            .fold(matching_key(&key_paths[0]), |found, path| {
+                found.or_else(|_| matching_key(path))
+            })?;
         let identifier = subject_key_identifier(&parsed).ok_or_else(|| {
             unfit(
                 &certificate_path,
@@ -224,8 +232,8 @@ fn subject_key_identifier(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> 
     })
 }
 
-/// The first file of `folder` by name that ends in `ending`.
-fn find(folder: &Path, ending: &str) -> Result<PathBuf, CryptoError> {
+/// The files of `folder` that end in `ending`, sorted by name. At least one.
+fn find(folder: &Path, ending: &str) -> Result<Vec<PathBuf>, CryptoError> {
     let entries = std::fs::read_dir(folder).map_err(|source| CryptoError::read(folder, source))?;
     let mut names: Vec<_> = entries
         .flatten()
@@ -233,11 +241,13 @@ fn find(folder: &Path, ending: &str) -> Result<PathBuf, CryptoError> {
         .filter(|name| name.to_string_lossy().ends_with(ending))
         .collect();
     names.sort();
-    let first = names.first().ok_or_else(|| CryptoError::NoFile {
-        folder: folder.to_owned(),
-        ending: ending.to_owned(),
-    })?;
-    Ok(folder.join(first))
+    if names.is_empty() {
+        return Err(CryptoError::NoFile {
+            folder: folder.to_owned(),
+            ending: ending.to_owned(),
+        });
+    }
+    Ok(names.iter().map(|name| folder.join(name)).collect())
 }
 
 /// Reads a file as text. Invalid UTF-8 is skipped, since PEM is ASCII.

@@ -329,3 +329,13 @@ fn absolute_host_name_is_certified_without_its_dot() {
     assert!(sdk::tls::holds_for(&der, "o.svc.test."));
     assert!(sdk::tls::holds_for(&der, "o.svc.test"));
 }
+
+#[test]
+fn ca_key_is_found_among_other_key_files() {
+    let (root, now) = (tempfile::tempdir().unwrap(), SystemTime::now());
+    let made = make(root.path(), &[org("a.test"), org("b.test")], now).unwrap();
+    let ca = made[0].root().join("ca");
+    std::fs::copy(made[1].root().join("ca/priv_sk"), ca.join("0_sk")).unwrap();
+    std::fs::write(ca.join("1_sk"), "junk").unwrap();
+    extend(root.path(), &[org("a.test").with_node("o2", &[])], now).unwrap();
+}

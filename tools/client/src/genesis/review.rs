@@ -11,7 +11,7 @@ use configtx::Bundle;
 use configtx::capability::{ChannelCapabilities, OrdererCapabilities};
 use configtx::consensus_metadata::SOLO;
 use configtx::genesis::{CapabilityNames, Consensus, Organization, Profile};
-use configtx::identity::{Certificate, IdentityError, Msp, MspLevel, TlsCertificateError};
+use configtx::identity::{Certificate, IdentityError, MspLevel, MspManager, TlsCertificateError};
 use configtx::join::check_join_block;
 use configtx::unreadable;
 use configtx::validator::consenters::{self, Problem};
@@ -258,7 +258,7 @@ impl Review {
                     "there is more than one organisation of this name, and only the last counts",
                 );
             }
-            if let Err(error) = Msp::new(&org.msp, level) {
+            if let Err(error) = MspManager::check_definition(&org.msp, level) {
                 self.say(&format!("{about}/MSP"), error);
             }
             for endpoint in &org.endpoints {

@@ -6,8 +6,9 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
+use configtx::identity::IDEMIX_MSP;
 use prost::Message as _;
-use protos::wire::msp::{FabricCryptoConfig, FabricMspConfig, MspConfig};
+use protos::wire::msp::{FabricCryptoConfig, FabricMspConfig, IdemixMspConfig, MspConfig};
 
 use sdk::msp_folder::files;
 pub use sdk::msp_folder::{MspFolderError, PKCS11_FILE, signing_identity};
@@ -63,6 +64,21 @@ impl MspFolder {
     pub fn has_node_ous(&self) -> bool {
         self.settings.fabric_node_ous.is_some()
     }
+}
+
+/// Reads the public keys of the Idemix MSP `msp_id` from a folder in the layout of idemixgen. A user's secret in the same folder
+/// is ignored, since every member of the channel can read its config.
+pub(crate) fn read_idemix(folder: &Path, msp_id: &str) -> Result<MspConfig, MspFolderError> {
+    let settings = IdemixMspConfig {
+        name: msp_id.to_owned(),
+        ipk: read(&folder.join("msp/IssuerPublicKey"))?,
+        revocation_pk: read(&folder.join("msp/RevocationPublicKey"))?,
+        ..IdemixMspConfig::default()
+    };
+    Ok(MspConfig {
+        r#type: IDEMIX_MSP,
+        config: settings.encode_to_vec().into(),
+    })
 }
 
 /// The content of each file with a PEM block.

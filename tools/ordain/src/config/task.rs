@@ -9,7 +9,7 @@ use client::config_update::UpdateEnvelope;
 use client::doctor::policies::absolute_bytes_min;
 use configtx::bundle::BundleError;
 use configtx::compute_update::{ComputeUpdateError, compute_update};
-use configtx::identity::{Msp, SigningIdentity};
+use configtx::identity::SigningIdentity;
 use configtx::{Bundle, StructureError};
 use protos::wire::common::Config;
 
@@ -138,12 +138,12 @@ fn refuse_unknown_msp_ids(current: &Bundle, new: &Bundle) -> Result<(), Failure>
     let before = current.policies().unknown_msp_ids();
     let mut unknown = new.policies().unknown_msp_ids().into_iter();
     let is_new = |(path, msp_id): &(&str, &str)| {
-        !before.contains(&(*path, *msp_id)) && current.msps().msp(msp_id).is_none()
+        !before.contains(&(*path, *msp_id)) && !current.msps().contains(msp_id)
     };
     let Some((path, msp_id)) = unknown.find(is_new) else {
         return Ok(());
     };
-    let known: Vec<_> = new.msps().msps().map(Msp::name).collect();
+    let known: Vec<_> = new.msps().msp_ids().collect();
     let refusal = format!("{path} would name {msp_id}, and the channel has no organisation with this MSP id");
     Err(Failure::new(refusal).hint(format!(
         "the channel has {}; add a new organisation before policies name it",

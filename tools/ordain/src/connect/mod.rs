@@ -1,6 +1,7 @@
 //! Arguments for connections: node, channel and identity, from a connection file or one by one.
 
 mod file;
+mod profile;
 mod reach;
 mod wait;
 
@@ -12,6 +13,7 @@ use client::deliver::DeliverService;
 
 use super::Failure;
 pub(super) use file::{connection_file, default_file};
+pub(super) use profile::refuse_profile;
 pub(super) use reach::{ConnectedOrderer, connect, connect_to_read, reachable, unreachable};
 pub(super) use wait::{NOTICE_DELAY, Wait};
 
@@ -39,11 +41,13 @@ impl ConnectionArgs {
     pub(super) fn channel_name(&self, read: Option<String>) -> Result<Option<String>, Failure> {
         let file = self.node.connection.as_deref();
         let file = file.map(ConnectionFile::read).transpose()?;
-        let given = self.channel.clone().or(file.map(|file| file.channel));
+        // A connection profile may have no channel.
+        let name = |file: ConnectionFile| Some(file.channel).filter(|name| !name.is_empty());
+        let given = self.channel.clone().or(file.and_then(name));
         if let Some(channel) = given.or(read) {
             return Ok(Some(channel));
         }
-        Ok(self.node.file()?.map(|file| file.channel))
+        Ok(self.node.file()?.and_then(name))
     }
 
     /// Reads the connection file, with the other arguments taking precedence.
@@ -65,6 +69,9 @@ pub(super) struct ReadArgs {
 impl ReadArgs {
     /// The connection file with the nodes to read from, and what they are.
     pub(super) fn resolve(mut self) -> Result<(ConnectionFile, DeliverService), Failure> {
+        if self.peer.is_empty() {
+            self.peer = self.connection.node.profile_peers()?;
+        }
         let Some(first) = self.peer.first() else {
             return Ok((self.connection.resolve()?, DeliverService::Orderer));
         };
@@ -147,7 +154,7 @@ impl NodeArgs {
     /// Reads the connection file, with the other arguments taking precedence. An identity given there is the only
     /// one.
     pub(super) fn resolve(self, channel: Option<String>) -> Result<ConnectionFile, Failure> {
-        let mut file = self.file()?;
+        let mut file = self.file_for(channel.as_deref())?;
         let identities = match &mut file {
             Some(file) if self.msp.is_none() => std::mem::take(&mut file.identities),
             _ => Vec::new(),

@@ -131,6 +131,11 @@ fn configtx_yaml(error: &ConfigtxError) -> Failure {
 
 fn connection_file(error: &ConnectionFileError) -> Failure {
     let hint = match error {
+        ConnectionFileError::Io { source, .. }
+            if sdk::connection_profile::ProfileError::find(source).is_some() =>
+        {
+            return Failure::new(error);
+        }
         ConnectionFileError::Io { .. } => {
             "check the path; relative ones start from the working folder, and inside a connection file from its \
              folder. orderer quickstart writes such a file, FOLDER/connection.json"

@@ -18,7 +18,7 @@ pub(super) use orderer::check_orderer;
 use super::read::{Names, Text};
 use super::sections::{Application, Consortium, Organization, Policy, Profile};
 use super::setting::Fault;
-use crate::msp_folder::MspFolder;
+use crate::msp_folder::{MspFolder, read_idemix};
 
 pub(super) struct Converter<'a> {
     /// The folder of configtx.yaml.
@@ -116,25 +116,27 @@ impl<'a> Converter<'a> {
 
     fn msp(&mut self, section: &Organization) -> Result<protos::wire::msp::MspConfig, Fault> {
         let kind = &section.msp_type;
-        match kind.text.as_str() {
-            "" | "bccsp" => {}
-            "idemix" => {
-                return Err(kind.at.wrong("Ordain's orderers do not support idemix MSPs"));
-            }
+        let is_idemix = match kind.text.as_str() {
+            "" | "bccsp" => false,
+            "idemix" => true,
             other => {
                 return Err(kind.at.wrong(format!(
-                    "unknown MSP type {other:?}: leave it out, or write bccsp"
+                    "unknown MSP type {other:?}: leave it out, or write bccsp or idemix"
                 )));
             }
-        }
+        };
         let folder = &section.msp_dir;
         if folder.text.is_empty() {
             return Err(section
                 .at
                 .wrong("MSPDir is missing: the folder with the organisation's MSP"));
         }
-        let read = MspFolder::read(&self.folder.join(&folder.text), &section.id.text)
-            .map_err(|error| folder.at.wrong(error.to_string()))?;
+        let path = self.folder.join(&folder.text);
+        if is_idemix {
+            return read_idemix(&path, &section.id.text).map_err(|error| folder.at.wrong(error.to_string()));
+        }
+        let read =
+            MspFolder::read(&path, &section.id.text).map_err(|error| folder.at.wrong(error.to_string()))?;
         let said = read.warnings.iter();
         self.warnings
             .extend(said.map(|warning| format!("organisation {}: {warning}", section.name.text)));

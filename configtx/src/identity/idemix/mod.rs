@@ -1,0 +1,245 @@
+//! Idemix MSPs and their anonymous identities (`docs/spec/rules.md` §10.4).
+//!
+//! The crate `idemix` does the cryptography. Without this crate's feature `idemix`, configs with such an MSP are accepted and
+//! none of its identities is.
+
+#[cfg(not(feature = "idemix"))]
+#[path = "disabled.rs"]
+pub(super) mod scheme;
+#[cfg(all(test, feature = "idemix"))]
+mod tests;
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+#[cfg(feature = "idemix")]
+pub(super) use ::idemix as scheme;
+use bytes::Bytes;
+use prost::Message as _;
+use protos::wire::common::msp_role::MspRoleType;
+use protos::wire::common::{MspRole, OrganizationUnit};
+use protos::wire::msp::{
+    IdemixMspConfig, IdemixMspSignerConfig, SerializedIdemixIdentity, SerializedIdentity,
+};
+use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo};
+
+use super::msp::{IdentityError, MspError, MspLevel};
+use super::{PublicKey, certificate, pem};
+use scheme::{Credential, IssuerKey, Pseudonym};
+
+// Values of a credential's role attribute.
+const ROLE_MEMBER: u8 = 1;
+const ROLE_ADMIN: u8 = 2;
+const ROLE_CLIENT: u8 = 4;
+const ROLE_PEER: u8 = 8;
+
+/// What is wrong with an Idemix MSP or identity.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum IdemixError {
+    #[error("Idemix requires a channel capability from V1_1 to V2_0, and is not available with V3_0")]
+    Capability,
+    #[error("invalid Idemix issuer public key: {0}")]
+    IssuerKey(#[source] scheme::Error),
+    #[error("the Idemix revocation public key is not an ECDSA public key in PEM format")]
+    RevocationKey,
+    #[error("invalid Idemix signer in the MSP definition: {0}")]
+    Signer(#[source] scheme::Error),
+    #[error("the identity is not a serialized Idemix identity")]
+    Malformed,
+    #[error("cannot read the Idemix pseudonym: {0}")]
+    Pseudonym(#[source] scheme::Error),
+    #[error("invalid Idemix credential proof: {0}")]
+    Proof(#[source] scheme::Error),
+    #[error("the Idemix credential proof was made for another pseudonym")]
+    PseudonymMismatch,
+    #[error("the MSP is an Idemix MSP, and this operation requires an X.509 identity")]
+    NotX509,
+}
+
+/// One organisation's Idemix MSP.
+pub(super) struct IdemixMsp {
+    name: String,
+    level: MspLevel,
+    issuer: Arc<IssuerKey>,
+}
+
+impl IdemixMsp {
+    /// Decodes and verifies an `IdemixMSPConfig`.
+    pub(super) fn new(encoded: Bytes, level: MspLevel) -> Result<Self, MspError> {
+        let settings = IdemixMspConfig::decode(encoded).map_err(|_| MspError::Malformed)?;
+        if settings.name.is_empty() {
+            return Err(MspError::NoName);
+        }
+        let issuer = verified_issuer(&settings, level).map_err(|source| MspError::Idemix {
+            msp_id: settings.name.clone(),
+            source,
+        })?;
+        Ok(Self {
+            name: settings.name,
+            level,
+            issuer: Arc::new(issuer),
+        })
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Decodes a `SerializedIdemixIdentity` without verifying its proof.
+    pub(super) fn identity(self: &Arc<Self>, encoded: &[u8]) -> Result<IdemixIdentity, IdentityError> {
+        let malformed = || self.error(IdemixError::Malformed);
+        let identity = SerializedIdemixIdentity::decode(encoded).map_err(|_| malformed())?;
+        if identity.nym_x.is_empty() || identity.nym_y.is_empty() {
+            return Err(malformed());
+        }
+        let pseudonym = Pseudonym::decode(&[identity.nym_x, identity.nym_y].concat())
+            .map_err(|source| self.error(IdemixError::Pseudonym(source)))?;
+        Ok(IdemixIdentity {
+            msp: Arc::clone(self),
+            key: PublicKey::pseudonym(Arc::clone(&self.issuer), pseudonym),
+            unit: OrganizationUnit::decode(identity.ou).map_err(|_| malformed())?,
+            role: MspRole::decode(identity.role).map_err(|_| malformed())?,
+            proof: identity.proof,
+            proven: OnceLock::new(),
+        })
+    }
+
+    fn error(&self, source: IdemixError) -> IdentityError {
+        IdentityError::Idemix {
+            msp_id: self.name.clone(),
+            source,
+        }
+    }
+}
+
+fn verified_issuer(settings: &IdemixMspConfig, level: MspLevel) -> Result<IssuerKey, IdemixError> {
+    if !(MspLevel::V1_1..=MspLevel::V1_4_3).contains(&level) {
+        return Err(IdemixError::Capability);
+    }
+    let issuer = IssuerKey::decode(&settings.ipk).map_err(IdemixError::IssuerKey)?;
+    if !is_ecdsa_key(&settings.revocation_pk) {
+        return Err(IdemixError::RevocationKey);
+    }
+    if let Some(signer) = &settings.signer {
+        issuer
+            .verify_credential(&credential(signer))
+            .map_err(IdemixError::Signer)?;
+    }
+    Ok(issuer)
+}
+
+fn is_ecdsa_key(text: &[u8]) -> bool {
+    let key = pem::first_block(text).and_then(|der| match SubjectPublicKeyInfo::from_der(&der) {
+        Ok(([], info)) => certificate::public_key(&info),
+        _ => None,
+    });
+    key.is_some_and(|key| key.algorithm().is_ecdsa())
+}
+
+fn credential(signer: &IdemixMspSignerConfig) -> Credential<'_> {
+    let is_admin = signer.role & i32::from(ROLE_ADMIN) != 0;
+    Credential {
+        encoded: &signer.cred,
+        secret: &signer.sk,
+        unit: &signer.organizational_unit_identifier,
+        role: if is_admin { ROLE_ADMIN } else { ROLE_MEMBER },
+        enrolment_id: &signer.enrollment_id,
+        revocation_information: &signer.credential_revocation_information,
+    }
+}
+
+/// A pseudonym with the OU and role that it claims, and the proof of a credential for both. Not yet validated.
+pub struct IdemixIdentity {
+    msp: Arc<IdemixMsp>,
+    key: PublicKey,
+    unit: OrganizationUnit,
+    role: MspRole,
+    proof: Bytes,
+    /// The pseudonym in the verified proof.
+    proven: OnceLock<Result<Pseudonym, scheme::Error>>,
+}
+
+impl IdemixIdentity {
+    pub fn msp_id(&self) -> &str {
+        &self.msp.name
+    }
+
+    /// The pseudonym, as the key that verifies its signatures.
+    pub fn public_key(&self) -> &PublicKey {
+        &self.key
+    }
+
+    pub fn organizational_unit(&self) -> &str {
+        &self.unit.organizational_unit_identifier
+    }
+
+    pub fn is_admin(&self) -> bool {
+        self.role.role() == MspRoleType::Admin
+    }
+
+    /// Verifies the credential proof. The result is cached.
+    pub fn validate(&self) -> Result<(), IdentityError> {
+        let proven = self.proven().as_ref().map(drop);
+        proven.map_err(|source| self.msp.error(IdemixError::Proof(source.clone())))
+    }
+
+    pub(super) fn check_pseudonym(&self) -> Result<(), IdentityError> {
+        match self.proven() {
+            Ok(proven) if proven.to_bytes() != self.key.as_bytes() => {
+                Err(self.msp.error(IdemixError::PseudonymMismatch))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn level(&self) -> MspLevel {
+        self.msp.level
+    }
+
+    /// The canonical `SerializedIdentity`, which identity principals are compared with.
+    pub(super) fn serialized(&self) -> Vec<u8> {
+        let pseudonym = self.key.as_bytes();
+        let (x, y) = pseudonym.split_at(pseudonym.len() / 2);
+        let identity = SerializedIdemixIdentity {
+            nym_x: Bytes::copy_from_slice(x),
+            nym_y: Bytes::copy_from_slice(y),
+            ou: self.unit.encode_to_vec().into(),
+            role: self.role.encode_to_vec().into(),
+            proof: self.proof.clone(),
+        };
+        let (mspid, id_bytes) = (self.msp.name.clone(), identity.encode_to_vec().into());
+        SerializedIdentity { mspid, id_bytes }.encode_to_vec()
+    }
+
+    fn proven(&self) -> &Result<Pseudonym, scheme::Error> {
+        let role = match self.role.role() {
+            MspRoleType::Admin => ROLE_ADMIN,
+            MspRoleType::Client => ROLE_CLIENT,
+            MspRoleType::Peer => ROLE_PEER,
+            MspRoleType::Member | MspRoleType::Orderer => ROLE_MEMBER,
+        };
+        self.proven.get_or_init(|| {
+            self.msp
+                .issuer
+                .verify_proof(&self.proof, self.organizational_unit(), role)
+        })
+    }
+}
+
+/// The first bytes of the pseudonym. The OU is left out, since it is unverified text of any length.
+impl fmt::Display for IdemixIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Idemix pseudonym ")?;
+        self.key
+            .as_bytes()
+            .iter()
+            .take(4)
+            .try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl fmt::Debug for IdemixIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "IdemixIdentity({}, {self})", self.msp_id())
+    }
+}

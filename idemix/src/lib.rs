@@ -1,0 +1,47 @@
+//! Verifies Idemix credentials, proofs and signatures on the curve FP256BN (`docs/spec/rules.md` §10.4). It issues and signs nothing.
+//!
+//! ```text
+//! IssuerKey --verify_proof------> the owner of a Pseudonym has a credential with this OU and role
+//!           --verify_signature--> the owner of a Pseudonym signed this message
+//! ```
+//!
+//! | module | holds |
+//! |---|---|
+//! | `issuer` | [`IssuerKey`]: the public key of an organisation |
+//! | `proof` | the zero-knowledge proof of a credential, which is part of an identity |
+//! | `pseudonym` | [`Pseudonym`] and its signatures |
+//! | `credential` | [`Credential`]: a credential with its secret |
+//! | `transcript` | challenges of the Fiat-Shamir transform |
+//! | `wire` | messages, and the encodings of points and scalars |
+//! | `curve` | the curve's parameters for arkworks |
+
+mod credential;
+mod curve;
+mod issuer;
+mod proof;
+mod pseudonym;
+mod transcript;
+mod wire;
+
+pub use credential::Credential;
+pub use issuer::IssuerKey;
+pub use pseudonym::Pseudonym;
+
+/// Why a key, credential, proof or signature is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    #[error("it cannot be decoded: {0}")]
+    Decode(#[from] prost::DecodeError),
+    #[error("a point or scalar is missing or has the wrong length")]
+    Incomplete,
+    #[error("its attributes must be OU, Role, EnrollmentID and RevocationHandle")]
+    AttributeNames,
+    #[error("the credential was issued for another OU, role or enrolment ID")]
+    AttributeValues,
+    #[error("only the revocation algorithm 0 (none) is supported")]
+    Revocation,
+    #[error("the credential is not signed by the issuer")]
+    Issuer,
+    #[error("its zero-knowledge proof does not verify on the curve FP256BN")]
+    Challenge,
+}

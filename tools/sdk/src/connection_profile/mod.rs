@@ -1,0 +1,301 @@
+//! Reads the connection profiles of Fabric's SDKs as connection files (`docs/start.md`).
+//!
+//! A profile may embed certificates and keys, whereas a [`ConnectionFile`] holds paths. So the converted file names the profile
+//! itself as `identity.msp` and `tls.ca`, and the material is read from there when it is needed. No key is copied to disk.
+
+mod material;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use serde_json::Value;
+
+use crate::connection::Address;
+use crate::connection_file::{
+    ConnectionFile, ConnectionFileError, IdentityFiles, OrdererAddresses, TlsFiles,
+};
+
+/// The entry of a section that has defaults for the other entries.
+const DEFAULTS: &str = "_default";
+
+/// A connection profile in JSON or, with the feature `admin`, in YAML.
+pub struct ConnectionProfile {
+    path: PathBuf,
+    root: Value,
+}
+
+/// Why a connection profile is unusable. It is the inner error of a [`ConnectionFileError::Io`].
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ProfileError {
+    /// The file is named like a YAML file, and is not valid YAML.
+    #[cfg(feature = "admin")]
+    #[error(transparent)]
+    Yaml(#[from] yaml::YamlError),
+    /// A node that is listed has no URL.
+    #[error("{section}.{name}.url is missing")]
+    NoUrl {
+        /// `orderers` or `peers`.
+        section: &'static str,
+        /// The name of the node.
+        name: String,
+    },
+    /// TLS is required, and there is no CA to trust.
+    #[error("its nodes use TLS, and none has tlsCACerts; add them, or name the CA file with --ca")]
+    NoTlsCa,
+    /// There is no user with a certificate and a key.
+    #[error(
+        "it has no user with a certificate and a key for client.organization; name an MSP folder with --msp"
+    )]
+    NoIdentity,
+}
+
+impl ProfileError {
+    /// The profile error inside `error`, if there is one.
+    pub fn find(error: &io::Error) -> Option<&Self> {
+        error.get_ref()?.downcast_ref()
+    }
+
+    fn in_file(self, path: &Path) -> ConnectionFileError {
+        ConnectionFileError::Io {
+            path: path.to_owned(),
+            source: io::Error::new(io::ErrorKind::InvalidData, self),
+        }
+    }
+}
+
+impl ConnectionProfile {
+    /// The profile that `file` was converted from; none for a native connection file.
+    pub fn behind(file: &ConnectionFile) -> Option<Self> {
+        Self::read(&file.identity.msp)
+    }
+
+    /// None if `path` is not a readable profile.
+    pub(crate) fn read(path: &Path) -> Option<Self> {
+        // Reading a pipe would consume it.
+        let text = path.is_file().then(|| fs::read(path).ok())??;
+        Self::parse(path, &text).ok()?
+    }
+
+    /// None if `text`, the content of `path`, is not a profile.
+    pub(crate) fn parse(path: &Path, text: &[u8]) -> Result<Option<Self>, ConnectionFileError> {
+        let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+        let root = serde_json::from_slice(text);
+        #[cfg(feature = "admin")]
+        let root = root
+            .or_else(|_| from_yaml(path, text))
+            .map_err(|error| error.in_file(path))?;
+        #[cfg(not(feature = "admin"))]
+        let root: Value = root.unwrap_or_default();
+        let sections = ["organizations", "orderers", "peers"];
+        let is_profile = root["identity"].is_null() && sections.iter().any(|name| root[name].is_object());
+        Ok(is_profile.then(|| Self {
+            path: path.to_owned(),
+            root,
+        }))
+    }
+
+    /// The file that it was read from.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The names of its channels.
+    pub fn channels(&self) -> Vec<&str> {
+        names(&self.root["channels"])
+    }
+
+    /// Converts it for `channel`, or else for its only channel. The channel, the MSP ID and the orderers are empty if it lacks them.
+    pub fn connection_file(&self, channel: Option<&str>) -> Result<ConnectionFile, ConnectionFileError> {
+        let channel = channel.or(only(self.channels())).unwrap_or_default();
+        let listed = names(&self.root["channels"][channel]["orderers"]);
+        let orderers = if listed.is_empty() {
+            names(&self.root["orderers"])
+        } else {
+            listed
+        };
+        let orderers = self.addresses("orderers", &orderers)?.into_iter();
+        let tls = self.nodes().any(|node| node.uses_tls()).then(|| TlsFiles {
+            ca: self.path.clone(),
+            certificate: None,
+            key: None,
+            server_name: None,
+        });
+        Ok(ConnectionFile {
+            channel: channel.to_owned(),
+            genesis: None,
+            identity: IdentityFiles {
+                msp_id: text(&self.organisation()["mspid"]).unwrap_or_default(),
+                msp: self.path.clone(),
+            },
+            identities: Vec::new(),
+            tls,
+            admin_tls: None,
+            operations_tls: None,
+            orderers: orderers
+                .map(|address| OrdererAddresses {
+                    address,
+                    ..OrdererAddresses::default()
+                })
+                .collect(),
+        })
+    }
+
+    /// The addresses of the peers of the client's organisation, or else of all peers.
+    pub fn peers(&self) -> Result<Vec<String>, ConnectionFileError> {
+        let own = names(&self.organisation()["peers"]);
+        let peers = if own.is_empty() {
+            names(&self.root["peers"])
+        } else {
+            own
+        };
+        self.addresses("peers", &peers)
+    }
+
+    fn addresses(&self, section: &'static str, names: &[&str]) -> Result<Vec<String>, ConnectionFileError> {
+        let address = |name: &&str| {
+            let missing = || {
+                ProfileError::NoUrl {
+                    section,
+                    name: (*name).to_owned(),
+                }
+                .in_file(&self.path)
+            };
+            let url = self.node(section, name).url().ok_or_else(missing)?;
+            Ok(url.trim_end_matches('/').parse::<Address>()?.to_string())
+        };
+        names.iter().map(address).collect()
+    }
+
+    /// The entry that `client.organization` names by key or MSP ID, or else the only entry. Null if there is none.
+    fn organisation(&self) -> &Value {
+        let all = &self.root["organizations"];
+        let name = match text(&self.root["client"]["organization"]) {
+            Some(wanted) => {
+                let by_key = names(all)
+                    .into_iter()
+                    .find(|name| name.eq_ignore_ascii_case(&wanted));
+                by_key.or_else(|| names(all).into_iter().find(|name| all[name]["mspid"] == wanted))
+            }
+            None => only(names(all)),
+        };
+        name.map_or(&Value::Null, |name| &all[name])
+    }
+
+    fn node(&self, section: &str, name: &str) -> Node<'_> {
+        Node {
+            own: &self.root[section][name],
+            defaults: &self.root[section][DEFAULTS],
+        }
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = Node<'_>> {
+        let of_section = move |section| {
+            names(&self.root[section])
+                .into_iter()
+                .map(move |name| self.node(section, name))
+        };
+        ["orderers", "peers"].into_iter().flat_map(of_section)
+    }
+}
+
+/// An entry of `orderers` or `peers`.
+struct Node<'a> {
+    own: &'a Value,
+    defaults: &'a Value,
+}
+
+impl<'a> Node<'a> {
+    fn get(&self, pointer: &str) -> &'a Value {
+        let found = self.own.pointer(pointer).or(self.defaults.pointer(pointer));
+        found.unwrap_or(&Value::Null)
+    }
+
+    fn url(&self) -> Option<String> {
+        text(&self.own["url"])
+    }
+
+    fn has_address(&self, address: &Address) -> bool {
+        let parsed = self
+            .url()
+            .and_then(|url| url.trim_end_matches('/').parse::<Address>().ok());
+        parsed.as_ref() == Some(address)
+    }
+
+    fn uses_tls(&self) -> bool {
+        match self.url().unwrap_or_default().split_once("://") {
+            Some((scheme, _)) => !scheme.eq_ignore_ascii_case("grpc"),
+            None => text(self.get("/grpcOptions/allow-insecure")).is_none_or(|allowed| allowed != "true"),
+        }
+    }
+
+    fn server_name(&self) -> Option<String> {
+        text(self.get("/grpcOptions/ssl-target-name-override"))
+            .or_else(|| text(self.get("/grpcOptions/hostnameOverride")))
+    }
+}
+
+/// The keys of a map, or the elements of a list: profiles use both forms.
+fn names(value: &Value) -> Vec<&str> {
+    match value {
+        Value::Object(map) => map
+            .keys()
+            .map(String::as_str)
+            .filter(|name| *name != DEFAULTS)
+            .collect(),
+        Value::Array(list) => list.iter().filter_map(Value::as_str).collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn only(mut names: Vec<&str>) -> Option<&str> {
+    names.pop().filter(|_| names.is_empty())
+}
+
+/// A non-empty scalar, with environment variables expanded.
+fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) if !text.is_empty() => Some(expand(text, |name| std::env::var(name).ok())),
+        Value::Bool(value) => Some(value.to_string()),
+        _ => None,
+    }
+}
+
+/// Replaces each `${NAME}`. An unset variable stays as it is, so that the resulting error shows its name.
+fn expand(text: &str, variable: impl Fn(&str) -> Option<String>) -> String {
+    let mut parts = text.split("${");
+    let start = parts.next().unwrap_or_default().to_owned();
+    parts.fold(start, |done, part| {
+        match part
+            .split_once('}')
+            .and_then(|(name, rest)| Some((variable(name)?, rest)))
+        {
+            Some((value, rest)) => done + &value + rest,
+            None => done + "${" + part,
+        }
+    })
+}
+
+/// Null if the text is not YAML, unless the file is named like a YAML file.
+#[cfg(feature = "admin")]
+fn from_yaml(path: &Path, text: &[u8]) -> Result<Value, ProfileError> {
+    fn convert(node: &yaml::Node) -> Value {
+        match &node.value {
+            yaml::Value::Scalar(scalar) if scalar.is_null() => Value::Null,
+            yaml::Value::Scalar(scalar) => scalar.text.as_str().into(),
+            yaml::Value::List(list) => list.iter().map(convert).collect(),
+            yaml::Value::Map(map) => map
+                .entries
+                .iter()
+                .map(|entry| (&entry.key, convert(&entry.value)))
+                .collect(),
+        }
+    }
+    match yaml::parse(path, &String::from_utf8_lossy(text)) {
+        Ok(document) => Ok(document.root().map_or(Value::Null, |root| convert(root.node()))),
+        Err(error) if path.extension().is_some_and(|end| end == "yaml" || end == "yml") => Err(error.into()),
+        Err(_) => Ok(Value::Null),
+    }
+}

@@ -1,0 +1,166 @@
+use serde_json::json;
+
+use super::*;
+
+const USERS: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../tests/vectors/ecdsa/crypto/peerOrganizations/org1.vec.test/users"
+);
+
+fn user_path(file: &str) -> String {
+    format!("{USERS}/User1@org1.vec.test/{file}")
+}
+
+fn user_pem(file: &str) -> String {
+    fs::read_to_string(user_path(file)).unwrap()
+}
+
+/// The folder must outlive the result, which refers to the profile.
+fn read(name: &str, text: &str) -> (tempfile::TempDir, Result<ConnectionFile, ConnectionFileError>) {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join(name), text).unwrap();
+    fs::write(folder.path().join("ca.pem"), user_pem("tls/ca.crt")).unwrap();
+    let file = ConnectionFile::read(&folder.path().join(name));
+    (folder, file)
+}
+
+fn addresses(file: &ConnectionFile) -> Vec<&str> {
+    file.orderers
+        .iter()
+        .map(|orderer| orderer.address.as_str())
+        .collect()
+}
+
+#[test]
+fn json_profile_gives_channel_orderers_and_tls() {
+    let profile = json!({
+        "client": {"organization": "org1", "tlsCerts": {"client": {
+            "cert": {"path": user_path("tls/client.crt")}, "key": {"pem": user_pem("tls/client.key")},
+        }}},
+        "channels": {"orders": {"orderers": ["b", "a"]}},
+        "organizations": {"Org1": {"mspid": "Org1MSP"}, "Org2": {"mspid": "Org2MSP"}},
+        "orderers": {
+            "a": {"url": "grpcs://127.0.0.1:7050", "tlsCACerts": {"pem": [user_pem("tls/ca.crt")]}},
+            "b": {"url": "grpc://127.0.0.1:8050"},
+            "c": {"url": "grpcs://127.0.0.1:9050", "tlsCACerts": {"path": "absent.pem"}},
+        },
+    });
+    let (_folder, file) = read("connection.json", &profile.to_string());
+    let file = file.unwrap();
+    assert_eq!(
+        (file.channel.as_str(), file.identity.msp_id.as_str()),
+        ("orders", "Org1MSP")
+    );
+    assert_eq!(addresses(&file), ["127.0.0.1:8050", "127.0.0.1:7050"]);
+    let targets = file.targets().unwrap();
+    assert!(targets[0].tls.is_none());
+    assert!(targets[1].tls.as_ref().unwrap().certificate_hash().is_some());
+
+    let all = ConnectionProfile::behind(&file)
+        .unwrap()
+        .connection_file(Some("other"))
+        .unwrap();
+    assert_eq!(all.orderers.len(), 3);
+    assert!(all.targets().unwrap_err().to_string().contains("absent.pem"));
+}
+
+#[test]
+fn yaml_profile_applies_defaults_and_relative_paths() {
+    let profile = "---
+channels: {_default: {}, one: {}, two: {}}
+organizations:
+  Org1: {mspid: Org1MSP, peers: [own]}
+orderers:
+  _default:
+    grpcOptions: {ssl-target-name-override: not a name}
+    tlsCACerts: {path: ca.pem}
+  a: {url: '127.0.0.1:7050', grpcOptions: {ssl-target-name-override: a.test}}
+peers:
+  own: {url: '127.0.0.1:7051', grpcOptions: {allow-insecure: true}}
+  other: {url: 'grpcs://127.0.0.1:9051'}
+";
+    let (_folder, file) = read("connection.yaml", profile);
+    let file = file.unwrap();
+    assert_eq!(
+        (file.channel.as_str(), addresses(&file)),
+        ("", vec!["127.0.0.1:7050"])
+    );
+    assert!(file.targets().unwrap()[0].tls.is_some());
+    let profile = ConnectionProfile::behind(&file).unwrap();
+    assert_eq!(profile.channels(), ["one", "two"]);
+    assert_eq!(profile.peers().unwrap(), ["127.0.0.1:7051"]);
+    assert_eq!(profile.node("orderers", "a").server_name().unwrap(), "a.test");
+    assert!(!profile.node("peers", "own").uses_tls());
+}
+
+#[test]
+fn identity_loads_from_each_form_of_user() {
+    let certificate = "msp/signcerts/User1@org1.vec.test-cert.pem";
+    let embedded =
+        json!({"cert": {"pem": user_pem(certificate)}, "key": {"pem": user_pem("msp/keystore/priv_sk")}});
+    for (mut organisation, user) in [
+        (json!({"users": {"someone": embedded}}), "User1"),
+        (
+            json!({"signedCert": {"path": user_path(certificate)}, "adminPrivateKey": {"path": user_path("msp/keystore")}}),
+            "User1",
+        ),
+        (json!({"cryptoPath": "{username}@org1.vec.test/msp"}), "Admin"),
+    ] {
+        organisation["mspid"] = "Org1MSP".into();
+        let profile = json!({
+            "client": {"organization": "Org1MSP", "cryptoconfig": {"path": USERS}},
+            "organizations": {"Org1": organisation},
+        });
+        let (_folder, file) = read("profile.json", &profile.to_string());
+        let identity = file.unwrap().signing_identity().unwrap();
+        assert_eq!(identity.msp_id(), "Org1MSP");
+        assert!(identity.certificate().subject().contains(user));
+    }
+}
+
+#[test]
+fn incomplete_profiles_report_the_missing_part() {
+    let (_folder, file) = read("p.json", r#"{"orderers": {"a": {"url": "grpcs://127.0.0.1:1"}}}"#);
+    let file = file.unwrap();
+    for (error, expected) in [
+        (file.targets().unwrap_err(), "tlsCACerts"),
+        (file.signing_identity().unwrap_err(), "--msp"),
+        (
+            read("p.json", r#"{"orderers": {"a": 7}}"#).1.unwrap_err(),
+            "orderers.a.url",
+        ),
+        (read("p.yaml", "orderers: [").1.unwrap_err(), "p.yaml"),
+    ] {
+        let error = error.to_string();
+        assert!(
+            error.contains("connection profile") && error.contains(expected),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn other_documents_are_not_taken_for_profiles() {
+    for text in [
+        "",
+        "7",
+        "[]",
+        "{",
+        r#"{"channel": "a", "identity": {}, "orderers": {}}"#,
+    ] {
+        let error = read("connection.json", text).1.unwrap_err();
+        assert!(
+            matches!(error, ConnectionFileError::Parse { .. }),
+            "{text}: {error}"
+        );
+    }
+}
+
+#[test]
+fn only_set_variables_are_expanded() {
+    let variable = |name: &str| (name == "A").then(|| "x".to_owned());
+    assert_eq!(
+        expand("${A}/${B}/${A}{username}${", variable),
+        "x/${B}/x{username}${"
+    );
+}
