@@ -6,6 +6,7 @@ use protos::envelope::{OpenError, Opened};
 use protos::id::{ChannelId, ChannelIdError};
 use protos::wire::common::{Block, Config, ConfigEnvelope, Envelope};
 
+use crate::limits;
 use crate::unknown_field::{self, UnknownField};
 
 /// The content of a config block.
@@ -48,6 +49,7 @@ impl ConfigBlock {
             _ => return Err(ConfigBlockError::NotConfig),
         };
         let opened = Opened::open(entry.clone())?;
+        limits::check_config_envelope(&opened.data).map_err(prost::DecodeError::from)?;
         let envelope = ConfigEnvelope::decode(opened.data.clone())?;
         Ok(Self {
             unknown_field: unknown_field::in_config(&opened.data),

@@ -9,6 +9,7 @@
 //! | [`tree`] | config groups as a flat map path -> element, and back |
 //! | [`update`] | config updates: delta, versions, policies, the config they lead to |
 //! | [`validator`] | a new config, proposed or found in a committed block |
+//! | [`limits`], [`outline`] | limits on configs and updates; decodes only the needed parts of one |
 //! | [`explain`] | explains an update: what it changes, who must sign, who has |
 //! | [`unknown_field`] | what a config or update holds and this program would lose |
 //! | [`unreadable`] | certificates in a config that peers and other orderers cannot read |
@@ -51,9 +52,11 @@ pub mod genesis;
 pub mod identity;
 pub mod join;
 pub mod keys;
+pub mod limits;
 pub mod maintenance;
 pub mod orderer_config;
 pub mod organization;
+pub mod outline;
 pub mod policy;
 pub mod policy_rule;
 pub mod severity;

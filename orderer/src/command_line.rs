@@ -220,7 +220,11 @@ fn lines(settings: &[Effective]) -> String {
 
 fn exit_code(error: &RunError) -> ExitCode {
     match error {
-        RunError::Tls { .. } | RunError::ClusterTls(_) | RunError::Listen { .. } => ExitCode::FAILURE,
+        RunError::Tls { .. } | RunError::ClusterTls(_) | RunError::Listen { .. } | RunError::Task(_) => {
+            ExitCode::FAILURE
+        }
+        // Status 2 tells a service manager not to start the node again.
+        _ if error.is_hsm_outage() => ExitCode::FAILURE,
         _ => ExitCode::from(NODE_FAILURE),
     }
 }

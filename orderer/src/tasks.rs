@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use logging::Excerpt;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-
-/// Longer names are cut: some come from clients.
-const NAME_CHARACTERS_MAX: usize = 100;
 
 /// Counts the running tasks of a node. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +24,7 @@ pub struct RunningTask {
 
 impl Tasks {
     pub fn begin(&self, what: &'static str, of: &str) -> RunningTask {
-        let task = (what, of.chars().take(NAME_CHARACTERS_MAX).collect::<String>());
+        let task = (what, String::from(Excerpt::name(of)));
         *self.0.lock().entry(task.clone()).or_default() += 1;
         RunningTask {
             tasks: self.clone(),
@@ -82,7 +80,7 @@ mod tests {
             described.starts_with("  2 deliver ch1\n  1 deliver xxx"),
             "{described}"
         );
-        assert!(described.len() < 200, "{described}");
+        assert!(described.len() < 350, "{described}");
         drop((one, long));
         assert_eq!(tasks.describe(), "  1 deliver ch1\n");
         drop(two);

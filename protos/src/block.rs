@@ -14,7 +14,7 @@ use crate::wire::common::{
     Block, BlockData, BlockHeader, BlockMetadata, HeaderType, LastConfig, Metadata, MetadataSignature,
     OrdererBlockMetadata, SignatureHeader,
 };
-use crate::{der, envelope};
+use crate::{der, envelope, limits};
 
 pub use crate::hash::Hash;
 
@@ -139,7 +139,7 @@ pub fn metadata(block: &Block, slot: usize) -> Result<Metadata, MetadataError> {
         .as_ref()
         .and_then(|m| m.metadata.get(slot))
         .ok_or(MetadataError::Missing { slot })?;
-    Metadata::decode(bytes.clone()).map_err(|source| MetadataError::Decode { slot, source })
+    limits::decode(bytes.clone()).map_err(|source| MetadataError::Decode { slot, source })
 }
 
 /// What slot 0 says: last config and consenter metadata. Empty when slot 0 has an empty value.
@@ -260,7 +260,9 @@ impl SealedBlock {
 
     /// Reads the header out of `bytes`, which are kept as they are.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, SealError> {
-        let header = Block::decode(bytes.clone())?.header.ok_or(SealError::NoHeader)?;
+        let header = limits::decode::<Block>(bytes.clone())?
+            .header
+            .ok_or(SealError::NoHeader)?;
         let hash = header_hash(&header);
         Ok(Self { bytes, header, hash })
     }

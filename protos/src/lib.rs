@@ -7,6 +7,7 @@
 //! | [`id`] | [`ChannelId`], [`BlockNumber`], [`Height`], [`ConfigSeq`], [`ConsenterId`], [`TxId`] |
 //! | [`block`] | header bytes and hashes, data hash, metadata slots, [`SealedBlock`] |
 //! | [`block_file`] | blocks as a row of records: the reference's block files, our portable copies |
+//! | [`limits`] | counts the fields of a message before it is decoded |
 //! | [`hash`] | SHA-256 |
 //! | [`der`] | the encoding of block headers, proposals, signatures and certificates |
 //! | [`envelope`] | [`Envelope`]: one block entry with its size; opening one into its headers |
@@ -24,6 +25,7 @@ pub mod der;
 pub mod envelope;
 pub mod hash;
 pub mod id;
+pub mod limits;
 pub mod wire;
 
 pub use block::SealedBlock;

@@ -29,7 +29,7 @@ impl TaskGroup {
         let work = AssertUnwindSafe(Box::pin(work)).catch_unwind();
         self.tasks.spawn(async move {
             if let Some(Err(_)) = over.run_until_cancelled(work).await {
-                tracing::error!("a task has failed by a fault of the program; the others end too");
+                tracing::error!("a background task panicked; stopping the other tasks of its channel");
                 over.cancel();
             }
         });

@@ -19,9 +19,9 @@ use protos::wire::common::{Block, BlockHeader, Consenter, Metadata, Orderers};
 use protos::{BlockNumber, SealedBlock};
 
 use crate::Bundle;
-use crate::config_block::ConfigBlock;
 use crate::identity::SigningIdentity;
 use crate::keys::{BLOCK_VALIDATION_PATH, ORDERER, ORDERERS};
+use crate::outline;
 use crate::policy::PolicyError;
 pub(crate) use signatures::SlotOutline;
 
@@ -144,9 +144,19 @@ pub fn verify_later_config(block: &Block, bundle: &Bundle) -> Result<(), BlockVe
 
 /// The BFT consenters in a config block. Builds no [`Bundle`], which is too expensive for an unverified block.
 fn listed_consenters(block: &Block) -> Option<Vec<Consenter>> {
-    let root = ConfigBlock::read(block).ok()?.config.channel_group?;
+    let data = block.data.as_ref().filter(|data| block::is_config_data(data))?;
+    let envelope = protos::envelope::Opened::open(data.data.first()?.clone())
+        .ok()?
+        .data;
+    let root = outline::config(&envelope, &outline::orderer_value(ORDERERS))
+        .ok()?
+        .message;
     let listed = root.groups.get(ORDERER)?.values.get(ORDERERS)?;
-    Some(Orderers::decode(listed.value.clone()).ok()?.consenter_mapping)
+    Some(
+        protos::limits::decode::<Orderers>(listed.value.clone())
+            .ok()?
+            .consenter_mapping,
+    )
 }
 
 /// The form in which a verified block is stored: slot 0 is `proof`. With `is_bft` the other slots, which no signature covers, are

@@ -13,27 +13,39 @@ mod error;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
 use protos::ConfigSeq;
-use protos::wire::common::{
-    Config, ConfigGroup, ConfigSignature, ConfigUpdate, ConfigUpdateEnvelope, SignatureHeader,
-};
+use protos::limits::{check_elements, contents};
+use protos::wire::common::{Config, ConfigGroup, ConfigSignature, ConfigUpdate, SignatureHeader};
 
-use crate::Bundle;
 use crate::identity::{AnyIdentity, MspManager};
-use crate::policy::{Policy, PolicyTree, SignerName, distinct_signers};
+use crate::limits::SIGNATURES;
+use crate::policy::{Policy, PolicyTree, SignerName};
 use crate::tree::{Element, Key, Kind, MissingMember, Tree, check_key};
 use crate::unknown_field::{self, UnknownField};
+use crate::{Bundle, outline};
 
 pub use error::{Denied, Set, UnmetPolicy, UpdateError};
 
 /// With this value in the old or the new config, empty mod policies are filled in.
 const FILLS_MOD_POLICIES: &str = "/Channel/Orderer/Capabilities";
 const FILLED_MOD_POLICY: &str = "Admins";
+
+/// Updates with more elements are authorised before they are decoded. Smaller ones take a few megabytes at most.
+const SMALL_ELEMENTS_MAX: usize = 2000;
+
+/// A `common.ConfigUpdateEnvelope` whose signatures are validated and counted, which needs no memory.
+#[derive(Message)]
+struct EnvelopeOutline {
+    #[prost(bytes = "bytes", tag = "1")]
+    config_update: Bytes,
+    #[prost(message, repeated, tag = "2")]
+    signatures: Vec<()>,
+}
 
 /// A config update as it was sent, laid out flat. It was compared with no config yet.
 #[derive(Clone, Debug)]
@@ -43,7 +55,8 @@ pub struct Update {
     signed: Bytes,
     read_set: Tree,
     write_set: Tree,
-    signatures: Vec<ConfigSignature>,
+    /// The serialized `common.ConfigUpdateEnvelope`. Its signatures are decoded one at a time.
+    envelope: Bytes,
 }
 
 /// An element that an update writes.
@@ -78,17 +91,51 @@ pub struct Signers {
 impl Update {
     /// Opens a serialized `common.ConfigUpdateEnvelope`, the payload of a `CONFIG_UPDATE` message.
     pub fn read(data: Bytes) -> Result<Self, UpdateError> {
-        let decode = |what| move |source| UpdateError::Decode { what, source };
-        let envelope = ConfigUpdateEnvelope::decode(data).map_err(decode("config update envelope"))?;
-        let signed = envelope.config_update;
-        let update = ConfigUpdate::decode(signed.clone()).map_err(decode("config update"))?;
+        let signed = signed_part(&data)?;
+        let update = ConfigUpdate::decode(signed.clone()).map_err(undecodable("config update"))?;
+        Self::new(update, signed, data)
+    }
+
+    fn new(update: ConfigUpdate, signed: Bytes, envelope: Bytes) -> Result<Self, UpdateError> {
         Ok(Self {
             channel: update.channel_id,
             read_set: flatten(Set::Read, update.read_set.as_ref())?,
             write_set: flatten(Set::Write, update.write_set.as_ref())?,
-            signatures: envelope.signatures,
+            envelope,
             signed,
         })
+    }
+
+    /// [`read`](Self::read) and [`apply`](Self::apply) for an update of any size. Unless its signatures authorise a change, it
+    /// takes no more memory than the current config.
+    ///
+    /// Policies govern only elements that exist, and a new element is lost unless an existing group changes to list it. So a large
+    /// update is first decoded without its new elements. If the rest changes nothing, that is the result, with one lost element.
+    pub fn read_and_apply(data: Bytes, current: &Bundle) -> Result<(Self, Outcome), UpdateError> {
+        let signed = signed_part(&data)?;
+        let is_large = check_elements(&signed, usize::MAX, SMALL_ELEMENTS_MAX).is_err();
+        let Some(root) = current.config().channel_group.as_ref().filter(|_| is_large) else {
+            let update = Self::read(data)?;
+            return update.apply(current).map(|outcome| (update, outcome));
+        };
+        let outline = outline::update(&signed, root).map_err(undecodable("config update"))?;
+        let existing = Self::new(outline.message, signed, data.clone())?;
+        let delta = match (existing.delta(current), outline.skipped) {
+            (Err(UpdateError::NoEffect), Some(lost)) => {
+                let mut unchanged = outcome(&[], current.tree(), current.sequence())?;
+                unchanged.lost.push(lost);
+                return Ok((existing, unchanged));
+            }
+            (delta, _) => delta?,
+        };
+        let signers = existing.signers(current.msps())?;
+        authorize(&delta, &signers, current)?;
+
+        let update = Self::read(data)?;
+        let delta = update.delta(current)?;
+        authorize(&delta, &signers, current)?;
+        let outcome = outcome(&delta, current.tree(), current.sequence())?;
+        Ok((update, outcome))
     }
 
     pub fn channel(&self) -> &str {
@@ -109,7 +156,7 @@ impl Update {
     /// the new config. Whether that config is any good is not looked at.
     pub fn apply(&self, current: &Bundle) -> Result<Outcome, UpdateError> {
         let delta = self.delta(current)?;
-        self.authorize(&delta, current)?;
+        authorize(&delta, &self.signers(current.msps())?, current)?;
         Ok(outcome(&delta, current.tree(), current.sequence())?)
     }
 
@@ -169,55 +216,99 @@ impl Update {
     /// # Errors
     /// A signature's header does not decode, which spoils the whole update.
     pub fn signers(&self, msps: &MspManager) -> Result<Signers, UpdateError> {
-        let mut valid = Vec::new();
-        for (index, one) in self.signatures.iter().enumerate() {
+        let (mut given, mut accepted) = (0, Vec::new());
+        let (mut counted, mut verified) = (BTreeSet::new(), BTreeSet::new());
+        let mut message = SignedMessage::new(&self.signed);
+        for (index, encoded) in contents(&self.envelope, SIGNATURES).enumerate() {
+            given += 1;
+            let one = ConfigSignature::decode(self.envelope.slice_ref(encoded))
+                .map_err(undecodable("config update envelope"))?;
             let header = SignatureHeader::decode(one.signature_header.clone())
                 .map_err(|source| UpdateError::SignatureHeader { index, source })?;
-            // Each message has a copy of the whole update, so only one exists at a time, and only for a readable identity.
-            let message = || [&one.signature_header[..], &self.signed[..]].concat();
-            let signer = msps.any_identity(&header.creator).ok();
-            valid.extend(signer.filter(|signer| signer.verify(&message(), &one.signature)));
+            let Ok(signer) = msps.any_identity(&header.creator) else {
+                continue;
+            };
+            let (msp_id, certificate) = signer.signer_key();
+            let key = (msp_id.to_owned(), certificate.to_vec());
+            // Verifying hashes the whole update, so skip signatures that cannot change the result.
+            if !counted.contains(&key)
+                && !one.signature.is_empty()
+                && verified.insert(encoded)
+                && signer.verify(message.with_header(&one.signature_header), &one.signature)
+            {
+                counted.insert(key);
+                accepted.push(signer);
+            }
         }
-        Ok(Signers {
-            given: self.signatures.len(),
-            accepted: distinct_signers(valid),
-        })
+        Ok(Signers { given, accepted })
+    }
+}
+
+/// The bytes that a config signature covers: its header, and then the update. Copies the update again only if a header is longer
+/// than the space before it.
+struct SignedMessage<'a> {
+    update: &'a [u8],
+    buffer: Vec<u8>,
+}
+
+impl<'a> SignedMessage<'a> {
+    fn new(update: &'a [u8]) -> Self {
+        let buffer = Vec::new();
+        Self { update, buffer }
     }
 
-    fn authorize(&self, delta: &[Change<'_>], current: &Bundle) -> Result<(), UpdateError> {
-        let signers = self.signers(current.msps())?;
-        let mut verdicts = Verdicts::new(&signers);
-        let unmet = |change: &Change<'_>| {
-            let element = change.key.clone();
-            let (policy, found) = change.governed_by(current.policies())?;
-            match found {
-                None => Some(UnmetPolicy {
-                    element,
-                    policy,
-                    exists: false,
-                }),
-                Some(found) if verdicts.holds(found) => None,
-                Some(_) => Some(UnmetPolicy {
-                    element,
-                    policy,
-                    exists: true,
-                }),
-            }
-        };
-        let unmet: Vec<_> = delta.iter().filter_map(unmet).collect();
-        if unmet.is_empty() {
-            return Ok(());
+    fn with_header(&mut self, header: &[u8]) -> &[u8] {
+        let length = header.len() + self.update.len();
+        if self.buffer.len() < length {
+            self.buffer = [header, header, self.update].concat();
         }
-        let denied = Denied {
-            unmet,
-            given: signers.given,
-            counted: signers.names(),
-        };
-        if !cfg!(feature = "idemix") && current.msps().has_idemix() {
-            return Err(UpdateError::IdemixDisabled(denied));
-        }
-        Err(UpdateError::Denied(denied))
+        let start = self.buffer.len() - length;
+        self.buffer[start..start + header.len()].copy_from_slice(header);
+        &self.buffer[start..]
     }
+}
+
+fn signed_part(envelope: &Bytes) -> Result<Bytes, UpdateError> {
+    let outline = EnvelopeOutline::decode(envelope.clone()).map_err(undecodable("config update envelope"))?;
+    Ok(outline.config_update)
+}
+
+fn undecodable(what: &'static str) -> impl Fn(prost::DecodeError) -> UpdateError {
+    move |source| UpdateError::Decode { what, source }
+}
+
+fn authorize(delta: &[Change<'_>], signers: &Signers, current: &Bundle) -> Result<(), UpdateError> {
+    let mut verdicts = Verdicts::new(signers);
+    let unmet = |change: &Change<'_>| {
+        let element = change.key.clone();
+        let (policy, found) = change.governed_by(current.policies())?;
+        match found {
+            None => Some(UnmetPolicy {
+                element,
+                policy,
+                exists: false,
+            }),
+            Some(found) if verdicts.holds(found) => None,
+            Some(_) => Some(UnmetPolicy {
+                element,
+                policy,
+                exists: true,
+            }),
+        }
+    };
+    let unmet: Vec<_> = delta.iter().filter_map(unmet).collect();
+    if unmet.is_empty() {
+        return Ok(());
+    }
+    let denied = Denied {
+        unmet,
+        given: signers.given,
+        counted: signers.names(),
+    };
+    if !cfg!(feature = "idemix") && current.msps().has_idemix() {
+        return Err(UpdateError::IdemixDisabled(denied));
+    }
+    Err(UpdateError::Denied(denied))
 }
 
 impl Change<'_> {

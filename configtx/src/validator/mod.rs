@@ -148,8 +148,7 @@ pub enum CommitError {
 /// Computes the config that follows `current` by `data`, a serialized `common.ConfigUpdateEnvelope`, and checks
 /// it up to what the consenter says. Intake severity.
 pub fn propose_config_update(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
-    let update = Update::read(data)?;
-    let outcome = update.apply(current)?;
+    let (update, outcome) = Update::read_and_apply(data, current)?;
     // First, since lost elements need no signatures, and a bundle is expensive.
     refuse_loss(&update, outcome.lost, current)?;
     if current.msps().has_idemix() {
@@ -208,19 +207,20 @@ pub fn validate(current: &Bundle, block: &Block) -> Result<Bundle, CommitError> 
         });
     }
     let update = open_update(&read.last_update.take().ok_or(CommitError::NoUpdate)?)?;
-    check_same(&update.apply(current)?.config, &read.config)?;
+    let (_, outcome) = Update::read_and_apply(update, current)?;
+    check_same(&outcome.config, &read.config)?;
     let bundle = Bundle::from_config_block(read)?;
     bundle.check_supported()?;
     Ok(bundle)
 }
 
-fn open_update(envelope: &Envelope) -> Result<Update, CommitError> {
+fn open_update(envelope: &Envelope) -> Result<Bytes, CommitError> {
     let opened = Opened::open(envelope.encode_to_vec().into())?;
     let found = opened.channel_header.r#type;
     if found != HeaderType::ConfigUpdate as i32 {
         return Err(CommitError::NotUpdate { found });
     }
-    Ok(Update::read(opened.data)?)
+    Ok(opened.data)
 }
 
 /// Structural equality of the two trees.

@@ -9,12 +9,12 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender};
 use logging::limiter::{LogLimiter, suppressed_note};
+use supervisor::Task;
 
 use crate::LOGGER;
 
@@ -69,9 +69,7 @@ impl RequestTrace {
             queued_bytes: Arc::clone(&queued_bytes),
             losses: Arc::clone(&losses),
         };
-        thread::Builder::new()
-            .name("trace".to_owned())
-            .spawn(move || writer.run())?;
+        Task::scoped("trace").spawn_thread(move || writer.run())?;
         tracing::warn!(
             target: LOGGER,
             "every {function} request is saved to a file in {}: use this only while you look into a problem",
@@ -189,7 +187,7 @@ mod tests {
                 began.elapsed() < Duration::from_secs(10),
                 "it does not come about"
             );
-            thread::sleep(Duration::from_millis(2));
+            std::thread::sleep(Duration::from_millis(2));
         }
     }
 

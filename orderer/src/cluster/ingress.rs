@@ -15,6 +15,7 @@ use consensus::{Chain, ReceiveError};
 use http::header::USER_AGENT;
 use http::{HeaderMap, Request, Response};
 use hyper::body::Body;
+use logging::Excerpt;
 use parking_lot::Mutex;
 use protos::ChannelId;
 use tokio::sync::watch;
@@ -221,17 +222,17 @@ impl Step {
         let text = format!(
             "Stream of {} ended: {}{}",
             address.ip(),
-            refusal.status.message(),
-            refusal.detail,
+            Excerpt::message(refusal.status.message()),
+            Excerpt::message(&refusal.detail),
         );
-        let channel = &refusal.channel;
+        let channel = Excerpt::name(&refusal.channel);
         let tail = format!("({count} of this kind since the start) channel={channel}");
         if refusal.lost > 0 {
             let lost = refusal.lost;
             tracing::warn!(target: LOGGER, "{lost} envelopes that another orderer had accepted are lost: {text} channel={channel}");
         }
         // A stranger chooses certificate, channel and ids, so a line for each text would be as many as it likes.
-        let known = Some(channel).filter(|channel| self.cluster.directory.has(channel));
+        let known = Some(&refusal.channel).filter(|channel| self.cluster.directory.has(channel));
         let kind = format!("{:?} {} {known:?}", refusal.reason, address.ip());
         let messages = self.cluster.messages();
         if messages

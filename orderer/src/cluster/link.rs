@@ -21,6 +21,7 @@ use http::Uri;
 use logging::limiter::LogLimiter;
 use parking_lot::Mutex;
 use protos::ChannelId;
+use supervisor::Task;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -130,7 +131,7 @@ impl Link {
         };
         Self {
             shared,
-            task: tokio::spawn(running.run()).abort_handle(),
+            task: Task::scoped("cluster link").spawn(running.run()).abort_handle(),
         }
     }
 

@@ -166,6 +166,7 @@ fn trailers(status: &Status) -> HeaderMap {
     if status.add_header(&mut trailers).is_err() {
         trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("13"));
     }
+    http_server::grpc_message::sanitize(&mut trailers);
     trailers
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use consensus::Members;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
+use logging::Excerpt;
 use protos::envelope::header_type;
 use protos::wire::common::HeaderType;
 use tokio::sync::oneshot;
@@ -93,7 +94,13 @@ impl NodeContext {
                 .collect()
         };
         let verdict = try_join_all(parts);
-        async move { verdict.await.map(drop).map_err(|error| error.to_string()) }.boxed()
+        async move {
+            verdict
+                .await
+                .map(drop)
+                .map_err(|error| Excerpt::message(error).into())
+        }
+        .boxed()
     }
 
     fn check_config(

@@ -16,7 +16,7 @@ use configtx::encode::encode_config_envelope;
 use configtx::identity::SigningIdentity;
 use configtx::validator::consenters::{self, ConsenterError};
 use configtx::validator::{Proposal, ProposeError, propose_config_update};
-use configtx::{Bundle, maintenance};
+use configtx::{Bundle, limits, maintenance, outline};
 use consensus::{
     ConfigChange, ConsenterTable, Members, MetadataError, MetadataValidator, NotAvailable, Requirements,
     SubmissionKind,
@@ -24,8 +24,9 @@ use consensus::{
 use prost::Message;
 use protos::Envelope;
 use protos::envelope::Opened;
+use protos::limits::LimitError;
 use protos::wire::common::{
-    ChannelHeader, ConfigEnvelope, Envelope as WireEnvelope, Header, HeaderType, Payload, SignatureHeader,
+    ChannelHeader, Envelope as WireEnvelope, Header, HeaderType, Payload, SignatureHeader,
 };
 
 use super::{ProcessError, Rules, ValidEnvelope};
@@ -57,6 +58,9 @@ pub struct AdmittedUpdate {
 /// Why an update does not lead to a config. A bad request.
 #[derive(Debug, thiserror::Error)]
 pub enum UpdateRefusal {
+    /// Checked only at intake.
+    #[error("config update {0}; split it, or remove unneeded signatures")]
+    Limit(#[from] LimitError),
     /// It does not apply, or its config is invalid.
     #[error(transparent)]
     Propose(#[from] ProposeError),
@@ -88,6 +92,7 @@ impl AdmittedUpdate {
 
     /// Makes the CONFIG envelope.
     pub fn propose(&self, proposer: &Proposer<'_>) -> Result<ValidEnvelope, ProcessError> {
+        limits::check_update_envelope(&self.opened.data).map_err(|error| self.refusal(error.into()))?;
         let current = self.rules.bundle();
         let next = self.next_config(proposer)?;
         let envelope = self.wrap(&next.bundle, proposer)?;
@@ -229,7 +234,9 @@ pub fn last_update(envelope: &Envelope) -> Result<Bytes, ProcessError> {
     if found != HeaderType::Config as i32 {
         return Err(ProcessError::NoLastUpdate);
     }
-    let config = ConfigEnvelope::decode(opened.data).map_err(|_| ProcessError::NoLastUpdate)?;
-    let update = config.last_update.ok_or(ProcessError::NoLastUpdate)?;
+    let update = outline::last_update(opened.data)
+        .ok()
+        .flatten()
+        .ok_or(ProcessError::NoLastUpdate)?;
     Ok(update.encode_to_vec().into())
 }

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::config_block::ConfigBlock;
+use configtx::config_block::{ConfigBlock, ConfigBlockError};
 use configtx::identity::{AnyIdentity, BatchVerifier};
+use configtx::outline;
 use configtx::policy::SignedData;
+use logging::Excerpt;
 use prost::Message as _;
 use protos::envelope::Opened;
 use protos::wire::common::{Block, BlockData};
@@ -57,7 +59,7 @@ impl Rules {
         Ok((opened, signer))
     }
 
-    /// Checks the only entry of a proposed config block, by computing the config anew from the update in it.
+    /// Checks the only entry of a proposed config block, by computing the config from the update in it.
     pub fn check_config(
         self: &Arc<Self>,
         entry: &Bytes,
@@ -67,6 +69,22 @@ impl Rules {
         self.check_channel(&opened)?;
         // A later view may have to finish this proposal after the signer's certificate has expired.
         self.check_signed(&opened, SystemTime::UNIX_EPOCH)?;
+        // The proposed config is decoded last, and only if it has no member that the computed one lacks.
+        let update = outline::last_update(opened.data.clone()).map_err(ConfigBlockError::from)?;
+        let update = super::open(update.ok_or(ProcessError::NoLastUpdate)?.encode_to_vec().into())?;
+        let config = AdmittedUpdate::new(update, Arc::clone(self)).config(proposer)?;
+        let root = config
+            .config()
+            .channel_group
+            .as_ref()
+            .ok_or(ProcessError::OtherConfig)?;
+        if outline::config(&opened.data, root)
+            .map_err(ConfigBlockError::from)?
+            .skipped
+            .is_some()
+        {
+            return Err(ProcessError::OtherConfig);
+        }
         let block = Block {
             data: Some(BlockData {
                 data: vec![entry.clone()],
@@ -74,9 +92,6 @@ impl Rules {
             ..Block::default()
         };
         let found = ConfigBlock::read(&block)?;
-        let update = found.last_update.ok_or(ProcessError::NoLastUpdate)?;
-        let update = super::open(update.encode_to_vec().into())?;
-        let config = AdmittedUpdate::new(update, Arc::clone(self)).config(proposer)?;
         if found.unknown_field.is_some() || found.config != *config.config() {
             return Err(ProcessError::OtherConfig);
         }
@@ -88,6 +103,8 @@ impl Rules {
         if found == self.bundle().channel_id().as_str() {
             return Ok(());
         }
-        Err(ProcessError::OtherChannel { found: found.clone() })
+        Err(ProcessError::OtherChannel {
+            found: Excerpt::name(found).into(),
+        })
     }
 }

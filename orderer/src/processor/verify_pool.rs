@@ -15,9 +15,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
+use supervisor::Task;
 
-/// Most envelopes that a thread takes together, unless one piece of work has more. With Ed25519, larger batches save
-/// nothing more, and this one takes less than a millisecond; with P-256, where batches save nothing, less than 3.
+/// The most envelopes that a thread verifies in one batch, unless a single piece of work has more. Batches make both Ed25519
+/// and P-256 signatures cheaper. The limit keeps the delay for the first envelope of a batch to a few milliseconds.
 const TAKEN_MAX: usize = 32;
 
 /// A piece of work for a pool.
@@ -60,14 +61,12 @@ impl<W: Work> VerifyPool<W> {
         let run = Arc::new(run);
         for number in 0..threads {
             let (shared, run) = (Arc::clone(&pool.0), Arc::clone(&run));
-            std::thread::Builder::new()
-                .name(format!("verify-{number}"))
-                .spawn(move || {
-                    while let Some(taken) = shared.next() {
-                        // The thread survives a panic. Callers notice that their work was dropped.
-                        let _ = catch_unwind(AssertUnwindSafe(|| run(taken)));
-                    }
-                })?;
+            Task::scoped(format!("verify-{number}")).spawn_thread(move || {
+                while let Some(taken) = shared.next() {
+                    // The thread survives a panic. Callers notice that their work was dropped.
+                    let _ = catch_unwind(AssertUnwindSafe(|| run(taken)));
+                }
+            })?;
         }
         Ok(pool)
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
+use supervisor::Task;
 
 use crate::cluster::Cluster;
 use crate::multichannel::manager::Manager;
@@ -15,7 +16,7 @@ pub(super) fn start(manager: &Arc<Manager>, cluster: &Arc<Cluster>, acceptors: V
     take(manager, cluster, &acceptors);
     // Weak: the end of the node waits until the Manager is dropped.
     let (manager, cluster) = (Arc::downgrade(manager), Arc::clone(cluster));
-    tokio::spawn(async move {
+    Task::permanent("channel CAs").spawn(async move {
         while configs.changed().await.is_ok() {
             let Some(manager) = manager.upgrade() else {
                 return;

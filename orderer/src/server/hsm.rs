@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use supervisor::Task;
 use tokio::time::sleep;
 
 use crate::multichannel::Manager;
@@ -18,7 +19,7 @@ pub(super) fn start(manager: &Arc<Manager>) {
         return;
     }
     let manager = Arc::downgrade(manager);
-    tokio::spawn(async move {
+    Task::permanent("HSM monitor").spawn(async move {
         while let Some(pause) = manager.upgrade().map(|manager| check(&manager)) {
             sleep(pause).await;
         }

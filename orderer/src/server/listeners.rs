@@ -6,6 +6,7 @@ use std::sync::Arc;
 use http_server::guarded::ClientLimits;
 use http_server::http1;
 use http_server::http2::{self, Http2, Serve};
+use supervisor::Task;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -194,7 +195,7 @@ async fn start_http2(
     let address = incoming.local_addr();
     let connections = TaskTracker::new();
     let serving = http2::serve(incoming, settings, routes, connections.clone(), stop);
-    let serving = tokio::spawn(serving);
+    let serving = Task::permanent(format!("{name} listener")).spawn(serving);
     Ok(RunningListener {
         name,
         acceptor,
@@ -220,7 +221,7 @@ pub(super) async fn start_admin(
     let router = admin::router(registrar, config.participation.request_body_bytes_max);
     let router = router.merge(admin::keys::router(keys));
     let address = incoming.local_addr();
-    let serving = tokio::spawn(http1::serve(incoming, router, stop));
+    let serving = Task::permanent("admin listener").spawn(http1::serve(incoming, router, stop));
     Ok(RunningListener {
         name: listener,
         acceptor,

@@ -56,6 +56,8 @@ pub mod tls_files;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use supervisor::TaskFailure;
+
 use crate::LOGGER;
 use crate::config::{Config, MetricsProvider};
 use crate::metrics::Metrics;
@@ -76,7 +78,12 @@ const RUNTIME_STOP_TIME_MAX: Duration = Duration::from_secs(1);
 /// How long ledgers may take to close.
 const WRITERS_STOP_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Why the node does not start.
+/// How long the start waits for an HSM that is unreachable. Long enough that systemd's limit on restarts is never reached.
+const HSM_WAIT_TIMEOUT: Duration = Duration::from_mins(5);
+/// The first and the longest delay between attempts. Cloud HSMs count each attempt against a quota.
+const HSM_RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
+
+/// Why the node does not start, or stops without a signal.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// Threads or signal handlers.
@@ -85,6 +92,8 @@ pub enum RunError {
     /// This node's certificate and key.
     #[error("{setting}: {0}", setting = .0.setting())]
     LocalMsp(#[from] LocalMspError),
+    #[error("{0}; start the node again, and report this bug with the log")]
+    Task(TaskFailure),
     #[error("FileLedger.Location: {0}")]
     Manager(#[from] OpenError),
     #[error("FileLedger.Archive: {0}")]
@@ -109,7 +118,14 @@ pub enum RunError {
     },
 }
 
-/// Runs the node until a signal ends it. The operations listener changes `loggers`.
+impl RunError {
+    /// Whether the HSM is unreachable, so that the same settings may work later.
+    pub fn is_hsm_outage(&self) -> bool {
+        matches!(self, Self::LocalMsp(LocalMspError::Token(error)) if error.is_outage())
+    }
+}
+
+/// Runs the node until a signal ends it or a background task fails. The operations listener changes `loggers`.
 pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
     file_modes::keep_private();
     let files_max = open_files::raise_bound();
@@ -131,25 +147,51 @@ pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
             let metrics = Arc::clone(&metrics);
             operations.expose(Arc::new(move || metrics.render()));
         }
-        let node = Node::prepare(config, metrics).await?;
+        let Some(node) = prepare_when_hsm_is_reachable(config, &metrics, &mut signals).await? else {
+            return Ok((Weak::new(), operations, None));
+        };
         operations.serving(&node);
         let running = Arc::new(node.running(&operations));
         signals.serve(Arc::clone(&running));
         reload::start(config, running);
         tracing::info!(target: LOGGER, "Beginning to serve requests");
         node.begin();
-        signals.ended().await;
-        operations.stopping();
+        let failure = tokio::select! {
+            () = signals.ended() => None,
+            failure = supervisor::first_failure() => Some(failure),
+        };
+        operations.stopping(failure.as_ref());
         let context = Arc::downgrade(node.manager().node());
         node.stop().await;
-        Ok::<_, RunError>((context, operations))
+        Ok::<_, RunError>((context, operations, failure))
     });
     // The tasks own the channels; when these are dropped, their writers close the ledgers.
     runtime.shutdown_timeout(RUNTIME_STOP_TIME_MAX);
-    let (context, operations) = served?;
+    let (context, operations, failure) = served?;
     wait_for_writers(&context);
     operations.stop();
-    Ok(())
+    failure.map_or(Ok(()), |failure| Err(RunError::Task(failure)))
+}
+
+/// None if a signal ends the wait.
+async fn prepare_when_hsm_is_reachable(
+    config: &Config,
+    metrics: &Arc<Metrics>,
+    signals: &mut Signals,
+) -> Result<Option<Node>, RunError> {
+    let (began, (mut delay, delay_max)) = (Instant::now(), HSM_RETRY_DELAYS);
+    loop {
+        match Node::prepare(config, Arc::clone(metrics)).await {
+            Err(error) if error.is_hsm_outage() && began.elapsed() < HSM_WAIT_TIMEOUT => {
+                tracing::warn!(target: LOGGER, "waiting for the HSM, next attempt in {delay:?}: {error}");
+                if tokio::time::timeout(delay, signals.ended()).await.is_ok() {
+                    return Ok(None);
+                }
+                delay = delay_max.min(2 * delay);
+            }
+            prepared => return prepared.map(Some),
+        }
+    }
 }
 
 /// Waits until every ledger is closed, so that the next start has nothing to repair. A ledger on a disk that hangs is

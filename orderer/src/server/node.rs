@@ -6,8 +6,9 @@ use std::time::SystemTime;
 use configtx::identity::SigningIdentity;
 use consensus::ConsenterTable;
 use ledger::LedgerOptions;
+use supervisor::Task;
 use tokio::sync::watch;
-use tokio::task::{AbortHandle, JoinHandle};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
@@ -203,15 +204,6 @@ impl Node {
         self.grpc.address
     }
 
-    /// The tasks of its listeners, by name.
-    pub fn listeners(&self) -> Vec<(&'static str, AbortHandle)> {
-        let listeners = [Some(&self.grpc), self.orderers.as_ref(), Some(&self.admin)];
-        let listeners = listeners.into_iter().flatten();
-        listeners
-            .map(|listening| (listening.name, listening.serving.abort_handle()))
-            .collect()
-    }
-
     /// Set to the reason once only a restart can repair the raft log.
     pub fn raft_log_needs_restart(&self) -> Arc<OnceLock<String>> {
         Arc::clone(&self.raft_log_needs_restart)
@@ -329,7 +321,7 @@ fn start_statsd(config: &Config, metrics: &Arc<Metrics>, stop: &CancellationToke
     };
     let metrics = Arc::clone(metrics);
     let writing = statsd::run(move || metrics.collect(), settings.clone(), stop.clone());
-    Some(tokio::spawn(writing))
+    Some(Task::permanent("statsd").spawn(writing))
 }
 
 /// When each certificate of the node expires.

@@ -12,8 +12,8 @@
 
 use std::io;
 use std::sync::{Arc, OnceLock};
-use std::thread;
 
+use supervisor::Task;
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use crate::LOGGER;
 use crate::server::report;
 use crate::server::running_node::RunningNode;
+use crate::tasks::stop_begun;
 
 /// Exit status after SIGQUIT, as after a failure of the node.
 pub const QUIT_STATUS: u8 = 2;
@@ -56,9 +57,7 @@ impl Signals {
             node: Arc::clone(&node),
             end,
         };
-        thread::Builder::new()
-            .name("signals".to_owned())
-            .spawn(move || runtime.block_on(listening.listen()))?;
+        Task::permanent("signals").spawn_thread(move || runtime.block_on(listening.listen()))?;
         Ok(Self { node, ended })
     }
 
@@ -70,10 +69,8 @@ impl Signals {
 
     /// Ready when a signal asks the process to end.
     pub async fn ended(&mut self) {
-        if self.ended.wait_for(|ended| *ended).await.is_err() {
-            // The thread has ended: signals have no default action any more, so only this can end the node.
-            tracing::error!(target: LOGGER, "cannot receive signals any more: stopping");
-        }
+        // If the thread has failed, the supervisor stops the node.
+        stop_begun(&mut self.ended).await;
     }
 }
 

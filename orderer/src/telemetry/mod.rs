@@ -35,6 +35,7 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use protos::{BlockNumber, ChannelId};
+use supervisor::Task;
 use tokio::sync::mpsc;
 
 use crate::config::Tracing;
@@ -67,7 +68,11 @@ impl Telemetry {
     pub fn start(settings: &Tracing) -> Self {
         let (queue, queued) = mpsc::channel(QUEUE_MAX);
         let lost = Arc::<export::LostSpans>::default();
-        tokio::spawn(export::run(settings.endpoint.clone(), queued, Arc::clone(&lost)));
+        Task::permanent("trace export").spawn(export::run(
+            settings.endpoint.clone(),
+            queued,
+            Arc::clone(&lost),
+        ));
         Self(Arc::new(Shared {
             threshold: threshold(settings.sample_ratio),
             blocks: Mutex::default(),

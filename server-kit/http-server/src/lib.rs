@@ -13,6 +13,7 @@
 //! | [`http2`] | HTTP/2 connections of gRPC listeners |
 //! | [`window`] | flow-control windows, larger for authenticated peers |
 //! | [`guarded`] | limits for pings and for the time of request headers |
+//! | [`grpc_message`] | truncates and escapes status messages |
 //! | [`corked`] | gathers small writes |
 //! | [`http1`] | HTTP/1.1 connections, and what all routers have in common |
 //! | [`key_file`] | reading of keys and certificates |
@@ -24,6 +25,7 @@
 //! Not here: the services of a program, and authorisation.
 
 pub mod corked;
+pub mod grpc_message;
 pub mod guarded;
 pub mod http1;
 pub mod http2;

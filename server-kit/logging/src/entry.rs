@@ -7,7 +7,12 @@ use jiff::Timestamp;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata};
 
+use super::excerpt::truncate;
 use super::names::LoggerNames;
+
+/// The longest message or field, in case client text was logged without an [`Excerpt`](crate::Excerpt). The report of a node with
+/// 500 channels fits.
+const VALUE_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug)]
 pub(crate) struct Entry {
@@ -99,11 +104,14 @@ impl Entry {
 
 impl Visit for Entry {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        self.record(field, Value::Shown(format!("{value:?}")));
+        self.record(
+            field,
+            Value::Shown(truncate(format_args!("{value:?}"), VALUE_BYTES_MAX)),
+        );
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.record(field, Value::Text(value.to_owned()));
+        self.record(field, Value::Text(truncate(value, VALUE_BYTES_MAX)));
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {

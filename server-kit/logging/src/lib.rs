@@ -16,6 +16,7 @@
 //! | `entry` | a log entry |
 //! | [`entries`] | numbers of entries by level |
 //! | [`console`] | filters, numbers and writes entries |
+//! | [`excerpt`] | truncates and escapes text from clients |
 //! | [`limiter`] | rate limits for messages that repeat |
 //!
 //! Each line is written at once, so that lines of several threads do not mix. There are colours on a terminal only, unless
@@ -26,6 +27,7 @@
 pub mod console;
 pub mod entries;
 mod entry;
+pub mod excerpt;
 pub mod format;
 mod layout;
 pub mod limiter;
@@ -45,6 +47,7 @@ use entries::Entries;
 use format::{Format, FormatError};
 use spec::{Spec, SpecError};
 
+pub use excerpt::Excerpt;
 pub use names::LoggerNames;
 
 #[derive(Debug, thiserror::Error)]

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::Excerpt;
+
 /// Kinds remembered. Others choose some of the texts, so at this many the older half is forgotten.
 const KINDS_MAX: usize = 4096;
 
@@ -72,21 +74,34 @@ fn forget_older_half<K>(kinds: &mut HashMap<K, Kind>) {
     kinds.retain(|_, kind| kind.interval_start > middle);
 }
 
-/// Limits messages about errors of clients, by channel and text.
+/// Limits messages about errors of clients, by channel and text, and in total, since clients choose both.
 #[derive(Debug)]
-pub struct ClientErrorLimiter(LogLimiter<(String, String)>);
+pub struct ClientErrorLimiter {
+    each: LogLimiter<(Excerpt, Excerpt)>,
+    total: LogLimiter<()>,
+}
 
 impl Default for ClientErrorLimiter {
     fn default() -> Self {
-        Self(LogLimiter::new(5, Duration::from_secs(5)))
+        let interval = Duration::from_secs(5);
+        Self {
+            each: LogLimiter::new(5, interval),
+            total: LogLimiter::new(100, interval),
+        }
     }
 }
 
 impl ClientErrorLimiter {
-    /// Whether to log this message now: if so, what to [add](suppressed_note) about suppressed ones.
+    /// None if this message is suppressed, otherwise the [note](suppressed_note) to append to it.
     pub fn admit(&self, channel: &str, text: &str) -> Option<String> {
-        let kind = (channel.to_owned(), text.to_owned());
-        self.0.admit(kind, Instant::now()).map(suppressed_note)
+        self.admit_at(channel, text, Instant::now())
+    }
+
+    fn admit_at(&self, channel: &str, text: &str, now: Instant) -> Option<String> {
+        let same = self
+            .each
+            .admit((Excerpt::name(channel), Excerpt::message(text)), now)?;
+        Some(suppressed_note(same + self.total.admit((), now)?))
     }
 }
 
@@ -116,6 +131,13 @@ mod tests {
         assert_eq!(admit("a", 1001), Some(0));
         assert_eq!(suppressed_note(0), "");
         assert_eq!(suppressed_note(2), " (2 more since the last such message)");
+    }
+
+    #[test]
+    fn varying_channel_names_do_not_evade_the_limit() {
+        let (limiter, now) = (ClientErrorLimiter::default(), Instant::now());
+        let logged = (0..1000).filter_map(|n| limiter.admit_at(&format!("ch{n}"), "unknown", now));
+        assert_eq!(logged.count(), 100);
     }
 
     #[test]

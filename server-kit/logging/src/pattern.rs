@@ -285,7 +285,7 @@ fn harmless(text: &str) -> String {
         match character {
             '\n' => safe.push_str("\n\t"),
             '\t' => safe.push('\t'),
-            control if control.is_control() => safe.extend(control.escape_default()),
+            control if super::excerpt::needs_escape(control) => safe.extend(control.escape_default()),
             other => safe.push(other),
         }
     }

@@ -73,6 +73,22 @@ fn an_unknown_label_ends_the_start_with_the_labels_that_there_are() {
 }
 
 #[test]
+fn start_waits_for_an_unreachable_token() {
+    let (hsm, mut network, msp) = node();
+    hsm.take_key(&msp);
+    hsm.unplug();
+    network.node.launch();
+    network.node.wait_for("waiting for the HSM", TIMEOUT);
+    network.node.terminate();
+    assert!(network.node.wait_for_end(TIMEOUT).success());
+
+    network.node.launch();
+    network.node.wait_for("waiting for the HSM", TIMEOUT);
+    hsm.plug_in();
+    network.node.wait_until_ready();
+}
+
+#[test]
 fn a_wrong_or_missing_pin_ends_the_start_and_is_not_printed() {
     let (hsm, mut network, msp) = node();
     hsm.take_key(&msp);

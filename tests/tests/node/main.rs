@@ -8,6 +8,7 @@
 //! | `drain` | a node told to end orders what it accepted |
 //! | `faults` | the faults of one node, each while another channel goes on |
 //! | `limits` | connections, calls, handshakes, heads and pings above their bounds |
+//! | `input_limits` | the worst input just below and just above each limit, under a memory cap |
 //! | `throttling` | a client above its share of the rate |
 //! | `settings` | listener combinations, files that change, what is private, `orderer config check` |
 //! | `config_updates` | config updates from the signature to the node on which they are in force |
@@ -38,6 +39,7 @@ mod doctor;
 mod drain;
 mod dropin;
 mod faults;
+mod input_limits;
 mod kill;
 mod ledger_tools;
 mod limits;

@@ -9,6 +9,7 @@ use orderer::config::{Config, Environment};
 use tests::fixture::binaries;
 use tests::fixture::cluster::Cluster;
 use tests::fixture::cluster::deployment::{DeploymentSpec, KeySet, SettingsFile, local_addresses};
+use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::ports;
 
 /// The path at which deployment tools mount their persistent volume.
@@ -40,6 +41,29 @@ fn the_unit_waits_longer_than_a_node_takes_to_stop() {
     assert!(Duration::from_secs(seconds) > orderer::server::shutdown::TIME_MAX);
     assert_eq!(unit_value("KillSignal"), "SIGTERM");
     assert_eq!(unit_value("ExecReload"), "/bin/kill -HUP $MAINPID");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn healthy_node_feeds_the_watchdog_of_the_unit() {
+    assert_eq!(unit_value("Restart"), "on-failure");
+    let seconds: u64 = unit_value("WatchdogSec").parse().expect("seconds");
+    let mut network = Network::new(&NetworkSpec::default());
+    let socket = network.node.folder().join("notify");
+    let systemd = std::os::unix::net::UnixDatagram::bind(&socket).expect("a socket");
+    network
+        .node
+        .set_variable("NOTIFY_SOCKET", socket.to_str().expect("text"));
+    network
+        .node
+        .set_variable("WATCHDOG_USEC", &format!("{seconds}000000"));
+    network.node.start();
+    systemd
+        .set_read_timeout(Some(Duration::from_secs(seconds)))
+        .expect("a timeout");
+    let mut received = [0; 32];
+    let length = systemd.recv(&mut received).expect("a notification");
+    assert_eq!(&received[..length], b"WATCHDOG=1");
 }
 
 #[test]

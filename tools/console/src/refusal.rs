@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use logging::Excerpt;
 use serde_json::json;
 
 /// The answer to a request that is refused or has failed.
@@ -43,7 +44,7 @@ impl Refusal {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        let body = json!({ "error": self.error, "next": self.next });
+        let body = json!({ "error": Excerpt::message(self.error).to_string(), "next": self.next });
         (self.status, Json(body)).into_response()
     }
 }

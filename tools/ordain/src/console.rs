@@ -105,7 +105,8 @@ impl Args {
         output::line(format!("channel {channel}: {}", console.link()))?;
         eprintln!("Open this link in a browser. Ctrl-C ends the console.");
         tokio::select! {
-            () = console.run() => Ok(()),
+            () = console.run() => Err(Failure::new("the console's listener exited unexpectedly")
+                .hint("start the console again, and report this bug")),
             ended = interrupted() => ended,
         }
     }

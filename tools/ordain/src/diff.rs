@@ -57,8 +57,11 @@ impl Args {
 
 fn config(path: &Path) -> Result<Config, Failure> {
     let content = files::read(path)?;
-    Config::decode(&content[..]).map_err(|error| {
-        Failure::new(format!("{}: not a common.Config: {error}", path.display()))
-            .hint("ordain encode common.Config converts JSON to one")
-    })
+    let checked = configtx::limits::check_config(&content).map_err(prost::DecodeError::from);
+    checked
+        .and_then(|()| Config::decode(&content[..]))
+        .map_err(|error| {
+            Failure::new(format!("{}: not a common.Config: {error}", path.display()))
+                .hint("ordain encode common.Config converts JSON to one")
+        })
 }

@@ -10,6 +10,9 @@ use super::{Failure, output};
 /// Others cannot read a new file: a message may hold a private key.
 const NEW_FILE_MODE: u32 = 0o600;
 
+/// Above the JSON of a large block. Also ends an endless stream.
+const INPUT_BYTES_MAX: u64 = 256 << 20;
+
 const STDOUT: &str = "/dev/stdout";
 
 /// Where a command reads its input; standard input when no file is given.
@@ -52,7 +55,18 @@ impl Output {
 }
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    fs::read(path).map_err(|error| Failure::unreadable(path, &error))
+    let content = fs::File::open(path).and_then(read_limited);
+    content.map_err(|error| Failure::unreadable(path, &error))
+}
+
+fn read_limited(input: impl io::Read) -> io::Result<Vec<u8>> {
+    let (mut input, mut content) = (input.take(INPUT_BYTES_MAX), Vec::new());
+    input.read_to_end(&mut content)?;
+    if input.limit() == 0 && input.into_inner().read(&mut [0])? > 0 {
+        let message = format!("it exceeds the limit of {} MiB", INPUT_BYTES_MAX >> 20);
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
+    }
+    Ok(content)
 }
 
 /// The text of a file, without the byte-order mark that some editors add.
@@ -64,10 +78,8 @@ pub(super) fn text(content: &[u8]) -> Result<&str, Failure> {
 }
 
 fn read_stdin() -> Result<Vec<u8>, Failure> {
-    let mut content = Vec::new();
-    let read = io::stdin().lock().read_to_end(&mut content);
-    read.map_err(|error| Failure::new(format!("cannot read standard input: {error}")))?;
-    Ok(content)
+    read_limited(io::stdin().lock())
+        .map_err(|error| Failure::new(format!("cannot read standard input: {error}")))
 }
 
 /// Replaces the content of `path` atomically. An existing file keeps its mode, a new one gets `new_mode`. Pipes and

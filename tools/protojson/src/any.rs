@@ -18,7 +18,7 @@ use super::{schema, wire};
 const TYPE: &str = "@type";
 const VALUE: &str = "value";
 
-pub(super) fn show(show: Show, any: &DynamicMessage, depth: Depth) -> Result<Json, JsonError> {
+pub(super) fn show(show: Show<'_>, any: &DynamicMessage, depth: Depth) -> Result<Json, JsonError> {
     let url = any.get_field_by_name("type_url");
     let url = url.as_deref().and_then(Value::as_str).unwrap_or_default();
     let bytes = any.get_field_by_name(VALUE);

@@ -19,6 +19,11 @@ impl Depth {
         }
     }
 
+    /// The number of messages around this one.
+    pub(super) fn level(self) -> usize {
+        DEPTH_MAX - self.all
+    }
+
     /// One message further down, in the same layer.
     pub(super) fn below(self) -> Result<Self, Reason> {
         Ok(Self {

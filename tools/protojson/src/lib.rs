@@ -16,7 +16,7 @@
 //! | `wire` | a message as bytes, in the one encoding that config updates compare |
 //! | `text` | JSON texts |
 //! | `number`, `base64`, `timestamp`, `any` | values with rules of their own |
-//! | `depth` | how deep a message may go |
+//! | `depth`, `limits` | limits on nesting and on memory |
 //!
 //! Everything is driven by the descriptors of the messages; none is known by hand but those in `opaque` and
 //! `config_tree`. Nothing here trusts its input: depth is bounded, and every refusal names its place.
@@ -31,6 +31,7 @@ mod base64;
 mod config_tree;
 mod depth;
 mod error;
+mod limits;
 mod number;
 mod opaque;
 mod read;
@@ -48,6 +49,7 @@ use protos::wire::common::ConfigGroup;
 
 use config_tree::GroupKind;
 use depth::Depth;
+use limits::OutputBudget;
 use opaque::{FieldView, View};
 use read::Read;
 use show::Show;
@@ -89,7 +91,8 @@ pub enum Organisation {
 pub fn decode(type_name: &str, bytes: &[u8], options: Options) -> Result<String, JsonError> {
     let kind = schema::find(type_name)?;
     let bytes = Bytes::copy_from_slice(bytes);
-    let json = Show { options }.bytes(kind, bytes, View::Open, Depth::full())?;
+    let output = &OutputBudget::for_input(bytes.len());
+    let json = Show { options, output }.bytes(kind, bytes, View::Open, Depth::full())?;
     Ok(text::write(&json))
 }
 
@@ -110,7 +113,8 @@ pub fn group(group: &ConfigGroup, organisation: Organisation) -> Result<String, 
     let kind = schema::built_in("common.ConfigGroup")?;
     let bytes = Bytes::from(group.encode_to_vec());
     let options = Options::default();
-    let json = Show { options }.bytes(kind, bytes, View::Group(group_kind), Depth::full())?;
+    let output = &OutputBudget::for_input(bytes.len());
+    let json = Show { options, output }.bytes(kind, bytes, View::Group(group_kind), Depth::full())?;
     Ok(text::write(&json))
 }
 

@@ -9,17 +9,19 @@ use prost_reflect::{
 
 use super::depth::Depth;
 use super::error::{JsonError, Reason};
+use super::limits::{self, OutputBudget};
 use super::opaque::{FieldView, View};
-use super::text::Json;
+use super::text::{self, Json};
 use super::timestamp::Timestamp;
 use super::{Options, any, base64, schema};
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Show {
+pub(super) struct Show<'a> {
     pub(super) options: Options,
+    pub(super) output: &'a OutputBudget,
 }
 
-impl Show {
+impl Show<'_> {
     /// Shows the message of type `kind` that `bytes` hold.
     pub(super) fn bytes(
         self,
@@ -29,6 +31,8 @@ impl Show {
         depth: Depth,
     ) -> Result<Json, JsonError> {
         let type_name = kind.full_name().to_owned();
+        self.output.check(&type_name)?;
+        limits::check_fields(&kind, &bytes).map_err(|error| limits::exceeded(&type_name, error))?;
         let message = DynamicMessage::decode(kind, bytes)
             .map_err(|source| Reason::NotProtobuf { type_name, source })?;
         self.message(&message, view, depth)
@@ -74,7 +78,7 @@ impl Show {
         let value = message.get_field(field);
         let field_view = view.field(message, field);
         match &*value {
-            Value::List(items) => list(items, |item| match (field_view, item) {
+            Value::List(items) => self.list(items, depth, |item| match (field_view, item) {
                 (FieldView::Holds, Value::Bytes(bytes)) => self.held(message, field, bytes, view, depth),
                 (FieldView::Is(below), item) => self.value(&field.kind(), item, below, depth),
                 _ => Err(Reason::Unsupported.into()),
@@ -90,6 +94,38 @@ impl Show {
                 _ => Err(Reason::Unsupported.into()),
             },
         }
+    }
+
+    fn list(
+        self,
+        items: &[Value],
+        depth: Depth,
+        show: impl Fn(&Value) -> Result<Json, JsonError>,
+    ) -> Result<Json, JsonError> {
+        let items = items.iter().enumerate();
+        let shown = items.map(|(index, item)| {
+            self.item(item, depth, &show)
+                .map_err(|error| error.below(&index.to_string()))
+        });
+        shown.collect::<Result<_, _>>().map(Json::List)
+    }
+
+    /// Shows an item of a list or map, and writes it immediately: its text is much smaller than its tree.
+    fn item(
+        self,
+        item: &Value,
+        depth: Depth,
+        show: impl Fn(&Value) -> Result<Json, JsonError>,
+    ) -> Result<Json, JsonError> {
+        if let Value::Message(message) = item {
+            self.output.check(message.descriptor().full_name())?;
+        }
+        let before = self.output.used.get();
+        let written = text::write_nested(&show(item)?);
+        // Each enclosing message indents by two tabs at most.
+        let indentation = written.lines().count() * 2 * (depth.level() + 1);
+        self.output.used.set(before + written.len() + indentation);
+        Ok(Json::Written(written))
     }
 
     fn map(
@@ -112,7 +148,7 @@ impl Show {
                 .options
                 .entry_view(field_view, key)
                 .map_err(JsonError::from)
-                .and_then(|below| self.value(&kind, value, below, depth));
+                .and_then(|below| self.item(value, depth, |value| self.value(&kind, value, below, depth)));
             members.insert(key.to_owned(), shown.map_err(|error| error.below(key))?);
         }
         Ok(Json::Object(members))
@@ -127,6 +163,7 @@ impl Show {
         view: View,
         depth: Depth,
     ) -> Result<Json, JsonError> {
+        let before = self.output.used.get();
         let shown = view
             .held(message, field)
             .map_err(JsonError::from)
@@ -135,7 +172,10 @@ impl Show {
                 self.bytes(schema::built_in(name)?, bytes.clone(), view.inside(), depth)
             });
         match shown {
-            Err(_) if self.options.lenient => Ok(Json::Text(base64::encode(bytes))),
+            Err(_) if self.options.lenient => {
+                self.output.used.set(before);
+                Ok(Json::Text(base64::encode(bytes)))
+            }
             shown => shown,
         }
     }
@@ -158,12 +198,6 @@ impl Show {
             _ => return Err(Reason::Unsupported.into()),
         })
     }
-}
-
-fn list(items: &[Value], show: impl Fn(&Value) -> Result<Json, JsonError>) -> Result<Json, JsonError> {
-    let items = items.iter().enumerate();
-    let shown = items.map(|(index, item)| show(item).map_err(|error| error.below(&index.to_string())));
-    shown.collect::<Result<_, _>>().map(Json::List)
 }
 
 fn timestamp(message: &DynamicMessage) -> Result<Json, JsonError> {

@@ -10,6 +10,7 @@ use yaml::blanks;
 
 use super::TEXT_DEPTH_MAX;
 use super::error::{JsonError, SyntaxError, shortened};
+use super::limits::{VALUES_EXPECTED, VALUES_MAX};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Json {
@@ -21,6 +22,8 @@ pub(super) enum Json {
     List(Vec<Json>),
     /// In byte order of the keys, which is the order of writing.
     Object(BTreeMap<String, Json>),
+    /// The text of a value, without the indentation of its position. Never the result of parsing.
+    Written(String),
 }
 
 impl Json {
@@ -29,7 +32,7 @@ impl Json {
         match self {
             Self::Null => "null".to_owned(),
             Self::Bool(value) => value.to_string(),
-            Self::Number(text) => shortened(text),
+            Self::Number(text) | Self::Written(text) => shortened(text),
             Self::Text(text) => format!("the text {:?}", shortened(text)),
             Self::List(_) => "a list".to_owned(),
             Self::Object(_) => "an object".to_owned(),
@@ -40,7 +43,11 @@ impl Json {
 /// Reads the first value of `text`, behind a byte-order mark if there is one.
 pub(super) fn parse(text: &str) -> Result<Json, JsonError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut reader = Reader { text, at: 0 };
+    let mut reader = Reader {
+        text,
+        at: 0,
+        values: 0,
+    };
     reader.value(TEXT_DEPTH_MAX).map_err(|reason| {
         let odd = reader.rest().chars().next().filter(|next| blanks::is_odd(*next));
         let reason = odd.map_or(reason, SyntaxError::Blank);
@@ -58,11 +65,16 @@ struct Reader<'a> {
     text: &'a str,
     /// Always at the start of a character.
     at: usize,
+    values: usize,
 }
 
 impl<'a> Reader<'a> {
     fn value(&mut self, depth: usize) -> Result<Json, SyntaxError> {
         self.skip_blanks();
+        self.values += 1;
+        if self.values > VALUES_MAX {
+            return Err(SyntaxError::Expected(VALUES_EXPECTED));
+        }
         match self.peek() {
             None => Err(SyntaxError::End),
             Some(b'{') => self.object(depth),
@@ -260,9 +272,14 @@ pub(super) fn number_length(text: &str) -> Option<usize> {
 
 /// Writes `json` with tabs and sorted keys, and one line break at the end.
 pub(super) fn write(json: &Json) -> String {
+    write_nested(json) + "\n"
+}
+
+/// The content of a [`Json::Written`].
+pub(super) fn write_nested(json: &Json) -> String {
     let mut out = String::new();
     write_value(&mut out, json, 0);
-    out.push('\n');
+    out.shrink_to_fit();
     out
 }
 
@@ -272,6 +289,14 @@ fn write_value(out: &mut String, json: &Json, depth: usize) {
         Json::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
         Json::Number(text) => out.push_str(text),
         Json::Text(text) => write_text(out, text),
+        Json::Written(text) => {
+            for line in text.split_inclusive('\n') {
+                out.push_str(line);
+                if line.ends_with('\n') {
+                    out.extend(std::iter::repeat_n('\t', depth));
+                }
+            }
+        }
         Json::List(items) => write_lines(out, ['[', ']'], items, depth, |out, item| {
             write_value(out, item, depth + 1);
         }),

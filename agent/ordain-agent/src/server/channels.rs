@@ -16,6 +16,7 @@ use services::member::{
 };
 use services::modules::Rules;
 use services::swaps::{SwapLedger, Swaps};
+use supervisor::Task;
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::time::timeout;
 use tonic::Status;
@@ -184,10 +185,11 @@ impl Channel {
         voting::listen(&member, listeners);
         let owed = Arc::<BeatDelay>::default();
         let sums = Arc::<SumsCheck>::default();
-        tokio::spawn(Arc::clone(&owed).follow(member.replica().clone()));
-        tokio::spawn(Arc::clone(&sums).follow(member.replica().clone(), name.to_owned()));
+        Task::permanent("beat monitor").spawn(Arc::clone(&owed).follow(member.replica().clone()));
+        Task::permanent("balance audit")
+            .spawn(Arc::clone(&sums).follow(member.replica().clone(), name.to_owned()));
         let received = metrics.received.with(&[name]);
-        tokio::spawn(count_received(member.payments().received(), received));
+        Task::permanent("payment metrics").spawn(count_received(member.payments().received(), received));
         let relay = Relay::start(&member, folder, relay, metrics.relay.counts(name)).await;
         Ok(Self {
             member,

@@ -7,11 +7,14 @@ use std::time::Duration;
 use ::settings::{Keepalive, Limits};
 use cli::Failure;
 use http::{Request, Response};
+use http_body_util::BodyExt as _;
+use http_server::grpc_message;
 use http_server::guarded::ClientLimits;
 use http_server::http2::{self, Http2, RequestBody, Serve};
 use http_server::tls::{Acceptor, Bounds, Incoming, Peer, bind};
 use metrics::Counter;
 use metrics::grpc::OpenConnection;
+use supervisor::Task;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -79,7 +82,7 @@ impl Serve for Services {
         let answer = self.routes.clone().oneshot(request);
         async move {
             match answer.await {
-                Ok(response) => response,
+                Ok(response) => sanitized(response),
                 Err(never) => match never {},
             }
         }
@@ -93,6 +96,22 @@ impl Serve for Services {
     fn connected(&self) -> OpenConnection {
         self.metrics.grpc.connected()
     }
+}
+
+/// A status is in the headers if the call fails immediately, and otherwise in the trailers.
+fn sanitized(mut response: Response<Body>) -> Response<Body> {
+    grpc_message::sanitize(response.headers_mut());
+    if response.headers().contains_key(Status::GRPC_STATUS) {
+        return response;
+    }
+    response.map(|body| {
+        Body::new(body.map_frame(|mut frame| {
+            if let Some(trailers) = frame.trailers_mut() {
+                grpc_message::sanitize(trailers);
+            }
+            frame
+        }))
+    })
 }
 
 pub(super) async fn start(
@@ -129,7 +148,7 @@ pub(super) async fn start(
     Ok(Api {
         address,
         acceptor,
-        serving: tokio::spawn(serving),
+        serving: Task::permanent("API listener").spawn(serving),
     })
 }
 

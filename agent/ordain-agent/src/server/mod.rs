@@ -62,6 +62,7 @@ use cli::Failure;
 use http_server::operations::{ListenerOptions, Operations, StartError};
 use http_server::tls::Acceptor;
 use logging::Logging;
+use supervisor::{Cause, TaskFailure};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic_health::ServingStatus;
@@ -123,32 +124,33 @@ async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> 
     };
     let api = listener::start(&config.api, service, health.clone(), metrics, stop.clone()).await?;
     tell(&health, ServingStatus::Serving).await;
-    let listeners = vec![("API", api.serving.abort_handle())];
-    operations.health().watch_listeners(listeners);
     let acceptors = [api.acceptor.clone(), operations.acceptor().clone()];
     let reload = move || acceptors.iter().for_each(read_again);
     http_server::reload::watch(tls_files(config), RELOAD_INTERVAL, reload.clone());
     let signals = Signals::install()?;
     tracing::info!("The API is served at {}", api.address);
     tracing::info!("Beginning to serve requests");
-    let failed = tokio::select! {
+    let failure = tokio::select! {
         () = signals.ended(reload) => None,
-        name = channels.failed() => Some(name.to_owned()),
+        failure = supervisor::first_failure() => Some(failure),
+        name = channels.failed() => Some(TaskFailure {
+            task: format!("channel {name}"),
+            cause: Cause::Exited,
+        }),
     };
     tracing::info!("stopping");
-    operations.stopping();
+    operations.stopping(failure.as_ref());
     tell(&health, ServingStatus::NotServing).await;
     stop.cancel();
     if timeout(CALLS_TIME_MAX, api.serving).await.is_err() {
         tracing::warn!("calls were still under way after {CALLS_TIME_MAX:?}, and are cut off");
     }
     channels.stop().await;
-    match failed {
+    match failure {
         None => Ok(operations),
-        Some(name) => Err(Failure::new(format!(
-            "channel {name}: a task has failed by a fault of the program"
-        ))
-        .hint("start the agent again, and report what the log says before this")),
+        Some(failure) => {
+            Err(Failure::new(failure).hint("start the agent again, and report this bug with the log"))
+        }
     }
 }
 

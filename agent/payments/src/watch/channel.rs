@@ -107,6 +107,7 @@ impl Events {
         let mut position = replica.position();
         let next = position.borrow_and_update().next_event;
         let reader = wake(replica.clone(), position, next, Arc::clone(&wanted));
+        let reader = supervisor::Task::scoped("watcher events").run(reader);
         tokio::spawn(over.clone().run_until_cancelled_owned(reader));
         Self {
             replica,

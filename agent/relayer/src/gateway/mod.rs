@@ -198,9 +198,11 @@ impl Relays {
             tasks: TaskTracker::new(),
         });
         let keeping = Arc::clone(&shared);
-        shared.tasks.spawn(async move {
-            keeping.over.run_until_cancelled(keeping.keep()).await;
-        });
+        shared
+            .tasks
+            .spawn(supervisor::Task::scoped("gateway sessions").run(async move {
+                keeping.over.run_until_cancelled(keeping.keep()).await;
+            }));
         Ok(Self(shared))
     }
 
@@ -254,7 +256,9 @@ impl Relays {
         let listener = Listener::open(listener).await?;
         let address = listener.address();
         let serving = listener.serve(front, self.0.over.clone());
-        self.0.tasks.spawn(serving);
+        self.0
+            .tasks
+            .spawn(supervisor::Task::scoped("gateway listener").run(serving));
         Ok(address)
     }
 

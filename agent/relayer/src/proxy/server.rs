@@ -71,7 +71,8 @@ impl StartStop for HttpServer {
         let listener = ct.run_until_cancelled(opening).await;
         let listener = listener.ok_or(RelayError::Cancelled)??;
         let _ = self.address.set(listener.address()); // it starts once
-        let serving = tokio::spawn(listener.serve(self.relaying.clone(), self.stop.clone()));
+        let serving = supervisor::Task::scoped("relay listener")
+            .spawn(listener.serve(self.relaying.clone(), self.stop.clone()));
         *self.serving.lock() = Some(serving);
         Ok(())
     }

@@ -230,9 +230,11 @@ impl StartStop for LoggedSessions {
         let active = loaded.ok_or(RelayError::Cancelled)??;
         self.0.active.lock().await.extend(active);
         let shared = Arc::clone(&self.0);
-        self.0.tasks.spawn(async move {
-            shared.over.run_until_cancelled(shared.run()).await;
-        });
+        self.0
+            .tasks
+            .spawn(supervisor::Task::scoped("relay sessions").run(async move {
+                shared.over.run_until_cancelled(shared.run()).await;
+            }));
         Ok(())
     }
 
@@ -251,6 +253,9 @@ impl StartStop for LoggedSessions {
 
 impl RelayerSessionsManager for LoggedSessions {
     fn insert_relays(&self, mined: MinedRelaysObservable) {
-        self.0.writers.spawn(Arc::clone(&self.0).keep(mined));
+        let writing = Arc::clone(&self.0).keep(mined);
+        self.0
+            .writers
+            .spawn(supervisor::Task::scoped("relay log writer").run(writing));
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use redb::{Database, DatabaseError, Error};
 use sdk::Backoff;
+use supervisor::Task;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Open, RECORDS, Shared};
@@ -43,10 +44,7 @@ impl Writer {
                 self.write_waiting(first);
             }
         };
-        thread::Builder::new()
-            .name("store".to_owned())
-            .spawn(run)
-            .map(drop)
+        Task::scoped("store").spawn_thread(run).map(drop)
     }
 
     /// Runs as a task, since a paused clock would not wait for a thread. Writes take time, so that a crash can lose them.

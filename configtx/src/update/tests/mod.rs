@@ -1,6 +1,7 @@
+mod large;
 mod properties;
 
-use protos::wire::common::{ConfigPolicy, ConfigValue};
+use protos::wire::common::{ConfigPolicy, ConfigUpdateEnvelope, ConfigValue};
 use protos::wire::orderer::BatchSize;
 
 use super::*;

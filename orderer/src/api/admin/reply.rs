@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, LOCATION};
 use axum::http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use bytes::Bytes;
+use logging::Excerpt;
 use protos::{ChannelId, ConsenterId, SealedBlock};
 use sdk::participation::keys::KeyStatus;
 use serde::Serialize;
@@ -185,7 +186,8 @@ pub(super) fn redirect(status: StatusCode, path: &str) -> Response<Body> {
 
 /// `{"error": text}`.
 pub(super) fn error(status: StatusCode, text: &str) -> Response<Body> {
-    json(status, &ErrorJson { error: text })
+    let error = &Excerpt::message(text).to_string();
+    json(status, &ErrorJson { error })
 }
 
 pub(crate) fn info_json(channel: &ChannelInfo) -> InfoJson<'_> {

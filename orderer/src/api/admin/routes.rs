@@ -11,7 +11,7 @@ use axum::middleware;
 use axum::routing::any;
 use futures::future::BoxFuture;
 use http_server::http1::{no_such_path, with_request_id};
-use prost::Message;
+use logging::Excerpt;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId};
 use sdk::participation::recent::{JOIN_RECENT_PATH, TrustedBlock};
@@ -132,7 +132,7 @@ async fn join<'a, R: Registrar>(
         Ok(content) => content,
         Err(error) => return refuse_form(&error),
     };
-    let block = match Block::decode(content) {
+    let block = match protos::limits::decode(content) {
         Ok(block) => block,
         Err(error) => {
             return bad_request(&format!(
@@ -186,7 +186,7 @@ const LOGGER: &str = "orderer.common.channelparticipation";
 fn report(error: &JoinError) {
     match error {
         JoinError::Internal(_) | JoinError::RemovalFailed => tracing::error!(target: LOGGER, "{error}"),
-        _ => tracing::warn!(target: LOGGER, "{error}"),
+        _ => tracing::warn!(target: LOGGER, "{}", Excerpt::message(error)),
     }
 }
 
@@ -194,7 +194,7 @@ fn report_update(error: &UpdateError) {
     if let UpdateError::Internal(_) = error {
         tracing::error!(target: LOGGER, "{error}");
     } else {
-        tracing::warn!(target: LOGGER, "{error}");
+        tracing::warn!(target: LOGGER, "{}", Excerpt::message(error));
     }
 }
 

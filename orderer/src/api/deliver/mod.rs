@@ -36,6 +36,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use http::{Request, Response};
 use hyper::body::Body;
+use logging::Excerpt;
 use logging::limiter::ClientErrorLimiter;
 use protos::hash::Sha256;
 use protos::wire::common::Status as WireStatus;
@@ -232,8 +233,9 @@ impl Deliver {
     }
 
     fn tell_unserved(&self, request: &SeekRequest, client: &Client, status: WireStatus) {
-        let (channel, status) = (request.channel(), status.as_str_name());
-        if let Some(more) = self.refusals.admit(channel, status) {
+        let status = status.as_str_name();
+        if let Some(more) = self.refusals.admit(request.channel(), status) {
+            let channel = Excerpt::name(request.channel());
             tracing::warn!(
                 target: LOGGER,
                 "rejecting deliver for channel '{channel}' from {} with {status}: channel is not here or cannot be \

@@ -1,11 +1,13 @@
 //! What this node does on a channel: ordering it or following it, and the change between them.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use configtx::Bundle;
 use configtx::block_verify::accepts_signer;
 use consensus::{Chain, Consenter, ConsenterSupport as _, Ended, HandleChainError, Requirements};
+use futures::FutureExt as _;
 use parking_lot::Mutex;
 use protos::ConsenterId;
 use tokio::sync::watch;
@@ -17,6 +19,7 @@ use crate::multichannel::channel_ledger::ChannelLedger;
 use crate::multichannel::cluster_services::{Follower, FollowerSpec};
 use crate::multichannel::health::Health;
 use crate::multichannel::membership::{ConfiguredRole, StopWhenConsenter};
+use crate::processor::verify_pool::panic_text;
 
 /// Roles that end sooner count as failed starts.
 const SHORT_ROLE: Duration = Duration::from_secs(2);
@@ -91,7 +94,13 @@ pub(super) fn start(support: &Arc<ChainSupport>, ledger: Arc<ChannelLedger>) {
     match supervisor.prepare(NextRole::FromConfig) {
         Ok(role) => {
             supervisor.begin(role);
-            tokio::spawn(supervisor.run(key_changes));
+            let support = Arc::clone(support);
+            tokio::spawn(async move {
+                if let Err(panic) = AssertUnwindSafe(supervisor.run(key_changes)).catch_unwind().await {
+                    let reason = format!("the role supervisor panicked: {}", panic_text(&*panic));
+                    support.health.set(&Health::Quarantined(reason));
+                }
+            });
         }
         Err(reason) => supervisor.quarantine(reason),
     }

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use configtx::identity::BatchVerifier;
 use consensus::Chain;
+use logging::Excerpt;
 use protos::ChannelId;
 
 use super::{CheckedEnvelope, Checker, Refusal, Verdicts};
@@ -165,8 +166,8 @@ type OrderingChannel = (ChannelId, Arc<dyn Chain>, Arc<Rules>);
 fn refuse(channel: &str, kind: MessageType, error: &ProcessError) -> Refusal {
     Refusal {
         status: error.status(),
-        info: error.to_string(),
-        channel: channel.to_owned(),
+        info: Excerpt::message(error).into(),
+        channel: Excerpt::name(channel).into(),
         kind,
         reason: error.reason(),
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
+use configtx::limits::check_update_envelope;
 use configtx::update::Update;
 use consensus::{Chain, Submission};
 use protos::ChannelId;
@@ -44,6 +45,7 @@ impl ConfigUpdate {
         if header.channel_id.is_empty() {
             return Err(invalid("bad header: empty channel id".to_owned()));
         }
+        check_update_envelope(&opened.data).map_err(|error| invalid(format!("config update {error}")))?;
         let update = Update::read(opened.data.clone()).map_err(|error| invalid(error.to_string()))?;
         Ok(Self {
             channel: update.channel().to_owned(),

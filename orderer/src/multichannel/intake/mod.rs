@@ -32,6 +32,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use consensus::{Chain, Submission};
+use logging::Excerpt;
 use protos::ChannelId;
 use protos::wire::common::Status;
 
@@ -92,7 +93,7 @@ impl Refusal {
     ) -> Self {
         Self {
             status: Status::ServiceUnavailable,
-            info: error.to_string(),
+            info: Excerpt::message(error).into(),
             channel: channel.to_string(),
             kind,
             reason,

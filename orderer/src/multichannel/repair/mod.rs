@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use ledger::{Gap, ReadError, SegmentRepair};
 use protos::{BlockNumber, ChannelId, SealedBlock};
+use supervisor::Task;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
@@ -55,7 +56,7 @@ pub fn start(manager: &Arc<Manager>, check_rate: u64) {
     };
     let check = BlockCheck::new(check_rate);
     let work = move || task.run(check);
-    if let Err(error) = std::thread::Builder::new().name("repair".to_owned()).spawn(work) {
+    if let Err(error) = Task::permanent("repair").spawn_thread(work) {
         tracing::warn!(target: LOGGER, "damaged blocks are not repaired: no thread could start: {error}");
     }
 }

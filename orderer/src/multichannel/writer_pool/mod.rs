@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+use supervisor::Task;
 
 /// Most threads. They wait for the disk nearly all of their time, and syncs of many files at once cost a journaling
 /// file system little more than one; hung disks beyond this number stop the others.
@@ -112,9 +113,8 @@ impl Drop for ThreadsOwner {
 
 fn start_thread(shared: &Arc<Shared>, number: usize) -> std::io::Result<()> {
     let shared = Arc::clone(shared);
-    std::thread::Builder::new()
-        .name(format!("write-{number}"))
-        .spawn(move || {
+    Task::scoped(format!("write-{number}"))
+        .spawn_thread(move || {
             while let Some(work) = shared.next() {
                 let next = work.run();
                 shared.put_back(work, next);

@@ -21,6 +21,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::fs::statvfs;
+use supervisor::Task;
 
 use crate::LOGGER;
 use crate::config::Config;
@@ -65,7 +66,7 @@ pub fn start(config: &Config, manager: &Arc<Manager>) {
             task.look();
         }
     };
-    if let Err(error) = thread::Builder::new().name("disk-guard".to_owned()).spawn(work) {
+    if let Err(error) = Task::permanent("disk-guard").spawn_thread(work) {
         tracing::warn!(target: LOGGER, "disk guard could not start: {error}");
     }
 }

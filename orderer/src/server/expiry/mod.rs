@@ -32,6 +32,7 @@ use crate::multichannel::Manager;
 use crate::tls::OwnPairs;
 
 pub use certificate::{ExpiringCertificate, Role};
+use supervisor::Task;
 use warnings::ExpiryWarnings;
 
 /// How often the dates are checked: often enough to notice a certificate that was installed an hour before its expiry.
@@ -50,7 +51,7 @@ pub fn start(config: &Config, manager: &Arc<Manager>, shown: OwnPairs) {
         tracing::info!(target: LOGGER, "The {own} expires on {}", own.end());
     }
     task.look();
-    tokio::spawn(async move {
+    Task::permanent("certificate expiry").spawn(async move {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             // Reads files.

@@ -11,7 +11,7 @@
 //! | [`version`] | version and commit of this program |
 //!
 //! The listener opens before the channels and closes last. `/healthz` reports what only a restart repairs: a runtime that
-//! hangs, a listener that has ended, and a failed raft log whose disk works again. A quarantined channel, a full disk, a lost
+//! hangs, a failed background task, and a failed raft log whose disk works again. A quarantined channel, a full disk, a lost
 //! quorum and an expired certificate are none of that: a restart would not help, and would stop the other channels.
 
 mod facts;
@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use http_server::operations::{self, Exposition, ListenerOptions, StartError};
 use parking_lot::RwLock;
+use supervisor::{Task, TaskFailure};
 
 use crate::config::Config;
 use crate::server::{Node, RunError};
@@ -76,16 +77,15 @@ impl Operations {
     /// Notes that `node` serves. The first call counts. Must be called within the node's runtime.
     pub fn serving(&self, node: &Node) {
         let health = self.listener.health();
-        health.watch_listeners(node.listeners());
         health.watch_component("raft log", node.raft_log_needs_restart());
         self.node.source.showing(node.own_pairs().clone());
         *self.node.state.write() = NodeState::Serving(Arc::downgrade(node.manager()));
-        tokio::spawn(watch_lags(Arc::downgrade(&self.node)));
+        Task::permanent("lag monitor").spawn(watch_lags(Arc::downgrade(&self.node)));
     }
 
-    /// Notes that the node stops.
-    pub fn stopping(&self) {
-        self.listener.stopping();
+    /// Notes that the node is stopping, because of `failure` or a signal.
+    pub fn stopping(&self, failure: Option<&TaskFailure>) {
+        self.listener.stopping(failure);
         *self.node.state.write() = NodeState::Stopping;
     }
 

@@ -1,7 +1,7 @@
 //! Detects faults that only a restart can repair, for `/healthz`.
 //!
-//! Platforms restart a process that reports a fault here. So only these count: the runtime is stuck, a listener has ended by
-//! itself, or a component needs a restart. A full disk, a lost connection or an expired certificate would remain after a
+//! Platforms restart a process that reports a fault here. So only these count: the runtime is stuck, a background task has
+//! failed, or a component needs a restart. A full disk, a lost connection or an expired certificate would remain after a
 //! restart, which would interrupt the healthy channels as well: `/readyz` reports them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +9,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio::task::AbortHandle;
 
 const BEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time without a heartbeat the runtime is considered stuck. Long enough for a paused machine or a slow disk.
@@ -26,7 +25,6 @@ pub struct FailedCheck {
 #[derive(Debug)]
 pub struct Health {
     heartbeat: Arc<Heartbeat>,
-    listeners: Mutex<Vec<(&'static str, AbortHandle)>>,
     components: Mutex<Vec<Component>>,
 }
 
@@ -64,14 +62,8 @@ impl Health {
         });
         Self {
             heartbeat,
-            listeners: Mutex::default(),
             components: Mutex::default(),
         }
-    }
-
-    /// Watches the tasks of these listeners, instead of those before.
-    pub fn watch_listeners(&self, listeners: Vec<(&'static str, AbortHandle)>) {
-        *self.listeners.lock() = listeners;
     }
 
     /// Watches a component, which sets `needs_restart` to the reason.
@@ -80,14 +72,6 @@ impl Health {
     }
 
     pub(super) fn failed_checks(&self, now: Instant) -> Vec<FailedCheck> {
-        let ended = |(name, task): &(&str, AbortHandle)| {
-            task.is_finished().then(|| FailedCheck {
-                component: format!("{name} listener"),
-                reason: "it has ended".to_owned(),
-            })
-        };
-        let listeners = self.listeners.lock();
-        let listeners = listeners.iter().filter_map(ended);
         let needs_restart = |component: &Component| {
             component.needs_restart.get().map(|reason| FailedCheck {
                 component: component.name.to_owned(),
@@ -97,7 +81,7 @@ impl Health {
         let components = self.components.lock();
         let components = components.iter().filter_map(needs_restart);
         let silence = self.heartbeat.silence(now);
-        silence.into_iter().chain(listeners).chain(components).collect()
+        silence.into_iter().chain(components).collect()
     }
 }
 
@@ -131,18 +115,6 @@ mod tests {
         assert_eq!(failed.len(), 1);
         assert_eq!(failed[0].component, "runtime");
         assert!(failed[0].reason.starts_with("no task has run for "), "{failed:?}");
-    }
-
-    #[tokio::test]
-    async fn a_listener_that_ended_by_itself_is_broken() {
-        let health = Health::watch_runtime();
-        let serving = tokio::spawn(std::future::pending::<()>());
-        health.watch_listeners(vec![("general", serving.abort_handle())]);
-        assert_eq!(health.failed_checks(Instant::now()), []);
-        serving.abort();
-        let _ = serving.await;
-        let failed = health.failed_checks(Instant::now());
-        assert_eq!(failed[0].component, "general listener");
     }
 
     #[tokio::test]

@@ -13,6 +13,7 @@
 //! |---|---|
 //! | `routes` | paths, and the authentication of clients |
 //! | [`health`] | faults that need a restart |
+//! | `watchdog` | passes the health on to systemd |
 //! | [`reply`] | statuses and JSON |
 //!
 //! It has a thread and a runtime of its own, so that it answers while the rest of the program is busy or stuck.
@@ -23,11 +24,11 @@
 pub mod health;
 pub mod reply;
 mod routes;
+mod watchdog;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use axum::response::Response;
@@ -37,12 +38,14 @@ use logging::Logging;
 use logging::entries::LevelCounts;
 use metrics::Counter;
 use settings::{Limits, Listen, ServerTls};
+use supervisor::{Task, TaskFailure};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::http1;
 use crate::tls::{Acceptor, Bounds, Incoming, TlsError, bind};
 use health::{FailedCheck, Health};
+use watchdog::Watchdog;
 
 const THREAD: &str = "operations";
 /// Longest time for running requests after the program has stopped.
@@ -130,6 +133,8 @@ struct Shared {
     is_tls: bool,
     health: Health,
     is_stopping: AtomicBool,
+    /// The reason for stopping, if it is a failure.
+    task_failure: OnceLock<FailedCheck>,
     program: Arc<dyn Program>,
     loggers: Arc<dyn Loggers>,
     /// Unset: `/metrics` answers 404.
@@ -145,10 +150,22 @@ impl std::fmt::Debug for Shared {
 }
 
 impl Shared {
+    fn stopping(&self, failure: Option<&TaskFailure>) {
+        if let Some(failure) = failure {
+            tracing::error!("stopping because {failure}");
+            self.task_failure.get_or_init(|| FailedCheck {
+                component: failure.task.clone(),
+                // A panic message may contain channel data, and `/healthz` needs no certificate.
+                reason: "the background task has failed; see the log".to_owned(),
+            });
+        }
+        self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
     fn failed_checks(&self, now: Instant) -> Vec<FailedCheck> {
         // Stopping takes a bounded time and must not be interrupted by a restart.
         if self.is_stopping.load(Ordering::Relaxed) {
-            return Vec::new();
+            return Vec::from_iter(self.task_failure.get().cloned());
         }
         self.health.failed_checks(now)
     }
@@ -167,6 +184,7 @@ impl Operations {
             is_tls: acceptor.is_tls(),
             health: Health::watch_runtime(),
             is_stopping: AtomicBool::new(false),
+            task_failure: OnceLock::new(),
             program,
             loggers,
             exposition: OnceLock::new(),
@@ -197,9 +215,9 @@ impl Operations {
         &self.shared.health
     }
 
-    /// Marks the program as stopping: `/healthz` reports no faults from now on.
-    pub fn stopping(&self) {
-        self.shared.is_stopping.store(true, Ordering::Relaxed);
+    /// Marks the program as stopping. From now on `/healthz` reports only `failure`, the reason for stopping.
+    pub fn stopping(&self, failure: Option<&TaskFailure>) {
+        self.shared.stopping(failure);
     }
 
     pub fn acceptor(&self) -> &Acceptor {
@@ -239,9 +257,8 @@ async fn spawn(
         // Do not wait for blocking tasks, such as a disk check that hangs.
         runtime.shutdown_background();
     };
-    thread::Builder::new()
-        .name(THREAD.to_owned())
-        .spawn(work)
+    Task::permanent(THREAD)
+        .spawn_thread(work)
         .map_err(StartError::Thread)?;
     let gone = || std::io::Error::other("the thread of the operations listener is gone");
     let opened = opened.await.map_err(|_| StartError::Thread(gone()))?;
@@ -259,6 +276,10 @@ async fn serve(
         Ok(incoming) => {
             // Fails only if the caller has gone.
             let _ = told.send(Ok(incoming.local_addr()));
+            if let Some(watchdog) = Watchdog::from_environment(|name| std::env::var(name).ok()) {
+                let shared = Arc::clone(&shared);
+                Task::permanent("watchdog").spawn(watchdog.run(move || shared.failed_checks(Instant::now())));
+            }
             http1::serve(incoming, routes::router(shared), stop).await;
         }
         Err(error) => drop(told.send(Err(error))),

@@ -5,6 +5,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use logging::Excerpt;
 use serde::Serialize;
 
 use super::Version;
@@ -75,11 +76,12 @@ pub(super) fn spec(spec: &str) -> Response {
 }
 
 pub fn bad_request(error: &str) -> Response {
+    let error = &Excerpt::message(error).to_string();
     json(StatusCode::BAD_REQUEST, &ErrorJson { error }, "\n")
 }
 
 pub(super) fn wrong_method(method: &Method) -> String {
-    format!("invalid request method: {method}")
+    format!("invalid request method: {}", Excerpt::name(method))
 }
 
 /// A reply without a body.

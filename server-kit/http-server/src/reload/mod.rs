@@ -16,6 +16,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use supervisor::Task;
+
 use changes::{Changes, Stamp};
 
 /// Checks `files` each `interval`, and calls `reload`, which may block, when some have changed. Must be called within a
@@ -25,12 +27,12 @@ pub fn watch(mut files: Vec<PathBuf>, interval: Duration, reload: impl Fn() + Se
     files.dedup();
     let reload = Arc::new(reload);
     let mut changes = Changes::since(stamps(&files));
-    tokio::spawn(async move {
+    Task::permanent("TLS reload").spawn(async move {
         loop {
             tokio::time::sleep(interval).await;
             let looked_at = files.clone();
             let Ok(now) = tokio::task::spawn_blocking(move || stamps(&looked_at)).await else {
-                return; // the runtime ends
+                return; // a panic, or the runtime is shutting down
             };
             let to_read = changes.settled(now);
             if to_read.is_empty() {

@@ -79,6 +79,9 @@ impl UpdateEnvelope {
             source,
         })?;
         let decode = |what| move |source| UpdateFileError::Decode { what, source };
+        configtx::limits::check_update_envelope(&opened.data)
+            .map_err(prost::DecodeError::from)
+            .map_err(decode("the config update"))?;
         let content =
             ConfigUpdateEnvelope::decode(opened.data).map_err(decode("the config update envelope"))?;
         ConfigUpdate::decode(content.config_update.clone()).map_err(decode("the config update"))?;

@@ -10,7 +10,6 @@ use client::connection::Address;
 use client::participation::recent::TrustedBlock;
 use client::participation::{AdminClient, AdminError, ChannelInfo};
 use configtx::config_block::ConfigBlock;
-use prost::Message as _;
 use protos::ChannelId;
 use protos::envelope::Opened;
 use protos::wire::common::Block;
@@ -150,7 +149,7 @@ async fn is_refused(address: &Address) -> bool {
 /// Checks that the file at `path` has a block, and of `channel` if that is given.
 fn check(content: Bytes, path: &Path, channel: Option<&ChannelId>) -> Result<Bytes, Failure> {
     let refuse = |what: String| Err(Failure::new(format!("{} {what}", path.display())).hint(BLOCK_FILES));
-    let block = match Block::decode(content.clone()) {
+    let block = match protos::limits::decode::<Block>(content.clone()) {
         Ok(block) if block.header.is_some() && block.data.is_some() => block,
         _ => return refuse(what_else(&content).to_owned()),
     };

@@ -12,7 +12,6 @@ use client::participation::AdminClient;
 use configtx::Bundle;
 use configtx::consensus_metadata::SOLO;
 use configtx::validator::consenters::{count_valid, entries, identity_faults, quorum};
-use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::Block;
 use tokio::time::timeout;
@@ -30,7 +29,7 @@ pub(super) async fn check(
     joining: &[AdminClient],
     file: Option<&ConnectionFile>,
 ) -> Result<(), Failure> {
-    let block = Block::decode(block.clone()).ok();
+    let block = protos::limits::decode::<Block>(block.clone()).ok();
     let genesis = block.filter(|block| block.header.as_ref().is_some_and(|header| header.number == 0));
     // A later block belongs to a channel that orders, and the node reports an invalid one.
     let Some(config) = genesis.and_then(|block| Bundle::from_block(&block).ok()) else {

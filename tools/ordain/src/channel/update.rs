@@ -31,6 +31,9 @@ pub(super) fn check(envelope: Bytes, channel: &ChannelId, file: &Path) -> Result
     if header.r#type != HeaderType::ConfigUpdate as i32 {
         return refuse(format!("has header type {}, not CONFIG_UPDATE", header.r#type));
     }
+    if let Err(error) = configtx::limits::check_update_envelope(&opened.data) {
+        return refuse(error.to_string());
+    }
     let update =
         ConfigUpdateEnvelope::decode(opened.data).and_then(|outer| ConfigUpdate::decode(outer.config_update));
     let update = match update {

@@ -11,7 +11,6 @@ use configtx::{keys, tree};
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::{Block, Config, ConfigGroup, ConfigUpdate};
-use serde_json::json;
 
 use super::super::{Failure, files};
 
@@ -47,7 +46,7 @@ pub(super) fn config(path: &Path) -> Result<ConfigFile, Failure> {
     if bytes.first() != Some(&BLOCK_BEGIN) {
         return decode(&bytes[..]).map_err(|error| failed("config", &error));
     }
-    let block = Block::decode(bytes).map_err(|error| failed("block", &error))?;
+    let block = protos::limits::decode::<Block>(bytes).map_err(|error| failed("block", &error))?;
     let read = ConfigBlock::read(&block).map_err(|error| failed("config block", &error))?;
     Ok(ConfigFile {
         config: read.config,
@@ -56,6 +55,7 @@ pub(super) fn config(path: &Path) -> Result<ConfigFile, Failure> {
 }
 
 fn decode(bytes: &[u8]) -> Result<ConfigFile, prost::DecodeError> {
+    configtx::limits::check_config(bytes)?;
     Ok(ConfigFile {
         config: Config::decode(bytes)?,
         channel: None,
@@ -72,15 +72,16 @@ pub(super) fn organisation(path: &Path, part: Part) -> Result<ConfigGroup, Failu
         ))
     };
     let content = read(path)?;
-    let group: serde_json::Value =
-        serde_json::from_str(files::text(&content)?).map_err(|error| failed(&error))?;
+    let group = files::text(&content)?;
+    serde_json::from_str::<serde::de::IgnoredAny>(group).map_err(|error| failed(&error))?;
     let parent = match part {
         Part::Orderer => keys::ORDERER,
         Part::Application => keys::APPLICATION,
     };
     // How a value is decoded depends on the position of its group.
-    let config = json!({ "channel_group": { "groups": { parent: { "groups": { NAME: group } } } } });
-    let encoded = json::encode("common.Config", &config.to_string(), json::Options::default());
+    let config =
+        format!(r#"{{"channel_group":{{"groups":{{"{parent}":{{"groups":{{"{NAME}":{group}}}}}}}}}}}"#);
+    let encoded = json::encode("common.Config", &config, json::Options::default());
     let config =
         Config::decode(&encoded.map_err(|error| failed(&error))?[..]).map_err(|error| failed(&error))?;
     let root = config.channel_group.unwrap_or_default();
@@ -107,7 +108,8 @@ pub(super) fn update(path: &Path) -> Result<UpdateEnvelope, Failure> {
 
 /// Whether it is a `common.ConfigUpdate` without an envelope.
 fn is_bare_update(bytes: Bytes) -> bool {
-    ConfigUpdate::decode(bytes).is_ok_and(|update| ChannelId::parse(&update.channel_id).is_ok())
+    configtx::limits::check_update(&bytes).is_ok()
+        && ConfigUpdate::decode(bytes).is_ok_and(|update| ChannelId::parse(&update.channel_id).is_ok())
 }
 
 /// Replaces the content of `path` atomically. An existing file keeps its mode.

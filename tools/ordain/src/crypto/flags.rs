@@ -4,6 +4,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use clap::ArgGroup;
+use client::crypto::config::COUNT_MAX;
 use client::crypto::{KeyType, Manifest, ManifestOrg, OrgKind, OrgPaths, OrgSpec};
 use client::genesis::ConsensusKind;
 use devnet::arguments::{KeyArg, NetworkKeys};
@@ -82,6 +83,9 @@ impl FromStr for OrgArg {
             let number = number
                 .parse()
                 .map_err(|_| format!("{part:?} should be {key}=NUMBER"))?;
+            if i64::from(number) > COUNT_MAX {
+                return Err(format!("{part:?} exceeds the limit of {COUNT_MAX}"));
+            }
             match key {
                 "nodes" | "peers" => org.nodes = Some(number),
                 "users" => org.users = Some(number),

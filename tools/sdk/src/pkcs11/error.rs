@@ -17,6 +17,12 @@ pub enum Pkcs11Error {
     )]
     Library { library: PathBuf, reason: String },
     #[error(
+        "cannot load the PKCS#11 library {}: {reason}; check that the HSM is reachable, and the library's own \
+         configuration",
+        library.display()
+    )]
+    Initialize { library: PathBuf, reason: String },
+    #[error(
         "the PKCS#11 library {} has no token with the label {label:?}; it has {found:?}",
         library.display()
     )]
@@ -58,6 +64,17 @@ pub enum Pkcs11Error {
     Failed { label: String, reason: String },
     #[error("token {label:?} has not answered within {time:?}")]
     Timeout { label: String, time: Duration },
+}
+
+impl Pkcs11Error {
+    /// Whether the token is unreachable, so that the same settings may work later. A wrong label, PIN or key is not an outage.
+    pub fn is_outage(&self) -> bool {
+        match self {
+            Self::Initialize { .. } | Self::Failed { .. } | Self::Timeout { .. } => true,
+            Self::NoToken { found, .. } => found.is_empty(),
+            _ => false,
+        }
+    }
 }
 
 impl From<Pkcs11Error> for SignError {

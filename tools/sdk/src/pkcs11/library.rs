@@ -47,7 +47,10 @@ impl Library {
         let may_restart = match initialize(&calls) {
             Ok(()) => true,
             Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => false,
-            Err(error) => return Err(failed(error)),
+            Err(error) => {
+                let (library, reason) = (path.to_owned(), describe(&error));
+                return Err(Pkcs11Error::Initialize { library, reason });
+            }
         };
         let library = Arc::new(Self {
             calls,
@@ -57,6 +60,13 @@ impl Library {
         });
         loaded.insert(file, Arc::clone(&library));
         Ok(library)
+    }
+
+    /// Restarts the library at `path`, if it is loaded.
+    pub(super) fn restart_loaded(path: &Path) {
+        let file = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        let library = LOADED.lock().get(&file).cloned();
+        library.inspect(|library| library.restart());
     }
 
     /// Holds off restarts while it is kept. Sessions of an earlier generation are void.

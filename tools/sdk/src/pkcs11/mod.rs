@@ -39,7 +39,12 @@ pub fn signing_identity(
     certificate: Certificate,
     on_signature: impl Fn(Duration) + Send + Sync + 'static,
 ) -> Result<SigningIdentity, Pkcs11Error> {
-    let token = token::Token::find(config, certificate.public_key())?;
-    let key = Arc::new(pool::SessionPool::start(token, Box::new(on_signature))?);
+    let pool = token::Token::find(config, certificate.public_key())
+        .and_then(|token| pool::SessionPool::start(token, Box::new(on_signature)));
+    if pool.as_ref().is_err_and(Pkcs11Error::is_outage) {
+        // Many libraries look for tokens only when they are initialised, so the caller's next attempt would fail too.
+        library::Library::restart_loaded(&config.library);
+    }
+    let key = Arc::new(pool?);
     Ok(SigningIdentity::with_external_key(msp_id, certificate, key))
 }

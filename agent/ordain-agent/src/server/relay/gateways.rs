@@ -22,6 +22,7 @@ use services::modules::{RulesVersion, asset, relay};
 use services::wire::relay::relay_message::Kind;
 use services::wire::relay::{OpenSession, RelayMessage, SessionOrder};
 use services::{Code, StateTx};
+use supervisor::Task;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -71,7 +72,7 @@ impl Gateways {
     /// At each beat, takes over the sessions of gateways that have ended.
     pub(crate) fn watch(self: &Arc<Self>) {
         let gateways = Arc::clone(self);
-        tokio::spawn(async move {
+        Task::permanent("gateway takeover").spawn(async move {
             let watching = gateways.take_over_at_each_beat();
             gateways.over.run_until_cancelled(watching).await;
         });

@@ -36,6 +36,7 @@ use std::time::Duration;
 use relayer::channel::ChannelError;
 use services::member::Member;
 use services::modules::{relay, setup};
+use supervisor::Task;
 
 use crate::config::RelayConfig;
 use session::Clock;
@@ -84,7 +85,8 @@ impl Relay {
         }
         gateways.watch();
         if !config.challenge_for.is_empty() {
-            tokio::spawn(challenger::run(member.clone(), config.challenge_for.clone()));
+            Task::permanent("relay challenger")
+                .spawn(challenger::run(member.clone(), config.challenge_for.clone()));
         }
         for error in &errors {
             tracing::error!("channel {}: {error}", member.channel());

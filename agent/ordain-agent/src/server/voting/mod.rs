@@ -20,6 +20,7 @@ use services::modules::resolution::release::{self, HandOver};
 use services::modules::{RulesVersion, asset, resolution, setup};
 use services::store::StoreError;
 use services::watch::Ct;
+use supervisor::Task;
 use tokio::time::sleep;
 
 pub(super) use self::metrics::Gauges;
@@ -114,7 +115,7 @@ pub(super) fn listen(member: &Member, listeners: &BTreeMap<String, Settings>) {
         }
     }
     if let Some(settings) = listeners.get(ethereum::NAME) {
-        tokio::spawn(sign_lists(member.clone(), settings.clone()));
+        Task::scoped("voter list signer").spawn(sign_lists(member.clone(), settings.clone()));
     }
 }
 

@@ -86,12 +86,8 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
     let client = guard.submitter.client().clone();
     // Aborted when this function returns.
     let mut reading = JoinSet::new();
-    reading.spawn(ahead::run(
-        guard.watcher.clone(),
-        guard.replica.clone(),
-        client,
-        answers,
-    ));
+    let read_ahead = ahead::run(guard.watcher.clone(), guard.replica.clone(), client, answers);
+    reading.spawn(supervisor::Task::scoped("guard read-ahead").run(read_ahead));
     loop {
         if let Err(error) = guard.look() {
             tracing::warn!("payment channels are not looked at before the next block: {error}");

@@ -129,6 +129,7 @@ impl Shared {
     ) {
         // Boxed, since the future would reserve its space three times.
         let following = Box::pin(follow(Arc::clone(self), at.clone(), id.clone(), events));
+        let following = supervisor::Task::scoped("payment channel watcher").run(following);
         tokio::spawn(running.stopped.clone().run_until_cancelled_owned(following));
     }
 }

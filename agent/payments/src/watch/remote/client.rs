@@ -73,7 +73,12 @@ impl GuardClient {
     {
         let (calls, queue) = mpsc::channel(OPEN_MAX);
         let trouble = LastError::default();
-        tokio::spawn(drive(name.to_owned(), connect, queue, Arc::clone(&trouble)));
+        supervisor::Task::scoped("guard connection").spawn(drive(
+            name.to_owned(),
+            connect,
+            queue,
+            Arc::clone(&trouble),
+        ));
         Self {
             trouble,
             calls,

@@ -55,6 +55,7 @@ impl Program for Unready {
 /// The routes of that program.
 struct World {
     router: Router,
+    shared: Arc<Shared>,
 }
 
 struct Answer {
@@ -69,6 +70,7 @@ impl World {
             is_tls,
             health: Health::watch_runtime(),
             is_stopping: AtomicBool::new(false),
+            task_failure: OnceLock::new(),
             program: Arc::new(Unready),
             loggers: Arc::new(Spoken(Mutex::new(Spec::parse("").unwrap()))),
             exposition: OnceLock::new(),
@@ -76,8 +78,10 @@ impl World {
         if let Some(exposition) = exposition {
             assert!(shared.exposition.set(exposition).is_ok());
         }
+        let shared = Arc::new(shared);
         Self {
-            router: router(Arc::new(shared)),
+            router: router(Arc::clone(&shared)),
+            shared,
         }
     }
 
@@ -260,5 +264,20 @@ async fn metrics_are_there_for_a_scraper_alone_by_any_method() {
     assert_eq!(
         world.plain("GET", "/metrics", "").await,
         answer(404, "404 page not found\n")
+    );
+}
+
+#[tokio::test]
+async fn failed_background_task_fails_healthz_during_shutdown() {
+    let world = World::new(false, None);
+    world.shared.stopping(Some(&supervisor::TaskFailure {
+        task: "repair".to_owned(),
+        cause: supervisor::Cause::Panicked("secret".to_owned()),
+    }));
+    let (status, body) = world.plain("GET", "/healthz", "").await;
+    assert_eq!(status, 503);
+    assert!(
+        body.contains(r#""component":"repair""#) && !body.contains("secret"),
+        "{body}"
     );
 }

@@ -20,7 +20,7 @@ pub const TEMPLATE: &str = include_str!("template.yaml");
 /// Its name in errors.
 const TEMPLATE_NAME: &str = "(built-in template)";
 /// Limit for a count: each node or user takes about 10 KiB of memory until all are written.
-const COUNT_MAX: i64 = 100_000;
+pub const COUNT_MAX: i64 = 100_000;
 
 /// The content of a file.
 #[derive(Clone, Debug)]

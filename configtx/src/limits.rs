@@ -1,0 +1,117 @@
+//! Limits on configs and config updates, checked before they are decoded (`docs/operating/limits.md`).
+
+use protos::limits::{LimitError, check_elements, contents, list_limit};
+
+use crate::outline::{CHANNEL_GROUP, CONFIG, ENTRY_VALUE, GROUPS, POLICIES, READ_SET, VALUES, WRITE_SET};
+
+/// An organisation has about 120 elements if an update writes all of it, and 4 if the update only lists it.
+pub const UPDATE_ELEMENTS_MAX: usize = 100_000;
+/// Enough for one administrator of each of 1,000 organisations.
+pub const UPDATE_SIGNATURES_MAX: usize = 1000;
+/// Each signature covers its own header and then the whole update, so the update is hashed once for each. This takes seconds.
+pub const UPDATE_SIGNED_BYTES_MAX: usize = 1 << 30;
+/// Valid configs have at most three levels of groups below the channel. Each element is stored with its whole path.
+pub const GROUP_LEVELS_MAX: usize = 6;
+/// A config may have this many groups, whatever its size.
+pub const GROUPS_FLOOR: usize = 50_000;
+/// More groups need this many bytes each. The certificate of an organisation alone is larger.
+const GROUP_BYTES_MIN: usize = 256;
+
+/// Fields of a `common.ConfigUpdateEnvelope`.
+pub(crate) const UPDATE: u32 = 1;
+pub(crate) const SIGNATURES: u32 = 2;
+
+/// Checks a serialized `common.ConfigUpdateEnvelope` from a client. Never apply this to an update in a block or a proposal.
+pub fn check_update_envelope(envelope: &[u8]) -> Result<(), LimitError> {
+    let update = contents(envelope, UPDATE).last().unwrap_or_default();
+    let signatures = contents(envelope, SIGNATURES).count();
+    LimitError::check(signatures, UPDATE_SIGNATURES_MAX, "signatures")?;
+    let signed_bytes = signatures.saturating_mul(update.len());
+    LimitError::check(
+        signed_bytes,
+        UPDATE_SIGNED_BYTES_MAX,
+        "signed bytes (signatures times size)",
+    )?;
+    check_update(update)
+}
+
+/// The same for a serialized `common.ConfigUpdate`.
+pub fn check_update(update: &[u8]) -> Result<(), LimitError> {
+    check_elements(update, usize::MAX, UPDATE_ELEMENTS_MAX)?;
+    let sets = contents(update, READ_SET).chain(contents(update, WRITE_SET));
+    check_trees(sets, update.len())
+}
+
+/// Checks a serialized `common.Config`. The limits grow with its size, so that valid configs pass.
+pub fn check_config(config: &[u8]) -> Result<(), LimitError> {
+    check_trees(contents(config, CHANNEL_GROUP), config.len())
+}
+
+/// The same for the config in a serialized `common.ConfigEnvelope`.
+pub(crate) fn check_config_envelope(envelope: &[u8]) -> Result<(), LimitError> {
+    let roots = contents(envelope, CONFIG).flat_map(|config| contents(config, CHANNEL_GROUP));
+    check_trees(roots, envelope.len())
+}
+
+fn check_trees<'a>(mut roots: impl Iterator<Item = &'a [u8]>, bytes: usize) -> Result<(), LimitError> {
+    let mut size = TreeSize::default();
+    roots.try_for_each(|root| size.add(root, 0))?;
+    LimitError::check(size.groups, GROUPS_FLOOR.max(bytes / GROUP_BYTES_MIN), "groups")?;
+    LimitError::check(size.leaves, list_limit(bytes), "values and policies")
+}
+
+#[derive(Default)]
+struct TreeSize {
+    groups: usize,
+    leaves: usize,
+}
+
+impl TreeSize {
+    fn add(&mut self, group: &[u8], level: usize) -> Result<(), LimitError> {
+        self.leaves += contents(group, VALUES).count() + contents(group, POLICIES).count();
+        for entry in contents(group, GROUPS) {
+            self.groups += 1;
+            LimitError::check(level + 1, GROUP_LEVELS_MAX, "levels of groups")?;
+            contents(entry, ENTRY_VALUE).try_for_each(|below| self.add(below, level + 1))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+    use protos::wire::common::{Config, ConfigGroup, ConfigValue};
+
+    use super::*;
+
+    fn exceeded(root: ConfigGroup) -> Option<&'static str> {
+        let config = Config {
+            sequence: 0,
+            channel_group: Some(root),
+        };
+        check_config(&config.encode_to_vec())
+            .err()
+            .map(|error| error.unit)
+    }
+
+    #[test]
+    fn config_with_too_many_empty_members_is_rejected() {
+        let groups = |count| ConfigGroup {
+            groups: (0..count)
+                .map(|n| (format!("{n:x}"), ConfigGroup::default()))
+                .collect(),
+            ..ConfigGroup::default()
+        };
+        assert_eq!(exceeded(groups(GROUPS_FLOOR)), None);
+        assert_eq!(exceeded(groups(GROUPS_FLOOR + 1)), Some("groups"));
+        let values = |count| ConfigGroup {
+            values: (0..count)
+                .map(|n| (format!("{n:x}"), ConfigValue::default()))
+                .collect(),
+            ..ConfigGroup::default()
+        };
+        assert_eq!(exceeded(values(list_limit(0))), None);
+        assert_eq!(exceeded(values(list_limit(0) + 1)), Some("values and policies"));
+    }
+}

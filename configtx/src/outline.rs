@@ -1,0 +1,154 @@
+//! Decodes only the parts of a config or an update that the caller needs, so that memory does not depend on the sender.
+//!
+//! A *template* is a config tree. Groups, values and policies whose path it lacks are skipped without being decoded.
+
+use bytes::Bytes;
+use prost::{DecodeError, Message};
+use protos::limits::{Field, contents, fields};
+use protos::wire::common::{ConfigGroup, ConfigUpdate, ConfigValue, Envelope};
+
+use crate::keys::ORDERER;
+use crate::tree::{Key, Kind, ROOT};
+
+// Field numbers of `common.ConfigEnvelope`, `Config`, `ConfigUpdate`, `ConfigGroup` and map entries.
+pub(crate) const CONFIG: u32 = 1;
+pub(crate) const CHANNEL_GROUP: u32 = 2;
+pub(crate) const READ_SET: u32 = 2;
+pub(crate) const WRITE_SET: u32 = 3;
+const ISOLATED_DATA: u32 = 5;
+pub(crate) const GROUPS: u32 = 2;
+pub(crate) const VALUES: u32 = 3;
+pub(crate) const POLICIES: u32 = 4;
+const ENTRY_KEY: u32 = 1;
+pub(crate) const ENTRY_VALUE: u32 = 2;
+
+/// A message without the members that the template lacks.
+#[derive(Debug)]
+pub struct Outline<M> {
+    pub message: M,
+    /// The first member that was skipped.
+    pub skipped: Option<Key>,
+}
+
+#[derive(Message)]
+struct LastUpdate {
+    #[prost(message, optional, tag = "2")]
+    last_update: Option<Envelope>,
+}
+
+/// The update in a serialized `common.ConfigEnvelope`.
+pub fn last_update(envelope: Bytes) -> Result<Option<Envelope>, DecodeError> {
+    Ok(LastUpdate::decode(envelope)?.last_update)
+}
+
+/// A template with one value of the orderer group.
+pub fn orderer_value(key: &str) -> ConfigGroup {
+    let orderer = ConfigGroup {
+        values: [(key.to_owned(), ConfigValue::default())].into(),
+        ..ConfigGroup::default()
+    };
+    ConfigGroup {
+        groups: [(ORDERER.to_owned(), orderer)].into(),
+        ..ConfigGroup::default()
+    }
+}
+
+/// The root group of the config in a serialized `common.ConfigEnvelope`.
+pub fn config(envelope: &Bytes, template: &ConfigGroup) -> Result<Outline<ConfigGroup>, DecodeError> {
+    let (mut reader, mut root) = (Reader::new(envelope), ConfigGroup::default());
+    for encoded in contents(envelope, CONFIG).flat_map(|config| contents(config, CHANNEL_GROUP)) {
+        reader.merge_group(&mut root, encoded, template, &format!("/{ROOT}"))?;
+    }
+    Ok(reader.finish(root))
+}
+
+/// A serialized `common.ConfigUpdate`, without its isolated data.
+pub fn update(encoded: &Bytes, template: &ConfigGroup) -> Result<Outline<ConfigUpdate>, DecodeError> {
+    let (mut reader, mut update) = (Reader::new(encoded), ConfigUpdate::default());
+    for field in fields(encoded) {
+        let field = field?;
+        let (set, content) = match (field.number, field.content) {
+            (READ_SET, Some(content)) => (&mut update.read_set, content),
+            (WRITE_SET, Some(content)) => (&mut update.write_set, content),
+            (ISOLATED_DATA, _) => continue,
+            _ => {
+                reader.merge_field(&mut update, field)?;
+                continue;
+            }
+        };
+        reader.merge_group(
+            set.get_or_insert_default(),
+            content,
+            template,
+            &format!("/{ROOT}"),
+        )?;
+    }
+    Ok(reader.finish(update))
+}
+
+struct Reader<'a> {
+    /// The whole message, whose memory the decoded values share.
+    source: &'a Bytes,
+    skipped: Option<Key>,
+}
+
+impl<'a> Reader<'a> {
+    fn new(source: &'a Bytes) -> Self {
+        Self {
+            source,
+            skipped: None,
+        }
+    }
+
+    fn finish<M>(self, message: M) -> Outline<M> {
+        let skipped = self.skipped;
+        Outline { message, skipped }
+    }
+
+    fn merge_field(&self, message: &mut impl Message, field: Field<'_>) -> Result<(), DecodeError> {
+        message.merge(self.source.slice_ref(field.encoded))
+    }
+
+    /// Follows protobuf's rules: a repeated message is merged, and a repeated map key replaces the earlier entry.
+    fn merge_group(
+        &mut self,
+        group: &mut ConfigGroup,
+        encoded: &[u8],
+        template: &ConfigGroup,
+        path: &str,
+    ) -> Result<(), DecodeError> {
+        for field in fields(encoded) {
+            let field = field?;
+            let (GROUPS | VALUES | POLICIES, Some(entry)) = (field.number, field.content) else {
+                self.merge_field(group, field)?;
+                continue;
+            };
+            let name = contents(entry, ENTRY_KEY).last().unwrap_or_default();
+            let name = std::str::from_utf8(name).unwrap_or_default();
+            match field.number {
+                GROUPS => {
+                    let Some(template) = template.groups.get(name) else {
+                        self.skip(Kind::Group, path, name);
+                        continue;
+                    };
+                    let (mut below, path) = (ConfigGroup::default(), format!("{path}/{name}"));
+                    for encoded in contents(entry, ENTRY_VALUE) {
+                        self.merge_group(&mut below, encoded, template, &path)?;
+                    }
+                    group.groups.insert(name.to_owned(), below);
+                }
+                VALUES if !template.values.contains_key(name) => self.skip(Kind::Value, path, name),
+                POLICIES if !template.policies.contains_key(name) => self.skip(Kind::Policy, path, name),
+                _ => self.merge_field(group, field)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn skip(&mut self, kind: Kind, path: &str, name: &str) {
+        self.skipped.get_or_insert_with(|| Key {
+            kind,
+            path: format!("{path}/{name}"),
+        });
+    }
+}
