@@ -96,6 +96,10 @@ impl Inspection {
         self.first
     }
 
+    pub(crate) fn folder(&self) -> &dyn Directory {
+        &*self.folder
+    }
+
     /// The single blocks before it.
     pub fn kept(&self) -> &BTreeSet<BlockNumber> {
         &self.kept

@@ -308,6 +308,18 @@ impl BlockReader {
         segments.map(|(&first, &end)| Segment { first, end }).collect()
     }
 
+    pub(crate) fn folder(&self) -> &dyn Directory {
+        &*self.0.files.folder
+    }
+
+    pub(crate) fn check_not_removed(&self) -> Result<(), ReadError> {
+        if self.0.removed.load(Ordering::Acquire) {
+            let channel = self.0.channel.clone();
+            return Err(ReadError::Removed { channel });
+        }
+        Ok(())
+    }
+
     pub fn path_of(&self, segment: Segment) -> PathBuf {
         self.0.files.folder.path().join(file_name(segment.first))
     }
@@ -316,10 +328,7 @@ impl BlockReader {
     ///
     /// The newest blocks come from memory, others from disk with their checksum verified.
     pub fn get(&self, number: BlockNumber) -> Result<Option<SealedBlock>, ReadError> {
-        if self.0.removed.load(Ordering::Acquire) {
-            let channel = self.0.channel.clone();
-            return Err(ReadError::Removed { channel });
-        }
+        self.check_not_removed()?;
         if number.0 >= self.height().0 {
             return Ok(None);
         }

@@ -7,10 +7,13 @@ use protos::block::{Hash, data_hash};
 use protos::{BlockNumber, SealedBlock, block_file};
 use serde::{Deserialize, Serialize};
 
+use super::Corruption;
+use super::listing::Boundary;
 use crate::reader::Segment;
 
 const VERSION: u32 = 1;
 const SUFFIX: &str = ".json";
+const OBJECT_SUFFIX: &str = ".blocks";
 
 /// The beginning of a header hash: enough to tell chains apart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +22,10 @@ pub(super) struct ShortHash(u64);
 impl ShortHash {
     pub(super) fn of(hash: &[u8]) -> Self {
         Self(hash.first_chunk().copied().map_or(0, u64::from_be_bytes))
+    }
+
+    pub(super) fn to_bytes(self) -> [u8; 8] {
+        self.0.to_be_bytes()
     }
 }
 
@@ -29,16 +36,35 @@ pub(super) struct Span {
     /// Of the block before the first one; zero before block 0.
     pub(super) previous: ShortHash,
     pub(super) last: ShortHash,
+    /// Objects are never overwritten, so the replacement of a lost or corrupt one has the next revision.
+    pub(super) revision: u8,
 }
 
 impl Span {
+    pub(super) fn start(&self) -> Boundary {
+        (self.segment.first, self.previous)
+    }
+
+    pub(super) fn end(&self) -> Boundary {
+        (self.segment.end, self.last)
+    }
+
+    pub(super) fn blocks(&self) -> Range<u64> {
+        self.segment.first.0..self.segment.end.0
+    }
+
     pub(super) fn name(&self) -> String {
         let (previous, last) = (self.previous.0, self.last.0);
-        format!("{}-{previous:016x}-{last:016x}{SUFFIX}", numbers(self.segment))
+        format!(
+            "{}-{previous:016x}-{last:016x}{}{SUFFIX}",
+            numbers(self.segment),
+            revision_suffix(self.revision)
+        )
     }
 
     pub(super) fn parse(name: &str) -> Option<Self> {
-        let mut fields = name.strip_suffix(SUFFIX)?.split('-');
+        let (stem, revision) = split_revision(name.strip_suffix(SUFFIX)?)?;
+        let mut fields = stem.split('-');
         let mut next = |radix| u64::from_str_radix(fields.next()?, radix).ok();
         let span = Self {
             segment: Segment {
@@ -47,8 +73,31 @@ impl Span {
             },
             previous: ShortHash(next(16)?),
             last: ShortHash(next(16)?),
+            revision,
         };
         (span.segment.first < span.segment.end && span.name() == name).then_some(span)
+    }
+}
+
+/// The first block, the end and the revision in the name of an object with blocks.
+pub(super) fn parse_object_name(name: &str) -> Option<(BlockNumber, BlockNumber, u8)> {
+    let (stem, revision) = split_revision(name.strip_suffix(OBJECT_SUFFIX)?)?;
+    let mut fields = stem.split('-');
+    let mut next = || fields.next()?.parse().ok().map(BlockNumber);
+    Some((next()?, next()?.next(), revision))
+}
+
+fn revision_suffix(revision: u8) -> String {
+    match revision {
+        0 => String::new(),
+        _ => format!("-r{revision}"),
+    }
+}
+
+fn split_revision(stem: &str) -> Option<(&str, u8)> {
+    match stem.split_once("-r") {
+        Some((stem, revision)) => Some((stem, revision.parse().ok()?)),
+        None => Some((stem, 0)),
     }
 }
 
@@ -78,17 +127,21 @@ pub(super) struct Part {
 }
 
 impl Manifest {
-    pub(super) fn parse(bytes: &[u8], span: &Span) -> Result<Self, String> {
-        let manifest: Self = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+    pub(super) fn parse(bytes: &[u8], span: &Span) -> Result<Self, Corruption> {
+        let manifest: Self = serde_json::from_slice(bytes)?;
         if manifest.version != VERSION {
-            return Err(format!("it has version {}", manifest.version));
+            return Err(Corruption::Version(manifest.version));
         }
         let begins = manifest.parts.first().map(|part| part.first);
-        let is_named = manifest.object == object_name(span.segment, &manifest.parts);
+        let is_named = manifest.object == object_name(span, &manifest.parts);
         if begins != Some(span.segment.first.0) || !is_named {
-            return Err("it is not that of these blocks".to_owned());
+            return Err(Corruption::OtherBlocks);
         }
         Ok(manifest)
+    }
+
+    pub(super) fn set_revision(&mut self, span: &Span) {
+        self.object = object_name(span, &self.parts);
     }
 
     pub(super) fn part_of(&self, number: BlockNumber) -> Option<&Part> {
@@ -97,9 +150,13 @@ impl Manifest {
 }
 
 /// Named by its content: copies of a segment differ in their signatures, between nodes and after a repair.
-fn object_name(segment: Segment, parts: &[Part]) -> String {
+fn object_name(span: &Span, parts: &[Part]) -> String {
     let content = data_hash(parts.iter().map(|part| part.sha256.as_bytes()));
-    format!("{}-{:016x}.blocks", numbers(segment), ShortHash::of(&content).0)
+    let (content, revision) = (ShortHash::of(&content).0, revision_suffix(span.revision));
+    format!(
+        "{}-{content:016x}{revision}{OBJECT_SUFFIX}",
+        numbers(span.segment)
+    )
 }
 
 impl Part {
@@ -108,18 +165,15 @@ impl Part {
     }
 
     /// The blocks in `bytes`, which were read from its range.
-    pub(super) fn blocks(&self, mut bytes: Bytes) -> Result<Vec<SealedBlock>, String> {
+    pub(super) fn blocks(&self, mut bytes: Bytes) -> Result<Vec<SealedBlock>, Corruption> {
         if sha256(&bytes) != self.sha256 {
-            return Err(format!(
-                "the bytes from {} on are not those that were written",
-                self.offset
-            ));
+            return Err(Corruption::Checksum(self.offset));
         }
         let mut blocks = Vec::new();
         while !bytes.is_empty() {
             let due = self.first.saturating_add(blocks.len() as u64);
             let block = next_block(&mut bytes).filter(|block| block.number().0 == due);
-            blocks.push(block.ok_or_else(|| format!("block {due} is not in its place"))?);
+            blocks.push(block.ok_or(Corruption::BrokenChain(BlockNumber(due)))?);
         }
         Ok(blocks)
     }
@@ -175,7 +229,12 @@ impl ObjectBuilder {
         Some(())
     }
 
-    pub(super) fn finish(self, segment: Segment) -> (Manifest, Bytes) {
+    pub(super) fn byte_count(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(super) fn finish(self, span: &Span) -> (Manifest, Bytes) {
+        let segment = span.segment;
         let ends = self.starts.iter().skip(1).map(|(_, offset)| *offset);
         let parts = self.starts.iter().zip(ends.chain([self.bytes.len()]));
         let parts = parts.map(|(&(first, offset), end)| Part {
@@ -187,7 +246,7 @@ impl ObjectBuilder {
         let parts: Vec<_> = parts.collect();
         let manifest = Manifest {
             version: VERSION,
-            object: object_name(segment, &parts),
+            object: object_name(span, &parts),
             first: segment.first.0,
             last: segment.end.0.saturating_sub(1),
             previous_hash: self.previous_hash,

@@ -3,69 +3,81 @@
 //! ```text
 //! <channel>/<first>-<last>-<content>.blocks                 the blocks, as `protos::block_file` writes them
 //! <channel>/<first>-<last>-<hash before>-<last hash>.json   the manifest; written once the blocks were read back
+//! <channel>/archive-<random>.id                             the marker by which a ledger recognises its archive
 //! ```
 //!
-//! Nothing is ever replaced or deleted, and the ledger keeps no record of what is archived: the names of the manifests say it.
-//! They are followed by their hashes, from the blocks that the ledger has. So what another chain of the same name has left in
-//! the archive is never read.
+//! Nothing is ever replaced or deleted. The names of the manifests are followed by their hashes, starting from hashes that the ledger
+//! knows, so the objects of another chain of the same name are ignored.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `manifest` | the format and the names of objects |
+//! | `listing` | which names belong to a chain |
+//! | `record` | the ledger's record of its archive |
+//! | `audit` | whether the archive is the right one, and complete |
+//! | `restore` | replaces lost objects |
 
+mod audit;
 mod cache;
+mod error;
+mod listing;
 mod manifest;
+mod record;
+mod restore;
 mod store;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use protos::block::Hash;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 
-use crate::reader::{BlockReader, ReadError, Segment};
+use crate::reader::{BlockReader, Segment};
+use audit::{Fault, State};
 use cache::PartCache;
 use manifest::{Manifest, ObjectBuilder, Part, ShortHash, Span};
 
+pub use error::{ArchiveError, AuditError, BlockRanges, Corruption};
+pub use record::NoArchive;
+pub(crate) use record::Record;
+pub use restore::Restoration;
 pub use store::{FolderStore, ObjectStore};
 
 /// About how much is read at once: large enough that the time to the first byte of an object store counts little.
-const PART_BYTES: usize = if cfg!(test) { 200 } else { 4 << 20 };
+const PART_BYTES: usize = 4 << 20;
 /// A hundred times that of the largest segment.
 const MANIFEST_BYTES_MAX: u64 = 4 << 20;
-
-#[derive(Debug, thiserror::Error)]
-pub enum ArchiveError {
-    #[error("the archive does not have block {0}")]
-    Missing(BlockNumber),
-    #[error("cannot {verb} {name} in the archive: {source}")]
-    Store {
-        verb: &'static str,
-        name: String,
-        source: io::Error,
-    },
-    #[error("{name} in the archive is damaged: {reason}")]
-    Damaged { name: String, reason: String },
-    /// Of the ledger.
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    #[error("block {0} of the ledger is no block")]
-    NoBlock(BlockNumber),
-}
+/// Limits the copies that a store receives if it corrupts every object.
+const REVISION_MAX: u8 = 9;
 
 /// The archive of a node. IO is blocking.
 #[derive(Debug)]
 pub struct Archive {
     store: Box<dyn ObjectStore>,
     cache: PartCache,
+    part_bytes: usize,
 }
 
 impl Archive {
     pub fn new(store: impl ObjectStore + 'static) -> Arc<Self> {
+        Self::with_part_bytes(store, PART_BYTES)
+    }
+
+    fn with_part_bytes(store: impl ObjectStore + 'static, part_bytes: usize) -> Arc<Self> {
         Arc::new(Self {
             store: Box::new(store),
             cache: PartCache::default(),
+            part_bytes,
         })
+    }
+
+    pub fn location(&self) -> String {
+        self.store.location()
     }
 
     /// What it has of one channel; nothing until that is [listed](ChannelArchive::list).
@@ -73,48 +85,30 @@ impl Archive {
         ChannelArchive {
             archive: Arc::clone(self),
             channel,
-            spans: Mutex::default(),
+            state: Mutex::default(),
             hashes: Mutex::default(),
         }
     }
 }
 
-/// The archived segments of one chain.
+/// The archived segments of one chain. Reads may be concurrent; the caller must serialise all other calls that perform I/O.
 #[derive(Debug)]
 pub struct ChannelArchive {
     archive: Arc<Archive>,
     channel: ChannelId,
-    /// By their first blocks.
-    spans: Mutex<BTreeMap<BlockNumber, Span>>,
+    state: Mutex<State>,
     /// What the first blocks of segments link to, so that each is read once.
     hashes: Mutex<BTreeMap<BlockNumber, ShortHash>>,
 }
 
 impl ChannelArchive {
-    /// Finds out what the archive has of the chain of `reader`.
-    pub fn list(&self, reader: &BlockReader) -> Result<(), ArchiveError> {
-        let listed = self.listed()?;
-        let first = reader.first();
-        let mut spans = leading_to(&listed, first, self.hash_before(reader, first)?);
-        let names: BTreeSet<_> = listed.iter().map(Span::name).collect();
-        let local = closed(reader).into_iter();
-        let local = local.filter_map(|segment| self.span(reader, segment).ok());
-        let archived = local.filter(|span| names.contains(&span.name()));
-        spans.extend(archived.map(|span| (span.segment.first, span)));
-        *self.spans() = spans;
-        Ok(())
-    }
-
-    /// Finds out what the archive has of the chain that ends with `last`, the last block of a segment.
-    pub fn list_through(&self, last: &SealedBlock) -> Result<(), ArchiveError> {
-        let listed = self.listed()?;
-        *self.spans() = leading_to(&listed, last.number().next(), ShortHash::of(last.hash()));
-        Ok(())
+    pub fn is_listed(&self) -> bool {
+        self.state().is_listed
     }
 
     /// The archived blocks in a row that reach or go on from block `at`; empty if there are none.
     pub fn around(&self, at: BlockNumber) -> Range<BlockNumber> {
-        let spans = self.spans();
+        let spans = &self.state().spans;
         let mut row = at..at;
         for span in spans.range(..at).rev().map(|(_, span)| span) {
             if span.segment.end == row.start {
@@ -127,51 +121,117 @@ impl ChannelArchive {
         row
     }
 
-    /// The oldest closed segment of the ledger that is not archived.
+    /// The oldest closed segment of the ledger that is not archived, or whose object is lost.
     pub fn next_to_write(&self, reader: &BlockReader) -> Option<Segment> {
-        closed(reader)
-            .into_iter()
-            .find(|segment| self.known(*segment).is_none())
+        let is_lost = |first| self.state().faults.get(&first).is_some_and(|fault| fault.is_loss);
+        let mut segments = closed(reader).into_iter();
+        segments.find(|segment| self.known(*segment).is_none() || is_lost(segment.first))
     }
 
     /// Archives a closed segment: writes its blocks, reads them back and compares, and then writes the manifest. Holds the segment
     /// in memory.
     pub fn write(&self, reader: &BlockReader, segment: Segment) -> Result<(), ArchiveError> {
         let span = self.span(reader, segment)?;
-        let mut builder = ObjectBuilder::new(PART_BYTES);
-        for number in (segment.first.0..segment.end.0).map(BlockNumber) {
+        let mut builder = ObjectBuilder::new(self.archive.part_bytes);
+        for number in span.blocks().map(BlockNumber) {
             let pushed = reader.get(number)?.and_then(|block| builder.push(&block));
             pushed.ok_or(ArchiveError::NoBlock(number))?;
         }
-        let (manifest, bytes) = builder.finish(segment);
-        self.create(&manifest.object, bytes)?;
-        self.check_parts(&manifest, &span)?;
-        let text = serde_json::to_vec_pretty(&manifest).map_err(io::Error::other);
-        let text = text.map_err(|source| self.store_error("write", &span.name(), source))?;
-        self.create(&span.name(), text.into())?;
-        self.manifest(&span)?;
-        self.spans().insert(segment.first, span);
-        Ok(())
+        self.store(span, builder)
     }
 
-    /// Reads all that the archive has of a segment, and checks it. It may have been written long ago.
-    pub fn confirm(&self, segment: Segment) -> Result<(), ArchiveError> {
+    /// Reads and verifies the whole object of a segment, and returns its size. A failure counts for the [`audit`](Self::audit) until
+    /// a later call succeeds.
+    pub fn confirm(&self, segment: Segment) -> Result<u64, ArchiveError> {
         let span = self.known(segment).ok_or(ArchiveError::Missing(segment.first))?;
-        self.check_parts(&self.manifest(&span)?, &span)
+        let checked = self
+            .manifest(&span)
+            .and_then(|manifest| self.check_parts(&manifest, &span));
+        let bytes = checked.inspect_err(|error| self.note_fault(&span, error))?;
+        self.state().faults.remove(&segment.first);
+        Ok(bytes)
+    }
+
+    /// The archived segments, the oldest first.
+    pub fn segments(&self) -> Vec<Segment> {
+        self.state().spans.values().map(|span| span.segment).collect()
+    }
+
+    /// The segments whose last read failed, and that were not given up.
+    pub fn faulty(&self) -> Vec<Segment> {
+        let state = self.state();
+        let firsts = state.faults.keys().filter(|first| !state.is_given_up(**first));
+        firsts
+            .filter_map(|first| Some(state.spans.get(first)?.segment))
+            .collect()
     }
 
     /// Block `first`, and those behind it that were read with it; `count_max` at most.
     pub fn read(&self, first: BlockNumber, count_max: usize) -> Result<Vec<SealedBlock>, ArchiveError> {
-        let before = self.spans().range(..=first).next_back().map(|(_, span)| *span);
+        let before = self
+            .state()
+            .spans
+            .range(..=first)
+            .next_back()
+            .map(|(_, span)| *span);
         let span = before.filter(|span| first < span.segment.end);
         let span = span.ok_or(ArchiveError::Missing(first))?;
         let cached = self.archive.cache.get(&self.channel, &span, first);
-        let part = cached.map_or_else(|| self.fetch(&span, first), Ok)?;
+        let part = cached.map_or_else(|| self.fetch(&span, first), Ok);
+        let part = part.inspect_err(|error| self.note_fault(&span, error))?;
         let rest = &part[part.partition_point(|block| block.number() < first)..];
         if rest.is_empty() {
             return Err(ArchiveError::Missing(first));
         }
         Ok(rest.iter().take(count_max.max(1)).cloned().collect())
+    }
+
+    fn note_fault(&self, span: &Span, error: &ArchiveError) {
+        let mut state = self.state();
+        // The object may have been replaced during the read.
+        if state.spans.get(&span.segment.first) == Some(span) {
+            let (is_loss, reason) = (error.is_loss(), error.to_string());
+            state.faults.insert(span.segment.first, Fault { is_loss, reason });
+        }
+    }
+
+    /// Writes the object under the first revision whose names are not taken by corrupt objects.
+    fn store(&self, mut span: Span, builder: ObjectBuilder) -> Result<(), ArchiveError> {
+        span.revision = self.known(span.segment).map_or(0, |known| known.revision);
+        let (mut manifest, bytes) = builder.finish(&span);
+        while let Err(error) = self.store_revision(&span, &manifest, &bytes) {
+            if span.revision >= REVISION_MAX || !matches!(error, ArchiveError::Damaged { .. }) {
+                return Err(error);
+            }
+            span.revision += 1;
+            manifest.set_revision(&span);
+        }
+        let mut state = self.state();
+        state.spans.insert(span.segment.first, span);
+        state.faults.remove(&span.segment.first);
+        Ok(())
+    }
+
+    fn store_revision(&self, span: &Span, manifest: &Manifest, bytes: &Bytes) -> Result<(), ArchiveError> {
+        match self.manifest(span) {
+            // It names a copy of the same blocks with other signatures.
+            Ok(existing) if existing.object != manifest.object => {
+                return match self.check_parts(&existing, span) {
+                    Err(error) if error.is_not_found() => {
+                        Err(self.damaged(&span.name(), Corruption::NoObject))
+                    }
+                    checked => checked.map(drop),
+                };
+            }
+            Err(error) if !error.is_not_found() => return Err(error),
+            _ => {}
+        }
+        self.create(&manifest.object, bytes.clone())?;
+        self.check_parts(manifest, span)?;
+        let text = serde_json::to_vec_pretty(manifest).map_err(io::Error::other);
+        let text = text.map_err(|source| self.store_error("write", &span.name(), source))?;
+        self.create(&span.name(), text.into())?;
+        self.manifest(span).map(drop)
     }
 
     fn fetch(&self, span: &Span, number: BlockNumber) -> Result<Arc<[SealedBlock]>, ArchiveError> {
@@ -182,10 +242,10 @@ impl ChannelArchive {
         Ok(blocks)
     }
 
-    /// The parts must hold the chain from one end of `span` to the other.
-    fn check_parts(&self, manifest: &Manifest, span: &Span) -> Result<(), ArchiveError> {
+    /// The parts must hold the chain from one end of `span` to the other. Returns their size.
+    fn check_parts(&self, manifest: &Manifest, span: &Span) -> Result<u64, ArchiveError> {
         let (mut next, mut hash) = (span.segment.first, span.previous);
-        let broken = |next| self.damaged(&manifest.object, format!("the chain breaks at block {next}"));
+        let broken = |next| self.damaged(&manifest.object, Corruption::BrokenChain(next));
         for part in &manifest.parts {
             for block in self.part(manifest, part)? {
                 let links = next == BlockNumber::GENESIS || ShortHash::of(block.previous_hash()) == hash;
@@ -198,7 +258,7 @@ impl ChannelArchive {
         if (next, hash) != (span.segment.end, span.last) {
             return Err(broken(next));
         }
-        Ok(())
+        Ok(manifest.parts.last().map_or(0, |part| part.range().end))
     }
 
     fn manifest(&self, span: &Span) -> Result<Manifest, ArchiveError> {
@@ -218,7 +278,7 @@ impl ChannelArchive {
         read.map_err(|source| self.store_error("read", name, source))
     }
 
-    /// An object of that name is from an earlier try, or as good: whoever creates one reads it back.
+    /// An object of that name is from an earlier try, or as good: every caller reads it back.
     fn create(&self, name: &str, bytes: Bytes) -> Result<(), ArchiveError> {
         match self.archive.store.create(&self.channel, name, bytes) {
             Err(source) if source.kind() != io::ErrorKind::AlreadyExists => {
@@ -228,46 +288,36 @@ impl ChannelArchive {
         }
     }
 
-    fn listed(&self) -> Result<Vec<Span>, ArchiveError> {
-        let names = self.archive.store.list(&self.channel);
-        let names = names.map_err(|source| self.store_error("list", "", source))?;
-        Ok(names.iter().filter_map(|name| Span::parse(name)).collect())
-    }
-
     fn known(&self, segment: Segment) -> Option<Span> {
-        self.spans()
-            .get(&segment.first)
-            .copied()
-            .filter(|span| span.segment == segment)
+        let span = self.state().spans.get(&segment.first).copied();
+        span.filter(|span| span.segment == segment)
     }
 
     fn span(&self, reader: &BlockReader, segment: Segment) -> Result<Span, ArchiveError> {
         Ok(Span {
             segment,
-            previous: self.hash_before(reader, segment.first)?,
-            last: self.hash_before(reader, segment.end)?,
+            previous: self.short_hash_before(reader, segment.first)?,
+            last: self.short_hash_before(reader, segment.end)?,
+            revision: 0,
         })
     }
 
-    /// The hash of the block before `number`. Two blocks have it, so that one of them may be damaged.
-    fn hash_before(&self, reader: &BlockReader, number: BlockNumber) -> Result<ShortHash, ArchiveError> {
-        let Some(before) = number.0.checked_sub(1).map(BlockNumber) else {
-            return Ok(ShortHash::default());
-        };
+    fn short_hash_before(
+        &self,
+        reader: &BlockReader,
+        number: BlockNumber,
+    ) -> Result<ShortHash, ArchiveError> {
         let hashes = || self.hashes.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(hash) = hashes().get(&number) {
             return Ok(*hash);
         }
-        let hash = match reader.get(number) {
-            Ok(Some(block)) => ShortHash::of(block.previous_hash()),
-            _ => ShortHash::of(reader.get(before)?.ok_or(ArchiveError::NoBlock(before))?.hash()),
-        };
+        let hash = ShortHash::of(&hash_before(reader, number)?);
         hashes().insert(number, hash);
         Ok(hash)
     }
 
-    fn spans(&self) -> MutexGuard<'_, BTreeMap<BlockNumber, Span>> {
-        self.spans.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn store_error(&self, verb: &'static str, name: &str, source: io::Error) -> ArchiveError {
@@ -275,9 +325,9 @@ impl ChannelArchive {
         ArchiveError::Store { verb, name, source }
     }
 
-    fn damaged(&self, name: &str, reason: String) -> ArchiveError {
+    fn damaged(&self, name: &str, source: Corruption) -> ArchiveError {
         let name = format!("{}/{name}", self.channel);
-        ArchiveError::Damaged { name, reason }
+        ArchiveError::Damaged { name, source }
     }
 }
 
@@ -288,23 +338,14 @@ fn closed(reader: &BlockReader) -> Vec<Segment> {
     segments
 }
 
-/// The longest row of spans that ends before block `end`, with the hash `last`.
-fn leading_to(listed: &[Span], end: BlockNumber, last: ShortHash) -> BTreeMap<BlockNumber, Span> {
-    let mut listed = listed.to_vec();
-    listed.sort_by_key(|span| span.segment.first);
-    // For each end: the block that its longest row begins with, and the last span of that row.
-    let mut rows: BTreeMap<(BlockNumber, ShortHash), (BlockNumber, Span)> = BTreeMap::new();
-    for span in listed {
-        let Segment { first, end } = span.segment;
-        let begins = rows.get(&(first, span.previous)).map_or(first, |row| row.0);
-        let row = rows.entry((end, span.last)).or_insert((begins, span));
-        if begins < row.0 {
-            *row = (begins, span);
-        }
+/// The hash of the block before `number`. Two blocks have it, so that one of them may be corrupt.
+fn hash_before(reader: &BlockReader, number: BlockNumber) -> Result<Hash, ArchiveError> {
+    let Some(before) = number.0.checked_sub(1).map(BlockNumber) else {
+        return Ok(Hash::default());
+    };
+    let linked = reader.get(number).ok().flatten();
+    match linked.and_then(|block| block.previous_hash()[..].try_into().ok()) {
+        Some(hash) => Ok(hash),
+        None => Ok(*reader.get(before)?.ok_or(ArchiveError::NoBlock(before))?.hash()),
     }
-    let ending = |end, last| rows.get(&(end, last)).map(|row| row.1);
-    let row = std::iter::successors(ending(end, last), |span| {
-        ending(span.segment.first, span.previous)
-    });
-    row.map(|span| (span.segment.first, span)).collect()
 }

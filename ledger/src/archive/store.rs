@@ -19,6 +19,9 @@ pub trait ObjectStore: Send + Sync + fmt::Debug {
     fn read(&self, channel: &ChannelId, name: &str, range: Range<u64>) -> io::Result<Bytes>;
 
     fn list(&self, channel: &ChannelId) -> io::Result<Vec<String>>;
+
+    /// The path or URL, as in the settings.
+    fn location(&self) -> String;
 }
 
 /// A folder with one for each channel in it. It is never made here: if it is missing, its disk may not be mounted.
@@ -59,5 +62,9 @@ impl ObjectStore for FolderStore {
         // A process may have been killed before its sync. One that may only read cannot do it.
         let _ = folder.sync_dir();
         Ok(folder.list()?.into_iter().map(|entry| entry.name).collect())
+    }
+
+    fn location(&self) -> String {
+        self.0.path().display().to_string()
     }
 }

@@ -14,6 +14,7 @@ use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
 use super::removal::{has_entry, marked_channel, remove_folder};
 use super::{Channel, LedgerFactory};
+use crate::archive::Record;
 use crate::disk::Directory;
 use crate::store::{AppendError, BlockStore, StoreError, WriteError};
 use crate::{kept, segment};
@@ -113,6 +114,7 @@ fn write_pruned(folder: &dyn Directory, blocks: &[SealedBlock]) -> io::Result<()
         kept::write(folder, block)?;
     }
     let first = tip.number().next();
+    Record::unarchived_before(first).write(folder)?;
     folder.create(&segment::file_name(first))?;
     kept::mark(folder, BlockNumber::GENESIS, first)
 }

@@ -39,18 +39,14 @@ impl FromStr for Window {
         let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).ok_or(expected)?);
         let number: u64 = digits.parse().map_err(|_| expected)?;
         let times = |factor: u64| number.checked_mul(factor).ok_or(expected);
-        let time = |seconds| times(seconds).map(|seconds| Self::Time(Duration::from_secs(seconds)));
         match unit.trim().to_ascii_lowercase().as_str() {
             _ if number == 0 => Err("0 would keep nothing; leave it empty to keep everything"),
-            "d" => time(DAY_SECONDS),
-            "h" => time(3600),
-            "s" => time(1),
             "kb" => times(1 << 10).map(Self::Bytes),
             "mb" => times(1 << 20).map(Self::Bytes),
             "gb" => times(1 << 30).map(Self::Bytes),
             "tb" => times(1 << 40).map(Self::Bytes),
             "blocks" => Ok(Self::Blocks(number)),
-            _ => Err(expected),
+            _ => client::retention::parse_age(text).map(Self::Time).ok_or(expected),
         }
     }
 }
@@ -88,6 +84,22 @@ pub enum Cloud {
     Azure,
 }
 
+impl fmt::Display for ArchiveLocation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Folder(folder) => folder.display().fmt(f),
+            Self::Bucket { cloud, name, prefix } => {
+                let scheme = match cloud {
+                    Cloud::S3 => "s3",
+                    Cloud::Google => "gs",
+                    Cloud::Azure => "az",
+                };
+                write!(f, "{scheme}://{name}/{prefix}")
+            }
+        }
+    }
+}
+
 impl ArchiveLocation {
     /// A relative path starts from `base`.
     pub(super) fn parse(text: &str, base: &Path) -> Result<Self, &'static str> {
@@ -102,8 +114,22 @@ impl ArchiveLocation {
             _ => return Err(expected),
         };
         let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        if name.is_empty() || name.contains(['@', ':']) {
-            return Err(expected);
+        if rest.contains(['?', '#']) {
+            return Err(
+                "the URL takes no options; set variables such as AWS_REGION and AWS_ENDPOINT instead",
+            );
+        }
+        if name.contains(['@', ':']) {
+            return Err(
+                "the URL takes neither a host nor credentials; set variables such as AWS_ENDPOINT and AWS_ACCESS_KEY_ID instead",
+            );
+        }
+        if name.is_empty()
+            || !name
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "-._$".contains(c))
+        {
+            return Err("a bucket's name has only letters, digits, dots, hyphens and underscores");
         }
         Ok(Self::Bucket {
             cloud,
@@ -147,7 +173,13 @@ mod tests {
             prefix: "a/b".to_owned(),
         };
         assert_eq!(parse("gs://blocks/a/b/"), Ok(bucket));
-        for text in ["https://blocks", "s3://", "s3://host:9000/blocks"] {
+        for text in [
+            "https://blocks",
+            "s3://",
+            "s3://host:9000/blocks",
+            "s3://my blocks",
+            "s3://blocks/a?region=b",
+        ] {
             assert!(parse(text).is_err(), "{text}");
         }
     }

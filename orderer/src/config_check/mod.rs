@@ -10,8 +10,10 @@
 //! | [`report`] | the result, as text and JSON |
 //! | [`trials`] | tries the steps of a start, without changing anything |
 //! | [`places`] | folders and addresses |
+//! | `archive` | access to the archive, and whether it has the pruned blocks |
 //! | `names` | server certificates without names |
 
+mod archive;
 mod names;
 pub mod places;
 pub mod report;
@@ -29,6 +31,7 @@ const TEACHING: &str = "\
 Reads orderer.yaml and the ORDERER_* variables as a start would. Prints each setting in force and its origin: file and
 line, variable, default, or the setting that it follows from. Then checks what a start needs: files are readable, keys
 belong to their certificates, certificates are valid, folders are writable, and addresses belong to this machine.
+Signs once with an HSM, and sends requests to the archive.
 Prints no secrets and changes nothing, so it can run beside the node.
 
 Examples:

@@ -10,13 +10,13 @@ use ledger::factory::INDEX;
 use logging::format::Format;
 use logging::spec::Spec;
 
+use super::archive;
 use super::names;
 use super::places;
 use super::report::Finding;
 use crate::cluster::Cluster;
 use crate::cluster::catchup::Puller;
-use crate::config::{ArchiveLocation, Config, Environment, Listen, ServerTls};
-use crate::server::archive;
+use crate::config::{Config, Environment, Listen, ServerTls};
 use crate::server::expiry::{files, warnings::ExpiryWarnings};
 use crate::server::foreign;
 use crate::server::local_msp;
@@ -34,7 +34,9 @@ pub(super) fn all(config: &Config, environment: &Environment) -> Vec<Finding> {
     findings.extend(listeners(config));
     findings.push(calls(config));
     findings.extend(folders(config));
-    findings.extend(config.ledger.archive.as_ref().map(archive));
+    if let Some(location) = &config.ledger.archive {
+        findings.extend(archive::findings(location, &config.ledger.location, environment));
+    }
     findings.extend(dates(config));
     findings.extend(tls_files::warnings(config).into_iter().map(Finding::warning));
     findings.extend(names::certificates_without_names(config));
@@ -74,6 +76,11 @@ fn identity(config: &Config) -> Vec<Finding> {
             .as_ref()
             .map(|token| signature(&identity, &token.label)),
     );
+    if let Some(token) = &general.bccsp.pkcs11
+        && let Err(error) = sdk::pkcs11::check_label(token)
+    {
+        findings.push(Finding::warning(format!("General.BCCSP.PKCS11: {error}")));
+    }
     let puller = OwnPairs::read(general).and_then(|own| Puller::load(general, &own, identity));
     if let Err(error) = puller {
         findings.push(Finding::problem(format!(
@@ -213,25 +220,6 @@ fn folders(config: &Config) -> Vec<Finding> {
         findings.extend(places::low_disks(&all, guard));
     }
     findings
-}
-
-/// A node starts although its archive is away.
-fn archive(location: &ArchiveLocation) -> Finding {
-    let key = "FileLedger.Archive";
-    match (location, archive::open(location)) {
-        (_, Err(error)) => Finding::problem(format!("{key}: {error}")),
-        (ArchiveLocation::Bucket { name, .. }, Ok(_)) => Finding::ok(format!(
-            "{key}: bucket {name}; ordain channel info tells whether the running node reaches it"
-        )),
-        (ArchiveLocation::Folder(folder), Ok(_)) if folder.exists() => {
-            let unusable = places::unusable(key, folder).map(|finding| Finding::warning(finding.text));
-            unusable.unwrap_or_else(|| places::folder(key, folder))
-        }
-        (ArchiveLocation::Folder(folder), Ok(_)) => Finding::warning(format!(
-            "{key}: {} does not exist, so nothing is archived or pruned; make it, or mount its disk",
-            folder.display()
-        )),
-    }
 }
 
 /// The warnings about certificates that the node would log, one for each: listeners often share theirs.

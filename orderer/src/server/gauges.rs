@@ -189,6 +189,8 @@ fn sample_retention(
     let archived = retention.and_then(|retention| retention.archived.as_ref());
     let archived = archived.map_or(0, |blocks| blocks.end.0);
     counted.member(&families.archived_height, &[]).set_count(archived);
+    let lost = retention.map_or(0, |retention| retention.missing.block_count());
+    counted.member(&families.archive_missing, &[]).set_count(lost);
     let is_stalled = retention.is_some_and(|retention| retention.trouble.is_some());
     counted
         .member(&families.retention_stalled, &[])

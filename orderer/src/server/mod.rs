@@ -97,7 +97,7 @@ pub enum RunError {
     #[error("FileLedger.Location: {0}")]
     Manager(#[from] OpenError),
     #[error("FileLedger.Archive: {0}")]
-    Archive(std::io::Error),
+    Archive(archive::OpenError),
     /// A folder of a reference orderer.
     #[error(transparent)]
     Foreign(#[from] ForeignError),

@@ -287,7 +287,7 @@ fn start_maintenance(config: &Config, manager: &Arc<Manager>, own: OwnPairs) {
     disk_guard::start(config, manager);
     hsm::start(manager);
     repair::start(manager, config.ledger.check_rate);
-    retention::start(manager);
+    retention::start(manager, config.ledger.check_rate);
 }
 
 fn open_manager(
@@ -297,7 +297,10 @@ fn open_manager(
     common: Common,
 ) -> Result<Manager, RunError> {
     let reports = Reports::below(&config.ledger.location);
-    let archive = config.ledger.archive.as_ref().map(archive::open).transpose();
+    let archive = config.ledger.archive.as_ref();
+    let archive = archive
+        .map(|location| archive::open(location, &settings::environment()))
+        .transpose();
     let node = NodeContext {
         retention: Retention::new(config.ledger.retain, archive.map_err(RunError::Archive)?),
         no_expiration_checks: config.general.authentication.no_expiration_checks,

@@ -39,6 +39,7 @@
 //! Four long cases run only where a word chooses them: `10_000`, `500`, `any_damaged`. Links that are cut or slow are cases of the suite
 //! `root`.
 
+mod archive;
 mod behind;
 mod bft;
 mod bft_clients;
@@ -160,6 +161,9 @@ fn main() -> ExitCode {
         pruned::a_newcomer_catches_up_past_pruned_members_from_the_complete_one,
         pruned::members_without_archives_never_prune_the_last_copy,
         pruned::an_absent_member_holds_blocks_back_for_another_window_and_is_named,
+        archive::unmounted_archive_stops_pruning_until_it_returns,
+        archive::gap_stops_only_pruning_until_it_is_accepted,
+        archive::lost_and_corrupt_objects_are_restored_from_another_node,
         pruned::the_last_copy_goes_only_when_the_operator_says_so,
         damaged::a_reader_gets_the_whole_chain_of_a_member_with_a_damaged_block,
         damaged::a_damaged_block_that_nobody_reads_is_found_and_replaced,

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use client::deliver::DeliverError;
 use client::genesis::ConsensusKind;
 use client::participation::BlockChoice;
 use protos::wire::common::Status;
+use tests::fixture::binaries;
 use tests::fixture::candidate::Program;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::load::{Load, LoadSpec};
@@ -18,7 +20,7 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 const THREE: [usize; 3] = [0, 1, 2];
 const RETAIN: &str = "4 blocks";
 
-fn archive(cluster: &Cluster, node: usize) -> PathBuf {
+pub(crate) fn archive(cluster: &Cluster, node: usize) -> PathBuf {
     cluster.members[node].folder().join("archive")
 }
 
@@ -27,7 +29,7 @@ fn chain_folder(cluster: &Cluster, node: usize) -> PathBuf {
 }
 
 /// Nodes that all prune, each with its own archive. Not started.
-fn archiving(spec: ClusterSpec) -> Cluster {
+pub(crate) fn archiving(spec: ClusterSpec) -> Cluster {
     let spec = spec.with_small_segments().with_ledger("Retain", RETAIN);
     let cluster = Cluster::new(&spec.with_ledger("Archive", "archive"));
     for node in cluster.all() {
@@ -36,7 +38,7 @@ fn archiving(spec: ClusterSpec) -> Cluster {
     cluster
 }
 
-async fn start(mut cluster: Cluster, nodes: &[usize]) -> Cluster {
+pub(crate) async fn start(mut cluster: Cluster, nodes: &[usize]) -> Cluster {
     cluster.launch(nodes);
     cluster.join(nodes).await;
     cluster.leader().await;
@@ -55,7 +57,7 @@ async fn assert_has_a_gap(cluster: &Cluster, node: usize) {
 }
 
 #[track_caller]
-fn assert_has(text: &str, part: &str) {
+pub(crate) fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "no {part:?} in:\n{text}");
 }
 
@@ -64,7 +66,7 @@ fn read(cluster: &Cluster, file: &str) -> Vec<u8> {
 }
 
 /// The files of a folder that have `part` in their names, sorted.
-fn files(folder: &Path, part: &str) -> Vec<PathBuf> {
+pub(crate) fn files(folder: &Path, part: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder)
         .expect("a folder")
         .map(|entry| entry.expect("an entry"));
@@ -220,7 +222,7 @@ pub(crate) async fn damage_in_the_archive_is_reported_until_the_blocks_are_read_
     assert_has_a_gap(&cluster, 0).await;
     assert_has(
         &cluster.channel_info(0, cluster.channel()),
-        "is not read from the archive",
+        "in the archive is damaged",
     );
 
     fs::write(&object, good).expect("restored");
@@ -349,11 +351,37 @@ pub(crate) async fn the_last_copy_goes_only_when_the_operator_says_so() {
         "nothing to prune",
     );
     let told = prune(0, &["--older-than", "0s", "--dry-run"]);
-    for part in ["blocks 0 to 7 would go", "needs --last-copy", "new peers"] {
+    for part in [
+        "blocks 0 to 7 would be pruned",
+        "cut-off: blocks written before 2",
+        "needs --last-copy",
+        "new peers",
+    ] {
         assert_has(&told, part);
     }
     prune(0, &["--older-than", "0s", "--dry-run", "--last-copy"]);
     assert_has(&prune(1, &["--older-than", "0s"]), "no other orderer serves them");
+    assert_has(
+        &prune(2, &["--older-than", "6m", "--last-copy"]),
+        "minutes or months",
+    );
+    // `script` of util-linux provides the terminal.
+    let (ordain, connection) = (binaries::ordain(), cluster.connection_file(0));
+    let line = format!(
+        "{} channel prune fixture --older-than 0s --last-copy -c {}",
+        ordain.display(),
+        connection.display()
+    );
+    fs::write(cluster.folder().join("answer"), "n\n").expect("written");
+    let answer = fs::File::open(cluster.folder().join("answer")).expect("opened");
+    let asked = Command::new("script")
+        .args(["-qec", &line, "/dev/null"])
+        .stdin(answer)
+        .output();
+    let asked = ended_with(1, &asked.expect("script runs"));
+    for part in ["blocks 0 to 7 would be pruned", "cut-off", "[y/N]"] {
+        assert_has(&asked, part);
+    }
     assert_eq!(files(&chain_folder(&cluster, 0), ""), before);
     assert_has(
         &prune(0, &["--older-than", "0s", "--last-copy"]),

@@ -123,6 +123,38 @@ fn a_key_with_another_id_is_found_by_alt_id_or_key_ids() {
 }
 
 #[test]
+fn key_id_is_accepted_in_hexadecimal() {
+    let (hsm, network, msp) = node();
+    hsm.take_key_as(&msp, "a1b2", &["--no-public-key"]);
+    for id in ["a1b2", "0xA1B2", "a1:b2", "%a1%b2"] {
+        assert_contains(
+            &check(&hsm, &network, &[("ORDERER_GENERAL_BCCSP_PKCS11_ALTID", id)]),
+            SIGNED,
+        );
+    }
+}
+
+#[test]
+fn keys_that_share_an_id_are_told_apart() {
+    let ((hsm, network, msp), (_, _other_network, other_msp)) = (node(), node());
+    for msp in [&msp, &other_msp] {
+        hsm.take_key_as(msp, "01", &["--force"]);
+    }
+    for msp in [&msp, &other_msp] {
+        let folder = ("ORDERER_GENERAL_LOCALMSPDIR", msp.to_str().unwrap());
+        assert_contains(&check(&hsm, &network, &[folder]), SIGNED);
+    }
+}
+
+#[test]
+fn label_of_two_tokens_is_reported_as_ambiguous() {
+    let (hsm, network, msp) = node();
+    hsm.take_key(&msp);
+    hsm.make_token(PIN);
+    assert_contains(&check(&hsm, &network, &[]), "Label is ambiguous");
+}
+
+#[test]
 fn a_key_is_found_by_its_public_point_with_a_pin_from_a_file() {
     let (hsm, network, msp) = node();
     hsm.take_key_as(&msp, "0a0b", &[]);

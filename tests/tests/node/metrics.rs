@@ -158,6 +158,7 @@ fn assert_blocks(scrape: &Scrape, height: f64) {
         "ordain_channel_identity_refused",
         "ordain_ledger_first_block",
         "ordain_ledger_archived_height",
+        "ordain_ledger_archive_missing_blocks",
         "ordain_ledger_retention_stalled",
         "ordain_deliver_missing_blocks_count",
         "ordain_channel_lag_blocks",

@@ -1,6 +1,6 @@
 //! A node whose archive is a real S3 server: `weed` of the package `seaweedfs`, which must be in `PATH`.
 //!
-//! `cargo suite s3`. `ORDAIN_ARCHIVE_MB` says how much the second case archives and reads back; `-- --nocapture` prints its figures.
+//! `cargo suite s3`. `ORDAIN_ARCHIVE_MB` says how much the last case archives and reads back; `-- --nocapture` prints its figures.
 
 mod server;
 
@@ -96,6 +96,56 @@ async fn nothing_is_lost_to_a_server_that_is_stopped_slow_silent_or_answers_half
         0,
         &cluster.ledger_tool(0, &["import", "copy", "--location", "restored"]),
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_settings_are_named_and_another_prefix_stops_pruning() {
+    let server = Server::new();
+    let spec = ClusterSpec::of(1)
+        .with_small_segments()
+        .with_ledger("Retain", "4 blocks");
+    let (mut cluster, oracle) = (
+        Cluster::start(&archiving_at(spec, server.address())).await,
+        oracle(),
+    );
+    cluster.grow(0, 8, &oracle).await;
+    cluster.until_pruned(0, 5).await;
+    for (name, value, expected) in [
+        (
+            "AWS_REGION",
+            "us-east-1",
+            "it has the objects of the pruned channel",
+        ),
+        (
+            "AWS_SECRET_ACCESS_KEY",
+            "wrong",
+            "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY",
+        ),
+        (
+            "ORDERER_FILELEDGER_ARCHIVE",
+            "s3://mistyped/nodes/o1",
+            "check the bucket's name",
+        ),
+        (
+            "ORDERER_FILELEDGER_ARCHIVE",
+            "s3://blocks/nodes/o2",
+            "is empty or another one",
+        ),
+    ] {
+        let mut check = cluster.orderer_command(0, &["config", "check"]);
+        let printed = ended_with(0, &check.env(name, value).output().expect("orderer runs"));
+        assert!(printed.contains(expected), "{printed}");
+    }
+
+    cluster.set_ledger(0, "Archive", "s3://blocks/nodes/o2");
+    restart(&mut cluster);
+    assert_waits(&cluster, &oracle).await;
+    assert_eq!(cluster.until_pruned(0, 0).await.first_block, 5);
+    ended_with(
+        0,
+        &cluster.ordain_at(0, &["channel", "accept-archive", "fixture"]),
+    );
+    assert_catches_up(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

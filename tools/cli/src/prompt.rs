@@ -17,6 +17,16 @@ pub fn confirm(question: &str, refused: &str) -> Result<(), Failure> {
     }
 }
 
+/// Before the last copy of data is deleted: prints `notice`, which names the data, and asks as [`confirm`] does unless `yes` is given
+/// or standard input is not a terminal.
+pub fn confirm_loss(yes: bool, notice: &str, question: &str, refused: &str) -> Result<(), Failure> {
+    eprintln!("{notice}");
+    if yes || !io::stdin().is_terminal() {
+        return Ok(());
+    }
+    confirm(question, refused)
+}
+
 /// Fails before any work is done if the user will have to [`confirm`] and cannot. `action` completes "cannot ask whether to".
 pub fn require_terminal(yes: bool, action: &str, hint: &str) -> Result<(), Failure> {
     if yes || io::stdin().is_terminal() {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use protos::ChannelId;
 use reqwest::Method;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::connection::Address;
@@ -13,6 +14,23 @@ use crate::tls::ClientTls;
 
 /// A node may wait for its archive for some minutes.
 const TIMEOUT: Duration = Duration::from_mins(15);
+
+/// Parses the age of blocks, as in `FileLedger.Retain`: a whole number and one of the units `d`, `h` and `s`. There is no unit `m`,
+/// which could mean minutes, months or megabytes.
+pub fn parse_age(text: &str) -> Option<Duration> {
+    let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    let seconds = match unit.trim().to_ascii_lowercase().as_str() {
+        "d" => 24 * 3600,
+        "h" => 3600,
+        "s" => 1,
+        _ => return None,
+    };
+    digits
+        .parse::<u64>()
+        .ok()?
+        .checked_mul(seconds)
+        .map(Duration::from_secs)
+}
 
 /// Where a node has the blocks of a channel.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -27,10 +45,33 @@ pub struct Retention {
     pub archived_from: Option<u64>,
     /// The block behind the last one there.
     pub archived_height: Option<u64>,
+    /// Pruned blocks that are missing or unreadable in its archive.
+    #[serde(default)]
+    pub missing: Vec<BlockRange>,
     /// Which member keeps blocks from being pruned.
     pub held_back: Option<String>,
     /// Why blocks are not archived, or not pruned.
     pub trouble: Option<String>,
+}
+
+/// Consecutive blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BlockRange {
+    /// The first block.
+    pub from: u64,
+    /// The last block.
+    pub to: u64,
+}
+
+/// An archive that a node has accepted, or would accept.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ArchiveAcceptance {
+    /// Its path or URL; none if the node has no archive.
+    pub location: Option<String>,
+    /// The pruned blocks that it lacks.
+    pub missing: Vec<BlockRange>,
 }
 
 impl Retention {
@@ -41,7 +82,8 @@ impl Retention {
 
     /// The node serves all blocks from this one on.
     pub fn serves_from(&self) -> u64 {
-        self.archived_from.unwrap_or(self.first_block)
+        let after_gaps = self.missing.last().map_or(0, |gap| gap.to.saturating_add(1));
+        self.archived_from.unwrap_or(self.first_block).max(after_gaps)
     }
 }
 
@@ -107,6 +149,21 @@ impl PruneClient {
         } else {
             Method::DELETE
         };
+        self.send(method, url).await
+    }
+
+    /// Makes the node accept its archive as it is now, and give up the pruned blocks that it lacks. A dry run only reports them.
+    pub async fn accept_archive(
+        &self,
+        channel: &ChannelId,
+        dry_run: bool,
+    ) -> Result<ArchiveAcceptance, AdminError> {
+        let url = format!("{}/participation/v1/channels/{channel}/archive", self.base);
+        self.send(if dry_run { Method::GET } else { Method::PUT }, url)
+            .await
+    }
+
+    async fn send<T: DeserializeOwned>(&self, method: Method, url: String) -> Result<T, AdminError> {
         let (status, body) = answer(self.http.request(method, url), &self.base).await?;
         if !status.is_success() {
             return Err(refused(status, &body));

@@ -111,7 +111,7 @@ fn completions_know_every_command() {
 const BLOCK: [u8; 4] = [0x0a, 0, 0x12, 0];
 
 /// Commands that speak to a node, with all that they need but the connection.
-const REMOTE: [&str; 19] = [
+const REMOTE: [&str; 20] = [
     "deliver",
     "deliver --from 3 --to 4 --json",
     "broadcast there",
@@ -124,6 +124,7 @@ const REMOTE: [&str; 19] = [
     "channel remove mych --yes",
     "channel fetch mych newest",
     "channel prune mych --older-than 30d",
+    "channel accept-archive mych",
     "config fetch",
     "config fetch --block --format protobuf",
     "config set-batch --max-messages 5 --yes",

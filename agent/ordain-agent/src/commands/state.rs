@@ -75,9 +75,12 @@ enum Action {
   ordain-agent state rebuild
   ordain-agent state rebuild --channel trade")]
     Rebuild {
-        /// Delete the state without asking the orderers whether they have all blocks.
+        /// Delete the state without asking the orderers whether they have all blocks. On a terminal the command asks you first.
         #[arg(long)]
         force: bool,
+        /// Do not ask for confirmation.
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 
@@ -89,7 +92,7 @@ impl Args {
             Action::Import { file, trust, timeout } => {
                 snapshot::import(agent, rules, &file, trust, timeout).await
             }
-            Action::Rebuild { force } => rebuild(agent, force).await,
+            Action::Rebuild { force, yes } => rebuild(agent, force, yes).await,
         }
     }
 }
@@ -137,7 +140,7 @@ fn to_json(channel: &ChannelStatus) -> serde_json::Value {
 }
 
 /// A running agent goes on with the deleted file until it ends.
-async fn rebuild(agent: &AgentArgs, force: bool) -> Result<(), Failure> {
+async fn rebuild(agent: &AgentArgs, force: bool, yes: bool) -> Result<(), Failure> {
     let (config, wanted) = (agent.settings()?, agent.channel());
     let mut files = Vec::new();
     // All channels are checked before the first file is deleted.
@@ -154,6 +157,13 @@ async fn rebuild(agent: &AgentArgs, force: bool) -> Result<(), Failure> {
     }
     if files.is_empty() {
         return Err(Failure::new(format!("the settings have no channel {wanted}")));
+    }
+    for (name, file) in files.iter().filter(|(_, file)| force && file.exists()) {
+        let notice = format!(
+            "{} has the whole state of channel {name}; it cannot be rebuilt if the orderers have pruned any block",
+            file.display()
+        );
+        cli::prompt::confirm_loss(yes, &notice, "delete it", "nothing was deleted")?;
     }
     for (name, file) in files {
         let message = if remove(&file)? {

@@ -14,12 +14,14 @@
 //! | [`keys`] | the node's new keys, and the switch to them |
 //! | [`form`] | the multipart body of a join or an update |
 //! | `prune` | request and answer of a pruning |
+//! | `archive` | the response when an operator accepts an archive |
 //! | [`reply`] | statuses, headers and JSON texts |
 //!
 //! Unlike the reference, a bad block id is answered once, and block id `-1` is refused.
 //!
 //! Callers are authorised by the listener's TLS.
 
+mod archive;
 pub mod form;
 pub mod keys;
 pub mod participation;

@@ -18,7 +18,7 @@ use crate::cluster::onboarding::FollowerState;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 use crate::multichannel::manager::JoinedChannel;
 use crate::multichannel::membership::ConfiguredRole;
-use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest, Pruning};
+use crate::multichannel::retention::{Acceptance, PruneError, PruneReport, PruneRequest, Pruning};
 use crate::multichannel::{ChainSupport, ChannelRole, Health, Manager};
 
 /// Answers the admin API from the Manager.
@@ -68,6 +68,21 @@ impl Registrar for Participation {
         Some(
             pruned
                 .map(|pruned| pruned.unwrap_or(Err(PruneError::Stopped)))
+                .boxed(),
+        )
+    }
+
+    fn accept_archive(
+        &self,
+        channel: &ChannelId,
+        is_dry_run: bool,
+    ) -> Option<BoxFuture<'_, Result<Acceptance, PruneError>>> {
+        let channel = self.0.get(channel.as_str())?;
+        let pruning = Pruning::of(&channel, tokio::runtime::Handle::current());
+        let accepted = tokio::task::spawn_blocking(move || pruning?.accept_archive(is_dry_run));
+        Some(
+            accepted
+                .map(|accepted| accepted.unwrap_or(Err(PruneError::Stopped)))
                 .boxed(),
         )
     }

@@ -64,10 +64,10 @@ pub(super) fn answer(result: &Result<PruneReport, PruneError>) -> Response<Body>
     reply::uncached(reply::json(StatusCode::OK, &body))
 }
 
-fn status(error: &PruneError) -> StatusCode {
+pub(super) fn status(error: &PruneError) -> StatusCode {
     match error {
         PruneError::NoWindow => StatusCode::BAD_REQUEST,
-        PruneError::Stopped | PruneError::LastCopy(_) => StatusCode::CONFLICT,
+        PruneError::Stopped | PruneError::LastCopy(_) | PruneError::Audit(_) => StatusCode::CONFLICT,
         PruneError::Busy | PruneError::Archive(_) => StatusCode::SERVICE_UNAVAILABLE,
         PruneError::Ledger(_) => StatusCode::INTERNAL_SERVER_ERROR,
     }

@@ -8,7 +8,7 @@ use protos::{BlockNumber, ChannelId, ConsenterId, Height, SealedBlock};
 use sdk::participation::recent::TrustedBlock;
 
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
-use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest, RetentionInfo};
+use crate::multichannel::retention::{Acceptance, PruneError, PruneReport, PruneRequest, RetentionInfo};
 
 /// The channels of this node.
 pub trait Registrar: Send + Sync + 'static {
@@ -41,6 +41,13 @@ pub trait Registrar: Send + Sync + 'static {
         channel: &ChannelId,
         request: PruneRequest,
     ) -> Option<BoxFuture<'_, Result<PruneReport, PruneError>>>;
+
+    /// Accepts a channel's archive as it is now; none if there is no such channel.
+    fn accept_archive(
+        &self,
+        channel: &ChannelId,
+        is_dry_run: bool,
+    ) -> Option<BoxFuture<'_, Result<Acceptance, PruneError>>>;
 
     fn block<'a>(
         &'a self,

@@ -60,6 +60,8 @@ struct RetentionJson<'a> {
     archived_from: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     archived_height: Option<u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    missing: Vec<super::archive::RangeJson>,
     #[serde(skip_serializing_if = "Option::is_none")]
     held_back: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -220,6 +222,7 @@ fn retention_json(retention: &RetentionInfo) -> RetentionJson<'_> {
         retain: retention.window.as_ref().map(ToString::to_string),
         archived_from: archived.map(|blocks| blocks.start.0),
         archived_height: archived.map(|blocks| blocks.end.0),
+        missing: super::archive::ranges_json(&retention.missing),
         held_back: retention.held_back.as_deref(),
         trouble: retention.trouble.as_deref(),
     }

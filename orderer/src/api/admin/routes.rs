@@ -17,9 +17,9 @@ use protos::{BlockNumber, ChannelId};
 use sdk::participation::recent::{JOIN_RECENT_PATH, TrustedBlock};
 
 use super::form::{self, FormError};
-use super::prune;
 use super::registrar::{BlockChoice, ChannelInfo, Registrar};
 use super::reply::{self, CHANNELS_PATH};
+use super::{archive, prune};
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 
 /// Form key of a join.
@@ -60,6 +60,10 @@ pub fn router<R: Registrar>(registrar: Arc<R>, body_bytes_max: usize) -> Router 
         let name: String = name;
         old_blocks::<R>(&api, &name, &method, &uri, &headers).await
     };
+    let archive = async |State(api), Path(name), method, uri, headers| {
+        let name: String = name;
+        channel_archive::<R>(&api, &name, &method, &uri, &headers).await
+    };
     let recent = async |State(api), request| join_recent::<R>(api, request).await;
     Router::new()
         .route("/participation/v1", any(to_slash))
@@ -68,6 +72,7 @@ pub fn router<R: Registrar>(registrar: Arc<R>, body_bytes_max: usize) -> Router 
         .route(JOIN_RECENT_PATH, any(recent))
         .route("/participation/v1/channels/{channel}", any(channel))
         .route("/participation/v1/channels/{channel}/old-blocks", any(blocks))
+        .route("/participation/v1/channels/{channel}/archive", any(archive))
         .route("/participation/v1/channels/{channel}/blocks/{block}", any(block))
         .layer(middleware::from_fn(with_request_id))
         .fallback(async || no_such_path())
@@ -259,6 +264,29 @@ async fn old_blocks<R: Registrar>(
         Ok(Some(pruning)) => prune::answer(&pruning.await),
         Ok(None) => reply::error(StatusCode::NOT_FOUND, "channel does not exist"),
         Err(text) => bad_request(&text),
+    }
+}
+
+async fn channel_archive<R: Registrar>(
+    api: &Api<R>,
+    name: &str,
+    method: &Method,
+    uri: &Uri,
+    headers: &HeaderMap,
+) -> Response<Body> {
+    if ![Method::GET, Method::PUT].contains(method) {
+        return reply::wrong_method(method, "GET, PUT");
+    }
+    let channel = match channel_name(name, headers) {
+        Ok(channel) => channel,
+        Err(refusal) => return refusal,
+    };
+    if uri.query().is_some() {
+        return bad_request("this path takes no parameters; GET is the dry run");
+    }
+    match api.registrar.accept_archive(&channel, method == Method::GET) {
+        Some(accepting) => archive::response(&accepting.await),
+        None => reply::error(StatusCode::NOT_FOUND, "channel does not exist"),
     }
 }
 

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::config::Listen;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
-use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest};
+use crate::multichannel::retention::{Acceptance, PruneError, PruneReport, PruneRequest};
 use crate::tls::testing::{Authority, Files, client};
 use crate::tls::{Acceptor, Incoming, bind};
 
@@ -68,6 +68,14 @@ impl Registrar for Fake {
         _: &ChannelId,
         _: PruneRequest,
     ) -> Option<BoxFuture<'_, Result<PruneReport, PruneError>>> {
+        None
+    }
+
+    fn accept_archive(
+        &self,
+        _: &ChannelId,
+        _: bool,
+    ) -> Option<BoxFuture<'_, Result<Acceptance, PruneError>>> {
         None
     }
 

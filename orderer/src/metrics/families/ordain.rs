@@ -49,6 +49,7 @@ pub struct ChannelFamilies {
     pub identity_refused: Family<Gauge>,
     pub first_block: Family<Gauge>,
     pub archived_height: Family<Gauge>,
+    pub archive_missing: Family<Gauge>,
     pub retention_stalled: Family<Gauge>,
     /// Requests for blocks that are pruned and not read from an archive.
     pub missing_requests: Family<Counter>,
@@ -109,9 +110,14 @@ impl ChannelFamilies {
                 "The block up to which the archive has the channel; 0 without an archive.",
                 CHANNEL,
             ),
+            archive_missing: registry.gauges(
+                "ordain.ledger_archive_missing_blocks",
+                "Pruned blocks that are missing or unreadable in the archive.",
+                CHANNEL,
+            ),
             retention_stalled: registry.gauges(
                 "ordain.ledger_retention_stalled",
-                "1 while blocks cannot be archived, or are not pruned for lack of another copy; else 0.",
+                "1 while the archive fails, is another one or lacks blocks, or blocks are not pruned for lack of another copy; else 0.",
                 CHANNEL,
             ),
             missing_requests: registry.counters(

@@ -10,15 +10,57 @@ use ledger::BlockReader;
 use parking_lot::Mutex;
 use protos::block::last_config;
 use protos::{BlockNumber, ChannelId, SealedBlock};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::catchup::{Appender, Tip};
+use crate::cluster::onboarding;
+use crate::multichannel::cluster_services::ClusterServices;
+use crate::multichannel::view::View;
+
+/// Fetches lost blocks from other orderers, and verifies them.
+pub(in crate::multichannel) struct GapFetch<'a> {
+    pub view: &'a View,
+    pub others: Arc<dyn ClusterServices>,
+    pub runtime: &'a Handle,
+    /// The end of the chain before the first lost block.
+    pub after: Tip,
+    pub through: BlockNumber,
+    pub anchor: Option<Anchor>,
+}
+
+impl GapFetch<'_> {
+    /// Passes each block to `fill` on the calling thread, and returns when the fetch has ended.
+    pub(in crate::multichannel) fn run(
+        self,
+        mut fill: impl FnMut(&SealedBlock) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let (blocks, mut received) = mpsc::unbounded_channel();
+        let fetching = self.others.fetch_gap(onboarding::Gap {
+            appender: Arc::new(GapFiller::new(self.view.reader().clone(), self.after, blocks)?),
+            through: self.through,
+            anchor: self.anchor,
+            config: Arc::clone(self.view.rules().bundle()),
+        });
+        let (ended, result) = oneshot::channel();
+        self.runtime.spawn(async move {
+            let fetched = fetching.await;
+            // Fails if the node has ended.
+            let _ = ended.send(fetched);
+        });
+        while let Some((block, written)) = received.blocking_recv() {
+            let _ = written.send(fill(&block));
+        }
+        result.blocking_recv().map_err(|_| "the node is stopping")?
+    }
+}
 
 /// A verified block for the repair, and where its outcome goes.
 type FetchedBlock = (SealedBlock, oneshot::Sender<Result<(), String>>);
 
 /// Hands the blocks of a gap to the thread that repairs.
-pub(super) struct GapFiller {
+struct GapFiller {
     reader: BlockReader,
     end: Mutex<End>,
     /// Bounded by the blocks that a fetch keeps open.
@@ -32,18 +74,15 @@ struct End {
 }
 
 impl GapFiller {
-    /// Begins with block `first`.
-    pub(super) fn new(
+    fn new(
         reader: BlockReader,
-        first: BlockNumber,
+        tip: Tip,
         blocks: mpsc::UnboundedSender<FetchedBlock>,
     ) -> Result<Self, String> {
-        let end = match first.0.checked_sub(1) {
-            None => End {
-                tip: Tip::EMPTY,
-                config: None,
-            },
-            Some(before) => End::at(&reader, BlockNumber(before))?,
+        let config = tip.height.tip().map(|number| config_at(&reader, number));
+        let end = End {
+            tip,
+            config: config.transpose()?,
         };
         Ok(Self {
             reader,
@@ -53,23 +92,28 @@ impl GapFiller {
     }
 }
 
-impl End {
-    fn at(reader: &BlockReader, number: BlockNumber) -> Result<Self, String> {
-        let newest = read(reader, number)?;
-        let decoded = newest.decode().map_err(|error| error.to_string())?;
-        let config = last_config(&decoded).map_err(|error| error.to_string())?;
-        let block = read(reader, config)?
-            .decode()
-            .map_err(|error| error.to_string())?;
-        let bundle = Bundle::from_block(&block).map_err(|error| error.to_string())?;
-        Ok(Self {
-            tip: Tip::of(&newest),
-            config: Some((config, Arc::new(bundle))),
-        })
+/// The config that is current after block `number`, and its block.
+fn config_at(reader: &BlockReader, mut number: BlockNumber) -> Result<(BlockNumber, Arc<Bundle>), String> {
+    if number < reader.first() {
+        // All config blocks are kept, so the last kept block names the same one.
+        number = reader
+            .kept()
+            .into_iter()
+            .rfind(|kept| *kept <= number)
+            .unwrap_or(number);
     }
+    let decoded = read(reader, number)?
+        .decode()
+        .map_err(|error| error.to_string())?;
+    let config = last_config(&decoded).map_err(|error| error.to_string())?;
+    let block = read(reader, config)?
+        .decode()
+        .map_err(|error| error.to_string())?;
+    let bundle = Bundle::from_block(&block).map_err(|error| error.to_string())?;
+    Ok((config, Arc::new(bundle)))
 }
 
-fn read(reader: &BlockReader, number: BlockNumber) -> Result<SealedBlock, String> {
+pub(super) fn read(reader: &BlockReader, number: BlockNumber) -> Result<SealedBlock, String> {
     let found = reader.get(number).map_err(|error| error.to_string())?;
     found.ok_or_else(|| format!("block {number} is not in the ledger"))
 }

@@ -23,7 +23,6 @@ use ledger::{Gap, ReadError, SegmentRepair};
 use protos::{BlockNumber, ChannelId, SealedBlock};
 use supervisor::Task;
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot};
 
 use super::chain_support::ChainSupport;
 use super::channel_ledger::ChannelLedger;
@@ -31,10 +30,10 @@ use super::cluster_services::ClusterServices;
 use super::damage::{DamagedBlocks, RepairSignal};
 use super::view::View;
 use super::{LOGGER, Manager};
+use crate::cluster::catchup::Tip;
 use crate::cluster::catchup::verifier::Anchor;
-use crate::cluster::onboarding;
 use check::BlockCheck;
-use filler::GapFiller;
+pub(super) use filler::GapFetch;
 
 /// When a repair that has failed is tried again, unless a reader asks for the block before. The pause doubles each time, since
 /// a try may copy a whole file.
@@ -208,11 +207,7 @@ impl ChannelRepair {
         Ok(())
     }
 
-    fn fetch(
-        &self,
-        gap: Gap,
-        mut fill: impl FnMut(&SealedBlock) -> Result<(), String>,
-    ) -> Result<(), String> {
+    fn fetch(&self, gap: Gap, fill: impl FnMut(&SealedBlock) -> Result<(), String>) -> Result<(), String> {
         let others = self.others.as_ref().ok_or(NO_OTHERS)?;
         let reader = self.view.reader();
         let through = BlockNumber(gap.end.0.saturating_sub(1));
@@ -224,24 +219,19 @@ impl ChannelRepair {
                 hash: behind.previous_hash()[..].try_into().ok()?,
             })
         });
-        let (blocks, mut received) = mpsc::unbounded_channel();
-        let fetch = onboarding::Gap {
-            appender: Arc::new(GapFiller::new(reader.clone(), gap.first, blocks)?),
+        let after = match gap.first.0.checked_sub(1) {
+            Some(before) => Tip::of(&filler::read(reader, BlockNumber(before))?),
+            None => Tip::EMPTY,
+        };
+        let fetch = GapFetch {
+            view: &self.view,
+            others: Arc::clone(others),
+            runtime: &self.runtime,
+            after,
             through,
             anchor,
-            config: Arc::clone(self.view.rules().bundle()),
         };
-        let (ended, result) = oneshot::channel();
-        let fetching = others.fetch_gap(fetch);
-        self.runtime.spawn(async move {
-            let fetched = fetching.await;
-            // Fails if the node has ended.
-            let _ = ended.send(fetched);
-        });
-        while let Some((block, written)) = received.blocking_recv() {
-            let _ = written.send(fill(&block));
-        }
-        result.blocking_recv().map_err(|_| "the node is stopping")?
+        fetch.run(fill)
     }
 }
 

@@ -9,31 +9,38 @@
 //! |---|---|
 //! | `plan` | which segments may go; pure |
 //! | `pruning` | one turn of work on one channel |
+//! | `upkeep` | the part of a turn that checks the archive, writes to it and restores it |
+//! | `scan` | reads all archived objects slowly |
 //! | `task` | the thread that gives the channels their turns |
 //!
 //! Decision: `docs/adr/028-old-blocks-go-to-an-archive.md`.
 
 mod plan;
 mod pruning;
+mod scan;
 mod task;
+mod upkeep;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use ledger::BlockReader;
-use ledger::archive::{Archive, ArchiveError, ChannelArchive};
+use ledger::archive::{Archive, ArchiveError, AuditError, BlockRanges, ChannelArchive, NoArchive};
 use parking_lot::Mutex;
 use protos::{BlockNumber, SealedBlock};
 use tokio::sync::Semaphore;
 
 use super::LOGGER;
+use crate::cluster::NEXT;
 use crate::config::Window;
+use upkeep::RestoreFailure;
 
 pub use pruning::{PruneError, PruneReport, PruneRequest, Pruning};
 pub use task::start;
+pub use upkeep::Acceptance;
 
 /// Reads from the archive at a time. They have their own bound: a slow archive must not delay readers of the disk.
 const READS_MAX: usize = 4;
@@ -41,6 +48,8 @@ const READS_MAX: usize = 4;
 const READ_TIME_MAX: Duration = Duration::from_mins(1);
 /// Clients can make a read fail as often as they like, and each failure is logged at most so often.
 const WARNING_PAUSE: Duration = Duration::from_mins(1);
+/// Work that takes longer is reported: calls to a folder on a network file system have no timeout.
+const WORK_TIME_MAX: Duration = Duration::from_mins(15);
 
 /// What all channels of a node share.
 #[derive(Debug)]
@@ -50,6 +59,8 @@ pub struct Retention {
     archive: Option<Arc<Archive>>,
     /// Held during a turn of a channel, so that one segment is in memory.
     work: Mutex<()>,
+    /// When the background thread began its current work.
+    busy_since: Mutex<Option<Instant>>,
     reads: Arc<Semaphore>,
 }
 
@@ -59,7 +70,26 @@ impl Retention {
             window,
             archive,
             work: Mutex::default(),
+            busy_since: Mutex::default(),
             reads: Arc::new(Semaphore::new(READS_MAX)),
+        })
+    }
+
+    /// Runs `work` of the background thread, so that a hang is noticed.
+    fn watched<T>(&self, work: impl FnOnce() -> T) -> T {
+        *self.busy_since.lock() = Some(Instant::now());
+        let result = work();
+        *self.busy_since.lock() = None;
+        result
+    }
+
+    fn hang(&self) -> Option<String> {
+        let time = self.busy_since.lock().map(|since| since.elapsed())?;
+        (time > WORK_TIME_MAX).then(|| {
+            format!(
+                "archiving and pruning have hung for {} minutes",
+                time.as_secs() / 60
+            )
         })
     }
 }
@@ -72,6 +102,8 @@ pub struct RetentionInfo {
     pub window: Option<Window>,
     /// None without an archive.
     pub archived: Option<Range<BlockNumber>>,
+    /// Pruned blocks that the archive must have, but that are missing or unreadable.
+    pub missing: BlockRanges,
     /// Which member keeps blocks from going.
     pub held_back: Option<String>,
     /// Why blocks are not archived, not pruned, or not read from the archive.
@@ -84,7 +116,6 @@ pub struct ChannelRetention {
     node: Arc<Retention>,
     reader: BlockReader,
     archive: Option<ChannelArchive>,
-    is_listed: AtomicBool,
     /// Held while the archive is listed.
     listing: Mutex<()>,
     /// Requests for blocks that are neither on the disk nor in the archive.
@@ -96,28 +127,39 @@ pub struct ChannelRetention {
 struct State {
     /// Blocks that are not served while other orderers are asked for them, and those among them that stay.
     leaving: Option<(Range<BlockNumber>, BTreeSet<BlockNumber>)>,
-    /// The archive may have changed since it was listed.
-    is_stale: bool,
+    /// The next turn is due now.
+    wants_turn: bool,
     /// The heights that other consenters last reported, by their addresses.
     heights: Vec<(String, u64)>,
     held_back: Option<String>,
+    /// Why the last turn failed, unless the audit of the archive is the reason.
     trouble: Option<String>,
-    /// A block that is damaged in the archive, and how; until it is read.
-    unreadable: Option<(BlockNumber, String)>,
+    /// The result of the audit that was logged last.
+    logged_audit: Option<AuditError>,
+    /// The result of the audit on a node without an archive, and the blocks concerned.
+    unset_archive: Option<(AuditError, BlockRanges)>,
+    restore_failure: Option<RestoreFailure>,
     warned: Option<Instant>,
 }
 
 impl ChannelRetention {
     pub(super) fn new(node: &Arc<Retention>, reader: BlockReader) -> Arc<Self> {
         let archive = node.archive.as_ref();
+        let may_lack_archive = archive.is_none() && reader.first() > BlockNumber::GENESIS;
+        let unset = may_lack_archive
+            .then(|| NoArchive(&reader).check().err())
+            .flatten();
+        let state = State {
+            unset_archive: unset.map(|error| (error, NoArchive(&reader).missing())),
+            ..State::default()
+        };
         Arc::new(Self {
             node: Arc::clone(node),
             archive: archive.map(|archive| archive.channel(reader.channel().clone())),
             reader,
-            is_listed: AtomicBool::new(false),
             listing: Mutex::default(),
             missing: AtomicU64::new(0),
-            state: Mutex::default(),
+            state: Mutex::new(state),
         })
     }
 
@@ -125,17 +167,49 @@ impl ChannelRetention {
     pub fn info(&self) -> Option<RetentionInfo> {
         let (first, window) = (self.reader.first(), self.node.window);
         let archived = self.archive.as_ref().map(|archive| archive.around(first));
-        let state = self.state.lock();
+        let missing = self.archive.as_ref().map(|archive| archive.missing(first));
+        let (audit, state) = (self.audit_text(), self.state.lock());
+        let missing = missing.or_else(|| Some(state.unset_archive.as_ref()?.1.clone()));
         (first > BlockNumber::GENESIS || window.is_some() || archived.is_some()).then(|| RetentionInfo {
             first,
             window,
             archived,
+            missing: missing.unwrap_or_default(),
             held_back: state.held_back.clone(),
-            trouble: state
-                .trouble
-                .clone()
-                .or_else(|| Some(state.unreadable.clone()?.1)),
+            trouble: self.node.hang().or_else(|| state.trouble.clone()).or(audit),
         })
+    }
+
+    /// Fails if the archive is known to be another one, or to lack pruned blocks. Performs no I/O.
+    fn audit(&self) -> Result<(), AuditError> {
+        match &self.archive {
+            Some(archive) => archive.audit(self.reader.first()),
+            None => self
+                .state
+                .lock()
+                .unset_archive
+                .as_ref()
+                .map_or(Ok(()), |(error, _)| Err(error.clone())),
+        }
+    }
+
+    fn audit_text(&self) -> Option<String> {
+        let error = self.audit().err()?;
+        let state = self.state.lock();
+        let failure = state
+            .restore_failure
+            .as_ref()
+            .filter(|_| matches!(error, AuditError::Incomplete { .. }));
+        let failure = failure.map(|failure| format!("; they are not restored: {}", failure.error));
+        Some(format!(
+            "{error}{}{NEXT}{}",
+            failure.unwrap_or_default(),
+            audit_advice(&error)
+        ))
+    }
+
+    fn request_turn(&self) {
+        self.state.lock().wants_turn = true;
     }
 
     /// How often a block was asked for that this node cannot serve any more.
@@ -177,26 +251,15 @@ impl ChannelRetention {
         let read = self
             .list_once(archive)
             .and_then(|()| archive.read(first, count_max));
-        let mut state = self.state.lock();
-        match read {
-            Ok(blocks) => {
-                let is_read = |number| blocks.iter().any(|block| block.number() == number);
-                state.unreadable.take_if(|(number, _)| is_read(*number));
-                blocks
+        read.unwrap_or_else(|error| {
+            let mut state = self.state.lock();
+            if state.warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
+                (state.warned, state.wants_turn) = (Some(Instant::now()), true);
+                let channel = self.reader.channel();
+                tracing::warn!(target: LOGGER, "channel {channel}: block {first} is not read from the archive: {error}");
             }
-            Err(error) => {
-                let trouble = format!("block {first} is not read from the archive: {error}");
-                if state.warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
-                    (state.warned, state.is_stale) = (Some(Instant::now()), true);
-                    tracing::warn!(target: LOGGER, "channel {}: {trouble}", self.reader.channel());
-                }
-                // Whether the archive can be reached is found out by whoever prunes, and it need not have all blocks.
-                if let ArchiveError::Damaged { .. } = error {
-                    state.unreadable = Some((first, trouble));
-                }
-                Vec::new()
-            }
-        }
+            Vec::new()
+        })
     }
 
     /// A pruned block from the archive. Blocks the calling thread, which may be running a task.
@@ -211,16 +274,31 @@ impl ChannelRetention {
         })
     }
 
-    /// Later listings are left to whoever prunes: one that ran beside it could miss the segment that goes.
+    /// Later listings are left to the turns: a concurrent one could miss the segment that is being pruned.
     fn list_once(&self, archive: &ChannelArchive) -> Result<(), ArchiveError> {
-        let is_listed = || self.is_listed.load(Ordering::Acquire);
-        if !is_listed() {
+        if !archive.is_listed() {
             let _listing = self.listing.lock();
-            if !is_listed() {
+            if !archive.is_listed() {
                 archive.list(&self.reader)?;
-                self.is_listed.store(true, Ordering::Release);
             }
         }
         Ok(())
+    }
+}
+
+/// The operator's next step.
+fn audit_advice(error: &AuditError) -> &'static str {
+    match error {
+        AuditError::OtherArchive { .. } | AuditError::NothingToAdopt { .. } | AuditError::NotSet { .. } => {
+            "nothing is pruned until you mount the archive's disk or correct FileLedger.Archive. If the change is intended, run \
+             ordain channel accept-archive"
+        }
+        AuditError::Incomplete { .. } => {
+            "nothing is pruned until the objects in FileLedger.Archive are readable again, or you give them up with ordain channel \
+             accept-archive: docs/operating/retention.md#when-the-archive-fails"
+        }
+        AuditError::Record { .. } => {
+            "check FileLedger.Archive, then run ordain channel accept-archive, which writes the file again"
+        }
     }
 }

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use consensus::requirements::{HISTORY_BYTES, HistoryWindow};
 use consensus::{ConsenterSupport as _, Member, Requirements};
 use ledger::Segment;
-use ledger::archive::{ArchiveError, ChannelArchive};
+use ledger::archive::{ArchiveError, AuditError, ChannelArchive, NoArchive};
 use protos::BlockNumber;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use super::ChannelRetention;
 use super::plan::{self, Consenter, SegmentFile};
+use super::{ChannelRetention, audit_advice};
 use crate::cluster::NEXT;
 use crate::cluster::catchup::holder::BlockRange;
 use crate::config::Window;
@@ -24,7 +24,7 @@ use crate::multichannel::{ChainSupport, ChannelLedger, LOGGER};
 /// No further segment is begun after this time: other channels wait, and so does the operator.
 const TURN_TIME: Duration = Duration::from_secs(10);
 /// How long a request waits for its turn.
-const WAIT_MAX: Duration = Duration::from_secs(30);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(30);
 /// Who has the copy, for people.
 const ARCHIVE: &str = "the archive";
 
@@ -71,21 +71,34 @@ pub enum PruneError {
         "{0}{NEXT}blocks stay on the disk until the archive (FileLedger.Archive) has them: \
          docs/operating/retention.md#when-the-archive-fails"
     )]
-    Archive(#[from] ArchiveError),
+    Archive(#[source] ArchiveError),
+    #[error("{0}{NEXT}{advice}", advice = audit_advice(.0))]
+    Audit(#[from] AuditError),
     #[error("blocks are not pruned: {0}")]
     Ledger(#[from] ledger::PruneError),
 }
 
+impl From<ArchiveError> for PruneError {
+    fn from(error: ArchiveError) -> Self {
+        match error {
+            ArchiveError::Audit(error) => Self::Audit(error),
+            error => Self::Archive(error),
+        }
+    }
+}
+
 /// What a turn needs. It does not keep the channel open: that may be removed meanwhile.
 pub struct Pruning {
-    view: Arc<View>,
+    pub(super) view: Arc<View>,
     ledger: Weak<ChannelLedger>,
     /// The other consenters, if this node is one.
     members: Vec<Member>,
     /// The other orderers, if they have the channel.
-    others: Option<Arc<dyn ClusterServices>>,
-    runtime: Handle,
-    end: Instant,
+    pub(super) others: Option<Arc<dyn ClusterServices>>,
+    pub(super) runtime: Handle,
+    pub(super) end: Instant,
+    /// The archive failed, and the operator prunes in spite of that.
+    skips_archive: bool,
 }
 
 impl Pruning {
@@ -110,6 +123,7 @@ impl Pruning {
             others: node.has_others(&config).then(|| Arc::clone(&node.cluster)),
             runtime,
             end: Instant::now(),
+            skips_archive: false,
         })
     }
 
@@ -118,10 +132,14 @@ impl Pruning {
         let node = Arc::clone(&self.retention().node);
         let window = request.window.or(node.window).ok_or(PruneError::NoWindow)?;
         let _work = node.work.try_lock_for(WAIT_MAX).ok_or(PruneError::Busy)?;
-        self.end = Instant::now() + TURN_TIME;
+        self.begin_turn(request)?;
         let files = self.files();
         let is_history_due = self.due(&files, window)? < plan::outside(&files, window);
         let mut report = self.prune(window, request)?;
+        if !request.is_dry_run {
+            // It clears the error of the last turn, if the cause is gone.
+            self.retention().request_turn();
+        }
         if is_history_due {
             report.held_back.get_or_insert_with(|| {
                 let megabytes = HISTORY_BYTES >> 20;
@@ -131,55 +149,54 @@ impl Pruning {
         Ok(report)
     }
 
-    /// Does what the settings ask for. Blocks.
+    /// Does what the settings ask for. Performs blocking I/O.
     pub(super) fn by_settings(mut self) -> Result<PruneReport, PruneError> {
         let node = Arc::clone(&self.retention().node);
         let work = node.work.lock();
-        self.end = Instant::now() + TURN_TIME;
-        // First what frees the disk: it archives the oldest segments on its way.
-        let pruned = node
-            .window
-            .map(|window| self.prune(window, PruneRequest::default()));
-        let mut report = pruned.transpose()?.unwrap_or_default();
-        report.is_unfinished |= self.archive_closed()?;
+        let report = node.watched(|| self.turn(node.window));
         parking_lot::MutexGuard::unlock_fair(work);
+        report
+    }
+
+    fn turn(&mut self, window: Option<Window>) -> Result<PruneReport, PruneError> {
+        let (request, reader) = (PruneRequest::default(), self.view.reader());
+        let is_listed = self
+            .retention()
+            .archive
+            .as_ref()
+            .is_some_and(ChannelArchive::is_listed);
+        let is_healthy =
+            is_listed && self.retention().audit().is_ok() && self.retention().state.lock().trouble.is_none();
+        // Listings cost money, and many channels never fill a segment.
+        if is_healthy && reader.first() == BlockNumber::GENESIS && reader.segments().len() < 2 {
+            return Ok(PruneReport::default());
+        }
+        self.begin_turn(request)?;
+        // Pruning comes first since it frees the disk; it archives the oldest segments on its way.
+        let pruned = window.map(|window| self.prune(window, request)).transpose();
+        let has_more = self.archive_closed()? | self.restore_lost();
+        let mut report = match pruned {
+            Err(PruneError::Audit(_)) => PruneReport::default(),
+            pruned => pruned?.unwrap_or_default(),
+        };
+        report.is_unfinished |= has_more;
+        if !report.is_unfinished {
+            self.retention().audit()?;
+        }
         Ok(report)
     }
 
-    fn retention(&self) -> &Arc<ChannelRetention> {
+    fn begin_turn(&mut self, request: PruneRequest) -> Result<(), ArchiveError> {
+        self.end = Instant::now() + TURN_TIME;
+        let attached = self.attach(request.is_dry_run);
+        // A slow listing must leave time for the work.
+        self.end = Instant::now() + TURN_TIME;
+        self.skips_archive = attached.is_err();
+        attached.or_else(|error| if request.last_copy { Ok(()) } else { Err(error) })
+    }
+
+    pub(super) fn retention(&self) -> &Arc<ChannelRetention> {
         self.view.retention()
-    }
-
-    /// True if segments are left for another turn.
-    fn archive_closed(&self) -> Result<bool, ArchiveError> {
-        let reader = self.view.reader();
-        let left = self.with_archive(|archive| {
-            while let Some(segment) = archive.next_to_write(reader) {
-                if Instant::now() >= self.end {
-                    return Ok(true);
-                }
-                archive.write(reader, segment)?;
-            }
-            Ok(false)
-        });
-        left.unwrap_or(Ok(false))
-    }
-
-    /// None without an archive. It is listed anew after each failure.
-    fn with_archive<T>(
-        &self,
-        work: impl FnOnce(&ChannelArchive) -> Result<T, ArchiveError>,
-    ) -> Option<Result<T, ArchiveError>> {
-        let retention = self.retention();
-        let archive = retention.archive.as_ref()?;
-        let is_stale = std::mem::take(&mut retention.state.lock().is_stale);
-        let done = retention.list_once(archive).and_then(|()| {
-            if is_stale {
-                archive.list(self.view.reader())?;
-            }
-            work(archive)
-        });
-        Some(done.inspect_err(|_| retention.state.lock().is_stale = true))
     }
 
     fn prune(&self, window: Window, request: PruneRequest) -> Result<PruneReport, PruneError> {
@@ -239,47 +256,57 @@ impl Pruning {
         Ok(0)
     }
 
-    /// Answers who else has its blocks.
+    /// Returns who else has its blocks.
     fn prune_segment(&self, segment: Segment, request: PruneRequest) -> Result<Option<String>, PruneError> {
+        let (archive, reader) = (self.retention().archive.as_ref(), self.view.reader());
+        if !request.last_copy {
+            self.retention().audit()?;
+        }
         if request.is_dry_run {
-            let archived = self.with_archive(|archive| archive.list(self.view.reader()));
-            return match archived {
-                Some(listed) if listed.is_ok() || !request.last_copy => {
-                    Ok(listed.map(|()| Some(ARCHIVE.to_owned()))?)
-                }
-                Some(_) => Ok(None),
+            return match archive {
+                Some(_) => Ok((!self.skips_archive).then(|| ARCHIVE.to_owned())),
                 None => self.holder(segment),
             };
         }
-        let pruned = self.secure(segment).and_then(|copy| {
-            if copy.is_none() && !request.last_copy {
-                return Err(PruneError::LastCopy(segment));
+        let secured = match archive {
+            Some(_) if self.skips_archive => Ok(None),
+            Some(archive) => match self.secure_in_archive(archive, segment) {
+                Ok(()) => Ok(Some(ARCHIVE.to_owned())),
+                Err(_) if request.last_copy => Ok(None),
+                Err(error) => Err(error.into()),
+            },
+            None => self.secure_at_others(segment),
+        };
+        let pruned = secured.and_then(|copy| {
+            match (archive, &copy) {
+                (_, None) if !request.last_copy => return Err(PruneError::LastCopy(segment)),
+                (Some(_), Some(_)) => {}
+                (Some(archive), None) => archive.give_up(reader, segment)?,
+                (None, _) => NoArchive(reader).give_up(segment)?,
             }
             self.ledger()?.prune(segment.end)?;
             Ok(copy)
         });
         self.retention().state.lock().leaving = None;
-        match pruned {
-            Err(PruneError::Archive(_)) if request.last_copy => {
-                Ok(self.ledger()?.prune(segment.end).map(|()| None)?)
-            }
-            pruned => pruned,
-        }
+        pruned
     }
 
-    /// Sees to it that the blocks of `segment` are elsewhere, and answers where.
-    fn secure(&self, segment: Segment) -> Result<Option<String>, PruneError> {
+    /// Verifies the object of `segment`, or writes it if there is no intact one.
+    fn secure_in_archive(&self, archive: &ChannelArchive, segment: Segment) -> Result<(), ArchiveError> {
         let reader = self.view.reader();
-        let archived = self.with_archive(|archive| {
-            if archive.next_to_write(reader) == Some(segment) {
-                archive.write(reader, segment)
-            } else {
-                archive.confirm(segment)
+        match archive.confirm(segment) {
+            Ok(_) => {}
+            Err(error) if error.is_loss() || matches!(error, ArchiveError::Missing(_)) => {
+                archive.write(reader, segment)?;
             }
-        });
-        if let Some(archived) = archived {
-            return Ok(archived.map(|()| Some(ARCHIVE.to_owned()))?);
+            Err(error) => return Err(error),
         }
+        archive.prepare_pruning(reader, segment)
+    }
+
+    /// Returns the other orderers that serve the blocks of `segment`.
+    fn secure_at_others(&self, segment: Segment) -> Result<Option<String>, PruneError> {
+        let reader = self.view.reader();
         if self.holder(segment)?.is_none() {
             return Ok(None);
         }

@@ -4,10 +4,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use ledger::archive::AuditError;
 use protos::{BlockNumber, ChannelId};
 use sdk::Backoff;
 use tokio::runtime::Handle;
 
+use super::scan::ArchiveScan;
 use super::{ChannelRetention, PruneError, PruneReport, Pruning};
 use crate::config::Window;
 use crate::multichannel::{LOGGER, Manager};
@@ -20,8 +22,8 @@ const RETRY_PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 
 /// Works until the channels are dropped. Must be called within a `tokio` runtime. Uses a thread: an archive that hangs must block
-/// nothing else.
-pub fn start(manager: &Arc<Manager>) {
+/// nothing else. Reads `check_rate` bytes of the archive per second to verify it.
+pub fn start(manager: &Arc<Manager>, check_rate: u64) {
     let retention = &manager.node().retention;
     let pause = match (retention.window, &retention.archive) {
         (None, None) => return,
@@ -29,7 +31,7 @@ pub fn start(manager: &Arc<Manager>) {
         _ => PAUSE_MAX,
     };
     let (manager, runtime) = (Arc::downgrade(manager), Handle::current());
-    let work = move || run(&manager, &runtime, pause);
+    let work = move || run(&manager, &runtime, pause, ArchiveScan::new(check_rate));
     if let Err(error) = std::thread::Builder::new()
         .name("retention".to_owned())
         .spawn(work)
@@ -45,9 +47,11 @@ struct Schedule {
     newest: Option<BlockNumber>,
     /// Turns in a row that could not do all.
     failures: u32,
+    /// False while a turn for a new segment would only repeat a failure.
+    follows_segments: bool,
 }
 
-fn run(manager: &Weak<Manager>, runtime: &Handle, pause: Duration) {
+fn run(manager: &Weak<Manager>, runtime: &Handle, pause: Duration, mut scan: ArchiveScan) {
     let mut schedules: HashMap<ChannelId, Schedule> = HashMap::new();
     let names = || Some(manager.upgrade()?.channels().keys().cloned().collect::<Vec<_>>());
     while let Some(channels) = names() {
@@ -57,6 +61,7 @@ fn run(manager: &Weak<Manager>, runtime: &Handle, pause: Duration) {
                 at: Instant::now(),
                 newest: None,
                 failures: 0,
+                follows_segments: true,
             });
             if let Some((pruning, retention)) = schedule.due(manager, &channel, runtime) {
                 let result = pruning.by_settings();
@@ -64,6 +69,7 @@ fn run(manager: &Weak<Manager>, runtime: &Handle, pause: Duration) {
                 retention.note(result);
             }
         }
+        scan.step(manager);
         std::thread::sleep(POLL_INTERVAL);
     }
 }
@@ -78,7 +84,9 @@ impl Schedule {
         let channel = manager.upgrade()?.get(channel.as_str())?;
         let view = channel.view()?;
         let newest = view.reader().segments().last().map(|segment| segment.first);
-        if Instant::now() < self.at && (newest == self.newest || self.failures > 0) {
+        let is_requested = std::mem::take(&mut view.retention().state.lock().wants_turn);
+        let has_new_segment = newest != self.newest && self.follows_segments;
+        if Instant::now() < self.at && !has_new_segment && !is_requested {
             return None;
         }
         self.newest = newest;
@@ -98,28 +106,35 @@ impl Schedule {
             }
         };
         (self.at, self.failures) = (Instant::now() + pause, failures);
+        self.follows_segments =
+            failures == 0 || matches!(result, Err(PruneError::Audit(AuditError::Incomplete { .. })));
     }
 }
 
 impl ChannelRetention {
-    /// Keeps what a turn has met for operators, and logs when that begins and ends.
+    /// Stores the outcome of a turn for operators, and logs when a failure begins and ends.
     fn note(&self, result: Result<PruneReport, PruneError>) {
         let (held_back, trouble) = match result {
             Ok(report) => (report.held_back, None),
             Err(PruneError::Stopped) => return,
+            Err(PruneError::Audit(_)) => (None, None),
             Err(error) => (None, Some(error.to_string())),
         };
+        let (audit, audit_text) = (self.audit().err(), self.audit_text());
         let (channel, mut state) = (self.reader.channel(), self.state.lock());
-        match (&state.trouble, &trouble) {
-            (None, Some(trouble)) => tracing::warn!(target: LOGGER, "channel {channel}: {trouble}"),
-            (Some(_), None) => {
-                tracing::info!(target: LOGGER, "channel {channel}: archiving and pruning go on");
-            }
-            _ => {}
+        if let (None, Some(trouble)) = (&state.trouble, &trouble) {
+            tracing::warn!(target: LOGGER, "channel {channel}: {trouble}");
+        }
+        if let Some(text) = audit_text.filter(|_| audit != state.logged_audit) {
+            tracing::error!(target: LOGGER, "channel {channel}: {text}");
+        }
+        let was_stalled = state.trouble.is_some() || state.logged_audit.is_some();
+        if was_stalled && trouble.is_none() && audit.is_none() {
+            tracing::info!(target: LOGGER, "channel {channel}: archiving and pruning resume");
         }
         if let (None, Some(held_back)) = (&state.held_back, &held_back) {
             tracing::warn!(target: LOGGER, "channel {channel}: pruning is held back: {held_back}");
         }
-        (state.held_back, state.trouble) = (held_back, trouble);
+        (state.held_back, state.trouble, state.logged_audit) = (held_back, trouble, audit);
     }
 }

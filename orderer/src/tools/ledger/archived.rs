@@ -8,7 +8,6 @@ use ledger::Inspection;
 use ledger::archive::ChannelArchive;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 
-use super::damaged;
 use super::folder::Folder;
 use crate::server;
 
@@ -20,12 +19,13 @@ pub(super) struct ArchivedBlocks {
 }
 
 impl ArchivedBlocks {
-    /// None if the disk has block `from`. Fails unless the archive has all that the disk lacks from there on.
+    /// None if the disk has block `from`. Fails unless the archive has all blocks up to `to` that the disk lacks.
     pub(super) fn open(
         folder: &Folder,
         channel: &ChannelId,
         inspection: &Inspection,
         from: BlockNumber,
+        to: Option<u64>,
     ) -> Result<Option<Self>, Failure> {
         let first = inspection.first();
         if from >= first {
@@ -46,14 +46,27 @@ impl ArchivedBlocks {
         let unreadable = |error: &dyn std::fmt::Display| {
             Failure::new(format!("{pruned}: {error}")).hint(format!("--from {first} needs no archive"))
         };
-        let archive = server::archive::open(location).map_err(|error| unreadable(&error))?;
+        let archive =
+            server::archive::open(location, &settings::environment()).map_err(|error| unreadable(&error))?;
         let archive = archive.channel(channel.clone());
-        let last = inspection.read_kept(BlockNumber(first.0 - 1)).map_err(damaged)?;
-        archive.list_through(&last).map_err(|error| unreadable(&error))?;
-        let oldest = archive.around(first).start;
-        if oldest > from {
-            let what = format!("{pruned}, and its archive has no block before {oldest}");
-            return Err(Failure::new(what).hint(format!("export what there is with --from {oldest}")));
+        archive
+            .list_inspected(inspection)
+            .map_err(|error| unreadable(&error))?;
+        let end = to.map_or(first, |to| BlockNumber(to).next().min(first));
+        let containing = archive
+            .segments()
+            .into_iter()
+            .find(|segment| (segment.first..segment.end).contains(&from));
+        let gap = containing.map_or(from, |segment| archive.around(segment.first).end);
+        if gap < end {
+            let oldest = archive.around(first).start;
+            let before = if gap > from {
+                format!("--to {}, and ", gap.0 - 1)
+            } else {
+                String::new()
+            };
+            let failure = Failure::new(format!("{pruned}, and its archive lacks block {gap}"));
+            return Err(failure.hint(format!("export what there is with {before}--from {oldest}")));
         }
         Ok(Some(Self {
             archive,

@@ -51,6 +51,9 @@ pub(super) struct Arguments {
     /// Last block [default: the newest]
     #[arg(long, value_name = "BLOCK")]
     to: Option<u64>,
+    /// Replace an existing file without asking
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     folder: FolderArguments,
     /// Print what was written as one JSON object (not with -o -)
@@ -108,6 +111,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     folder.check()?;
     let usage = folder.look()?;
     let inspection = Inspection::open(folder.chain(&arguments.channel)?).map_err(Failure::new)?;
+    confirm_replacing(arguments)?;
     let bytes = inspection.bytes().map_err(Failure::new)?;
     let bar = progress(bytes, arguments.channel.as_str());
     let reading = Blocks {
@@ -116,6 +120,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
             &arguments.channel,
             &inspection,
             BlockNumber(arguments.from),
+            arguments.to,
         )?,
         disk: DurableReader::new(inspection, usage.is_running()),
     };
@@ -147,6 +152,19 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         )),
     }
     Ok(())
+}
+
+/// An earlier export may be the last copy of blocks that were pruned since.
+fn confirm_replacing(arguments: &Arguments) -> Result<(), Failure> {
+    let existing = fs::metadata(&arguments.output).ok();
+    let Some(existing) =
+        existing.filter(|file| file.is_file() && file.len() > 0 && arguments.output.as_os_str() != "-")
+    else {
+        return Ok(());
+    };
+    let (file, bytes, from) = (arguments.output.display(), existing.len(), arguments.from);
+    let notice = format!("{file} exists ({bytes} bytes), and is replaced by the blocks from {from} on");
+    cli::prompt::confirm_loss(arguments.yes, &notice, "replace it", "nothing was exported")
 }
 
 /// Writes a temporary file and renames it.

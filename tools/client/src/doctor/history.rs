@@ -32,10 +32,15 @@ fn of_channel(name: &str, nodes: &[Retention]) -> Option<Finding> {
         0 => "each of these nodes is set to prune it without an archive".to_owned(),
         first => format!("none of these nodes serves its blocks before {first}"),
     };
+    let next = if nodes.iter().any(|node| node.archived_from.is_some()) {
+        "restore the missing objects in an archive: docs/operating/retention.md#when-the-archive-fails"
+    } else {
+        "set FileLedger.Archive before blocks are pruned, or keep one node without FileLedger.Retain: docs/operating/retention.md"
+    };
     Some(Finding::warning(
         format!("channel {name}"),
         format!("{what}; new peers, Fabric's orderers, agents and ordain backup read it from block 0 on"),
-        "set FileLedger.Archive before blocks go, or keep one node without FileLedger.Retain: docs/operating/retention.md",
+        next,
     ))
 }
 

@@ -1,5 +1,6 @@
 //! `ordain channel`
 
+mod accept_archive;
 mod arguments;
 mod block_to_join;
 mod fetch;
@@ -101,6 +102,7 @@ enum Action {
         admin: AdminArgs,
     },
     Prune(prune::Args),
+    AcceptArchive(accept_archive::Args),
     /// Fetch one block of a channel from a node.
     ///
     /// The block is written as the node has it, a serialized common.Block: ordain block and ordain config read it, and
@@ -173,6 +175,7 @@ impl Args {
             Action::Info { channel, admin } => info(&channel.id()?, admin).await,
             Action::Remove { channel, yes, admin } => remove(&channel.id()?, yes, admin).await,
             Action::Prune(arguments) => arguments.run().await,
+            Action::AcceptArchive(arguments) => arguments.run().await,
             Action::Fetch {
                 channel,
                 block,
@@ -254,8 +257,13 @@ async fn remove(channel: &ChannelId, yes: bool, admin: AdminArgs) -> Result<(), 
     let client = admin.first().await?;
     prompt::require_terminal(yes, "remove it", "give --yes to remove it without confirmation")?;
     if !yes {
+        let info = answer(&client, client.info(channel)).await;
+        let newest = info.ok().and_then(|info| info.height.checked_sub(1));
+        let range = newest
+            .map(|newest| format!(", up to block {newest},"))
+            .unwrap_or_default();
         let wants = format!(
-            "remove {channel} with all its blocks from the node {}",
+            "remove {channel} with all its blocks{range} from the node {}",
             client.url()
         );
         prompt::confirm(&wants, "not removed")?;

@@ -1,14 +1,13 @@
 //! `ordain channel prune`
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use client::retention::{PruneClient, PruneReport, PruneRequest, Retention};
+use client::retention::{PruneClient, PruneReport, PruneRequest, Retention, parse_age};
+use jiff::Timestamp;
 
 use super::arguments::{AdminArgs, ChannelArgs};
 use crate::connect::Wait;
-use crate::{Failure, output};
-
-const DAY_SECONDS: u64 = 24 * 3600;
+use crate::{Failure, output, prompt};
 
 /// Delete old blocks of a channel from the disk of one node.
 ///
@@ -24,26 +23,28 @@ Exit status: 0 all is pruned that may go, which may be nothing; 1 the node refus
 pub(super) struct Args {
     #[command(flatten)]
     channel: ChannelArgs,
-    /// Prune blocks that the node wrote at least so long ago, such as 30d or 12h [default: as its FileLedger.Retain says].
+    /// Prune blocks that the node wrote at least so long ago, such as 30d, 12h or 90s; the unit m is refused as ambiguous [default: as its FileLedger.Retain says].
     #[arg(long, value_name = "TIME", value_parser = age)]
     older_than: Option<Duration>,
-    /// Tell what would go, and change nothing.
+    /// Show which blocks would be pruned, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Also prune blocks that neither the archive nor another orderer has. They are lost for good.
+    /// Also prune blocks that neither the archive nor another orderer has. They are lost permanently, so on a terminal the command asks first.
     #[arg(long)]
     last_copy: bool,
+    /// Do not ask for confirmation.
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     admin: AdminArgs,
 }
 
-fn age(text: &str) -> Result<Duration, String> {
-    let days = text.strip_suffix('d').and_then(|days| days.parse::<u64>().ok());
-    match days.and_then(|days| days.checked_mul(DAY_SECONDS)) {
-        Some(seconds) => Ok(Duration::from_secs(seconds)),
-        None => crate::genesis::duration(text)
-            .map_err(|_| "a time such as 30d, 12h or 90s is expected".to_owned()),
+fn age(text: &str) -> Result<Duration, &'static str> {
+    if text.contains(['m', 'M']) {
+        return Err("the unit m could mean minutes or months; use d, h or s, as in 180d or 360s");
     }
+    let age = parse_age(text).or_else(|| crate::genesis::duration(text).ok());
+    age.ok_or("a time such as 30d, 12h or 90s is expected")
 }
 
 impl Args {
@@ -56,28 +57,64 @@ impl Args {
             dry_run: self.dry_run,
             last_copy: self.last_copy,
         };
-        let ask = async || {
-            let what = format!("an answer from {address}");
+        let (began, cut_off) = (Instant::now(), cut_off(self.older_than, Timestamp::now()));
+        let ask = async |dry_run| {
+            // The cut-off must not move while the user thinks, or the node works.
+            let older_than = request.older_than.map(|age| age.saturating_add(began.elapsed()));
+            let response = client.prune(
+                &channel,
+                PruneRequest {
+                    older_than,
+                    dry_run,
+                    ..request
+                },
+            );
             Ok::<_, Failure>(
                 Wait::default()
-                    .until(what, client.prune(&channel, request))
+                    .until(format!("an answer from {address}"), response)
                     .await??,
             )
         };
-        let mut report = ask().await?;
+        let mut report = ask(request.dry_run || request.last_copy).await?;
+        if request.last_copy && !request.dry_run && report.from < report.first_block {
+            let planned = summary(
+                &report,
+                PruneRequest {
+                    dry_run: true,
+                    ..request
+                },
+            );
+            let notice = format!("{channel} at {address}: {planned}\n  {cut_off}");
+            prompt::confirm_loss(
+                self.yes,
+                &notice,
+                "delete them even if this is their last copy",
+                "nothing was pruned",
+            )?;
+            report = ask(false).await?;
+        }
         while report.unfinished {
-            eprintln!("the blocks before {} are pruned; going on", report.first_block);
-            report = joined(report, ask().await?);
+            eprintln!("the blocks before {} are pruned; continuing", report.first_block);
+            report = joined(report, ask(false).await?);
         }
         if json {
             return output::json(&report);
         }
         output::line(format!("{channel} at {address}: {}", summary(&report, request)))?;
-        let notes = consequence(&report, request).into_iter().chain(report.held_back);
+        let notes = [Some(cut_off), consequence(&report, request), report.held_back];
         notes
             .into_iter()
+            .flatten()
             .try_for_each(|note| output::line(format!("  {note}")))
     }
+}
+
+fn cut_off(older_than: Option<Duration>, now: Timestamp) -> String {
+    let Some(age) = older_than else {
+        return "cut-off: the node's FileLedger.Retain".to_owned();
+    };
+    let time = now.checked_sub(age).unwrap_or(Timestamp::MIN);
+    format!("cut-off: blocks written before {time:.0}")
 }
 
 fn joined(earlier: PruneReport, mut later: PruneReport) -> PruneReport {
@@ -94,10 +131,14 @@ fn summary(report: &PruneReport, request: PruneRequest) -> String {
     if from >= first {
         return format!("nothing to prune; the disk has the blocks from {first} on");
     }
-    let verb = if request.dry_run { "would go" } else { "are pruned" };
+    let verb = if request.dry_run {
+        "would be pruned"
+    } else {
+        "are pruned"
+    };
     let size = indicatif::HumanBytes(report.bytes);
     format!(
-        "blocks {from} to {} {verb} ({size}), but for those by which the chain is verified",
+        "blocks {from} to {} {verb} ({size}), except those needed for verification",
         first - 1
     )
 }
@@ -126,4 +167,43 @@ pub(super) fn in_words(retention: Retention) -> Vec<String> {
         retention.trouble,
     ];
     lines.into_iter().flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn age_parses_like_retain_and_refuses_the_unit_m() {
+        for (text, seconds) in [
+            ("30d", 2_592_000),
+            ("30 D", 2_592_000),
+            ("12h", 43_200),
+            ("1.5h", 5400),
+            ("0s", 0),
+        ] {
+            assert_eq!(age(text), Ok(Duration::from_secs(seconds)), "{text}");
+        }
+        for text in [
+            "6m",
+            "6M",
+            "6 months",
+            "1h30m",
+            "30",
+            "-1h",
+            "500 GB",
+            "99999999999999999d",
+        ] {
+            assert!(age(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn cut_off_is_shown_as_a_time() {
+        let now = "2030-01-31T12:00:00.5Z".parse().unwrap();
+        assert_eq!(
+            cut_off(age("30d").ok(), now),
+            "cut-off: blocks written before 2030-01-01T12:00:00Z"
+        );
+    }
 }

@@ -52,7 +52,11 @@ impl Source {
     /// The next block, whose number is `due`.
     pub(super) async fn next(&mut self, due: BlockNumber) -> Result<SealedBlock, Failure> {
         let next = receive(&mut self.blocks, &mut self.is_stale);
-        let block = self.wait.until(format_args!("block {due}"), next).await??;
+        let block = self.wait.until(format_args!("block {due}"), next).await?;
+        let block = block.map_err(|error| match &error {
+            Error::Refused { .. } => Failure::from(error).append(&format!(", at block {due}")),
+            _ => error.into(),
+        })?;
         let block = block.ok_or_else(|| Failure::new("the program is about to end"))?;
         let from = self.blocks.orderer();
         if *from != self.from {

@@ -37,6 +37,9 @@ const DAMAGED: &str =
 
 const MSP_FOLDER: &str = "an MSP folder has the user's certificate in signcerts and the key in keystore";
 
+const NOT_FOUND: &str = "the block is pruned and in no readable archive, or the node lacks the channel; ordain channel list shows \
+                         what the node has, and --from starts at a later block";
+
 /// Prints a failure, and names the connection file if it was chosen by default.
 pub(crate) fn report(failure: &Failure) -> ExitCode {
     let status = failure.report("error");
@@ -166,9 +169,7 @@ fn connection_file(error: &ConnectionFileError) -> Failure {
 fn deliver(error: &DeliverError) -> Failure {
     let failure = Failure::new(error);
     match error {
-        DeliverError::Refused { status: 404 } => {
-            failure.hint("check the channel's name; ordain channel list shows what the node has")
-        }
+        DeliverError::Refused { status: 404 } => failure.hint(NOT_FOUND),
         DeliverError::Refused { status: 403 } => failure.hint("check --msp, --msp-id and the channel"),
         DeliverError::Refused { status: 500 } => failure.hint(DAMAGED),
         DeliverError::Refused { status: 503 } => {
@@ -191,6 +192,7 @@ fn client_library(error: &sdk::Error) -> Failure {
         sdk::Error::Refused { status, .. } if status == "INTERNAL_SERVER_ERROR" => {
             Failure::new(error).hint(DAMAGED)
         }
+        sdk::Error::Refused { status, .. } if status == "NOT_FOUND" => Failure::new(error).hint(NOT_FOUND),
         sdk::Error::Refused { .. } => Failure::new(error).hint(
             "check --msp, --msp-id and the channel's name; ordain channel list shows what the node has",
         ),

@@ -31,6 +31,15 @@ pub enum Pkcs11Error {
         label: String,
         found: Vec<String>,
     },
+    #[error(
+        "Label is ambiguous: several tokens have the label {label:?} (serial numbers {}), and only the first is used; delete or \
+         relabel the tokens that do not have the key",
+        serial_numbers.join(", ")
+    )]
+    AmbiguousLabel {
+        label: String,
+        serial_numbers: Vec<String>,
+    },
     #[error("token {label:?} requires a login; set Pin")]
     NoPin { label: String },
     #[error(
@@ -41,7 +50,7 @@ pub enum Pkcs11Error {
     #[error(
         "token {label:?} of the PKCS#11 library {} has no private key for the certificate: none with the CKA_ID \
          {}, and no public key with its point; the library has the tokens {found:?}. If the key has another CKA_ID, \
-         set AltID",
+         set AltID to it, as text or in hexadecimal",
         library.display(),
         ids.join(" or ")
     )]

@@ -19,10 +19,13 @@ use super::token::Token;
 /// Longest time for one signature, with connecting and the login before it.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// After so many tries the pause is longer: a cloud's library uses up quota each time that it is initialised.
+const QUICK_RETRIES: u32 = 30;
+const LATE_RETRY_PAUSE: Duration = Duration::from_secs(10);
 /// How long the threads may take to close their sessions. A library can crash if the process ends during a call.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
 /// Signed to try the token. It is no message of any protocol.
-const PROBE: &[u8] = b"does the token sign?";
+pub(super) const PROBE: &[u8] = b"does the token sign?";
 
 type Observer = Box<dyn Fn(Duration) + Send + Sync>;
 
@@ -71,7 +74,11 @@ impl SessionPool {
             work: Condvar::new(),
             changed: Condvar::new(),
         }));
-        blocking(|| pool.0.sign(&[PROBE]))?;
+        blocking(|| {
+            pool.0
+                .sign(&[PROBE])
+                .map_err(|error| pool.0.token.blame_label(error))
+        })?;
         Ok(pool)
     }
 }
@@ -224,7 +231,13 @@ impl Shared {
     }
 
     fn recover(self: &Arc<Self>) {
-        while self.pause() {
+        let mut tries = 0_u32;
+        while self.pause(if tries < QUICK_RETRIES {
+            RETRY_PAUSE
+        } else {
+            LATE_RETRY_PAUSE
+        }) {
+            tries = tries.saturating_add(1);
             self.token.restart_library();
             let Err(error) = self.sign(&[PROBE]) else {
                 tracing::info!("the HSM is back: token {:?} signs again", self.token.label());
@@ -240,10 +253,10 @@ impl Shared {
     }
 
     /// False once the pool is closed.
-    fn pause(&self) -> bool {
+    fn pause(&self, time: Duration) -> bool {
         let mut state = self.state.lock();
         self.changed
-            .wait_while_for(&mut state, |state| !state.is_closed, RETRY_PAUSE);
+            .wait_while_for(&mut state, |state| !state.is_closed, time);
         !state.is_closed
     }
 }

@@ -14,6 +14,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::error::describe;
 use super::library::Library;
+use super::pool::PROBE;
 use super::{Pkcs11Config, Pkcs11Error};
 
 /// Most sessions of one key. At 20 ms a signature they make 800 a second, ten times the blocks of a busy node.
@@ -65,6 +66,16 @@ impl Token {
         &self.config.label
     }
 
+    /// Replaces an error about the key if the cause may be that another token has the same label.
+    pub(super) fn blame_label(&self, error: Pkcs11Error) -> Pkcs11Error {
+        match error {
+            Pkcs11Error::NoKey { .. } | Pkcs11Error::WrongKey { .. } => {
+                check_label(&self.config).err().unwrap_or(error)
+            }
+            error => error,
+        }
+    }
+
     pub(super) fn sessions_max(&self) -> usize {
         self.sessions_max
     }
@@ -99,11 +110,7 @@ impl Token {
 
     /// If the session in `kept` fails, a new one is tried: tokens end those that were idle for long.
     pub(super) fn sign(&self, kept: &mut Option<KeySession>, input: &[u8]) -> Result<Vec<u8>, Pkcs11Error> {
-        let mechanism = if self.is_ecdsa() {
-            Mechanism::Ecdsa
-        } else {
-            Mechanism::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure))
-        };
+        let mechanism = self.mechanism();
         let sign = |open: &KeySession| open.session.sign(&mechanism, open.key, input);
         let generation = self.library.generation();
         if let Some(session) = kept.take().and_then(|session| session.if_of(*generation))
@@ -123,13 +130,25 @@ impl Token {
         drop(session.if_of(*generation));
     }
 
+    fn mechanism(&self) -> Mechanism<'static> {
+        if self.is_ecdsa() {
+            Mechanism::Ecdsa
+        } else {
+            Mechanism::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure))
+        }
+    }
+
     fn is_ecdsa(&self) -> bool {
         self.public_key.algorithm().is_ecdsa()
     }
 
     fn open(&self, generation: u64) -> Result<KeySession, Pkcs11Error> {
         let (slot, info) = self.slot()?;
-        let session = self.library.calls.open_ro_session(slot);
+        let calls = &self.library.calls;
+        // Some libraries open only read-write sessions.
+        let session = calls
+            .open_ro_session(slot)
+            .or_else(|error| calls.open_rw_session(slot).or(Err(error)));
         let session = session.map_err(|error| self.failed(&error))?;
         if info.login_required() {
             let pin = self.config.pin.as_ref();
@@ -139,47 +158,72 @@ impl Token {
             }
             self.library.log_in(&session, self.label(), pin)?;
         }
-        let key = self.private_key(&session).map_err(|error| self.failed(&error))?;
+        let keys = self.private_keys(&session).map_err(|error| self.failed(&error))?;
         Ok(KeySession {
-            key: key.ok_or_else(|| self.no_key())?,
+            key: self.choose(&session, &keys)?,
             session,
             generation,
         })
     }
 
-    /// Looked up for each session, since a token may come back in another slot.
+    /// Looked up for each session, since a token may come back in another slot. Of several with the label the first one is used:
+    /// trying the PIN on the others could lock them.
     fn slot(&self) -> Result<(Slot, TokenInfo), Pkcs11Error> {
-        let tokens = self.tokens().map_err(|error| self.failed(&error))?;
+        let (tokens, failure) = tokens(&self.library).map_err(|error| self.failed(&error))?;
         let found = labels(&tokens);
         let own = tokens.into_iter().find(|(_, info)| info.label() == self.label());
-        own.ok_or_else(|| Pkcs11Error::NoToken {
-            library: self.config.library.clone(),
-            label: self.config.label.clone(),
-            found,
+        own.ok_or_else(|| match failure {
+            Some(error) => Pkcs11Error::Failed {
+                label: self.config.label.clone(),
+                reason: format!("{}; the tokens that respond are {found:?}", describe(&error)),
+            },
+            None => Pkcs11Error::NoToken {
+                library: self.config.library.clone(),
+                label: self.config.label.clone(),
+                found,
+            },
         })
     }
 
-    /// Leaves out those that do not answer: they may be others'.
-    fn tokens(&self) -> Result<Vec<(Slot, TokenInfo)>, Error> {
-        let calls = &self.library.calls;
-        let slots = calls.get_slots_with_token()?.into_iter();
-        let tokens = slots.filter_map(|slot| Some((slot, calls.get_token_info(slot).ok()?)));
-        Ok(tokens.collect())
-    }
-
-    fn private_key(&self, session: &Session) -> Result<Option<ObjectHandle>, Error> {
+    /// The keys with the first id that any key has.
+    fn private_keys(&self, session: &Session) -> Result<Vec<ObjectHandle>, Error> {
         let with_id = |id: Vec<u8>| {
-            let template = [Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Id(id)];
-            session.find_objects(&template).map(|keys| keys.first().copied())
+            session.find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Id(id)])
         };
         let (hash, configured) = self.ids();
-        let configured = configured.into_iter().map(|id| id.as_bytes().to_vec());
-        for id in configured.chain([hash]) {
-            if let Some(key) = with_id(id)? {
-                return Ok(Some(key));
+        for readings in configured
+            .into_iter()
+            .map(|id| id_readings(id))
+            .chain([vec![hash]])
+        {
+            let keys = readings
+                .into_iter()
+                .map(with_id)
+                .collect::<Result<Vec<_>, _>>()?
+                .concat();
+            if !keys.is_empty() {
+                return Ok(keys);
             }
         }
-        self.id_of_public_key(session)?.map_or(Ok(None), with_id)
+        self.id_of_public_key(session)?.map_or(Ok(Vec::new()), with_id)
+    }
+
+    /// Ids need not be unique, and are often empty. Then a test signature shows which key belongs to the certificate.
+    fn choose(&self, session: &Session, keys: &[ObjectHandle]) -> Result<ObjectHandle, Pkcs11Error> {
+        if let [only] = keys {
+            return Ok(*only);
+        }
+        let mut failure = None;
+        for key in keys {
+            match session.sign(&self.mechanism(), *key, &self.input(PROBE)) {
+                Ok(raw) => match self.verified(PROBE, raw) {
+                    Ok(_) => return Ok(*key),
+                    Err(error) => failure = Some(error),
+                },
+                Err(error) => failure = failure.or_else(|| Some(self.failed(&error))),
+            }
+        }
+        Err(failure.unwrap_or_else(|| self.no_key()))
     }
 
     /// The id that Fabric gives a key, and those that the settings have for it.
@@ -219,7 +263,7 @@ impl Token {
         Pkcs11Error::NoKey {
             library: self.config.library.clone(),
             label: self.config.label.clone(),
-            found: labels(&self.tokens().unwrap_or_default()),
+            found: labels(&tokens(&self.library).unwrap_or_default().0),
             ids: configured.chain([hex::encode(hash)]).collect(),
         }
     }
@@ -241,6 +285,47 @@ impl KeySession {
         std::mem::forget(self);
         None
     }
+}
+
+/// Fails if several tokens have the label of `config`.
+pub fn check_label(config: &Pkcs11Config) -> Result<(), Pkcs11Error> {
+    let library = Library::load(&config.library)?;
+    let _generation = library.generation();
+    let (tokens, _) = tokens(&library).unwrap_or_default();
+    let own = tokens.iter().filter(|(_, info)| info.label() == config.label);
+    let serial_numbers: Vec<_> = own.map(|(_, info)| info.serial_number().to_owned()).collect();
+    if serial_numbers.len() > 1 {
+        let label = config.label.clone();
+        return Err(Pkcs11Error::AmbiguousLabel {
+            label,
+            serial_numbers,
+        });
+    }
+    Ok(())
+}
+
+type Tokens = Vec<(Slot, TokenInfo)>;
+
+/// The tokens that respond, and the error of one that does not, which may be another application's.
+fn tokens(library: &Library) -> Result<(Tokens, Option<Error>), Error> {
+    let (mut tokens, mut failure) = (Vec::new(), None);
+    for slot in library.calls.get_slots_with_token()? {
+        match library.calls.get_token_info(slot) {
+            Ok(info) => tokens.push((slot, info)),
+            Err(error) => failure = Some(error),
+        }
+    }
+    Ok((tokens, failure))
+}
+
+/// The bytes that a configured id may stand for: its text, and its digits if it is hexadecimal in one of the usual notations.
+fn id_readings(id: &str) -> Vec<Vec<u8>> {
+    let digits = ["0x", "hex:"].iter().find_map(|prefix| id.strip_prefix(prefix));
+    let decoded = hex::decode(digits.unwrap_or(id).replace([':', '%'], "")).ok();
+    [id.as_bytes().to_vec()]
+        .into_iter()
+        .chain(decoded.filter(|bytes| !bytes.is_empty()))
+        .collect()
 }
 
 /// Empty slots have tokens without a label.

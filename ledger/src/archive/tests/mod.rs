@@ -1,3 +1,5 @@
+mod audit;
+
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -7,7 +9,10 @@ use protos::block::{self, Hash};
 use super::*;
 use crate::disk::SimDisk;
 use crate::index::MemoryIndex;
-use crate::{BlockStore, InspectedRecord, Inspection, LedgerFactory, LedgerOptions};
+use crate::{BlockStore, InspectedRecord, Inspection, LedgerFactory, LedgerOptions, ReadError};
+
+/// Gives each object several parts.
+const SMALL_PARTS: usize = 200;
 
 fn channel() -> ChannelId {
     ChannelId::parse("one").unwrap()
@@ -48,7 +53,7 @@ fn store_with(disk: &SimDisk, blocks: &[SealedBlock]) -> BlockStore {
 }
 
 fn archive_on(disk: &SimDisk) -> ChannelArchive {
-    Archive::new(FolderStore(disk.root())).channel(channel())
+    Archive::with_part_bytes(FolderStore(disk.root()), SMALL_PARTS).channel(channel())
 }
 
 /// What a node does: archives all that is closed, and prunes all that is confirmed.
@@ -56,17 +61,20 @@ fn archive_and_prune(
     store: &mut BlockStore,
     archive: &ChannelArchive,
     segments: usize,
-) -> Result<(), String> {
+) -> Result<(), Box<dyn std::error::Error>> {
     let reader = store.reader();
-    archive.list(&reader).map_err(|error| error.to_string())?;
+    let distinct = reader
+        .tip()?
+        .map_or(0, |tip| u64::from_be_bytes(ShortHash::of(tip.hash()).to_bytes()));
+    archive.attach(&reader, distinct)?;
     while let Some(segment) = archive.next_to_write(&reader) {
-        archive
-            .write(&reader, segment)
-            .map_err(|error| error.to_string())?;
+        archive.write(&reader, segment)?;
     }
     for segment in closed(&reader).into_iter().take(segments) {
-        archive.confirm(segment).map_err(|error| error.to_string())?;
-        store.prune(segment.end).map_err(|error| error.to_string())?;
+        archive.audit(reader.first())?;
+        archive.confirm(segment)?;
+        archive.prepare_pruning(&reader, segment)?;
+        store.prune(segment.end)?;
     }
     Ok(())
 }
@@ -92,8 +100,8 @@ fn pruning_keeps_what_identifies_and_verifies_the_chain() {
     let folder = disk.root().folder("chains").unwrap().folder("one").unwrap();
     assert_eq!(
         folder.list().unwrap().len(),
-        8 + 2,
-        "those, the mark and a segment"
+        8 + 3,
+        "those, the mark, the record of the archive and a segment"
     );
     let inspection = Inspection::open(folder).unwrap();
     assert_eq!(inspection.first().0, first);
@@ -221,7 +229,7 @@ fn an_archive_has_these_names_and_this_manifest() {
     let manifest = names.iter().find(|name| Span::parse(name).is_some()).unwrap();
     let text = store.read(&channel(), manifest, 0..10_000).unwrap();
     let found = format!("{manifest}\n{}\n", String::from_utf8_lossy(&text));
-    assert_eq!(found, include_str!("manifest.txt"), "\n{found}");
+    assert_eq!(found, include_str!("../manifest.txt"), "\n{found}");
 }
 
 /// A store that cannot be reached for a while, or acknowledges what it has not stored.
@@ -255,6 +263,10 @@ impl ObjectStore for Unreliable {
 
     fn list(&self, channel: &ChannelId) -> io::Result<Vec<String>> {
         self.reach()?.list(channel)
+    }
+
+    fn location(&self) -> String {
+        self.store.location()
     }
 }
 
@@ -319,11 +331,14 @@ impl Life {
         let first = store.reader().first().0;
         self.check(&store);
         let (is_lost, swallows) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
-        let archive = Archive::new(Unreliable {
-            store: FolderStore(self.stored.root()),
-            is_lost: Arc::clone(&is_lost),
-            swallows: Arc::clone(&swallows),
-        });
+        let archive = Archive::with_part_bytes(
+            Unreliable {
+                store: FolderStore(self.stored.root()),
+                is_lost: Arc::clone(&is_lost),
+                swallows: Arc::clone(&swallows),
+            },
+            SMALL_PARTS,
+        );
         let archive = archive.channel(channel());
         self.disk.stop_after(self.random.below(70));
         self.stored.stop_after(self.random.below(120));
@@ -351,6 +366,7 @@ impl Life {
         let (reader, archive) = (store.reader(), archive_on(&self.stored));
         assert!(reader.height().0 >= self.durable && store.recovery().damaged.is_empty());
         archive.list(&reader).unwrap();
+        assert_eq!(archive.audit(reader.first()), Ok(()));
         for block in &self.blocks[..usize::try_from(reader.height().0).unwrap()] {
             let number = block.number();
             match reader.get(number) {

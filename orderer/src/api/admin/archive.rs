@@ -1,0 +1,45 @@
+//! A channel's archive as a resource: PUT accepts it as it is now, and GET reports what that would give up.
+
+use axum::body::Body;
+use axum::http::{Response, StatusCode};
+use ledger::archive::BlockRanges;
+use serde::Serialize;
+
+use super::{prune, reply};
+use crate::multichannel::retention::{Acceptance, PruneError};
+
+/// Both ends are included.
+#[derive(Serialize)]
+pub(super) struct RangeJson {
+    from: u64,
+    to: u64,
+}
+
+#[derive(Serialize)]
+struct AcceptanceJson<'a> {
+    location: Option<&'a str>,
+    missing: Vec<RangeJson>,
+}
+
+pub(super) fn ranges_json(blocks: &BlockRanges) -> Vec<RangeJson> {
+    let ranges = blocks.ranges().iter();
+    ranges
+        .map(|range| RangeJson {
+            from: range.start,
+            to: range.end - 1,
+        })
+        .collect()
+}
+
+pub(super) fn response(result: &Result<Acceptance, PruneError>) -> Response<Body> {
+    match result {
+        Ok(acceptance) => {
+            let body = AcceptanceJson {
+                location: acceptance.location.as_deref(),
+                missing: ranges_json(&acceptance.missing),
+            };
+            reply::uncached(reply::json(StatusCode::OK, &body))
+        }
+        Err(error) => reply::error(prune::status(error), &error.to_string()),
+    }
+}

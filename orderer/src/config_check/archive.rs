@@ -1,0 +1,96 @@
+//! Tries the archive. Only settings that cannot work are problems: a node starts although its archive is unreachable.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ledger::Inspection;
+use ledger::archive::{Archive, ArchiveError};
+use ledger::disk::RealDisk;
+use protos::{BlockNumber, ChannelId};
+
+use super::places;
+use super::report::{Finding, Level};
+use crate::config::{ArchiveLocation, Cloud, Environment};
+use crate::server::archive::{self, Bucket};
+
+const KEY: &str = "FileLedger.Archive";
+
+/// `data` is the folder of the ledgers.
+pub(super) fn findings(location: &ArchiveLocation, data: &Path, environment: &Environment) -> Vec<Finding> {
+    let opened = match archive::open(location, environment) {
+        Ok(opened) => opened,
+        Err(error) => return vec![Finding::problem(format!("{KEY}: {error}"))],
+    };
+    let access = match location {
+        ArchiveLocation::Folder(folder) => try_folder(folder),
+        ArchiveLocation::Bucket { cloud, .. } if !archive::has_credentials(*cloud, environment) => {
+            return vec![not_tried(location, *cloud, environment)];
+        }
+        ArchiveLocation::Bucket { cloud, name, prefix } => {
+            let bucket = Bucket::open(*cloud, name, prefix, environment).map_err(std::io::Error::other);
+            match bucket.and_then(|bucket| bucket.probe()) {
+                Ok(()) => Finding::ok(format!("{KEY}: {location} responds, and accepts the credentials")),
+                Err(error) => Finding::warning(format!("{KEY}: nothing is archived or pruned: {error}")),
+            }
+        }
+    };
+    let channels = (access.level == Level::Ok).then(|| audit_channels(&opened, data));
+    [access]
+        .into_iter()
+        .chain(channels.into_iter().flatten())
+        .collect()
+}
+
+fn try_folder(folder: &Path) -> Finding {
+    if !folder.exists() {
+        let folder = folder.display();
+        return Finding::warning(format!(
+            "{KEY}: {folder} does not exist, so nothing is archived or pruned; make it, or mount its disk"
+        ));
+    }
+    let unusable = places::unusable(KEY, folder).map(|finding| Finding::warning(finding.text));
+    unusable.unwrap_or_else(|| places::folder(KEY, folder))
+}
+
+/// The check never asks a metadata service for credentials: it may run on another machine than the node.
+fn not_tried(location: &ArchiveLocation, cloud: Cloud, environment: &Environment) -> Finding {
+    let text = format!(
+        "{KEY}: {location} was not tried, since the environment has no credentials; the node will use the role of its machine, and \
+         ordain channel info shows whether that works"
+    );
+    if cloud == Cloud::S3
+        && (archive::has_endpoint(cloud, environment) || environment.contains_key("AWS_PROFILE"))
+    {
+        let advice = "To use keys, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; AWS_PROFILE and ~/.aws are not read";
+        return Finding::warning(format!("{text}. {advice}"));
+    }
+    Finding::ok(text)
+}
+
+/// Whether the archive is the one that each pruned channel was pruned into, and lists all its objects. The other checks report a
+/// data folder that cannot be read.
+fn audit_channels(archive: &Arc<Archive>, data: &Path) -> Vec<Finding> {
+    let entries = std::fs::read_dir(data.join("chains"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let audits = entries.filter_map(|entry| {
+        let channel = ChannelId::parse(entry.file_name().to_str()?).ok()?;
+        let inspection = Inspection::open(RealDisk::existing(&entry.path()).ok()?).ok()?;
+        (inspection.first() > BlockNumber::GENESIS).then(|| match audit(archive, &channel, &inspection) {
+            Ok(()) => Finding::ok(format!(
+                "{KEY}: it has the objects of the pruned channel {channel}"
+            )),
+            Err(error) => {
+                Finding::warning(format!("{KEY}: channel {channel} is not pruned further: {error}"))
+            }
+        })
+    });
+    audits.collect()
+}
+
+fn audit(archive: &Arc<Archive>, channel: &ChannelId, inspection: &Inspection) -> Result<(), ArchiveError> {
+    let archive = archive.channel(channel.clone());
+    archive.list_inspected(inspection)?;
+    Ok(archive.audit(inspection.first())?)
+}

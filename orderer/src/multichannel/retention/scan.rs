@@ -1,0 +1,100 @@
+//! Reads all archived objects slowly, to find a loss before a reader does (`FileLedger.CheckRate`).
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use ledger::Segment;
+use ledger::archive::ArchiveError;
+use protos::ChannelId;
+use rand::seq::SliceRandom as _;
+use sdk::Backoff;
+
+use super::ChannelRetention;
+use crate::multichannel::Manager;
+
+/// About how many bytes are read in one step.
+const STEP_BYTES: u64 = 256 << 10;
+/// An object counts as at least this large, which limits the rate of requests.
+const OBJECT_BYTES_MIN: u64 = 16 << 10;
+/// The delay between two rounds begins short, since the faults of a new setup show early, and doubles after each round.
+const ROUND_DELAY_FIRST: Duration = Duration::from_secs(15);
+const ROUND_DELAY_MAX: Duration = Duration::from_hours(24);
+/// Keeps an outage from marking one object after another as unreadable.
+const OUTAGE_DELAY: Duration = Duration::from_mins(1);
+
+/// No position survives a restart, so the order is random: a node that restarts often still covers the whole archive.
+pub(super) struct ArchiveScan {
+    /// Bytes per second; 0 turns the scan off.
+    rate: u64,
+    due: Instant,
+    rounds: u32,
+    /// The rest of this round.
+    pending: Vec<(ChannelId, Segment)>,
+}
+
+impl ArchiveScan {
+    pub(super) fn new(rate: u64) -> Self {
+        Self {
+            rate,
+            due: Instant::now(),
+            rounds: 0,
+            pending: Vec::new(),
+        }
+    }
+
+    /// Verifies some objects, if that is due. Performs blocking I/O.
+    pub(super) fn step(&mut self, manager: &Weak<Manager>) {
+        if self.rate == 0 || Instant::now() < self.due {
+            return;
+        }
+        if self.pending.is_empty() {
+            self.begin_round(manager);
+        }
+        let (mut bytes, mut delay) = (0, Duration::ZERO);
+        while bytes < STEP_BYTES && delay.is_zero() {
+            let Some((channel, segment)) = self.pending.pop() else {
+                break;
+            };
+            match retention_of(manager, &channel).and_then(|retention| retention.verify(segment)) {
+                Some(Ok(size)) => bytes += size.max(OBJECT_BYTES_MIN),
+                Some(Err(error)) if error.is_loss() => bytes += STEP_BYTES,
+                None | Some(Err(ArchiveError::Missing(_))) => {}
+                Some(Err(_)) => delay = OUTAGE_DELAY,
+            }
+        }
+        if self.pending.is_empty() {
+            delay = delay.max(Backoff::new(ROUND_DELAY_FIRST, ROUND_DELAY_MAX).pause_after(self.rounds));
+        }
+        self.due = Instant::now() + delay.max(Duration::from_millis(bytes.saturating_mul(1000) / self.rate));
+    }
+
+    fn begin_round(&mut self, manager: &Weak<Manager>) {
+        let channels = manager.upgrade().map(|manager| manager.channels());
+        for (name, channel) in channels.iter().flat_map(|channels| channels.iter()) {
+            let archive = channel.view().and_then(|view| view.retention().archive.as_ref());
+            let segments = archive
+                .into_iter()
+                .flat_map(ledger::archive::ChannelArchive::segments);
+            self.pending
+                .extend(segments.map(|segment| (name.clone(), segment)));
+        }
+        self.pending.shuffle(&mut rand::rng());
+        self.rounds = self.rounds.saturating_add(u32::from(!self.pending.is_empty()));
+    }
+}
+
+/// Does not keep the channel open, which may be removed during a read.
+fn retention_of(manager: &Weak<Manager>, channel: &ChannelId) -> Option<Arc<ChannelRetention>> {
+    Some(Arc::clone(
+        manager.upgrade()?.get(channel.as_str())?.view()?.retention(),
+    ))
+}
+
+impl ChannelRetention {
+    /// None without an archive.
+    fn verify(&self, segment: Segment) -> Option<Result<u64, ArchiveError>> {
+        let archive = self.archive.as_ref()?;
+        let verified = self.node.watched(|| archive.confirm(segment));
+        Some(verified.inspect_err(|_| self.request_turn()))
+    }
+}

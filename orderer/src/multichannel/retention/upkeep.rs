@@ -1,0 +1,195 @@
+//! Keeps a channel's archive complete: writes new segments, restores lost objects, and accepts an archive for an operator.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ledger::Segment;
+use ledger::archive::{ArchiveError, BlockRanges, ChannelArchive, NoArchive};
+use protos::{BlockNumber, Height};
+use rand::seq::SliceRandom as _;
+use sdk::Backoff;
+
+use super::pruning::WAIT_MAX;
+use super::{PruneError, Pruning};
+use crate::cluster::catchup::Tip;
+use crate::cluster::catchup::verifier::Anchor;
+use crate::multichannel::LOGGER;
+use crate::multichannel::repair::GapFetch;
+
+/// The delay after a failed restoration, which doubles each time. A try holds up the other channels for some seconds.
+const RESTORE_DELAY_FIRST: Duration = Duration::from_secs(1);
+const RESTORE_DELAY_MAX: Duration = Duration::from_mins(5);
+
+/// An archive that an operator has accepted, or may accept.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acceptance {
+    /// None if no archive is set.
+    pub location: Option<String>,
+    /// The pruned blocks that it lacks.
+    pub missing: BlockRanges,
+}
+
+/// The last failed attempt to restore lost objects.
+#[derive(Debug)]
+pub(super) struct RestoreFailure {
+    pub(super) error: RestoreError,
+    count: u32,
+    retry_at: Instant,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RestoreError {
+    #[error("no other node has the channel")]
+    NoOthers,
+    #[error("the hash of the block before block {0} is unknown")]
+    NoLink(BlockNumber),
+    #[error("the other nodes do not send them: {0}")]
+    Fetch(String),
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+}
+
+impl Pruning {
+    /// Makes the configured archive the channel's as it is now, or only reports what that would give up. Performs blocking I/O.
+    pub fn accept_archive(self, is_dry_run: bool) -> Result<Acceptance, PruneError> {
+        let (retention, reader) = (self.retention(), self.view.reader());
+        let _work = retention
+            .node
+            .work
+            .try_lock_for(WAIT_MAX)
+            .ok_or(PruneError::Busy)?;
+        let _listing = retention.listing.lock();
+        let missing = match (&retention.archive, is_dry_run) {
+            (Some(archive), true) => archive.preview_acceptance(reader)?,
+            (Some(archive), false) => archive.accept(reader, rand::random())?,
+            (None, true) => NoArchive(reader).missing(),
+            (None, false) => {
+                let missing = NoArchive(reader).missing();
+                NoArchive(reader).accept()?;
+                retention.state.lock().unset_archive = None;
+                missing
+            }
+        };
+        if !is_dry_run {
+            let (channel, count) = (reader.channel(), missing.block_count());
+            tracing::warn!(target: LOGGER, "channel {channel}: an operator accepted the archive without {count} pruned blocks");
+            retention.request_turn();
+        }
+        let location = retention.node.archive.as_ref().map(|archive| archive.location());
+        Ok(Acceptance { location, missing })
+    }
+
+    /// Lists the archive, checks that it is the channel's, and reads the objects again whose last read failed.
+    pub(super) fn attach(&self, is_dry_run: bool) -> Result<(), ArchiveError> {
+        let (retention, reader) = (self.retention(), self.view.reader());
+        let Some(archive) = &retention.archive else {
+            return Ok(());
+        };
+        let listing = retention.listing.lock();
+        if is_dry_run {
+            return archive.list(reader);
+        }
+        archive.attach(reader, rand::random())?;
+        drop(listing);
+        let mut faulty = archive.faulty();
+        faulty.shuffle(&mut rand::rng());
+        for segment in faulty {
+            if Instant::now() >= self.end || archive.confirm(segment).is_err() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if segments are left for another turn.
+    pub(super) fn archive_closed(&self) -> Result<bool, ArchiveError> {
+        let (Some(archive), reader) = (&self.retention().archive, self.view.reader()) else {
+            return Ok(false);
+        };
+        while let Some(segment) = archive.next_to_write(reader) {
+            if Instant::now() >= self.end {
+                return Ok(true);
+            }
+            archive.write(reader, segment)?;
+        }
+        Ok(false)
+    }
+
+    /// Restores lost objects from other orderers until the turn ends. Returns true if one was restored.
+    pub(super) fn restore_lost(&self) -> bool {
+        let (retention, reader) = (self.retention(), self.view.reader());
+        let Some(archive) = &retention.archive else {
+            return false;
+        };
+        let mut lost = archive.lost(reader.first());
+        let last_failure = retention
+            .state
+            .lock()
+            .restore_failure
+            .as_ref()
+            .map(|failure| (failure.count, failure.retry_at));
+        if !lost.is_empty() && last_failure.is_some_and(|(_, retry_at)| Instant::now() < retry_at) {
+            return false;
+        }
+        // Blocks that no node has must not use up every turn.
+        lost.shuffle(&mut rand::rng());
+        let (mut has_restored, mut error) = (false, None);
+        for segment in lost.into_iter().take_while(|_| Instant::now() < self.end) {
+            match self.restore(archive, segment) {
+                Ok(Segment { first, end }) => {
+                    let (channel, through) = (reader.channel(), end.0 - 1);
+                    tracing::warn!(target: LOGGER, "channel {channel}: restored blocks {first} to {through} in the archive from another node");
+                    has_restored = true;
+                }
+                Err(failed) => error = Some(failed),
+            }
+        }
+        let count = last_failure
+            .filter(|_| !has_restored)
+            .map_or(1, |(count, _)| count.saturating_add(1));
+        let retry_at =
+            Instant::now() + Backoff::new(RESTORE_DELAY_FIRST, RESTORE_DELAY_MAX).pause_after(count);
+        retention.state.lock().restore_failure = error.map(|error| RestoreFailure {
+            error,
+            count,
+            retry_at,
+        });
+        has_restored
+    }
+
+    fn restore(&self, archive: &ChannelArchive, lost: Segment) -> Result<Segment, RestoreError> {
+        let (others, reader) = (
+            self.others.as_ref().ok_or(RestoreError::NoOthers)?,
+            self.view.reader(),
+        );
+        let hash = archive
+            .pruned_hash_before(reader, lost.first)
+            .ok_or(RestoreError::NoLink(lost.first))?;
+        let through = BlockNumber(lost.end.0 - 1);
+        let fetch = GapFetch {
+            view: &self.view,
+            others: Arc::clone(others),
+            runtime: &self.runtime,
+            after: Tip {
+                height: Height(lost.first.0),
+                hash,
+            },
+            through,
+            anchor: archive.pruned_hash_before(reader, lost.end).map(|hash| Anchor {
+                number: through,
+                hash,
+            }),
+        };
+        let mut restoration = archive.restore(lost, &hash);
+        let fetched = fetch.run(|block| {
+            if restoration.is_complete() {
+                return Err("the object is complete".to_owned());
+            }
+            restoration.push(block).map_err(|error| error.to_string())
+        });
+        if !restoration.is_complete() {
+            fetched.map_err(RestoreError::Fetch)?;
+        }
+        Ok(restoration.finish(reader)?)
+    }
+}

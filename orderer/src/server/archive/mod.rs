@@ -1,0 +1,53 @@
+//! Opens the archive of `FileLedger.Archive`: a folder, or a bucket by the crate `object_store`.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `variables` | validates the environment variables, and builds the clients |
+//! | `bucket` | requests, and which setting their errors point to |
+
+mod bucket;
+#[cfg(test)]
+mod tests;
+mod variables;
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use ledger::archive::{Archive, FolderStore};
+use ledger::disk::RealDisk;
+
+use crate::config::{ArchiveLocation, Environment};
+pub use bucket::Bucket;
+pub use variables::{has_credentials, has_endpoint};
+
+/// Why the archive's settings cannot work. Never holds a credential.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error("{variable} {fault}")]
+    Variable {
+        variable: String,
+        fault: variables::Fault,
+    },
+    #[error("AWS_CA_BUNDLE: cannot read certificates from {}: {source}", file.display())]
+    CaBundle { file: PathBuf, source: io::Error },
+    #[error("invalid prefix: {0}")]
+    Prefix(#[from] object_store::path::Error),
+    #[error("{source}; check the variables {prefix}*")]
+    Client {
+        prefix: &'static str,
+        source: object_store::Error,
+    },
+    #[error("cannot start a thread: {0}")]
+    Runtime(#[from] io::Error),
+}
+
+/// Validates the settings, but contacts no server.
+pub fn open(location: &ArchiveLocation, environment: &Environment) -> Result<Arc<Archive>, OpenError> {
+    Ok(match location {
+        ArchiveLocation::Folder(folder) => Archive::new(FolderStore(RealDisk::at(folder))),
+        ArchiveLocation::Bucket { cloud, name, prefix } => {
+            Archive::new(Bucket::open(*cloud, name, prefix, environment)?)
+        }
+    })
+}

@@ -1,0 +1,136 @@
+//! Archives that are replaced or lose objects.
+
+use std::fs;
+use std::path::PathBuf;
+
+use client::participation::BlockChoice;
+use client::retention::Retention;
+use tests::fixture::cluster::check::oracle;
+use tests::fixture::cluster::retention::ended_with;
+use tests::fixture::cluster::{Cluster, ClusterSpec};
+
+use crate::pruned::{archive, archiving, assert_has, files, start};
+
+/// The files of a node's archive whose names contain `part`.
+fn objects(cluster: &Cluster, node: usize, part: &str) -> Vec<PathBuf> {
+    files(&archive(cluster, node).join("fixture"), part)
+}
+
+async fn until_stalled(cluster: &Cluster, text: &str) -> Retention {
+    let has_text = |retention: &Retention| {
+        retention
+            .trouble
+            .as_ref()
+            .is_some_and(|trouble| trouble.contains(text))
+    };
+    cluster.until_retention(0, text, has_text).await
+}
+
+pub(crate) async fn unmounted_archive_stops_pruning_until_it_returns() {
+    let oracle = oracle();
+    let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
+    cluster.grow(0, 12, &oracle).await;
+    cluster.until_pruned(0, 9).await;
+    let (mount_point, disk) = (archive(&cluster, 0), cluster.folder().join("disk"));
+    cluster.stop(&[0]);
+    fs::rename(&mount_point, &disk).expect("unmounted");
+    fs::create_dir(&mount_point).expect("a folder");
+    assert_has(
+        &ended_with(0, &cluster.orderer_tool(0, &["config", "check"])),
+        "is empty or another one",
+    );
+    cluster.launch(&[0]);
+    cluster.grow(0, 4, &oracle).await;
+    let refused = cluster.ordain_at(0, &["channel", "prune", "fixture"]);
+    assert_has(&ended_with(1, &refused), "accept-archive");
+    assert_eq!(
+        until_stalled(&cluster, "is empty or another one")
+            .await
+            .first_block,
+        9
+    );
+    assert_has(
+        &ended_with(3, &cluster.ordain_at(0, &["doctor"])),
+        "mount the archive's disk",
+    );
+    assert_has(
+        &ended_with(2, &cluster.orderer_tool(0, &["doctor"])),
+        "mount the archive's disk",
+    );
+
+    fs::remove_dir(&mount_point).expect("nothing was written to it");
+    fs::rename(&disk, &mount_point).expect("mounted");
+    ended_with(0, &cluster.ordain_at(0, &["channel", "prune", "fixture"]));
+    cluster.until_pruned(0, 13).await;
+    cluster.assert_converged(&[0], &oracle).await;
+}
+
+pub(crate) async fn gap_stops_only_pruning_until_it_is_accepted() {
+    let oracle = oracle();
+    let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
+    cluster.grow(0, 12, &oracle).await;
+    cluster.until_pruned(0, 9).await;
+    fs::remove_file(&objects(&cluster, 0, "00000000000000000005-00000000000000000005")[0]).expect("lost");
+    cluster.grow(0, 4, &oracle).await;
+    let stalled = until_stalled(&cluster, "lacks the pruned blocks 5 to 5").await;
+    assert_eq!((stalled.first_block, stalled.missing.len()), (9, 1));
+    cluster
+        .until_retention(0, "new segments", |retention| {
+            retention.archived_height == Some(16)
+        })
+        .await;
+    for number in 0..9 {
+        let block = cluster
+            .admin(0)
+            .block(cluster.channel(), BlockChoice::Number(number))
+            .await;
+        assert_eq!(block.is_ok(), number != 5, "block {number}");
+    }
+    ended_with(
+        0,
+        &cluster.ledger_tool(0, &["export", "fixture", "-o", "early", "--to", "4"]),
+    );
+
+    let accept = ["channel", "accept-archive", "fixture", "--dry-run"];
+    assert_has(
+        &ended_with(0, &cluster.ordain_at(0, &accept)),
+        "lacks blocks 5 to 5",
+    );
+    ended_with(1, &cluster.ordain_at(0, &["channel", "prune", "fixture"]));
+    ended_with(0, &cluster.ordain_at(0, &accept[..3]));
+    cluster.stop(&[0]);
+    cluster.launch(&[0]);
+    cluster.grow(0, 2, &oracle).await;
+    assert_eq!(cluster.until_pruned(0, 15).await.trouble, None);
+}
+
+pub(crate) async fn lost_and_corrupt_objects_are_restored_from_another_node() {
+    let oracle = oracle();
+    let mut cluster = start(archiving(ClusterSpec::of(2)), &[0, 1]).await;
+    cluster.grow(0, 4, &oracle).await;
+    cluster.set_batch_count(0, 10).await;
+    cluster.grow(0, 10, &oracle).await;
+    cluster.until_pruned(0, 11).await;
+    cluster.stop(&[0]);
+    let blocks = objects(&cluster, 0, ".blocks");
+    fs::remove_file(&blocks[0]).expect("lost");
+    fs::remove_file(&objects(&cluster, 0, ".json")[2]).expect("lost");
+    // Only the scan finds this one.
+    fs::write(&blocks[7], "corrupt").expect("written");
+    cluster.launch(&[0]);
+    let restored = async || {
+        let log = cluster.members[0].node.stderr();
+        (log.matches("in the archive from another node").count() == 3).then_some(())
+    };
+    cluster.wait_for_some("three restored objects", restored).await;
+    cluster
+        .until_retention(0, "no trouble", |retention| retention.trouble.is_none())
+        .await;
+    cluster.assert_converged(&[0, 1], &oracle).await;
+    cluster.stop(&[0, 1]);
+    ended_with(0, &cluster.ledger_tool(0, &["export", "fixture", "-o", "export"]));
+    ended_with(
+        0,
+        &cluster.ledger_tool(0, &["import", "export", "--location", "restored"]),
+    );
+}

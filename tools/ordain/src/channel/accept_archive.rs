@@ -1,0 +1,86 @@
+//! `ordain channel accept-archive`
+
+use client::retention::{ArchiveAcceptance, PruneClient};
+
+use super::arguments::{AdminArgs, ChannelArgs};
+use crate::connect::Wait;
+use crate::{Failure, output, prompt};
+
+/// Accept a node's archive as it is now, so that pruning resumes.
+///
+/// A node stops pruning when its archive (FileLedger.Archive) is not the one that it pruned into, or lacks pruned blocks. Use this
+/// command if you replaced or removed the archive on purpose, or if the blocks cannot be restored. The node then no longer reports
+/// or restores the blocks that are missing now. Do not use it while the archive's disk is not mounted.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Examples:
+  ordain channel accept-archive mychannel --admin localhost:7053 --dry-run
+  ordain channel accept-archive mychannel --admin localhost:7053
+
+Exit status: 0 the archive is accepted; 1 the node cannot list or write it, or does not respond.")]
+pub(super) struct Args {
+    #[command(flatten)]
+    channel: ChannelArgs,
+    /// Show which blocks the archive lacks, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before giving up blocks.
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+impl Args {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let (channel, json) = (self.channel.id()?, self.admin.json);
+        let (address, tls) = self.admin.first_listener().await?;
+        let client = PruneClient::new(&address, tls.as_ref())?;
+        let request = async |dry_run| {
+            let response = client.accept_archive(&channel, dry_run);
+            Ok::<_, Failure>(
+                Wait::default()
+                    .until(format!("a response from {address}"), response)
+                    .await??,
+            )
+        };
+        let mut acceptance = request(true).await?;
+        if !self.dry_run {
+            if !acceptance.missing.is_empty() {
+                let notice = format!("{channel} at {address}: {}", summary(&acceptance));
+                prompt::confirm_loss(
+                    self.yes,
+                    &notice,
+                    "give up these blocks",
+                    "the archive is not accepted",
+                )?;
+            }
+            acceptance = request(false).await?;
+        }
+        if json {
+            return output::json(&acceptance);
+        }
+        let outcome = if self.dry_run {
+            "nothing was changed"
+        } else {
+            "accepted"
+        };
+        output::line(format!(
+            "{channel} at {address}: {}; {outcome}",
+            summary(&acceptance)
+        ))
+    }
+}
+
+fn summary(acceptance: &ArchiveAcceptance) -> String {
+    let ranges = acceptance
+        .missing
+        .iter()
+        .map(|range| format!("{} to {}", range.from, range.to));
+    let ranges = ranges.collect::<Vec<_>>().join(", ");
+    match (&acceptance.location, ranges.is_empty()) {
+        (Some(location), true) => format!("the archive at {location} has all pruned blocks"),
+        (Some(location), false) => format!("the archive at {location} lacks blocks {ranges}"),
+        (None, true) => "no archive is set".to_owned(),
+        (None, false) => format!("no archive is set, so the node does not serve blocks {ranges}"),
+    }
+}
