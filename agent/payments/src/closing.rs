@@ -82,11 +82,12 @@ impl Payments {
         answered.await.map_err(|_| PaymentError::Stopping)?
     }
 
-    /// Passes payment channels to close to the arbitrator. To be called once. A close that fails does not delay others.
+    /// Passes swap channels, and payment channels to close, to the arbitrator. To be called once. A close that fails does not delay others.
     pub async fn serve_closes(self, arbitrator: ChainArbitrator) {
         let Some(mut wanted) = self.0.closer.inbox.lock().take() else {
             return;
         };
+        self.0.swaps.arbitrator.send_replace(arbitrator.downgrade());
         let wanted = stream::poll_fn(move |context| wanted.poll_recv(context));
         let closing = wanted.for_each_concurrent(CLOSING_MAX, move |(id, answer)| {
             let arbitrator = arbitrator.clone();

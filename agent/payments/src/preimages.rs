@@ -14,7 +14,9 @@ use state::fold::{Source as _, Writes, key};
 use state::store::{Store, StoreError};
 
 const RECORDS: &[u8] = b"preimage/";
-/// Preimages in memory, which a failing disk cannot hide. Receipts are kept permanently, so older ones are read from the store.
+/// Preimages of the member's own payments. They claim no money, so they are never held in memory.
+const RECEIPTS: &[u8] = b"receipt/";
+/// Preimages in memory, which a failing disk cannot hide. Further ones are read from the store.
 const CACHED_MAX: usize = if cfg!(test) { 64 } else { 100_000 };
 
 /// The secret behind a hash lock.
@@ -95,9 +97,54 @@ impl Preimages {
         Ok(())
     }
 
+    /// Stores a receipt and other records in one write. Nothing is written if it is known already.
+    pub(crate) async fn store_receipt(
+        &self,
+        preimage: Preimage,
+        mut writes: Writes,
+    ) -> Result<(), StoreError> {
+        let hash = hash(&preimage);
+        if self.get(&hash).is_some() {
+            return Ok(());
+        }
+        writes.insert(key(&[RECEIPTS, &hash]), Some(preimage.to_vec()));
+        self.0.store.write(writes).await?;
+        self.0.learnt.send_modify(|count| *count += 1);
+        Ok(())
+    }
+
+    /// At most `max` stored preimages that are not marked as receipts, by their hashes from `after` on, exclusive.
+    pub(crate) fn list(&self, after: Option<Hash>, max: usize) -> Result<Vec<Preimage>, StoreError> {
+        let from = after.map_or_else(|| RECORDS.to_vec(), |hash| key(&[RECORDS, &hash, &[0]]));
+        let records = self.0.store.view()?.scan(&from, &after_prefix(RECORDS), max);
+        let records = records.map_err(|error| self.0.store.error(error.to_string()))?;
+        Ok(records
+            .into_iter()
+            .filter_map(|(_, value)| value.try_into().ok())
+            .collect())
+    }
+
+    /// Marks stored preimages as receipts, and writes other records, in one write.
+    pub(crate) async fn convert_to_receipts(
+        &self,
+        preimages: &[Preimage],
+        mut writes: Writes,
+    ) -> Result<(), StoreError> {
+        let hashes: Vec<_> = preimages.iter().map(hash).collect();
+        for (hash, preimage) in hashes.iter().zip(preimages) {
+            writes.insert(key(&[RECEIPTS, hash]), Some(preimage.to_vec()));
+        }
+        self.remove(&hashes, writes).await
+    }
+
     /// Removes the preimages of these hashes, and writes other records, in one write. They stay known until that is
     /// durable, so no hash is used again before.
     pub async fn forget(&self, hashes: &[Hash], mut writes: Writes) -> Result<(), StoreError> {
+        writes.extend(hashes.iter().map(|hash| (key(&[RECEIPTS, hash]), None)));
+        self.remove(hashes, writes).await
+    }
+
+    async fn remove(&self, hashes: &[Hash], mut writes: Writes) -> Result<(), StoreError> {
         writes.extend(hashes.iter().map(|hash| (key(&[RECORDS, hash]), None)));
         self.0.store.write(writes).await?;
         let mut known = self.0.known.lock();
@@ -109,21 +156,27 @@ impl Preimages {
 
     /// The preimage of a hash.
     pub fn get(&self, hash: &Hash) -> Option<Preimage> {
+        self.claimable(hash).or_else(|| self.read(RECEIPTS, hash))
+    }
+
+    fn claimable(&self, hash: &Hash) -> Option<Preimage> {
         let mut known = self.0.known.lock();
         let cached = known.preimages.get(hash).copied();
         if cached.is_some() || !known.is_partial {
             return cached;
         }
-        let stored = self
-            .read(hash)
-            .inspect_err(|error| tracing::error!("a preimage cannot be read: {error}"));
-        stored.ok()?.inspect(|preimage| known.insert(*hash, *preimage))
+        self.read(RECORDS, hash)
+            .inspect(|preimage| known.insert(*hash, *preimage))
     }
 
-    fn read(&self, hash: &Hash) -> Result<Option<Preimage>, StoreError> {
-        let value = self.0.store.view()?.get(&key(&[RECORDS, hash]));
-        let value = value.map_err(|error| self.0.store.error(error.to_string()))?;
-        Ok(value.and_then(|value| value.try_into().ok()))
+    fn read(&self, area: &[u8], hash: &Hash) -> Option<Preimage> {
+        let store = &self.0.store;
+        let value = store.view().and_then(|view| {
+            let value = view.get(&key(&[area, hash]));
+            value.map_err(|error| store.error(error.to_string()))
+        });
+        let value = value.inspect_err(|error| tracing::error!("a preimage cannot be read: {error}"));
+        value.ok()??.try_into().ok()
     }
 
     /// Changes with each new preimage.
@@ -152,6 +205,22 @@ mod tests {
         let again = Preimages::open(store).unwrap();
         assert_eq!(again.get(&hash(&[1; 32])), Some([1; 32]));
         assert_eq!(again.get(&[1; 32]), None);
+    }
+
+    #[tokio::test]
+    async fn receipts_are_readable_but_never_held_in_memory() {
+        let store = Store::on(InMemoryBackend::new(), Path::new("own")).unwrap();
+        let first = Preimages::open(store.clone()).unwrap();
+        first.store_receipt([1; 32], Writes::new()).await.unwrap();
+        first.learn([2; 32]).await.unwrap();
+        first
+            .convert_to_receipts(&[[2; 32]], Writes::new())
+            .await
+            .unwrap();
+        for preimages in [first, Preimages::open(store).unwrap()] {
+            assert!((1..=2).all(|byte| preimages.get(&hash(&[byte; 32])) == Some([byte; 32])));
+            assert!(preimages.0.known.lock().preimages.is_empty());
+        }
     }
 
     #[tokio::test]

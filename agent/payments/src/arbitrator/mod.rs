@@ -18,6 +18,7 @@
 //! | `clock`, `times` | who is woken when |
 //! | `overview` | what is open, for people |
 //! | `history` | how payment channels have ended |
+//! | `swap` | one ledger's half of a swap channel |
 //! | `extensions` | resolvers and logs of other programs |
 //!
 //! It does not talk to partners: preimages come from [`Preimages`], and [`Payments`] settles and cancels locks. Source:
@@ -34,13 +35,14 @@ mod machine;
 mod overview;
 mod resolver;
 mod submissions;
+pub(crate) mod swap;
 #[cfg(test)]
 mod tests;
 mod times;
 mod watcher;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -57,6 +59,7 @@ use state::modules::settlement::states::Id;
 use state::replica::Replica;
 use state::store::{Store, StoreError};
 use state::submit::Submitter;
+use swap::SwapHalf;
 
 pub use crate::wire::arbitrator::{CloseKind, CloseTotals, ClosedChannel, ContractOutcome, ContractResult};
 /// For implementations of [`ContractResolver`] and [`ArbitratorLog`].
@@ -155,9 +158,19 @@ pub struct Parts {
     pub payments: Arc<dyn PaymentChannels>,
 }
 
-/// Oversees all payment channels of a member that are not fully resolved. Cheap to clone.
+/// Oversees all payment channels and swap channels of a member that are not fully resolved. Cheap to clone.
 #[derive(Clone)]
 pub struct ChainArbitrator(Arc<Shared>);
+
+/// For the member's payments, which the arbitrator owns.
+#[derive(Clone, Default)]
+pub(crate) struct WeakArbitrator(Weak<Shared>);
+
+impl WeakArbitrator {
+    pub(crate) fn upgrade(&self) -> Option<ChainArbitrator> {
+        self.0.upgrade().map(ChainArbitrator)
+    }
+}
 
 struct Shared {
     parts: Parts,
@@ -172,6 +185,7 @@ struct Shared {
 struct Handle {
     orders: mpsc::Sender<QueuedCommand>,
     events: watch::Receiver<Vec<CloseEvent>>,
+    is_swap: bool,
 }
 
 impl ChainArbitrator {
@@ -207,7 +221,10 @@ impl ChainArbitrator {
         parts.life.spawn(telling);
         let opened = parts.payments.opened();
         for id in self.0.extensions.on_record(parts)? {
-            self.oversee(id);
+            // Swap channels start later, when both of their ledgers run.
+            if !crate::swaps::has_record(&parts.store, &id, parts.key.account())? {
+                self.oversee(id);
+            }
         }
         self.oversee_all();
         parts.life.spawn(self.clone().follow(opened));
@@ -236,12 +253,37 @@ impl ChainArbitrator {
         if channels.contains_key(&id) {
             return;
         }
-        let signals = self.0.parts.payments.family(&id);
+        let (arbitrator, handle) = self.new_task(&id, false);
+        channels.insert(id, Some(handle));
+        self.0.parts.life.spawn(Box::new(arbitrator).run());
+    }
+
+    /// Oversees this ordering channel's half of a swap channel. Returns when it is resolved.
+    pub(crate) async fn oversee_swap(&self, swap: Box<dyn SwapHalf>) {
+        let id = swap.status().agreement.id().clone();
+        let (arbitrator, handle) = self.new_task(&id, true);
+        self.0.channels.lock().insert(id.clone(), Some(handle));
+        Box::new(arbitrator.with_swap(swap)).run().await;
+        self.0.channels.lock().remove(&id);
+    }
+
+    fn new_task(&self, id: &Id, is_swap: bool) -> (ChannelArbitrator, Handle) {
+        let signals = self.0.parts.payments.family(id);
         let (orders, inbox) = mpsc::channel(ORDERS_MAX);
         let (telling, events) = watch::channel(Vec::new());
         let arbitrator = ChannelArbitrator::new(id.clone(), Arc::clone(&self.0), signals, inbox, telling);
-        channels.insert(id, Some(Handle { orders, events }));
-        self.0.parts.life.spawn(Box::new(arbitrator).run());
+        (
+            arbitrator,
+            Handle {
+                orders,
+                events,
+                is_swap,
+            },
+        )
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakArbitrator {
+        WeakArbitrator(Arc::downgrade(&self.0))
     }
 
     /// Starts overseeing a payment channel. Returns after the first check.
@@ -288,12 +330,26 @@ impl ChainArbitrator {
 
     /// All open contracts of this member, for display.
     pub fn contracts(&self) -> Result<Vec<OpenContract>, ArbError> {
-        let resolved = {
-            let channels = self.0.channels.lock();
-            let resolved = channels.iter().filter(|(_, handle)| handle.is_none());
-            resolved.map(|(id, _)| id.clone()).collect()
-        };
-        overview::contracts(&self.0.parts, &self.0.extensions, &resolved)
+        let (mut resolved, mut swaps) = (BTreeSet::new(), Vec::new());
+        for (id, handle) in self.0.channels.lock().iter() {
+            match handle {
+                None => drop(resolved.insert(id.clone())),
+                Some(handle) if handle.is_swap => swaps.push(id.clone()),
+                Some(_) => {}
+            }
+        }
+        let mut contracts = overview::contracts(&self.0.parts, &self.0.extensions, &resolved)?;
+        for id in swaps {
+            if let Some(closed) = self.0.history.get(&id)? {
+                contracts.extend(
+                    self.0
+                        .parts
+                        .replica
+                        .read(|state| swap::open_contract(state, closed))?,
+                );
+            }
+        }
+        Ok(contracts)
     }
 
     /// How payment channels have ended. A payment channel is there as resolved before [`CloseEvent::Resolved`] is told.

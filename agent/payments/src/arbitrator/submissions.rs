@@ -3,15 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use prost::Message;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::watch::channel::submission_key;
+use crate::watch::channel::{submission_key, swap_submission_key};
 use state::fold::Code;
-use state::modules::settlement;
+use state::modules::{settlement, swap_channel};
 use state::submit::Submitter;
 use state::wire::settlement::SettlementMessage;
 use state::wire::settlement::settlement_message::Kind;
+use state::wire::swap_channel::{SwapChannelMessage, swap_channel_message};
 
 /// After a message was rejected, or could not be stored.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -34,10 +36,19 @@ impl Submissions {
     /// Submits a message, unless it is pending. Returns its key, which is the same for a guard.
     pub(super) fn send(&mut self, kind: Kind) -> String {
         let message = SettlementMessage { kind: Some(kind) };
-        let key = submission_key(&message);
+        self.submit(submission_key(&message), settlement::NAME, message)
+    }
+
+    /// The same for the swap channel `id`.
+    pub(super) fn send_swap(&mut self, id: &[u8], kind: swap_channel_message::Kind) -> String {
+        let message = SwapChannelMessage { kind: Some(kind) };
+        self.submit(swap_submission_key(id, &message), swap_channel::NAME, message)
+    }
+
+    fn submit(&mut self, key: String, module: &'static str, message: impl Message + 'static) -> String {
         if self.keys.insert(key.clone()) {
-            let submitting = submit(self.submitter.clone(), key.clone(), message);
-            self.tasks.spawn(submitting);
+            self.tasks
+                .spawn(submit(self.submitter.clone(), key.clone(), module, message));
         }
         key
     }
@@ -60,8 +71,8 @@ impl Submissions {
     }
 }
 
-async fn submit(submitter: Submitter, key: String, message: SettlementMessage) -> String {
-    let code = submitter.submit_unrecorded(key.as_bytes(), settlement::NAME, &message);
+async fn submit(submitter: Submitter, key: String, module: &str, message: impl Message) -> String {
+    let code = submitter.submit_unrecorded(key.as_bytes(), module, &message);
     match code.await {
         Ok(Code::Ok | Code::Same | Code::Late | Code::Unknown) => {
             tracing::info!("{key} is in a block");

@@ -79,6 +79,26 @@ pub(super) struct Findings {
     pub(super) first_shown: Option<u64>,
     /// Empty until the balances are paid out.
     pub(super) paid: Balances,
+    /// The dispute of a swap channel began with this member's request, which a watcher may have copied from the other ledger.
+    pub(super) has_own_request: bool,
+}
+
+impl Findings {
+    pub(super) fn new(stage: Stage) -> Self {
+        Self {
+            stage,
+            params: None,
+            ledger: LedgerState::default(),
+            dispute: None,
+            first_shown: None,
+            paid: Balances::default(),
+            has_own_request: false,
+        }
+    }
+
+    pub(super) fn is_paid(&self) -> bool {
+        !self.paid.leader.is_empty()
+    }
 }
 
 /// Watches one payment channel until it is paid out.
@@ -129,18 +149,10 @@ impl ChainWatcher {
     pub(super) fn look(&self, open_until: Option<u64>) -> Result<Findings, StoreError> {
         let (view, _) = self.state.view(&self.id, None)?;
         let is_void = open_until.is_none_or(|until| view.times.now > until);
-        let seen = |stage| Findings {
-            stage,
-            params: None,
-            ledger: LedgerState::default(),
-            dispute: None,
-            first_shown: None,
-            paid: Balances::default(),
-        };
         Ok(match view.standing {
-            ChannelStatus::Unopened if is_void => seen(Stage::Void),
-            ChannelStatus::Unopened => seen(Stage::Unopened),
-            ChannelStatus::Open => seen(Stage::Open),
+            ChannelStatus::Unopened if is_void => Findings::new(Stage::Void),
+            ChannelStatus::Unopened => Findings::new(Stage::Unopened),
+            ChannelStatus::Open => Findings::new(Stage::Open),
             ChannelStatus::Disputed(dispute) => Findings {
                 stage: Stage::Disputed,
                 ledger: dispute.ledger.clone().unwrap_or_default(),
@@ -245,6 +257,7 @@ impl EventSummary {
             dispute: None,
             first_shown: self.first_shown,
             paid,
+            has_own_request: false,
         }
     }
 }

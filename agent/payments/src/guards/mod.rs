@@ -230,28 +230,14 @@ impl GuardedChannel {
         ledger: Option<&Signed>,
         subs: &[ShownSub],
     ) -> Result<(), PublishError> {
-        if let Some(ledger) = ledger {
-            match self.own.publish_own(&self.id, ledger.clone()).await {
-                // It could not start before, for example on a full disk.
-                Err(PublishError::Closed) => {
-                    let first = self.state_of(None, Some(ledger.clone()));
-                    drop(start(&self.own, first).await?);
-                }
-                published => accept(published)?,
+        match self.own.publish_own(&self.id, ledger, subs) {
+            // Watching could not start before, for example on a full disk.
+            Err(PublishError::Closed) => {
+                drop(start(&self.own, self.state_of(None, ledger.cloned())).await?);
+                self.own.publish_own(&self.id, None, subs)
             }
+            published => accept(published),
         }
-        for ShownSub { sub, state } in subs {
-            let Some(state) = state else {
-                continue; // version 0, which stands anyway
-            };
-            let first = self.state_of(sub.clone(), Some(state.clone()));
-            match self.own.publish(Ct::new(), first.id(), state.clone()).await {
-                // The sub-channel's first state.
-                Err(PublishError::Closed) => drop(start(&self.own, first).await?),
-                published => accept(published)?,
-            }
-        }
-        Ok(())
     }
 
     /// Returns when a guard has the preimage of an incoming lock, which it reveals unless the lock is settled

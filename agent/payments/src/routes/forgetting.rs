@@ -1,4 +1,4 @@
-//! Removes preimages and invoices that are no longer needed. Receipts are kept.
+//! Removes preimages and invoices that are no longer needed, and receipts after two years.
 //!
 //! ```text
 //! an invoice ends ───────┐
@@ -8,14 +8,15 @@
 //! Until its expiry, an old state with a lock may be submitted, and the preimage is worth money. Afterwards only a
 //! reveal in time counts.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{LOCK_TIME_MAX, invoice_key};
 use crate::Payments;
 use crate::preimages::{Hash, Preimage, hash};
-use state::fold::state::Record;
-use state::fold::{Source as _, Writes, beats, key};
-use state::modules::setup;
+use state::fold::state::{Record, after_prefix};
+use state::fold::{Source as _, StateTx, Writes, beats, key};
+use state::modules::{clock, setup};
 use state::store::StoreError;
 
 /// Index of hashes by the beat from which on they get no new locks: `forget/{beat}{hash}`.
@@ -23,6 +24,10 @@ const UNUSED: &[u8] = b"forget/";
 /// How long they are kept after that beat: longer than any lock lasts, even one that was signed while the preimage was
 /// written.
 const RETENTION: Duration = LOCK_TIME_MAX.saturating_add(Duration::from_hours(24));
+/// How much longer receipts are kept. A receipt keeps the member from paying an invoice twice, and is its proof of payment.
+const RECEIPT_RETENTION: Duration = Duration::from_hours(2 * 366 * 24);
+/// Key that exists once the receipts of earlier versions are in the index.
+const RECEIPTS_INDEXED: &[u8] = b"receipts indexed";
 /// Hashes removed in one write.
 const TOGETHER_MAX: usize = 1000;
 
@@ -35,19 +40,65 @@ impl Payments {
     /// Stores a preimage for as long as it may be needed.
     pub(crate) async fn learn(&self, preimage: Preimage) -> Result<(), StoreError> {
         let hash = hash(&preimage);
-        let mut writes = Writes::new();
-        // Without an incoming lock the preimage is the receipt of this member's own payment, and is kept.
+        let entry = |beat| Writes::from([(unused_key(beat, &hash), Some(Vec::new()))]);
+        // Without an incoming lock the preimage is the receipt of this member's own payment.
         if self.has_incoming(&hash) {
             let now = self.0.replica.position().borrow().beat;
-            writes.insert(unused_key(now, &hash), Some(Vec::new()));
+            self.0.preimages.learn_with(preimage, entry(now)).await?;
+        } else {
+            let writes = entry(self.receipt_expiry()?);
+            self.0.preimages.store_receipt(preimage, writes).await?;
         }
-        self.0.preimages.learn_with(preimage, writes).await?;
         self.0.locks.look_again(&hash);
         Ok(())
     }
 
+    fn receipt_expiry(&self) -> Result<u64, StoreError> {
+        let expiry =
+            |state: &StateTx<'_>| clock::beat(state) + beats(&setup::current(state), RECEIPT_RETENTION);
+        self.0.replica.read(expiry)
+    }
+
+    /// Earlier versions stored receipts among the other preimages, without an index entry. Their retention starts now.
+    pub(crate) async fn index_old_receipts(&self) -> Result<(), StoreError> {
+        let store = &self.0.store;
+        let scan = |prefix: &[u8]| {
+            let records = store.view()?.scan(prefix, &after_prefix(prefix), usize::MAX);
+            records.map_err(|error| store.error(error.to_string()))
+        };
+        if !scan(RECEIPTS_INDEXED)?.is_empty() || self.0.preimages.list(None, 1)?.is_empty() {
+            return Ok(());
+        }
+        self.gate().opened().await;
+        let indexed: BTreeSet<Hash> = scan(UNUSED)?
+            .iter()
+            .filter_map(|(entry, _)| entry.last_chunk().copied())
+            .collect();
+        let (expiry, mut after) = (self.receipt_expiry()?, None);
+        loop {
+            let mut page = self.0.preimages.list(after, TOGETHER_MAX)?;
+            let Some(last) = page.last() else {
+                return store
+                    .write(Writes::from([(RECEIPTS_INDEXED.to_vec(), Some(Vec::new()))]))
+                    .await;
+            };
+            after = Some(hash(last));
+            page.retain(|preimage| !indexed.contains(&hash(preimage)) && !self.has_incoming(&hash(preimage)));
+            let entries = page
+                .iter()
+                .map(|preimage| (unused_key(expiry, &hash(preimage)), Some(Vec::new())));
+            self.0
+                .preimages
+                .convert_to_receipts(&page, entries.collect())
+                .await?;
+        }
+    }
+
     /// Removes old entries at each beat.
     pub(crate) async fn keep_forgetting(self) {
+        if let Err(error) = self.index_old_receipts().await {
+            tracing::warn!("old receipts cannot be indexed; retrying at the next start: {error}");
+        }
         let mut position = self.0.replica.position();
         let mut now = 0;
         loop {

@@ -100,8 +100,8 @@ impl Swaps {
         until(entry, |entry| entry.is_closed).await.map(drop)
     }
 
-    /// Ends a swap channel alone. Returns when that is durable; the agent tells both ordering channels, and the money comes after the
-    /// dispute.
+    /// Ends a swap channel alone. Returns when that is durable. The arbitrators of both ledgers then start the dispute, after which the
+    /// money is paid out.
     pub async fn close(&self, id: &Id) -> Result<(), SwapError> {
         self.request(id, |entry| {
             entry.channel.record.is_closing = true;

@@ -49,37 +49,68 @@ impl View {
     }
 }
 
-/// Those of a guard: it answers old states and keeps both ledgers in step. It has no key, and so closes nothing by itself.
-pub(super) fn of_guard(agreement: &Agreement, watched: &Watched, views: &Views) -> Duties {
-    registers(agreement, watched, None, views)
+/// A watcher refutes old states and keeps both ledgers in sync. It has no key, so it closes nothing by itself.
+pub(super) fn of_watcher(agreement: &Agreement, watched: &Watched, views: &Views) -> Duties {
+    let register = |place: usize| {
+        let closer = views[1 - place]
+            .as_ref()
+            .and_then(|there| there.dispute()?.closer.as_ref());
+        Some((place, register(agreement, watched, views, place, closer)?))
+    };
+    (0..2).filter_map(register).collect()
 }
 
-/// Those of a member: the same, and opening and closing.
-pub(super) fn of_member(channel: &Channel, key: &AccountKey, views: &Views) -> Duties {
-    let agreement = &channel.agreement;
-    let closer = channel.record.is_closing.then(|| Closer {
-        part: channel.part.into(),
-        signature: agreement.sign(key, CLOSE, agreement.id()),
-    });
-    let mut duties = registers(agreement, &channel.watched(), closer.as_ref(), views);
-    let params = channel.signed_params().filter(|_| !channel.has_stopped());
-    let can_waive = can_waive(channel, views);
-    for (place, view) in views.iter().enumerate() {
-        let Some(view) = view.as_ref().filter(|view| !view.is_closed()) else {
-            continue;
-        };
-        if let (Some(params), None) = (params, &view.channel) {
-            duties.push((place, Kind::Open(params.clone())));
-        }
-        if can_waive && view.dispute().is_some_and(|dispute| dispute.last > dispute.end) {
-            let waive = Waive {
-                id: agreement.id().clone(),
-                signature: agreement.sign(key, WAIVE, agreement.id()),
-            };
-            duties.push((place, Kind::Waive(waive)));
-        }
+/// A member watches its own swap channel, and opens it. Its arbitrators close it.
+pub(super) fn of_member(channel: &Channel, views: &Views) -> Duties {
+    let mut duties = of_watcher(&channel.agreement, &channel.watched(), views);
+    if let Some(params) = channel.signed_params().filter(|_| !channel.has_stopped()) {
+        let is_unopened = |place: &usize| views[*place].as_ref().is_some_and(|view| view.channel.is_none());
+        duties.extend(
+            (0..2)
+                .filter(is_unopened)
+                .map(|place| (place, Kind::Open(params.clone()))),
+        );
     }
     duties
+}
+
+/// Whether the member has to start the dispute on the ledger at `place`. The watcher copies a dispute of the other ledger.
+pub(super) fn must_close(channel: &Channel, views: &Views, place: usize) -> bool {
+    channel.record.is_closing
+        && views[1 - place]
+            .as_ref()
+            .is_none_or(|there| there.dispute().is_none())
+}
+
+/// The member's request to close, unless the ledger at `place` has a dispute.
+pub(super) fn close_request(
+    channel: &Channel,
+    key: &AccountKey,
+    views: &Views,
+    place: usize,
+) -> Option<Kind> {
+    let agreement = &channel.agreement;
+    let closer = Closer {
+        part: channel.part.into(),
+        signature: agreement.sign(key, CLOSE, agreement.id()),
+    };
+    views[place].as_ref().filter(|here| here.dispute().is_none())?;
+    register(agreement, &channel.watched(), views, place, Some(&closer))
+}
+
+/// The leader's waiver for the ledger at `place`, if it is due.
+pub(super) fn waiver(channel: &Channel, key: &AccountKey, views: &Views, place: usize) -> Option<Kind> {
+    let dispute = views[place]
+        .as_ref()
+        .filter(|here| !here.is_closed())?
+        .dispute()?;
+    let id = channel.agreement.id();
+    (dispute.last > dispute.end && can_waive(channel, views)).then(|| {
+        Kind::Waive(Waive {
+            id: id.clone(),
+            signature: channel.agreement.sign(key, WAIVE, id),
+        })
+    })
 }
 
 /// The leader needs no time after the window once both ledgers have the last state that it will ever sign.
@@ -93,27 +124,16 @@ fn can_waive(channel: &Channel, views: &Views) -> bool {
         && views.iter().all(|view| view.as_ref().is_some_and(has_last))
 }
 
-fn registers(agreement: &Agreement, watched: &Watched, closer: Option<&Closer>, views: &Views) -> Duties {
-    let register = |place: usize| {
-        let (here, there) = (views[place].as_ref()?, views[1 - place].as_ref());
-        let closer = closer.or_else(|| there?.dispute()?.closer.as_ref());
-        let copy = there.and_then(View::registered);
-        Some((
-            place,
-            Kind::Register(register(agreement, watched, here, closer, copy)?),
-        ))
-    };
-    (0..2).filter_map(register).collect()
-}
-
-/// What one ledger lacks. `copy` is the state that the other one has.
+/// The state or dispute that the ledger at `place` lacks.
 fn register(
     agreement: &Agreement,
     watched: &Watched,
-    here: &View,
+    views: &Views,
+    place: usize,
     closer: Option<&Closer>,
-    copy: Option<&Signed>,
-) -> Option<Register> {
+) -> Option<Kind> {
+    let here = views[place].as_ref()?;
+    let copy = views[1 - place].as_ref().and_then(View::registered);
     if here.is_closed() {
         return None;
     }
@@ -134,10 +154,12 @@ fn register(
         (Some(_), None) => closer.is_some() || state.r#final,
         (None, _) => closer.is_some(),
     };
-    is_due.then(|| Register {
-        params: agreement.body().clone(),
-        closer: closer.filter(|_| here.dispute().is_none()).cloned(),
-        state: signed.cloned(),
-        permit,
+    is_due.then(|| {
+        Kind::Register(Register {
+            params: agreement.body().clone(),
+            closer: closer.filter(|_| here.dispute().is_none()).cloned(),
+            state: signed.cloned(),
+            permit,
+        })
     })
 }

@@ -1,68 +1,96 @@
-//! Swap channels that this agent keeps for members of other organisations, so that the watcher defends them.
+//! Swap channels that this agent stores for other members and for applications, so that the watcher defends them.
 
+use super::confirm::Undefended;
 use super::duties::View;
-use super::{SwapLedger, Swaps};
+use super::{GuardedId, SwapLedger, Swaps};
 use crate::wire::swaps::{Guarded, Stored, Watched};
 use state::account::Account;
 use state::modules::swap_channel::{Agreement, STATE};
+use state::store::StoreError;
+use state::wire::settlement::Signed;
 
-/// Most swap channels of each organisation: each costs two reads at every block.
+/// Most swap channels of each organisation, and of all applications: each costs two reads at every block.
 const GUARDED_MAX: usize = 1000;
 
+/// Why a state is not stored or not confirmed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("it does not guard for the organisation `{0}`; name that in its Channel.GuardFor")]
+    Organisation(String),
+    #[error("it takes complete states of an agent's own account only")]
+    Invalid,
+    #[error("it does not follow both ordering channels; name them in its FurtherChannels")]
+    NotFollowed,
+    #[error(
+        "it watches {GUARDED_MAX} swap channels of this organisation, and takes no more; use another agent"
+    )]
+    Full,
+    #[error(transparent)]
+    Undefended(#[from] Undefended),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// Whether it is a state of this swap channel with both signatures.
+pub(super) fn is_complete(agreement: &Agreement, signed: &Signed) -> bool {
+    agreement.read_state(signed).is_some() && agreement.is_complete(STATE, signed)
+}
+
 impl Swaps {
-    /// Keeps the newest state that `from` has sent over the connections of `ledger`. Returns what is on disk, or why it is not confirmed.
+    /// Stores the newest state that `from` has sent over the connections of `ledger`. Returns the stored record.
     pub(super) async fn guard(
         &self,
         ledger: &SwapLedger,
         from: Account,
         watched: Watched,
-    ) -> Result<Watched, String> {
+    ) -> Result<Watched, Refusal> {
         let organisation = ledger.payments.0.links.organisation(from);
         if !ledger.guard_for.contains(&organisation) {
-            return Err(format!(
-                "it does not guard for the organisation `{organisation}`; name that in its Channel.GuardFor"
-            ));
+            return Err(Refusal::Organisation(organisation));
         }
         let agreement = self.check_watched(from, &watched)?;
-        // Stored in any case, so that the watcher can use it as soon as it sees a dispute.
         let sent = watched.newest.clone();
-        let kept = self
-            .store_watched(&agreement, organisation, from, watched)
-            .await?;
+        // Stored in any case, so that the watcher can use it as soon as it sees a dispute.
+        let kept = {
+            let _turn = self.0.turn.lock().await;
+            self.store_newer(&agreement, organisation, Some(from), watched)
+                .await?
+        };
         // Another state is no confirmation, and tells the member that its records are an old copy.
         if kept.newest == sent {
-            self.check_gates(&agreement)?;
+            self.confirm(&agreement, sent.as_ref())?;
         }
         Ok(kept)
     }
 
-    async fn store_watched(
+    /// [`guard`](Self::guard) over the first ledger's connections.
+    #[cfg(test)]
+    pub(crate) async fn guard_over_first(&self, from: Account, watched: Watched) -> Result<Watched, Refusal> {
+        self.guard(&self.0.ledgers[0], from, watched).await
+    }
+
+    pub(super) fn watched(&self, id: &GuardedId) -> Option<(Agreement, Watched)> {
+        let (agreement, guarded) = self.0.guarded.lock().get(id)?.clone();
+        Some((agreement, guarded.watched?))
+    }
+
+    /// Stores a record unless its state is outdated, and returns the stored record. The caller has the turn.
+    pub(super) async fn store_newer(
         &self,
         agreement: &Agreement,
         organisation: String,
-        from: Account,
+        account: Option<Account>,
         watched: Watched,
-    ) -> Result<Watched, String> {
+    ) -> Result<Watched, Refusal> {
         let version = |watched: &Watched| agreement.state_or_first(watched.newest.as_ref()).version;
-        let place = (agreement.id().clone(), from);
-        let _turn = self.0.turn.lock().await;
-        let kept = self
-            .0
-            .guarded
-            .lock()
-            .get(&place)
-            .and_then(|(_, kept)| kept.watched.clone());
-        match kept {
-            Some(kept) if version(&kept) >= version(&watched) => return Ok(kept),
-            None if self.count_of(&organisation) >= GUARDED_MAX => {
-                return Err(format!(
-                    "it has {GUARDED_MAX} swap channels of this organisation, and takes no more; name another guard"
-                ));
-            }
+        let id = (agreement.id().clone(), account);
+        match self.watched(&id) {
+            Some((_, kept)) if version(&kept) >= version(&watched) => return Ok(kept),
+            None if self.count_of(&organisation) >= GUARDED_MAX => return Err(Refusal::Full),
             _ => {}
         }
         let guarded = Guarded {
-            account: from.to_bytes(),
+            account: account.map(Account::to_bytes).unwrap_or_default(),
             organisation,
             watched: Some(watched.clone()),
         };
@@ -70,50 +98,59 @@ impl Swaps {
             guarded: Some(guarded.clone()),
             ..Stored::default()
         };
-        let written = self.write(agreement, from, Some(stored)).await;
-        written.map_err(|error| error.to_string())?;
-        self.0.guarded.lock().insert(place, (agreement.clone(), guarded));
+        self.write(agreement, account, Some(stored)).await?;
+        self.0.guarded.lock().insert(id, (agreement.clone(), guarded));
         self.0.changed.send_replace(());
         Ok(watched)
     }
 
-    fn check_watched(&self, from: Account, watched: &Watched) -> Result<Agreement, String> {
-        let is_good = |agreement: &Agreement| {
-            let mut newest = watched.newest.iter();
+    /// Deletes a record. The caller has the turn.
+    pub(super) async fn delete_watched(
+        &self,
+        agreement: &Agreement,
+        account: Option<Account>,
+    ) -> Result<(), StoreError> {
+        self.write(agreement, account, None).await?;
+        self.0.guarded.lock().remove(&(agreement.id().clone(), account));
+        self.0.changed.send_replace(());
+        Ok(())
+    }
+
+    fn check_watched(&self, from: Account, watched: &Watched) -> Result<Agreement, Refusal> {
+        let is_valid = |agreement: &Agreement| {
             from != self.0.key.account()
                 && agreement.part_of(from).is_some()
-                && newest
-                    .all(|state| agreement.read_state(state).is_some() && agreement.is_complete(STATE, state))
+                && watched.newest.iter().all(|state| is_complete(agreement, state))
         };
-        let agreement = Agreement::read(&watched.params).filter(is_good);
-        let agreement = agreement.ok_or("it takes complete states of an agent's own account only")?;
+        let agreement = Agreement::read(&watched.params)
+            .filter(is_valid)
+            .ok_or(Refusal::Invalid)?;
         if self.ledgers_of(&agreement).iter().any(Option::is_none) {
-            return Err(
-                "it does not follow both ordering channels; name them in its FurtherChannels".to_owned(),
-            );
+            return Err(Refusal::NotFollowed);
         }
         Ok(agreement)
     }
 
     fn count_of(&self, organisation: &str) -> usize {
         let guarded = self.0.guarded.lock();
-        let of_it = guarded
+        guarded
             .values()
-            .filter(|(_, kept)| kept.organisation == organisation);
-        of_it.count()
+            .filter(|(_, kept)| kept.organisation == organisation)
+            .count()
     }
 
-    /// Forgets those that both ledgers have closed.
+    /// Deletes the guarded swap channels that both ledgers have closed. Applications stop watching by themselves.
     pub(super) async fn forget_closed(&self) {
         let guarded = self.0.guarded.lock().clone();
-        for (place, (agreement, _)) in guarded {
-            if !View::are_closed(&self.views(&agreement)) || self.check_gates(&agreement).is_err() {
-                continue;
-            }
-            let _turn = self.0.turn.lock().await;
-            match self.write(&agreement, place.1, None).await {
-                Ok(()) => drop(self.0.guarded.lock().remove(&place)),
-                Err(error) => tracing::error!("{error}"),
+        for ((_, account), (agreement, _)) in guarded {
+            if account.is_some()
+                && View::are_closed(&self.views(&agreement))
+                && self.check_gates(&agreement).is_ok()
+            {
+                let _turn = self.0.turn.lock().await;
+                if let Err(error) = self.delete_watched(&agreement, account).await {
+                    tracing::error!("{error}");
+                }
             }
         }
     }

@@ -243,7 +243,10 @@ impl Swaps {
 
     fn trouble(&self, entry: &Entry) -> Option<String> {
         let channel = &entry.channel;
-        let doubt = self.check_gates(&channel.agreement).err();
+        let doubt = self
+            .check_gates(&channel.agreement)
+            .err()
+            .map(|error| error.to_string());
         if doubt.is_some() || channel.record.is_closing {
             return entry.failure.clone().or(doubt);
         }

@@ -12,15 +12,21 @@
 //! | `duties` | what members and guards send to the ledgers; no I/O |
 //! | `calls`, `opening`, `info`, `error` | what users ask for, and are told |
 //! | `peers` | messages to and from partners and guards |
-//! | `watcher` | the loop that does the duties |
+//! | `watcher` | the loop that refutes old states and keeps both ledgers in sync |
+//! | `ending` | swap channels for the [arbitrator](crate::arbitrator), which closes them and records how they ended |
 //! | `guard` | swap channels that are kept for others |
+//! | `applications` | multi-ledger channels of applications, behind the [`Watcher`](crate::watch::Watcher) trait |
+//! | `confirm` | whether a state can be defended on both ledgers |
 //! | `records` | what is on disk |
 //!
 //! Source: `docs/spec/services.md` §2.9.
 
+mod applications;
 mod calls;
 mod channel;
+mod confirm;
 mod duties;
+mod ending;
 mod error;
 mod guard;
 mod info;
@@ -43,20 +49,24 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Payments;
+use crate::watch::Ct;
 use crate::wire::swaps::{Guarded, Update};
+pub use applications::{MultiLedgerEvent, MultiLedgerWatcher};
 use channel::Channel;
 use duties::{View, Views};
 pub use error::SwapError;
 pub use info::{Amount, Exchange, Holding, Stage, SwapChannelInfo};
 pub use opening::SwapOpening;
 pub(crate) use peers::Hook;
-pub(crate) use records::mark_restored;
+pub(crate) use records::{has_record, mark_restored};
 use state::account::{Account, AccountKey, ChannelTag};
 use state::life::TaskGroup;
 use state::modules::clock;
 use state::modules::settlement::states::Id;
 use state::modules::swap_channel::{self, Agreement};
 use state::replica::Position;
+#[cfg(test)]
+pub(crate) use {confirm::Undefended, guard::Refusal};
 
 /// Longest time between two checks of all swap channels, and between two repetitions of a message.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -106,12 +116,17 @@ impl SwapLedger {
 #[derive(Clone)]
 pub struct Swaps(Arc<Shared>);
 
+/// A swap channel, and the account for which it is guarded. None: an application has it watched.
+type GuardedId = (Id, Option<Account>);
+
 struct Shared {
     life: TaskGroup,
     key: AccountKey,
     ledgers: Vec<SwapLedger>,
     own: Mutex<BTreeMap<Id, watch::Sender<Entry>>>,
-    guarded: Mutex<BTreeMap<(Id, Account), (Agreement, Guarded)>>,
+    guarded: Mutex<BTreeMap<GuardedId, (Agreement, Guarded)>>,
+    /// Cancelled to close the handles of an application.
+    handles: Mutex<BTreeMap<Id, Ct>>,
     /// Held while a record is changed and written. The watcher never waits for it, so a full disk holds up no answer to an old state.
     turn: tokio::sync::Mutex<()>,
     revision: AtomicU64,
@@ -130,7 +145,9 @@ struct Entry {
     guard_refusal: Option<String>,
     /// Both ledgers hold its money.
     is_funded: bool,
-    /// Neither does any more.
+    /// The arbitrator of each ledger has finished.
+    is_resolved: [bool; 2],
+    /// Both have paid out, and the record is deleted.
     is_closed: bool,
     /// Why it could not be opened.
     failure: Option<String>,
@@ -155,6 +172,7 @@ impl Swaps {
             ledgers,
             own: Mutex::default(),
             guarded: Mutex::default(),
+            handles: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
             revision: AtomicU64::new(0),
             started: Instant::now(),
@@ -210,6 +228,7 @@ impl Entry {
             kept_by: BTreeMap::new(),
             guard_refusal: None,
             is_funded: false,
+            is_resolved: [false; 2],
             is_closed: false,
             failure: None,
         }

@@ -9,13 +9,14 @@ use super::calls::until;
 use super::channel::Channel;
 use super::{Amount, Entry, SwapError, SwapLedger, Swaps};
 use crate::PaymentError;
+use crate::arbitrator::swap::half_params;
 use crate::wire::swaps::Record;
 use state::account::Account;
 use state::fold::beats;
 use state::modules::settlement::states::Id;
 use state::modules::setup;
 use state::modules::swap_channel::{self, Agreement, OPEN};
-use state::wire::settlement::{self, Balances, Part, Signed};
+use state::wire::settlement::{Balances, Part, Signed};
 use state::wire::setup::Setup;
 use state::wire::swap_channel::{Ledger, Params};
 
@@ -51,18 +52,7 @@ impl SwapLedger {
             let channel = self.name.clone();
             return Err(SwapError::NoModule { channel });
         }
-        let terms = &agreement.ledgers()[place];
-        let half = settlement::Params {
-            leader: agreement.account(Part::Leader).to_bytes(),
-            follower: agreement.account(Part::Follower).to_bytes(),
-            assets: vec![terms.asset.clone()],
-            first: Some(Balances {
-                leader: vec![agreement.first().leader[place]],
-                follower: vec![agreement.first().follower[place]],
-            }),
-            window: terms.window,
-            ..settlement::Params::default()
-        };
+        let half = half_params(agreement, place);
         self.payments.check_window(&half)?;
         self.payments.judge_window(&half).map_err(PaymentError::Window)?;
         Ok(self.payments.compare_deposits(&half)?)
@@ -286,7 +276,8 @@ impl Swaps {
         }
         let read = ledger.payments.0.replica.read(|state| {
             let ids = swap_channel::ids_of(state, self.0.key.account(), LISTED_MAX);
-            let unknown = ids.iter().filter(|id| self.follow(id).is_err());
+            let is_unknown = |id: &&Id| self.follow(id).is_err() && !self.watcher().is_watching(id);
+            let unknown = ids.iter().filter(is_unknown);
             let found = unknown.filter_map(|id| swap_channel::find(state, id));
             found.map(|channel| channel.params).collect()
         });

@@ -9,13 +9,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use prost::Message as _;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::calls::now_ms;
 use super::duties::View;
 use super::{Entry, POLL_INTERVAL, SwapLedger, Swaps};
 use crate::WithoutGuard;
+use crate::arbitrator::WeakArbitrator;
 use crate::guards::COMPARISON_TIMEOUT;
 use crate::wire::payments::PairMessage;
 use crate::wire::swaps::swap_message::Kind;
@@ -23,7 +24,6 @@ use crate::wire::swaps::{SwapMessage, Watched};
 use state::account::{Account, ChannelTag};
 use state::modules::settlement::states::Id;
 use state::modules::swap_channel::Agreement;
-use state::replica::gate::Current;
 
 /// The id of a [`PairMessage`] that carries a [`SwapMessage`].
 const CARRIER: &[u8] = b"swap";
@@ -37,6 +37,8 @@ type RoutedMessage = (ChannelTag, Account, Bytes);
 #[derive(Default)]
 pub(crate) struct Hook {
     inbox: OnceLock<mpsc::Sender<RoutedMessage>>,
+    /// Set once the member's arbitrator runs.
+    pub(crate) arbitrator: watch::Sender<WeakArbitrator>,
     /// In beats; 0 without swap channels.
     shortest_window: AtomicU64,
 }
@@ -124,7 +126,7 @@ impl Swaps {
                     permit: Bytes::new(),
                     ..kept
                 }),
-                Err(reason) => Kind::Refusal(reason),
+                Err(reason) => Kind::Refusal(reason.to_string()),
             }),
             Kind::Update(update) if self.follow(id).is_err() => {
                 let declined = self.offered(ledger, from, update.params?).await.err();
@@ -169,34 +171,9 @@ impl Swaps {
         if channel.record.pending.is_none() && now_ms() > channel.record.offer_until_ms {
             channel.record.offer = None;
         }
-        let was_closing = channel.record.is_closing;
         channel.advance(&self.0.key, entry.heard.as_ref(), &views, can_sign);
         entry.is_funded = View::are_funded(&views);
-        entry.is_closed = is_current && View::are_closed(&views);
-        let id = || hex::encode(channel.agreement.id());
-        if entry.is_closed {
-            let views = views.iter().flatten();
-            let versions: Vec<_> = views
-                .map(|view| channel.agreement.state_or_first(view.registered()).version)
-                .collect();
-            tracing::info!("swap channel {} is paid out, by the states {versions:?}", id());
-        } else if channel.record.is_closing && !was_closing {
-            tracing::info!("swap channel {} is being closed", id());
-        }
-    }
-
-    /// Passes the gates of both ledgers. The error says why this agent cannot be sure that neither has a dispute.
-    pub(super) fn check_gates(&self, agreement: &Agreement) -> Result<[Current; 2], String> {
-        let ledgers = self.ledgers_of(agreement);
-        let check = |place: usize| {
-            let ledger = ledgers[place].ok_or("this agent does not follow one of its ordering channels")?;
-            let current = ledger
-                .payments
-                .gate()
-                .check_within(agreement.ledgers()[place].window);
-            current.map_err(|why| format!("this agent cannot rely on channel {}: {why}", ledger.name))
-        };
-        Ok([check(0)?, check(1)?])
+        entry.is_closed = is_current && View::are_closed(&views) && entry.is_resolved == [true; 2];
     }
 
     fn note_windows(&self) {

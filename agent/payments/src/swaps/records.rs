@@ -21,9 +21,15 @@ use state::store::{Store, StoreError};
 /// Before the id, and the account for which it is kept.
 const PREFIX: &[u8] = b"swap/";
 
-/// Where a swap channel is kept for one of its parts.
-fn key(id: &Id, account: Account) -> Vec<u8> {
-    [PREFIX, id, &account.0].concat()
+/// The key of a swap channel's record for one of its parts, or without an account for applications.
+fn key(id: &Id, account: Option<Account>) -> Vec<u8> {
+    [PREFIX, id, &account.map(Account::to_bytes).unwrap_or_default()].concat()
+}
+
+/// Whether `id` is a swap channel of the member with this account.
+pub(crate) fn has_record(store: &Store, id: &Id, account: Account) -> Result<bool, StoreError> {
+    let record = store.view()?.get(&key(id, Some(account)));
+    Ok(record.map_err(|error| store.error(error.to_string()))?.is_some())
 }
 
 fn read_all(store: &Store) -> Result<Vec<(Vec<u8>, Stored)>, StoreError> {
@@ -73,20 +79,19 @@ impl Swaps {
         }
         let guarded = stored.guarded?;
         let agreement = Agreement::read(&guarded.watched.as_ref()?.params)?;
-        let place = (
-            agreement.id().clone(),
-            Account::from_bytes(&guarded.account).ok()?,
-        );
+        let account = (!guarded.account.is_empty()).then(|| Account::from_bytes(&guarded.account));
+        let place = (agreement.id().clone(), account.transpose().ok()?);
         self.0.guarded.lock().insert(place, (agreement, guarded));
         Some(())
     }
 
     fn remember(&self, channel: Channel) {
         let id = channel.agreement.id().clone();
-        self.0
-            .own
-            .lock()
-            .insert(id, watch::Sender::new(Entry::new(channel)));
+        let (sender, entry) = watch::channel(Entry::new(channel));
+        self.0.own.lock().insert(id, sender);
+        for place in 0..2 {
+            self.0.life.spawn(self.clone().arbitrate(entry.clone(), place));
+        }
         self.0.changed.send_replace(());
     }
 
@@ -94,7 +99,7 @@ impl Swaps {
     pub(super) async fn write(
         &self,
         agreement: &Agreement,
-        account: Account,
+        account: Option<Account>,
         stored: Option<Stored>,
     ) -> Result<(), StoreError> {
         let revision = self.0.revision.fetch_add(1, Ordering::Relaxed) + 1;
@@ -112,7 +117,7 @@ impl Swaps {
             own: Some(record),
             ..Stored::default()
         });
-        self.write(agreement, self.0.key.account(), stored).await
+        self.write(agreement, Some(self.0.key.account()), stored).await
     }
 
     /// Adds a swap channel of this member, unless it is there.

@@ -1,4 +1,4 @@
-//! The loop that does the duties of all swap channels: this member's own, and those that it guards.
+//! The loop that keeps the ledgers of all swap channels in sync: this member's own, guarded ones, and those of applications.
 //!
 //! It depends on the states of the ledgers and not on their events, so a restart needs nothing special. It waits for neither ledger:
 //! one that stalls holds up nothing on the other.
@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use prost::Message as _;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::Swaps;
 use super::duties::{self, Duties};
+use crate::watch::channel::swap_submission_key;
 use state::account::ChannelTag;
 use state::fold::Code;
 use state::modules::settlement::states::Id;
@@ -34,7 +34,10 @@ impl Swaps {
             for (agreement, duties) in self.duties() {
                 for (place, kind) in duties {
                     let message = SwapChannelMessage { kind: Some(kind) };
-                    let key = (agreement.tags()[place], message.encode_to_vec());
+                    let key = (
+                        agreement.tags()[place],
+                        swap_submission_key(agreement.id(), &message),
+                    );
                     if under_way.insert(key.clone()) {
                         let (swaps, id) = (self.clone(), agreement.id().clone());
                         submissions.spawn(async move {
@@ -51,13 +54,13 @@ impl Swaps {
     fn duties(&self) -> Vec<(Agreement, Duties)> {
         let own = self.entries().into_iter().map(|entry| {
             let views = self.views(&entry.channel.agreement);
-            let duties = duties::of_member(&entry.channel, &self.0.key, &views);
+            let duties = duties::of_member(&entry.channel, &views);
             (entry.channel.agreement, duties)
         });
         let guarded: Vec<_> = self.0.guarded.lock().values().cloned().collect();
         let guarded = guarded.into_iter().map(|(agreement, guarded)| {
             let watched = guarded.watched.unwrap_or_default();
-            let duties = duties::of_guard(&agreement, &watched, &self.views(&agreement));
+            let duties = duties::of_watcher(&agreement, &watched, &self.views(&agreement));
             (agreement, duties)
         });
         own.chain(guarded).collect()
@@ -67,10 +70,10 @@ impl Swaps {
         let Some(ledger) = self.ledger(tag) else {
             return;
         };
-        let key = [b"swap/", &message.encode_to_vec()[..]].concat();
+        let key = swap_submission_key(id, message);
         let submitter = &ledger.payments.0.submitter;
         let reason = match submitter
-            .submit_unrecorded(&key, swap_channel::NAME, message)
+            .submit_unrecorded(key.as_bytes(), swap_channel::NAME, message)
             .await
         {
             Ok(Code::Ok | Code::Same) => return,

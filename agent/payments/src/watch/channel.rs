@@ -29,6 +29,7 @@ use state::store::StoreError;
 use state::submit::Submitter;
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{LedgerState, Register, SettlementMessage, ShownSub};
+use state::wire::swap_channel::SwapChannelMessage;
 
 /// Events read at a time.
 const TOGETHER_MAX: usize = 100;
@@ -85,6 +86,12 @@ pub(crate) fn submission_key(message: &SettlementMessage) -> String {
     };
     let hash = Sha256::digest(message.encode_to_vec());
     format!("{what}/{}", hex::encode(&hash[..8]))
+}
+
+/// The same for a message about the swap channel `id`.
+pub(crate) fn swap_submission_key(id: &[u8], message: &SwapChannelMessage) -> String {
+    let hash = Sha256::digest(message.encode_to_vec());
+    format!("swap/{}/{}", hex::encode(id), hex::encode(&hash[..8]))
 }
 
 /// Events about payment channels, from the replica of the ordering channel. Cheap to clone.

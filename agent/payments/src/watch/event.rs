@@ -60,7 +60,10 @@ pub enum AdjudicatorEventKind {
 impl AdjudicatorEvent {
     /// Decodes an event of the ordering channel. None if it is not about a dispute.
     pub fn read(number: u64, event: &Event) -> Option<Self> {
-        let event = read(event)?;
+        Self::from_wire(number, read(event)?)
+    }
+
+    pub(crate) fn from_wire(number: u64, event: wire::AdjudicatorEvent) -> Option<Self> {
         let kind = match event.kind? {
             Kind::Opened(_) => return None,
             Kind::Registered(registered) => AdjudicatorEventKind::Registered {

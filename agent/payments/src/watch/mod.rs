@@ -13,6 +13,7 @@
 //! | [`guard`] | the loop that compares what is kept with the channel's state |
 //! | [`duties`] | what is due for a payment channel: pure |
 //! | [`channel`] | how a watcher follows a real channel, and registers there |
+//! | `late` | refutations that came too late |
 //! | `mocks` | doubles of the traits below, for tests; other crates get them with the feature `mocks` |
 //!
 //! Guards have no keys of accounts. Source: `docs/spec/services.md` §2.
@@ -21,10 +22,11 @@ pub mod channel;
 pub mod duties;
 mod event;
 pub mod guard;
+pub(crate) mod late;
 pub mod local;
 #[cfg(any(test, feature = "mocks"))]
 pub mod mocks;
-mod relay;
+pub(crate) mod relay;
 pub mod remote;
 #[cfg(test)]
 mod testing;
@@ -35,19 +37,23 @@ use async_trait::async_trait;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, future};
 use parking_lot::Mutex;
+use prost::Message as _;
 
 use state::fold::Code;
 use state::modules::settlement::states::{channel_id, sub_id};
+use state::modules::swap_channel::Agreement;
 use state::store::StoreError;
 use state::wire::settlement::{Params, Signed, Sub};
+use state::wire::swap_channel;
 
 pub use state::life::Ct;
 
 pub use event::{AdjudicatorEvent, AdjudicatorEventKind};
+pub use late::LateRefutation;
 
 /// Id of a payment channel or of a sub-channel.
 pub type PaymentChannelId = bytes::Bytes;
-/// A state with both signatures: an encoded `LedgerState`, or `SubState` of a sub-channel.
+/// A state with both signatures: an encoded `LedgerState`, the `SubState` of a sub-channel, or the `State` of a multi-ledger channel.
 pub type Transaction = Signed;
 
 /// A complete state with its payment channel.
@@ -69,6 +75,23 @@ impl SignedState {
     }
 }
 
+/// A complete state of a multi-ledger channel: a swap channel, which holds money of two ordering channels.
+#[derive(Clone, Debug, PartialEq)]
+pub struct MultiLedgerState {
+    pub params: swap_channel::Params,
+    /// None: version 0, which has no signatures.
+    pub state: Option<Signed>,
+    /// The leader's signature with which its watcher can copy a state after the dispute window. Empty for the follower.
+    pub permit: bytes::Bytes,
+}
+
+impl MultiLedgerState {
+    /// The checked params, which have the channel's id. None if they are malformed.
+    pub fn agreement(&self) -> Option<Agreement> {
+        Agreement::read(&self.params.encode_to_vec().into())
+    }
+}
+
 /// Stores the newest states of payment channels, and answers older ones.
 #[async_trait]
 pub trait Watcher: Send + Sync {
@@ -78,6 +101,16 @@ pub trait Watcher: Send + Sync {
         ct: Ct,
         state: SignedState,
     ) -> Result<(StatesPub, AdjudicatorSub), WatchError>;
+
+    /// Starts watching a multi-ledger channel, and keeps its two ledgers in sync. Only a watcher that follows both can do that, such as
+    /// [`Swaps::watcher`](crate::swaps::Swaps::watcher); others return [`WatchError::MultiLedger`].
+    async fn start_watching_multi_ledger_channel(
+        &self,
+        _ct: Ct,
+        _state: MultiLedgerState,
+    ) -> Result<(StatesPub, AdjudicatorSub), WatchError> {
+        Err(WatchError::MultiLedger)
+    }
 
     /// Starts watching a sub-channel of a watched payment channel.
     async fn start_watching_sub_channel(
@@ -177,7 +210,7 @@ impl AdjudicatorSub {
         &mut self.events
     }
 
-    /// Why the stream has ended. None if it was stopped.
+    /// Why the stream has ended. None if it was stopped. A [`LateRefutation`] is reported as [`WatchError::Failed`].
     pub fn err(&self) -> Option<WatchError> {
         self.error.lock().clone()
     }
@@ -192,8 +225,8 @@ pub enum WatchError {
     /// The ordering channel cannot be followed.
     #[error("the ordering channel cannot be followed: {0}")]
     Subscription(String),
-    /// The params name another ordering channel.
-    #[error("it belongs to another ordering channel; ask the watcher of that one")]
+    /// The params name an ordering channel that this watcher does not follow.
+    #[error("it names an ordering channel that this watcher does not follow; use a watcher that does")]
     MultiLedger,
     /// The parent is not watched.
     #[error("its parent is not watched; start with that one")]
@@ -213,7 +246,7 @@ pub enum WatchError {
     /// The state cannot be one of this payment channel, or a signature is missing.
     #[error("the state does not fit the payment channel, or lacks a valid signature of one of its two parts")]
     NotComplete,
-    /// The guard's disk, its limits, or the connection to it.
+    /// The guard's disk, its limits, the connection to it, or a [`LateRefutation`].
     #[error("{0}")]
     Failed(String),
     /// Cancelled by the caller. What was durable by then stays.

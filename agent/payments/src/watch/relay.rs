@@ -4,26 +4,29 @@ use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use prost::Message as _;
 
+use super::late::{LateRefutation, Report};
 use super::{AdjudicatorEvent, AdjudicatorEventKind, AdjudicatorSub, Ct, WatchError};
 use crate::wire::guard::Cursor;
 use state::fold::{Source as _, Writes};
 use state::store::{Store, StoreError};
 
 /// Events for one client.
-pub(super) struct Relay {
+pub(crate) struct Relay {
     store: Store,
     /// Key of the cursor's record.
     record: Vec<u8>,
     cursor: Cursor,
     /// The client has read further than the stored cursor.
     is_ahead: bool,
-    events: BoxStream<'static, AdjudicatorEvent>,
+    events: BoxStream<'static, Report>,
+    /// Ends the subscription after the event that was delivered last.
+    late: Option<LateRefutation>,
     /// Cancelled when the subscription ends.
     over: Ct,
 }
 
 /// Reads the cursor at key `record`. The default is the first event.
-pub(super) fn cursor(store: &Store, record: &[u8]) -> Result<Cursor, StoreError> {
+pub(crate) fn cursor(store: &Store, record: &[u8]) -> Result<Cursor, StoreError> {
     let found = store.view()?.get(record);
     let found = found.map_err(|error| store.error(error.to_string()))?;
     found.map_or_else(|| Ok(Cursor::default()), |value| store.decode(record, &value))
@@ -31,11 +34,11 @@ pub(super) fn cursor(store: &Store, record: &[u8]) -> Result<Cursor, StoreError>
 
 impl Relay {
     /// `events` start at `cursor`, which is stored at key `record`.
-    pub(super) fn new(
+    pub(crate) fn new(
         store: Store,
         record: Vec<u8>,
         cursor: Cursor,
-        events: BoxStream<'static, AdjudicatorEvent>,
+        events: BoxStream<'static, Report>,
         over: Ct,
     ) -> Self {
         Self {
@@ -44,11 +47,12 @@ impl Relay {
             cursor,
             is_ahead: false,
             events,
+            late: None,
             over,
         }
     }
 
-    pub(super) fn into_sub(self) -> AdjudicatorSub {
+    pub(crate) fn into_sub(self) -> AdjudicatorSub {
         AdjudicatorSub::new(stream::unfold(self, |mut relay| async move {
             let event = relay.next().await?;
             Some((event, relay))
@@ -57,7 +61,9 @@ impl Relay {
 
     async fn next(&mut self) -> Option<Result<AdjudicatorEvent, WatchError>> {
         let over = self.over.clone();
-        over.run_until_cancelled(self.next_news()).await
+        let next = over.run_until_cancelled(self.next_news()).await;
+        // A client that stops watching at the payout must get this error too.
+        next.or_else(|| self.late.map(|late| Err(late.into())))
     }
 
     async fn next_news(&mut self) -> Result<AdjudicatorEvent, WatchError> {
@@ -68,11 +74,15 @@ impl Relay {
             self.is_ahead = false;
         }
         loop {
-            let Some(event) = self.events.next().await else {
+            if let Some(late) = self.late {
+                return Err(late.into());
+            }
+            let Some((event, late)) = self.events.next().await else {
                 let reason = "its events have ended; `resume` goes on where they did".to_owned();
                 return Err(WatchError::Subscription(reason));
             };
-            if is_news(&mut self.cursor, &event) {
+            self.late = late;
+            if let Some(event) = event.filter(|event| is_news(&mut self.cursor, event)) {
                 self.is_ahead = true;
                 return Ok(event);
             }

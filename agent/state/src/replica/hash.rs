@@ -100,15 +100,15 @@ impl StateSum {
         Ok(())
     }
 
-    /// Removes the events of the reveals that `writes` forget. Returns the writes that delete these events.
-    pub(super) fn forget_reveals(
+    /// Removes the events that expire with `writes`. Returns the writes that delete these events.
+    pub(super) fn remove_expired_events(
         &mut self,
         source: &dyn Source,
         writes: &Writes,
     ) -> Result<Writes, SourceError> {
         let mut deleted = Writes::new();
-        for hash in settlement::forgotten_reveals(writes) {
-            for (index, _) in source.scan(&about_key(hash, 0), &about_key(hash, u64::MAX), usize::MAX)? {
+        for id in settlement::expired_subjects(writes) {
+            for (index, _) in source.scan(&about_key(id, 0), &about_key(id, u64::MAX), usize::MAX)? {
                 let (key, event) = indexed_event(source, &index)?;
                 self.remove(&index, &event);
                 deleted.extend([(index, None), (key, None)]);

@@ -1,6 +1,6 @@
 //! Prunes the history of a replica: events, and the outcomes of the agent's own messages.
 //!
-//! Events about payment channels and reveals stay: they are part of the state hash. Bookings have a limit of their own, so that
+//! Events about payment channels and reveals are part of the state hash, so only the rules remove them. Bookings have a limit of their own, so that
 //! statements can stay complete while the clock's events go.
 
 use std::time::Duration;
@@ -98,8 +98,9 @@ impl Replica {
             };
             next = last + 1;
             let mut writes = Writes::new();
-            for (number, event) in &page {
-                let goes = (!stays(event) && subject(event).is_none()).then_some(*number);
+            // The rules remove indexed events, so no booking may depend on their dates.
+            for (number, event) in page.iter().filter(|(_, event)| subject(event).is_none()) {
+                let goes = (!stays(event)).then_some(*number);
                 let deleted = if event.sent_at != 0 {
                     std::mem::replace(&mut dated, goes)
                 } else {

@@ -15,6 +15,7 @@
 //! | `p{sequence}` | a setup with its administrators' signatures, by which snapshots are verified |
 //! | `o{tx id}` | [`Outcome`] of a message of this agent |
 //! | `s...`, `d...` | the state (`fold::state`) |
+//! | `w{id}` | [`Event`] with which the dispute of a swap channel began; not part of the state |
 //! | `z{number}` | [`Event`]: behind all others, since what is added at the end fills the pages of the file |
 
 use std::cell::RefCell;
@@ -34,11 +35,12 @@ use crate::fold::{
     BlockIn, Code, Fold, FoldError, Folded, Message, Source, SourceError, StateTx, Writes, digests,
     record_key,
 };
-use crate::modules::{Rules, RulesVersion, settlement, setup};
+use crate::modules::{Rules, RulesVersion, settlement, setup, swap_channel};
 use crate::store::{Store, StoreError, View};
 use crate::wire::replica::{Event, Outcome, Tip};
 use crate::wire::settlement::Revealed;
 use crate::wire::setup::{Setup, SetupMessage, setup_message};
+use crate::wire::swap_channel::SwapChannel;
 
 /// Bytes of blocks that are folded in one go, and one block more. Those of tests are small.
 const PART_BYTES: usize = if cfg!(test) { 4 << 10 } else { 2 << 20 };
@@ -54,9 +56,15 @@ pub(super) const ABOUT: u8 = b'a';
 pub(super) const OUTCOMES: u8 = b'o';
 /// Area of the signed setups.
 pub(super) const SIGNED_SETUPS: u8 = b'p';
+/// Area of the first events of swap channels' disputes.
+pub(super) const SWAP_CLOSINGS: u8 = b'w';
 
 pub(super) fn signed_setup_key(sequence: u64) -> Vec<u8> {
     [&[SIGNED_SETUPS], &sequence.to_be_bytes()[..]].concat()
+}
+
+pub(super) fn swap_closing_key(id: &[u8]) -> Vec<u8> {
+    [&[SWAP_CLOSINGS], id].concat()
 }
 
 pub(super) fn event_key(number: u64) -> Vec<u8> {
@@ -438,17 +446,30 @@ fn keep_events(
             }
             batch.told.push((about, Some(Vec::new())));
         }
+        if let Some(key) = disputed_swap_channel(&event).map(|id| swap_closing_key(&id))
+            && matches!(batch.get(&key), Ok(None))
+        {
+            batch.writes.insert(key, Some(encoded.clone()));
+        }
         batch.told.push((event_key(number), Some(encoded)));
         at.tip.next_event += 1;
     }
 }
 
+fn disputed_swap_channel(event: &Event) -> Option<Bytes> {
+    if event.module != swap_channel::NAME {
+        return None;
+    }
+    let channel = SwapChannel::decode(event.data.clone()).ok()?;
+    channel.dispute.is_some().then_some(channel.id)
+}
+
 /// `batch` does not have the block's `writes` yet.
 fn update_sum(sum: &mut StateSum, writes: &Writes, batch: &mut Batch<'_>) -> Result<(), SourceError> {
     sum.apply(batch, writes)?;
-    if settlement::forgotten_reveals(writes).next().is_some() {
+    if !settlement::expired_subjects(writes).is_empty() {
         batch.include_events();
-        let deleted = sum.forget_reveals(batch, writes)?;
+        let deleted = sum.remove_expired_events(batch, writes)?;
         batch.writes.extend(deleted);
     }
     Ok(())

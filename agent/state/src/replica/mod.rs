@@ -39,7 +39,7 @@ use crate::store::{Store, StoreError, View};
 use crate::wire::clock::Digest;
 use crate::wire::replica::{Event, Outcome, Tip};
 use gate::Gate;
-use keeper::{EVENTS, OUTCOMES, about_key, event_key};
+use keeper::{EVENTS, OUTCOMES, about_key, event_key, swap_closing_key};
 use source::{Source, Switched};
 
 #[allow(deprecated, reason = "earlier names stay")]
@@ -243,8 +243,16 @@ impl Replica {
 
     /// What became of a message of this agent, once it is in a block.
     pub fn outcome(&self, tx_id: &TxId) -> Result<Option<Outcome>, StoreError> {
-        let key = [&[OUTCOMES], &tx_id.as_bytes()[..]].concat();
-        let record = self.scan(&key, &[&key[..], &[0]].concat(), 1)?.pop();
+        self.record(&[&[OUTCOMES], &tx_id.as_bytes()[..]].concat())
+    }
+
+    /// The event with which the dispute of a swap channel began. None also if this replica has not folded that block itself.
+    pub fn swap_closing(&self, id: &[u8]) -> Result<Option<Event>, StoreError> {
+        self.record(&swap_closing_key(id))
+    }
+
+    fn record<M: prost::Message + Default>(&self, key: &[u8]) -> Result<Option<M>, StoreError> {
+        let record = self.scan(key, &[key, &[0]].concat(), 1)?.pop();
         record
             .map(|(key, value)| self.store.decode(&key, &value))
             .transpose()

@@ -21,6 +21,11 @@ use state::wire::settlement::{Close, Closer, Register};
 impl ChannelArbitrator {
     /// Stops signing first, so the newest states are final.
     pub(super) async fn close(&mut self) -> Result<(), ArbError> {
+        if let Some(swap) = &self.swap {
+            let request = swap.close().await?;
+            self.request = request.map(|request| self.submissions.send_swap(&self.id, request));
+            return Ok(());
+        }
         let parts = &self.shared.parts;
         let family = match parts.payments.stop_signing(&self.id).await {
             Ok(family) => family,
@@ -45,6 +50,22 @@ impl ChannelArbitrator {
 
     /// Logs the contracts of the registered state.
     pub(super) async fn log_close(&mut self, seen: &Findings) -> Result<(), ArbError> {
+        let resolvers = match self.swap {
+            Some(_) => Vec::new(),
+            None => self.new_resolvers(seen)?,
+        };
+        let locks = CommitSet {
+            version: seen.ledger.version,
+            locks: seen.ledger.locks.clone(),
+        };
+        // The old resolvers must not write after this.
+        self.resolvers.shutdown().await;
+        self.log.log_close(&locks, &resolvers).await?;
+        self.logged = Some(locks.version);
+        Ok(())
+    }
+
+    fn new_resolvers(&self, seen: &Findings) -> Result<Vec<Box<dyn ContractResolver>>, ArbError> {
         let params = seen.params.as_ref().ok_or(ArbError::Unknown)?;
         let part = self.watcher.part(params).ok_or(ArbError::Unknown)?;
         let mut others = self.log.fetch_commit_set()?.unwrap_or_default().locks;
@@ -72,15 +93,7 @@ impl ChannelArbitrator {
             state: &seen.ledger,
         };
         resolvers.extend(self.shared.extensions.resolvers(&dispute, &kit));
-        let locks = CommitSet {
-            version: seen.ledger.version,
-            locks: seen.ledger.locks.clone(),
-        };
-        // The old resolvers must not write after this.
-        self.resolvers.shutdown().await;
-        self.log.log_close(&locks, &resolvers).await?;
-        self.logged = Some(locks.version);
-        Ok(())
+        Ok(resolvers)
     }
 
     /// Starts a task for each contract in the log, so one that is stuck does not delay others.
@@ -118,10 +131,24 @@ impl ChannelArbitrator {
         if !matches!(seen.stage, Stage::Disputed | Stage::Agreed) {
             return Ok(());
         }
-        let newest = self.family().map_or(0, |family| newest(&family).version);
-        let has_asked = self.log.has_entered(ArbitratorState::BroadcastCommit)?;
-        self.tell(self.watcher.classify(seen, newest, has_asked));
+        self.tell(
+            self.watcher
+                .classify(seen, self.own_version(), self.is_requested(seen)?),
+        );
         Ok(())
+    }
+
+    /// Version of the member's newest state.
+    pub(super) fn own_version(&self) -> u64 {
+        match &self.swap {
+            Some(swap) => swap.status().version,
+            None => self.family().map_or(0, |family| newest(&family).version),
+        }
+    }
+
+    /// Whether this member has asked the ordering channel to close it.
+    pub(super) fn is_requested(&self, seen: &Findings) -> Result<bool, ArbError> {
+        Ok(seen.has_own_request || self.log.has_entered(ArbitratorState::BroadcastCommit)?)
     }
 
     /// Sends an event to subscribers, once.

@@ -1,4 +1,4 @@
-//! The task of one payment channel: on each event it compares the log with the ordering channel, and takes steps until
+//! The task of one payment channel, or of one half of a swap channel: on each event it compares the log with the ordering channel, and takes steps until
 //! nothing changes.
 //!
 //! ```text
@@ -21,6 +21,7 @@ use super::decisions::{Deadlines, Decisions, newest, register};
 use super::log::ArbitratorLog;
 use super::machine::{Facts, Stage, Step, step};
 use super::submissions::Submissions;
+use super::swap::SwapHalf;
 use super::times::{BACKOFF, Times};
 use super::watcher::{ChainWatcher, CloseEvent, Findings};
 use super::{ArbError, ArbitratorState, Shared, StateReader};
@@ -56,6 +57,8 @@ pub(super) struct ChannelArbitrator {
     log: Arc<dyn ArbitratorLog>,
     /// None if the member had removed it before the start.
     signals: Option<watch::Receiver<Arc<Family>>>,
+    /// Set for a swap channel, which has no `signals`.
+    swap: Option<Box<dyn SwapHalf>>,
     orders: mpsc::Receiver<QueuedCommand>,
     events: watch::Sender<Vec<CloseEvent>>,
     state: ArbitratorState,
@@ -121,6 +124,7 @@ impl ChannelArbitrator {
             id,
             shared,
             signals,
+            swap: None,
             orders,
             events,
             state: ArbitratorState::Default,
@@ -134,6 +138,12 @@ impl ChannelArbitrator {
             warned: BTreeSet::new(),
             answers: Vec::new(),
         }
+    }
+
+    pub(super) fn with_swap(mut self, swap: Box<dyn SwapHalf>) -> Self {
+        self.partner_name = swap.status().partner_name;
+        self.swap = Some(swap);
+        self
     }
 
     /// Returns when all contracts are resolved. Boxed, since a future reserves space for each move of `self`.
@@ -180,6 +190,7 @@ impl ChannelArbitrator {
             () = alarm.ring(rest.beat, rest.preimages) => {}
             () = until(rest.until) => {}
             () = other_stakes(self.signals.as_mut(), &rest.stakes) => {}
+            () = swap_changed(self.swap.as_mut()) => {}
             () = self.submissions.done() => {}
             Some(_) = self.resolvers.join_next() => {}
             Some(ordered) = self.orders.recv() => self.take(*ordered),
@@ -203,8 +214,7 @@ impl ChannelArbitrator {
     /// Takes steps until nothing changes. None if it is resolved.
     async fn go_on(&mut self) -> Result<Option<WaitFor>, ArbError> {
         loop {
-            let open_until = self.family().map(|family| family.params.open_until);
-            let seen = self.watcher.look(open_until)?;
+            let seen = self.findings()?;
             self.tell_end(&seen)?;
             let facts = self.facts(&seen)?;
             match step(self.state, &facts) {
@@ -223,7 +233,7 @@ impl ChannelArbitrator {
                     return Ok(None);
                 }
                 None => {
-                    if facts.contracts > self.resolvers.len() {
+                    if self.swap.is_none() && facts.contracts > self.resolvers.len() {
                         self.drive_contracts().await?;
                     }
                     // After the resolvers have started: they go on while the disk is full.
@@ -236,6 +246,22 @@ impl ChannelArbitrator {
                     }
                 }
             }
+        }
+    }
+
+    fn findings(&self) -> Result<Findings, ArbError> {
+        Ok(match &self.swap {
+            Some(swap) => swap.status().findings(&self.shared.parts.replica)?,
+            None => self
+                .watcher
+                .look(self.family().map(|family| family.params.open_until))?,
+        })
+    }
+
+    fn is_unchecked(&self) -> bool {
+        match &self.swap {
+            Some(swap) => swap.status().is_unchecked,
+            None => self.family().is_some_and(|family| family.is_unchecked),
         }
     }
 
@@ -252,13 +278,14 @@ impl ChannelArbitrator {
 
     fn facts(&self, seen: &Findings) -> Result<Facts, ArbError> {
         let contracts = match self.state {
+            ArbitratorState::WaitingFullResolution if self.swap.is_some() => usize::from(!seen.is_paid()),
             ArbitratorState::WaitingFullResolution => self.log.fetch_unresolved_contracts()?.len(),
             _ => 0,
         };
         Ok(Facts {
             stage: seen.stage,
             must_close: self.must_close,
-            is_unchecked: self.family().is_some_and(|family| family.is_unchecked),
+            is_unchecked: self.is_unchecked(),
             is_sent: self.request.as_ref().is_some_and(|key| self.submissions.has(key)),
             is_resolved: self.is_resolved,
             version: seen.ledger.version,
@@ -275,6 +302,15 @@ impl ChannelArbitrator {
 
     /// Handles the locks of an open payment channel, and returns what to wait for.
     fn decide(&mut self, seen: &Findings) -> Result<WaitFor, ArbError> {
+        if let Some(swap) = &self.swap {
+            if let Some(waiver) = swap.waiver() {
+                self.submissions.send_swap(&self.id, waiver);
+            }
+            let (status, mut rest) = (swap.status(), WaitFor::default());
+            self.must_close |= status.must_close && seen.stage == Stage::Open;
+            rest.stakes.is_unchecked = status.is_unchecked;
+            return Ok(rest);
+        }
         let Some(family) = self.family() else {
             return Ok(WaitFor::default());
         };
@@ -341,6 +377,13 @@ impl ChannelArbitrator {
 async fn until(time: Option<Instant>) {
     match time {
         Some(time) => sleep_until(time).await,
+        None => std::future::pending().await,
+    }
+}
+
+async fn swap_changed(swap: Option<&mut Box<dyn SwapHalf>>) {
+    match swap {
+        Some(swap) => swap.changed().await,
         None => std::future::pending().await,
     }
 }

@@ -3,13 +3,12 @@
 use std::iter::zip;
 
 use super::ChannelArbitrator;
+use crate::arbitrator::ArbError;
 use crate::arbitrator::contract::is_in_time;
-use crate::arbitrator::decisions::newest;
 use crate::arbitrator::history::progress;
 use crate::arbitrator::machine::Stage;
 use crate::arbitrator::overview::shares;
 use crate::arbitrator::watcher::{CloseEvent, Findings};
-use crate::arbitrator::{ArbError, ArbitratorState};
 use crate::wire::arbitrator::{CloseKind, ClosedChannel, ContractOutcome, ContractResult};
 use state::fold::StateTx;
 use state::modules::settlement::states::other;
@@ -49,8 +48,7 @@ impl ChannelArbitrator {
         else {
             return Ok(None);
         };
-        let own_version = self.family().map_or(0, |family| newest(&family).version);
-        let is_requested = self.log.has_entered(ArbitratorState::BroadcastCommit)?;
+        let (own_version, is_requested) = (self.own_version(), self.is_requested(seen)?);
         let kind = match self.watcher.classify(seen, own_version, is_requested) {
             CloseEvent::Cooperative { .. } | CloseEvent::Resolved => CloseKind::Cooperative,
             CloseEvent::Local { .. } => CloseKind::Local,
@@ -58,9 +56,15 @@ impl ChannelArbitrator {
             CloseEvent::Breach { .. } => CloseKind::OldState,
         };
         let replica = &self.shared.parts.replica;
-        // The first event is that it was opened.
-        let closing = replica.events_about(&self.id, 0, 2)?.pop();
-        let (_, closing) = closing.unwrap_or_default();
+        let closing = match self.swap {
+            Some(_) => replica.swap_closing(&self.id)?,
+            // The first event is that it was opened.
+            None => replica
+                .events_about(&self.id, 0, 2)?
+                .pop()
+                .map(|(_, event)| event),
+        };
+        let closing = closing.unwrap_or_default();
         let partner = params.account(other(part));
         Ok(Some(ClosedChannel {
             number: 0,
@@ -80,13 +84,9 @@ impl ChannelArbitrator {
     }
 }
 
-fn is_paid(seen: &Findings) -> bool {
-    !seen.paid.leader.is_empty()
-}
-
 /// The member's balances, then the locks of the state that stands.
 fn results(state: &StateTx<'_>, seen: &Findings, params: &Params, part: Part) -> Vec<ContractResult> {
-    let (amounts, outcome) = if is_paid(seen) {
+    let (amounts, outcome) = if seen.is_paid() {
         (seen.paid.of(part).clone(), ContractOutcome::PaidOut)
     } else {
         let standing = seen.dispute.as_ref().and_then(|dispute| shares(dispute, part));
@@ -101,7 +101,7 @@ fn results(state: &StateTx<'_>, seen: &Findings, params: &Params, part: Part) ->
     let locks = seen.ledger.locks.iter().map(|lock| {
         let is_incoming = lock.from() != part;
         // Until the payout a newer state can take the lock away.
-        let outcome = is_paid(seen).then(|| decide(state, lock, is_incoming));
+        let outcome = seen.is_paid().then(|| decide(state, lock, is_incoming));
         ContractResult {
             asset: params
                 .assets

@@ -126,7 +126,7 @@ impl Episode {
                 self.member_acts(step, &seen, &views);
             }
             if step % 2 == guard_looks {
-                let duties = duties::of_guard(&self.member.agreement, &self.guard, &self.blurred(&views));
+                let duties = duties::of_watcher(&self.member.agreement, &self.guard, &self.blurred(&views));
                 self.send(step, duties);
             }
             self.adversary_acts(step);
@@ -184,7 +184,15 @@ impl Episode {
             self.guard = self.member.watched();
         }
         self.adversary.hear(&self.member.update());
-        let mut duties = duties::of_member(&self.member, &key, &self.blurred(views));
+        let (member, views) = (&self.member, self.blurred(views));
+        let mut duties = duties::of_member(member, &views);
+        // The messages of its two arbitrators.
+        for place in 0..2 {
+            let close = duties::close_request(member, &key, &views, place);
+            let close = close.filter(|_| duties::must_close(member, &views, place));
+            let waiver = duties::waiver(member, &key, &views, place);
+            duties.extend(close.into_iter().chain(waiver).map(|kind| (place, kind)));
+        }
         if self.has(Fault::WaivesAtOnce) && self.member.record.is_closing {
             let id = self.member.agreement.id().clone();
             let signature = self.member.agreement.sign(&key, WAIVE, &id);

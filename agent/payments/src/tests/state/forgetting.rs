@@ -101,3 +101,22 @@ async fn an_invoice_that_nobody_pays_is_forgotten() {
     until(|| receivable().is_none()).await;
     bob.life.end().await;
 }
+
+#[tokio::test]
+async fn new_and_old_receipts_expire_after_two_years() {
+    let chain = Chain::with(Rules::default(), |setup| setup.interval_ms = DAY_MS);
+    let (_orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[]).await;
+    let (payments, old) = (&bob.payments, [8; 32]);
+    payments.ready().await;
+    payments.learn(SECRET).await.unwrap();
+    // As earlier versions stored a receipt.
+    payments.preimages().learn(old).await.unwrap();
+    payments.index_old_receipts().await.unwrap();
+    for (day, is_kept) in [(739, true), (740, false)] {
+        payments.forget_until(day).await.unwrap();
+        let kept = [SECRET, old].map(|receipt| payments.preimages().get(&hash(&receipt)).is_some());
+        assert_eq!(kept, [is_kept; 2], "day {day}");
+    }
+    bob.life.end().await;
+}

@@ -325,6 +325,44 @@ async fn state_is_defended_while_a_full_disk_delays_its_write() {
     bob.life.end().await;
 }
 
+#[tokio::test]
+async fn sub_channel_state_is_defended_while_the_disk_is_full() {
+    let (_, pair) = opened();
+    let (file, tag) = (File::default(), pair.tag);
+    let (events, registerer) = (mocks::EventSubscriber::default(), mocks::Registerer::default());
+    let guards = Guards {
+        own: local::Watcher::open(file.open(), tag, "bank", events, registerer).unwrap(),
+        ..guards(&pair, Vec::new())
+    };
+    let guarded = guards.of(&record(&pair), Vec::new(), Ct::new(), &NoMember);
+    guarded.begin(None, &[]).await.unwrap();
+    let sub = Sub {
+        nonce: vec![1].into(),
+        first: each(5, 5),
+    };
+    let mut ledger = pair.state(1, 5, 5);
+    ledger.subs.push(sub.clone());
+    let (ledger, id) = (pair.sign(LEDGER_STATE, &ledger), pair.id());
+    file.fill();
+    // This write holds the record's lock, and stores a copy without the new states.
+    let preimage = guards.own.preimage(Ct::new(), id.clone(), SECRET);
+    let payments = async {
+        tokio::task::yield_now().await;
+        for version in [1, 2] {
+            let subs = [pair.sub_state(&sub, version, 4, 6)];
+            guarded.publish_here(Some(&ledger), &subs).await.unwrap();
+            assert_eq!(guards.own.kept(&id).await.unwrap().subs, subs);
+        }
+        file.free();
+    };
+    let both = timeout(TIMEOUT, async { tokio::join!(preimage, payments) }).await;
+    both.expect("the states do not wait for the disk").0.unwrap();
+    let kept = guards.own.kept(&id).await.unwrap();
+    assert_eq!(kept.ledger, Some(ledger));
+    assert_eq!(kept.subs, [pair.sub_state(&sub, 2, 4, 6)]);
+    assert_eq!(kept.preimages.len(), 1);
+}
+
 fn guards(pair: &Pair, elsewhere: Vec<remote::Watcher>) -> Guards {
     Guards {
         life: TaskGroup::default(),

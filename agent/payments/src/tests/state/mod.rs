@@ -5,6 +5,7 @@ mod forgetting;
 mod gate;
 mod offers;
 mod restored;
+mod swaps;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -63,6 +64,11 @@ impl File {
         self.is_full.store(true, Ordering::Relaxed);
         self.disk.fail(Some(Trouble::Full));
     }
+
+    fn free(&self) {
+        self.disk.fail(None);
+        self.is_full.store(false, Ordering::Relaxed);
+    }
 }
 
 /// Bob's payment channels. The test speaks for the other members.
@@ -95,7 +101,8 @@ impl Bob {
             .iter()
             .map(|(pair, record)| (record_key(&pair.id()), Some(record.encode_to_vec())));
         own.write(records.collect()).await.unwrap();
-        let (file, genesis, rules) = (File::default(), &MATERIAL.genesis, Rules::default());
+        let genesis = &seen.first().unwrap_or(&MATERIAL.genesis).clone();
+        let (file, rules) = (File::default(), Rules::default());
         let state = file.open();
         let mut keeper = BlockApplier::open(state.clone(), genesis, rules.clone(), Bytes::new()).unwrap();
         keeper.take(seen).await.unwrap();

@@ -6,6 +6,7 @@ use tokio::time::timeout;
 
 use crate::watch::duties::has_ended;
 use crate::watch::guard::delay;
+use state::fold::StateTx;
 use state::modules::clock;
 use state::modules::settlement::payment_channel;
 use state::modules::settlement::states::channel_id;
@@ -40,29 +41,33 @@ impl Confirmer {
     pub(super) async fn confirm_state(&self, params: &Params) -> Result<(), Undefended> {
         self.pass_gate(params.window).await?;
         let id = channel_id(params);
-        let beats_left = self.replica.read(|state| {
-            // A message needs up to D. Windows are at least four times as long, except in tests.
-            let needed = delay(state).min(params.window / 4);
+        let left = self.replica.read(|state| {
             match payment_channel(state, &id).and_then(|channel| channel.dispute) {
-                Some(dispute) => dispute
-                    .end
-                    .checked_sub(clock::beat(state))
-                    .filter(|left| *left >= needed && !dispute.paid),
+                Some(dispute) => beats_left(state, params.window, dispute.end).filter(|_| !dispute.paid),
                 None => Some(params.window).filter(|_| !has_ended(state, &id, params)),
             }
         });
-        self.gate.check_within(beats_left?.ok_or(Undefended::Ended)?)?;
+        self.gate.check_within(left?.ok_or(Undefended::Ended)?)?;
         Ok(())
     }
 
     /// Preimages decide locks after the dispute window too, so only the gate matters for them.
     pub(super) async fn pass_gate(&self, window: u64) -> Result<(), Undefended> {
-        if timeout(GATE_TIMEOUT, self.gate.opened_within(window))
-            .await
-            .is_err()
-        {
-            self.gate.check_within(window)?;
-        }
-        Ok(())
+        Ok(pass_gate(&self.gate, window).await?)
     }
+}
+
+/// Passes the gate for a dispute window, and waits briefly if it is closed.
+pub(crate) async fn pass_gate(gate: &Gate, window: u64) -> Result<(), Closed> {
+    if timeout(GATE_TIMEOUT, gate.opened_within(window)).await.is_err() {
+        gate.check_within(window)?;
+    }
+    Ok(())
+}
+
+/// The beats until a dispute window ends at `end`. None if they are too few for a message.
+pub(crate) fn beats_left(state: &StateTx<'_>, window: u64, end: u64) -> Option<u64> {
+    // A message needs up to D. Windows are at least four times as long, except in tests.
+    let needed = delay(state).min(window / 4);
+    end.checked_sub(clock::beat(state)).filter(|left| *left >= needed)
 }

@@ -230,13 +230,33 @@ impl Family {
         (is_older && self.answered.as_ref() != Some(&self.states())).then(|| self.show())
     }
 
-    /// Takes over what was stored. Events may have come since it was made from this one.
+    /// Stores a sub-channel's state whose signatures the caller has checked, if it is newer.
+    pub(crate) fn publish_checked_sub(&mut self, shown: &ShownSub) {
+        let version = sub_version(shown.state.as_ref());
+        match self.record.subs.iter_mut().find(|kept| kept.sub == shown.sub) {
+            Some(kept) if sub_version(kept.state.as_ref()) < version => kept.clone_from(shown),
+            None if version > 0 => self.record.subs.push(shown.clone()),
+            _ => {}
+        }
+    }
+
+    /// Takes over a changed copy after it was stored. Events, and states of the agent's own member, may have arrived during the write.
     pub(crate) fn replace(&mut self, stored: Self) {
-        *self = Self {
-            answered: self.answered.take(),
-            is_disputed: self.is_disputed || stored.is_disputed,
-            ..stored
-        };
+        let live = std::mem::replace(self, stored);
+        self.answered = live.answered;
+        self.is_disputed |= live.is_disputed;
+        if let Some(signed) = live.record.ledger {
+            let _ = self.take_ledger(Some(live.ledger), signed); // stale unless it arrived during the write
+        }
+        for shown in &live.record.subs {
+            if shown
+                .sub
+                .as_ref()
+                .is_some_and(|sub| self.ledger.subs.contains(sub))
+            {
+                self.publish_checked_sub(shown);
+            }
+        }
     }
 
     /// Whether the guard need not check it after a new state: there is no known dispute and no lock.

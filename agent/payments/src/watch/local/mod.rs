@@ -2,13 +2,14 @@
 //!
 //! | key | record |
 //! |---|---|
-//! | `watch/{ordering channel}{payment channel}{organisation}` | [`Watched`]: the newest states of a family |
-//! | `event/{ordering channel}{payment channel}{organisation}` | [`Cursor`]: what its client has read |
+//! | `watch/{ordering channel}{payment channel}{owner}` | [`Watched`]: the newest states of a family |
+//! | `event/{ordering channel}{payment channel}{owner}` | [`Cursor`]: what its client has read |
 //!
-//! Changes are durable when a call returns, and take effect in memory afterwards; only ledger states of the agent's own
+//! Changes are durable when a call returns, and take effect in memory afterwards; only states of the agent's own
 //! member are stored by that member. A cancelled call still completes its write. No lock is held during external calls,
 //! except for the first subscription.
 
+mod accounts;
 mod confirm;
 mod family;
 mod follow;
@@ -23,9 +24,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
+use futures::{FutureExt as _, future};
 use parking_lot::Mutex;
+use tokio::task::coop::unconstrained;
 use tokio_util::sync::DropGuard;
 
+use super::late::{LateCheck, LateRefutation};
 use super::relay::{self, Relay};
 use super::{
     AdjudicatorEvent, AdjudicatorSub, Ct, EventSubscriber, PaymentChannelId, PublishError, Publisher as _,
@@ -37,11 +41,13 @@ use family::Family;
 use publishing::{PublishHandle, complete};
 use shared::Shared;
 use slots::{Entry, LockedEntry, Slots};
-use state::account::ChannelTag;
+use state::account::{Account, ChannelTag};
 use state::replica::Replica;
 use state::replica::gate::Gate;
 use state::store::{Store, StoreError};
 
+pub(super) use accounts::AccountRecords;
+pub(crate) use confirm::{beats_left, pass_gate};
 pub(super) use slots::FamilyId;
 
 /// The handles of a client.
@@ -53,6 +59,8 @@ type Handles = (StatesPub, AdjudicatorSub);
 pub struct Watcher {
     shared: Arc<Shared>,
     owner: Arc<str>,
+    /// Of the agent's own member.
+    account: Option<Account>,
     confirmer: Option<Arc<Confirmer>>,
     _life: Arc<DropGuard>,
 }
@@ -77,11 +85,13 @@ impl Watcher {
                 over: over.clone(),
             }),
             owner: Arc::from(organisation),
+            account: None,
             confirmer: None,
             _life: Arc::new(over.drop_guard()),
         };
         for (id, record) in watcher.shared.records()? {
-            watcher.shared.go_on(&id, Family::load(record));
+            let entry = watcher.shared.start_tasks(&id, Family::load(record));
+            watcher.shared.slots.put(&id, entry);
         }
         Ok(watcher)
     }
@@ -93,6 +103,13 @@ impl Watcher {
             owner: Arc::from(organisation),
             ..self.clone()
         }
+    }
+
+    /// Names the account of the agent's own member, so that guarded members of its organisation cannot use its records.
+    #[must_use]
+    pub fn with_account(mut self, account: Account) -> Self {
+        self.account = Some(account);
+        self
     }
 
     /// The same watcher for clients that rely on its confirmation. Publishing fails while `gate` is closed, and once the dispute
@@ -154,6 +171,32 @@ impl Watcher {
             ends: Ct::new(),
         };
         publisher.preimage(ct, preimage).await
+    }
+
+    /// Whether the dispute window of `id` has ended with an older state than the published one.
+    pub fn late_refutation(&self, id: &PaymentChannelId) -> Option<LateRefutation> {
+        let check = self.late_check(id);
+        // The check waits only while the window has not ended.
+        unconstrained(check.after_window()).now_or_never().flatten()
+    }
+
+    fn late_check(&self, id: &PaymentChannelId) -> LateCheck {
+        let (shared, at) = (
+            Arc::clone(&self.shared),
+            self.shared.slots.family_of(id, &self.owner),
+        );
+        LateCheck {
+            events: Arc::clone(&shared.events),
+            id: id.clone(),
+            family: at.channel.clone(),
+            kept: Box::new(move || {
+                let kept = shared
+                    .slots
+                    .family(&at)
+                    .map(|family| family.lock().record().clone());
+                future::ready(kept).boxed()
+            }),
+        }
     }
 
     /// How many payment channels are watched for this organisation.
@@ -248,8 +291,8 @@ impl Watcher {
         }
         shared.keep(at, Some(&family), Some(&id)).await?;
         let running = shared.running();
-        let ends = self.ends(&id, &running.ends, Cursor::default(), for_client);
         shared.slots.note_subs(at, &[], &family.watched());
+        let ends = self.ends(&id, &running.ends, Cursor::default(), for_client);
         match &mut **entered {
             Some(entry) => {
                 entry.family.lock().replace(family);
@@ -281,8 +324,9 @@ impl Watcher {
             running.stopped.cancel();
         }
         let before = entry.family.lock().watched();
-        shared.slots.note_subs(&at, &before, &family.watched());
         entry.family.lock().replace(family);
+        let after = entry.family.lock().watched();
+        shared.slots.note_subs(&at, &before, &after);
         if is_over {
             *entered = None;
         }
@@ -316,7 +360,8 @@ impl Watcher {
             id: id.clone(),
             ends: over.clone(),
         };
-        let relay = Relay::new(store, record, cursor, events, over.clone());
+        let reports = self.late_check(id).reports(events);
+        let relay = Relay::new(store, record, cursor, reports, over.clone());
         (StatesPub::new(publishing), relay.into_sub())
     }
 }

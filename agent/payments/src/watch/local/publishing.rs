@@ -6,7 +6,7 @@ use super::Watcher;
 use super::confirm::Undefended;
 use super::family::Family;
 use crate::watch::{Ct, PaymentChannelId, PublishError, Publisher, Transaction};
-use state::wire::settlement::Params;
+use state::wire::settlement::{Params, ShownSub};
 
 /// Runs `work` to completion, and waits for it until the caller cancels.
 pub(super) async fn complete<T: Send + 'static>(
@@ -26,27 +26,30 @@ pub(super) async fn complete<T: Send + 'static>(
 }
 
 impl Watcher {
-    /// Takes over a complete state of this agent's own member. The member has checked the signatures, stores the state,
-    /// and sends it again after a restart, so it is not stored a second time.
-    pub(crate) async fn publish_own(
+    /// Takes over complete states of this agent's own member, without waiting for the disk or for a pending write. The member has
+    /// checked the signatures, stores the states, and publishes them again after a restart.
+    pub(crate) fn publish_own(
         &self,
         id: &PaymentChannelId,
-        state: Transaction,
+        ledger: Option<&Transaction>,
+        subs: &[ShownSub],
     ) -> Result<(), PublishError> {
-        let shared = &self.shared;
-        let at = shared.slots.family_of(id, &self.owner);
-        let mut entered = shared.slots.enter(&at).await;
-        let entry = entered.as_mut().ok_or(PublishError::Closed)?;
-        let is_quiet = {
-            let mut family = entry.family.lock();
-            let was_quiet = family.is_quiet();
-            family.publish_checked(state)?;
-            was_quiet && family.is_quiet()
-        };
-        if !is_quiet {
-            shared.slots.note_change(&at);
+        let slots = &self.shared.slots;
+        let at = slots.family_of(id, &self.owner);
+        let family = slots.family(&at).ok_or(PublishError::Closed)?;
+        let mut family = family.lock();
+        let was_quiet = family.is_quiet();
+        let published = ledger.map_or(Ok(false), |ledger| family.publish_checked(ledger.clone()));
+        if !subs.is_empty() {
+            for shown in subs {
+                family.publish_checked_sub(shown);
+            }
+            slots.note_subs(&at, &[], &family.watched());
         }
-        Ok(())
+        if !(was_quiet && family.is_quiet()) {
+            slots.note_change(&at);
+        }
+        published.map(drop)
     }
 
     /// Changes and stores the entry of `id`. `change` returns whether there is anything to store. Returns the payment channel's

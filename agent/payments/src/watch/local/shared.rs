@@ -94,20 +94,18 @@ impl Shared {
             .unwrap_or(Err(WatchError::Cancelled))
     }
 
-    /// Resumes a payment channel after a restart.
-    pub(super) fn go_on(self: &Arc<Self>, at: &FamilyId, family: Family) {
+    /// Starts watching a stored payment channel. The caller puts the entry into its slot.
+    pub(super) fn start_tasks(self: &Arc<Self>, at: &FamilyId, family: Family) -> Entry {
         let watched = family.watched();
         self.slots.note_subs(at, &[], &watched);
         let running: BTreeMap<_, _> = watched.into_iter().map(|id| (id, self.running())).collect();
-        let entry = Entry {
-            family: Arc::new(Mutex::new(family)),
-            running: running.clone(),
-        };
-        self.slots.put(at, entry);
-        // Started last, since the tasks need the entry.
+        let family = Arc::new(Mutex::new(family));
+        self.slots.show(at, &family);
+        // Started last, since the tasks need the states.
         for (id, running) in &running {
             self.follow(at, id, running, None);
         }
+        Entry { family, running }
     }
 
     /// Tokens that stop the tasks of a payment channel or sub-channel.

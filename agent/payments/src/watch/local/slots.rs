@@ -10,11 +10,20 @@ use tokio::sync::{Notify, OwnedMutexGuard};
 use super::family::Family;
 use crate::watch::{Ct, PaymentChannelId};
 
-/// Key of a watched payment channel, which several organisations may have watched.
+/// Separates the organisation from the account in an owner.
+pub(super) const SEPARATOR: char = '\0';
+
+fn organisation(owner: &str) -> &str {
+    owner
+        .split_once(SEPARATOR)
+        .map_or(owner, |(organisation, _)| organisation)
+}
+
+/// Key of a watched payment channel, which may have several owners.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FamilyId {
     pub channel: PaymentChannelId,
-    /// MSP id of the organisation.
+    /// MSP id of the organisation; for a guarded account, followed by [`SEPARATOR`] and the account.
     pub owner: Arc<str>,
 }
 
@@ -111,7 +120,6 @@ impl Slots {
 
     /// Inserts a payment channel at startup.
     pub(super) fn put(&self, id: &FamilyId, entry: Entry) {
-        self.show(id, &entry.family);
         let slot = Arc::new(tokio::sync::Mutex::new(Some(entry)));
         self.open.lock().slots.insert(id.clone(), slot);
     }
@@ -120,7 +128,7 @@ impl Slots {
     pub(super) fn show(&self, id: &FamilyId, family: &SharedFamily) {
         let mut open = self.open.lock();
         if open.families.insert(id.clone(), Arc::clone(family)).is_none() {
-            *open.counts.entry(Arc::clone(&id.owner)).or_default() += 1;
+            *open.counts.entry(organisation(&id.owner).into()).or_default() += 1;
         }
     }
 
@@ -129,9 +137,14 @@ impl Slots {
         self.open.lock().families.get(id).cloned()
     }
 
-    /// How many payment channels an organisation has watched.
+    /// The number of records of the owner's whole organisation.
     pub(super) fn count(&self, owner: &str) -> usize {
-        self.open.lock().counts.get(owner).copied().unwrap_or(0)
+        self.open
+            .lock()
+            .counts
+            .get(organisation(owner))
+            .copied()
+            .unwrap_or(0)
     }
 
     pub(super) fn all(&self) -> Vec<FamilyId> {
@@ -205,7 +218,7 @@ impl Drop for LockedEntry<'_> {
             let mut open = self.slots.open.lock();
             open.slots.remove(&self.id);
             if open.families.remove(&self.id).is_some()
-                && let Some(count) = open.counts.get_mut(&self.id.owner)
+                && let Some(count) = open.counts.get_mut(organisation(&self.id.owner))
             {
                 *count -= 1;
             }

@@ -16,13 +16,17 @@ mod tests;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::FutureExt as _;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::timeout;
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
+use super::late::LateCheck;
 use super::relay::{self, Relay};
 use super::{
     AdjudicatorEvent, AdjudicatorSub, Ct, EventSubscriber, PaymentChannelId, PublishError, Publisher,
@@ -41,6 +45,8 @@ pub use server::{refuse, serve, serve_account};
 /// Largest request or answer.
 const FRAME_BYTES_MAX: usize = 4 << 20;
 const CURSORS: &[u8] = b"guard/";
+/// How long the event after a dispute window waits for the guard's record, which shows whether a refutation was late.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The handles of a client.
 type Handles = (StatesPub, AdjudicatorSub);
@@ -146,6 +152,25 @@ impl Watcher {
         key(&[CURSORS, self.0.name.as_bytes(), &[0], id])
     }
 
+    fn late_check(&self, of: &SignedState) -> LateCheck {
+        let (guard, family) = (self.clone(), channel_id(&of.params));
+        LateCheck {
+            events: Arc::clone(&self.0.events),
+            id: of.id(),
+            family: family.clone(),
+            kept: Box::new(move || {
+                let (guard, id) = (guard.clone(), family.clone());
+                async move {
+                    timeout(RECORD_TIMEOUT, guard.kept(Ct::new(), id))
+                        .await
+                        .ok()?
+                        .ok()?
+                }
+                .boxed()
+            }),
+        }
+    }
+
     /// New handles for a client, which replace its earlier ones.
     fn ends(&self, of: SignedState, cursor: Cursor, events: BoxStream<'static, AdjudicatorEvent>) -> Handles {
         let (id, over) = (of.id(), Ct::new());
@@ -157,7 +182,7 @@ impl Watcher {
             self.0.store.clone(),
             self.record(&id),
             cursor,
-            events,
+            self.late_check(&of).reports(events),
             over.clone(),
         );
         let publishing = PublishHandle {

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
 use super::{FRAME_BYTES_MAX, framed};
-use crate::watch::local::Watcher;
+use crate::watch::local::{AccountRecords, Watcher};
 use crate::watch::{Ct, PaymentChannelId, PublishError, SignedState, WatchError, Watcher as _};
 use crate::wire::guard::request::Kind;
 use crate::wire::guard::{Answer, Refusal, Request, Watched};
@@ -29,28 +29,43 @@ const REFUSAL_TIME: Duration = Duration::from_mins(1);
 struct Client {
     guard: Watcher,
     /// None: it speaks for all of its organisation.
-    account: Option<Account>,
+    account: Option<AccountRecords>,
 }
 
 impl Client {
-    /// Whether it takes part in a payment channel.
-    fn has(&self, watched: &Watched) -> bool {
-        let params = watched.params.as_ref();
+    fn is_party_to(&self, watched: &Watched) -> bool {
         self.account
-            .is_none_or(|account| params.is_some_and(|params| params.part_of(account).is_some()))
+            .as_ref()
+            .is_none_or(|account| account.is_party_to(watched))
     }
 
-    async fn kept(&self, id: &PaymentChannelId) -> Option<Watched> {
-        self.guard.kept(id).await.filter(|watched| self.has(watched))
+    /// Prepares the record that a request is about.
+    async fn adopt(&self, kind: &Kind) -> Result<(), WatchError> {
+        let Some(account) = &self.account else {
+            return Ok(());
+        };
+        let id = match kind {
+            Kind::Start(watched) | Kind::Add(watched) => watched.params.as_ref().map(channel_id),
+            Kind::Stop(id) | Kind::Read(id) => Some(id.clone()),
+            Kind::ReadAfter(_) => None,
+        };
+        if let Some(id) = id {
+            account.adopt(&id).await?;
+        }
+        Ok(())
     }
 
-    async fn kept_after(&self, mut last: PaymentChannelId) -> Option<Watched> {
-        loop {
-            let next = self.guard.kept_after(&last).await?;
-            if self.has(&next) {
-                return Some(next);
-            }
-            last = channel_id(&next.params.unwrap_or_default());
+    async fn stop(&self, id: PaymentChannelId) -> Result<(), WatchError> {
+        if let Some(account) = &self.account {
+            account.delete_legacy(&id).await?;
+        }
+        self.guard.stop_watching(Ct::new(), id).await
+    }
+
+    async fn kept_after(&self, last: &PaymentChannelId) -> Option<Watched> {
+        match &self.account {
+            Some(account) => account.kept_after(last).await,
+            None => self.guard.kept_after(last).await,
         }
     }
 }
@@ -65,15 +80,15 @@ where
     serve_client(stream, Client { guard, account: None }).await
 }
 
-/// The same for one account of the organisation. Others have a certificate of that too, and must not have the guard forget or show
-/// its states.
+/// The same for one account of the organisation, with records that its other accounts cannot read, change or delete.
 pub async fn serve_account<S>(stream: S, owner: &str, account: Account, guard: &Watcher) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
 {
+    let records = AccountRecords::new(guard, owner, account);
     let client = Client {
-        guard: guard.of(owner),
-        account: Some(account),
+        guard: records.watcher.clone(),
+        account: Some(records),
     };
     serve_client(stream, client).await
 }
@@ -138,19 +153,17 @@ fn refused(refusal: Refusal) -> Answer {
 
 async fn take(client: &Client, kind: Kind, parent: Bytes) -> Result<Option<Watched>, Refusal> {
     let guard = &client.guard;
+    client.adopt(&kind).await?;
     match kind {
-        Kind::Start(watched) | Kind::Add(watched) if !client.has(&watched) => {
+        Kind::Start(watched) | Kind::Add(watched) if !client.is_party_to(&watched) => {
             let text = "the guard takes payment channels of an agent's own account only";
             return Err(Refusal::failed(text));
         }
         Kind::Start(watched) => start(guard, watched, parent).await?,
         Kind::Add(watched) => add(guard, watched).await?,
-        Kind::Stop(id) => {
-            client.kept(&id).await.ok_or(WatchError::Unknown)?;
-            guard.stop_watching(Ct::new(), id).await?;
-        }
-        Kind::Read(id) => return Ok(client.kept(&id).await),
-        Kind::ReadAfter(id) => return Ok(client.kept_after(id).await),
+        Kind::Stop(id) => client.stop(id).await?,
+        Kind::Read(id) => return Ok(guard.kept(&id).await),
+        Kind::ReadAfter(id) => return Ok(client.kept_after(&id).await),
     }
     Ok(None)
 }

@@ -16,7 +16,7 @@ use crate::watch::testing::{States, TAG, registered};
 use crate::watch::{Watcher as _, local, mocks};
 use crate::wire::guard::{Answer, Problem};
 use state::account::Account;
-use state::modules::settlement::testing::{alice, carol};
+use state::modules::settlement::testing::{alice, bob, carol};
 
 /// Within this time everything that is to happen has happened.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -117,6 +117,87 @@ async fn an_account_has_no_say_in_what_others_of_its_organisation_have_guarded()
     let kept = of_alice.kept_after(Ct::new(), Bytes::new()).await.unwrap();
     assert_eq!(kept.unwrap().ledger, Some(states.ledger(1)));
     of_alice.stop_watching(Ct::new(), states.id()).await.unwrap();
+}
+
+async fn kept_state(client: &Watcher, id: PaymentChannelId) -> Option<Transaction> {
+    client.kept(Ct::new(), id).await.unwrap()?.ledger
+}
+
+/// Alice would take Bob's newer state as proof that her records are an old copy, and close the payment channel.
+#[tokio::test]
+async fn partners_of_one_organisation_have_separate_records() {
+    let (states, guard) = (States::new(), guard());
+    let [of_alice, of_bob] = [alice(), bob()].map(|key| client(connect_as(&guard, key.account())).0);
+    for (client, version) in [(&of_alice, 1), (&of_bob, 2)] {
+        let first = states.first(Some(states.ledger(version)));
+        drop(
+            client
+                .start_watching_ledger_channel(Ct::new(), first)
+                .await
+                .unwrap(),
+        );
+    }
+    assert_eq!(guard.of("north").count(), 2, "the limit is the organisation's");
+    assert_eq!(kept_state(&of_bob, states.id()).await, Some(states.ledger(2)));
+    of_bob.stop_watching(Ct::new(), states.id()).await.unwrap();
+    assert_eq!(kept_state(&of_alice, states.id()).await, Some(states.ledger(1)));
+}
+
+#[tokio::test]
+async fn record_of_an_organisation_is_adopted_by_each_partner() {
+    let (states, store) = (States::new(), store());
+    let open = || {
+        let (events, registerer) = (mocks::EventSubscriber::default(), mocks::Registerer::default());
+        local::Watcher::open(store.clone(), TAG, "guard", events, registerer).unwrap()
+    };
+    let (earlier, first) = (open().of("north"), states.first(Some(states.ledger(1))));
+    drop(
+        earlier
+            .start_watching_ledger_channel(Ct::new(), first)
+            .await
+            .unwrap(),
+    );
+    let sub = states.first_sub(Some(states.sub_state(3)));
+    drop(
+        earlier
+            .start_watching_sub_channel(Ct::new(), states.id(), sub)
+            .await
+            .unwrap(),
+    );
+    let (record, guard) = (earlier.kept(&states.id()).await, open());
+    let [of_alice, of_bob, of_carol] =
+        [alice(), bob(), carol()].map(|key| client(connect_as(&guard, key.account())).0);
+    assert_eq!(
+        of_alice.kept_after(Ct::new(), Bytes::new()).await,
+        Ok(record.clone())
+    );
+    assert_eq!(of_carol.kept(Ct::new(), states.id()).await, Ok(None));
+    let (publish, _events) = of_bob.resume(Ct::new(), states.id()).await.unwrap();
+    publish.publish(Ct::new(), states.ledger(2)).await.unwrap();
+    assert_eq!(of_alice.kept(Ct::new(), states.sub_id()).await, Ok(record));
+    for client in [of_alice, of_bob] {
+        for id in [states.sub_id(), states.id()] {
+            client.stop_watching(Ct::new(), id).await.unwrap();
+        }
+    }
+    assert_eq!([guard, open()].map(|guard| guard.of("north").count()), [0, 0]);
+}
+
+#[tokio::test]
+async fn colleague_cannot_stop_the_guards_own_record() {
+    let states = States::new();
+    let guard = guard().of("north").with_account(bob().account());
+    let first = states.first(Some(states.ledger(1)));
+    drop(
+        guard
+            .start_watching_ledger_channel(Ct::new(), first)
+            .await
+            .unwrap(),
+    );
+    let (of_alice, _, _) = client(connect_as(&guard, alice().account()));
+    let stopped = of_alice.stop_watching(Ct::new(), states.id()).await;
+    assert_eq!(stopped, Err(WatchError::Unknown));
+    assert!(guard.kept(&states.id()).await.is_some());
 }
 
 /// Its agent could not pay in any of them after a restart.

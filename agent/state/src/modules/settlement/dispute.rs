@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::app::is_forced;
 use super::states::{other, sub_id};
-use super::{asset, payment_channel, revealed_at, tell};
+use super::{asset, expire_events, payment_channel, revealed_at, tell};
 use crate::fold::{BlockCtx, Code, StateTx, key};
 use crate::modules::clock::WAKE_MAX;
 use crate::wire::settlement::adjudicator_event::Kind;
@@ -99,6 +99,7 @@ pub(super) fn pay(
         return Ok(());
     }
     state.remove(&key(&[b"chan/", id]));
+    expire_events(state, id, block);
     if block.beat <= params.open_until {
         let until = params.open_until.to_be_bytes();
         state.write(&key(&[b"closed/", id]), &params.open_until);

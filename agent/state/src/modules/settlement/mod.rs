@@ -7,6 +7,7 @@
 //! | `until/{beat}{id}` | the same in the order of the beats |
 //! | `revealed/{hash}` | the beat of the reveal; from version 3 of the rules on for [`REVEAL_RETENTION`] |
 //! | `forget/{beat}{hash}` | the ends of these periods, in the order of the beats |
+//! | `events/{beat}{id}` | from version 3 on: until when replicas keep the events of a payment channel or sub-channel that has ended |
 //!
 //! ```text
 //!            Register: a request to close, or a final state           end of the window: Conclude
@@ -18,6 +19,7 @@
 
 mod app;
 mod dispute;
+pub mod nim;
 mod register;
 pub mod states;
 #[cfg(any(test, feature = "testing"))]
@@ -25,6 +27,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +55,11 @@ pub const OPEN_MAX: Duration = Duration::from_hours(30 * 24);
 /// claiming a lock.
 pub const REVEAL_RETENTION: Duration = Duration::from_hours(2 * 366 * 24);
 
+/// How long the events of a payment channel are kept after its end. Its members read them to learn how it ended.
+pub const EVENT_RETENTION: Duration = REVEAL_RETENTION;
+
+/// Apps that every agent has, from version 3 of the rules on.
+const BUILT_IN_APPS: [&dyn App; 1] = [&nim::Nim];
 const PREIMAGE_BYTES: usize = 32;
 /// Closed ids that are forgotten at the end of a block.
 const FORGOTTEN_MAX: usize = 100;
@@ -78,8 +86,18 @@ impl Settlement {
             Some(version) => app.version() == version,
             None => block.rules == RulesVersion::V1,
         };
-        let mut apps = self.apps.iter().map(|app| &**app);
+        let mut apps = self.apps(block.rules);
         apps.find(|app| app.name() == name && is_in_force(*app))
+    }
+
+    /// The program's own apps come first, so they replace built-in apps of the same name.
+    fn apps(&self, rules: RulesVersion) -> impl Iterator<Item = &dyn App> {
+        let built_in: &[&dyn App] = if rules >= RulesVersion::V3 {
+            &BUILT_IN_APPS
+        } else {
+            &[]
+        };
+        self.apps.iter().map(|app| &**app).chain(built_in.iter().copied())
     }
 }
 
@@ -89,7 +107,7 @@ impl Module for Settlement {
     }
 
     fn has_app(&self, name: &str, version: u32) -> bool {
-        let mut apps = self.apps.iter();
+        let mut apps = self.apps(RulesVersion::NEWEST);
         apps.any(|app| app.name() == name && app.version() == version)
     }
 
@@ -106,8 +124,13 @@ impl Module for Settlement {
     }
 
     fn end_of_block(&self, state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
-        forget_expired(state, b"until/", b"closed/", block);
-        forget_expired(state, b"forget/", b"revealed/", block);
+        for id in take_expired(state, b"until/", block) {
+            state.remove(&key(&[b"closed/", &id]));
+        }
+        for hash in take_expired(state, b"forget/", block) {
+            state.remove(&key(&[b"revealed/", &hash]));
+        }
+        take_expired(state, b"events/", block);
     }
 
     fn claims(&self, state: &StateTx<'_>, message: &Message, _channel: &ChannelTag) -> Vec<Claim> {
@@ -123,26 +146,40 @@ impl Module for Settlement {
     }
 }
 
-/// Removes the records of `area` whose last beat in `index` has passed.
-fn forget_expired(state: &mut StateTx<'_>, index: &[u8], area: &[u8], block: &BlockCtx<'_>) {
+/// Removes the entries of `index` whose last beat has passed, and returns their ids.
+fn take_expired(state: &mut StateTx<'_>, index: &[u8], block: &BlockCtx<'_>) -> Vec<Vec<u8>> {
+    let mut ids = Vec::new();
     for (beat_and_id, _) in state.list::<u64>(index, FORGOTTEN_MAX) {
         let Some((until, id)) = beat_and_id.split_first_chunk() else {
             continue;
         };
         if u64::from_be_bytes(*until) >= block.beat {
-            return;
+            break;
         }
-        state.remove(&key(&[area, id]));
         state.remove(&key(&[index, &beat_and_id]));
+        ids.push(id.to_vec());
+    }
+    ids
+}
+
+/// Lets replicas delete the events about `id` after [`EVENT_RETENTION`].
+fn expire_events(state: &mut StateTx<'_>, id: &[u8], block: &BlockCtx<'_>) {
+    if block.rules >= RulesVersion::V3 {
+        let until = block.beat + block.beats(EVENT_RETENTION);
+        state.write(&key(&[b"events/", &until.to_be_bytes(), id]), &());
     }
 }
 
-/// The hashes whose reveals the writes of a block remove.
-pub(crate) fn forgotten_reveals(writes: &Writes) -> impl Iterator<Item = &[u8]> {
-    let prefix = record_key(NAME, b"revealed/");
-    let records = writes.range(prefix.clone()..);
-    let reveals = records.map_while(move |(key, value)| Some((key.strip_prefix(&prefix[..])?, value)));
-    reveals.filter_map(|(hash, value)| value.is_none().then_some(hash))
+/// The hashes and ids whose events expire with the writes of a block.
+pub(crate) fn expired_subjects(writes: &Writes) -> BTreeSet<&[u8]> {
+    let removed = |area: &[u8]| {
+        let prefix = record_key(NAME, area);
+        let records = writes.range(prefix.clone()..);
+        let records = records.map_while(move |(key, value)| Some((key.strip_prefix(&prefix[..])?, value)));
+        records.filter_map(|(key, value)| value.is_none().then_some(key))
+    };
+    let ids = removed(b"events/").filter_map(|beat_and_id| beat_and_id.get(size_of::<u64>()..));
+    removed(b"revealed/").chain(ids).collect()
 }
 
 fn read(message: &Message, rules: RulesVersion) -> Option<Kind> {

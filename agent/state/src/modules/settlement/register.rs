@@ -1,7 +1,7 @@
 //! Showing states to the channel: the first one that asks starts a dispute, and the newest of each counts.
 
 use super::states::{CLOSE, LEDGER_STATE, SUB_STATE, canonical, sub_id};
-use super::{dispute, payment_channel, tell};
+use super::{dispute, expire_events, payment_channel, tell};
 use crate::account::{ChannelTag, Claim};
 use crate::fold::{BlockCtx, Code, StateTx};
 use crate::wire::settlement::adjudicator_event::Kind;
@@ -89,6 +89,8 @@ pub(super) fn register(
         };
         let id = sub_id(&register.id, shown.sub.as_ref().ok_or(Code::Bad)?);
         let version = dispute_version(&channel, &id);
+        // A sub-channel has no event of its end. The retention outlasts the dispute window.
+        expire_events(state, &id, block);
         tell(
             state,
             (&id, &register.id),

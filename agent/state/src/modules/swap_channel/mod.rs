@@ -107,6 +107,11 @@ impl SwapChannel {
         Some((agreement.ledgers().get(place)?.asset.clone(), amount))
     }
 
+    /// Whether it was closed here before it was opened.
+    pub fn is_cancelled(&self) -> bool {
+        self.is_closed && self.dispute.as_ref().is_some_and(|dispute| dispute.end == 0)
+    }
+
     /// The newest state that was shown here.
     pub fn registered(&self) -> Option<&Signed> {
         self.dispute.as_ref()?.state.as_ref()

@@ -23,7 +23,7 @@ use prost::Message as _;
 
 use super::hash::{SUM, StateSum};
 use super::history::{BOOKINGS_CURSOR, BOOKINGS_FROM, EVENTS_CURSOR, number_record};
-use super::keeper::{CONFIG, EVENTS, OUTCOMES, SIGNED_SETUPS, TIP, about_key, subject};
+use super::keeper::{CONFIG, EVENTS, OUTCOMES, SIGNED_SETUPS, SWAP_CLOSINGS, TIP, about_key, subject};
 use super::{ReplicaError, read_tip};
 use crate::account::{Account, ChannelTag};
 use crate::fold::state::is_state;
@@ -53,7 +53,7 @@ impl Scope {
     fn includes(self, key: &[u8], value: &[u8]) -> bool {
         let is_history = match key {
             TIP | CONFIG | SUM | [SIGNED_SETUPS, ..] => false,
-            BOOKINGS_FROM | EVENTS_CURSOR | BOOKINGS_CURSOR | [OUTCOMES, ..] => true,
+            BOOKINGS_FROM | EVENTS_CURSOR | BOOKINGS_CURSOR | [OUTCOMES | SWAP_CLOSINGS, ..] => true,
             [EVENTS, ..] => index_key(key, value).is_none(),
             _ => return is_state(key),
         };

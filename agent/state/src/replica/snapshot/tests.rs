@@ -296,6 +296,45 @@ async fn expired_reveal_leaves_the_state_and_its_hash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn events_of_an_ended_payment_channel_expire() {
+    use crate::modules::settlement::states::sub_id;
+    use crate::modules::settlement::testing::each;
+    use crate::wire::settlement::{Part, Sub};
+
+    let half = u64::try_from(settlement::EVENT_RETENTION.as_millis() / 2).unwrap();
+    let mut chain = Chain::with(Rules::default(), |setup| setup.interval_ms = half);
+    let [ended, open] = [1, 2].map(|nonce| {
+        let mut pair = Pair::new(&chain, [alice(), bob()]);
+        (pair.params.nonce, pair.params.window, pair.params.open_until) = (vec![nonce].into(), 1, 0);
+        for key in &pair.keys {
+            chain.issue(key.account(), 10);
+        }
+        assert_eq!(pair.open(&mut chain), Code::Ok);
+        pair
+    });
+    let sub = Sub {
+        nonce: vec![1].into(),
+        first: each(5, 5),
+    };
+    let mut state = ended.state(1, 5, 5);
+    state.subs.push(sub.clone());
+    let subs = vec![ended.sub_state(&sub, 1, 4, 6)];
+    let closed = ended.register(&mut chain, Some(Part::Leader), Some(&state), subs);
+    assert_eq!(closed, Code::Ok);
+    chain.wait_until(2);
+    assert_eq!(ended.conclude(&mut chain), Code::Ok);
+    for (beat, expected) in [(2, [3, 1, 1]), (4, [3, 0, 1]), (5, [0, 0, 1])] {
+        chain.wait_until(beat);
+        let network = Network::start(&chain).await;
+        let ids = [ended.id(), sub_id(&ended.id(), &sub), open.id()];
+        let counts = ids.map(|id| network.replica.events_about(&id, 0, 9).unwrap().len());
+        assert_eq!(counts, expected, "beat {beat}");
+        let records = network.records();
+        assert_eq!(StateSum::read(&records), StateSum::compute(&records).map(Some));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pruning_keeps_bookings_by_default_and_the_hash_always() {
     let network = Network::start(&chain(RulesVersion::V3)).await;
     let replica = &network.replica;

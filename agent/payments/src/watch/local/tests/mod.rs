@@ -3,6 +3,7 @@
 mod answers;
 mod crashes;
 mod defects;
+mod late;
 mod scenarios;
 
 use std::ops::Deref;

@@ -1,0 +1,310 @@
+//! The [`Watcher`] over all ordering channels of an agent. It stores multi-ledger channels like guarded swap channels, and passes
+//! other payment channels to the watcher of their ordering channel.
+
+mod events;
+mod messages;
+
+use std::cmp::Ordering;
+
+use async_trait::async_trait;
+use futures::StreamExt as _;
+
+use super::Swaps;
+use super::guard::is_complete;
+use crate::watch::relay::{self, Relay};
+use crate::watch::{
+    AdjudicatorEvent, AdjudicatorSub, Ct, MultiLedgerState, PaymentChannelId, PublishError, Publisher,
+    SignedState, StatesPub, Transaction, WatchError, Watcher, local,
+};
+use crate::wire::swaps::Watched;
+pub use events::MultiLedgerEvent;
+use state::fold::{Writes, key};
+use state::modules::settlement::states::canonical;
+use state::modules::swap_channel::{Agreement, PERMIT};
+use state::store::Store;
+use state::wire::settlement::Part;
+
+/// Prefix of the keys of clients' cursors.
+const CURSORS: &[u8] = b"multi-ledger cursor/";
+
+type Handles = (StatesPub, AdjudicatorSub);
+
+/// Watches the channels of applications, including multi-ledger channels. Cheap to clone.
+#[derive(Clone)]
+pub struct MultiLedgerWatcher(Swaps);
+
+impl Swaps {
+    /// The watcher for applications. Its clients cannot see or stop the member's own swap channels, or guarded ones.
+    pub fn watcher(&self) -> MultiLedgerWatcher {
+        MultiLedgerWatcher(self.clone())
+    }
+}
+
+impl MultiLedgerWatcher {
+    /// Whether `id` is a watched multi-ledger channel.
+    pub fn is_watching(&self, id: &PaymentChannelId) -> bool {
+        self.record(id).is_some()
+    }
+
+    /// All watched multi-ledger channels with their newest states, by id.
+    pub fn list(&self) -> Vec<(PaymentChannelId, MultiLedgerState)> {
+        let guarded = self.0.0.guarded.lock();
+        let of_applications = guarded.iter().filter(|((_, account), _)| account.is_none());
+        let states = of_applications.filter_map(|((id, _), (_, guarded))| {
+            let watched = guarded.watched.clone()?;
+            let state = MultiLedgerState {
+                params: canonical(&watched.params)?,
+                state: watched.newest,
+                permit: watched.permit,
+            };
+            Some((id.clone(), state))
+        });
+        states.collect()
+    }
+
+    /// Stores a complete state of a multi-ledger channel, if both ledgers would still accept it. Any other state is not stored:
+    /// it might reach only one ledger.
+    pub async fn publish(
+        &self,
+        ct: Ct,
+        id: PaymentChannelId,
+        state: Transaction,
+    ) -> Result<(), PublishError> {
+        let watcher = self.clone();
+        let published = self.complete(ct, async move { watcher.store_state(&id, state).await });
+        published.await.unwrap_or(Err(PublishError::Cancelled))
+    }
+
+    async fn store_state(&self, id: &PaymentChannelId, state: Transaction) -> Result<(), PublishError> {
+        let failed = |error: &dyn std::error::Error| PublishError::Failed(error.to_string());
+        let (agreement, _) = self.record_before(id, &state)?;
+        if !is_complete(&agreement, &state) {
+            return Err(PublishError::NotComplete);
+        }
+        self.0
+            .confirm_soon(&agreement, &state)
+            .await
+            .map_err(|error| failed(&error))?;
+        let _turn = self.0.0.turn.lock().await;
+        // Checked again after each wait, since a full disk may have delayed it beyond the dispute window.
+        let confirm = || {
+            self.0
+                .confirm(&agreement, Some(&state))
+                .map_err(|error| failed(&error))
+        };
+        confirm()?;
+        let watched = Watched {
+            newest: Some(state.clone()),
+            ..self.record_before(id, &state)?.1
+        };
+        let stored = self.0.store_newer(&agreement, String::new(), None, watched).await;
+        stored.map_err(|error| failed(&error))?;
+        confirm()
+    }
+
+    /// The record that `state` replaces or repeats.
+    fn record_before(
+        &self,
+        id: &PaymentChannelId,
+        state: &Transaction,
+    ) -> Result<(Agreement, Watched), PublishError> {
+        let (agreement, kept) = self.record(id).ok_or(PublishError::Closed)?;
+        let version = agreement
+            .read_state(state)
+            .ok_or(PublishError::NotComplete)?
+            .version;
+        let is_same = kept.newest.as_ref().is_some_and(|kept| kept.body == state.body);
+        match version.cmp(&agreement.state_or_first(kept.newest.as_ref()).version) {
+            Ordering::Less => Err(PublishError::Stale),
+            Ordering::Equal if !is_same => Err(PublishError::Conflict),
+            _ => Ok((agreement, kept)),
+        }
+    }
+
+    fn record(&self, id: &PaymentChannelId) -> Option<(Agreement, Watched)> {
+        self.0.watched(&(id.clone(), None))
+    }
+
+    /// Runs `work` to completion even if the caller cancels, so that memory and disk agree. None if the caller has cancelled.
+    async fn complete<T: Send + 'static>(
+        &self,
+        ct: Ct,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        let done = ct.run_until_cancelled(self.0.detached(async { Ok(work.await) }));
+        done.await?.ok()
+    }
+
+    async fn start(self, first: MultiLedgerState) -> Result<Handles, WatchError> {
+        let failed = |error: &dyn std::error::Error| WatchError::Failed(error.to_string());
+        let agreement = check(&first).ok_or(WatchError::NotComplete)?;
+        if self.0.ledgers_of(&agreement).iter().any(Option::is_none) {
+            return Err(WatchError::MultiLedger);
+        }
+        if let Some(state) = first.state.as_ref().filter(|_| !self.is_watching(agreement.id())) {
+            self.0
+                .confirm_soon(&agreement, state)
+                .await
+                .map_err(|error| failed(&error))?;
+        }
+        let _turn = self.0.0.turn.lock().await;
+        if self.is_watching(agreement.id()) {
+            return Err(WatchError::AlreadyWatching);
+        }
+        self.delete_cursor(agreement.id()).await?;
+        let watched = Watched {
+            params: agreement.body().clone(),
+            newest: first.state,
+            permit: first.permit,
+        };
+        let stored = self.0.store_newer(&agreement, String::new(), None, watched).await;
+        stored.map_err(|error| failed(&error))?;
+        self.handles(agreement.id())
+    }
+
+    async fn stop(self, id: PaymentChannelId) -> Result<(), WatchError> {
+        let _turn = self.0.0.turn.lock().await;
+        let (agreement, _) = self.record(&id).ok_or(WatchError::Unknown)?;
+        // Before the events end, which would be an error for the client.
+        if let Some(handles) = self.0.0.handles.lock().remove(&id) {
+            handles.cancel();
+        }
+        self.0.delete_watched(&agreement, None).await?;
+        self.delete_cursor(&id).await
+    }
+
+    /// Cursors are in the records of the agent's first ordering channel.
+    fn cursors(&self) -> &Store {
+        &self.0.0.ledgers[0].payments.0.store
+    }
+
+    async fn delete_cursor(&self, id: &PaymentChannelId) -> Result<(), WatchError> {
+        Ok(self
+            .cursors()
+            .write(Writes::from([(key(&[CURSORS, id]), None)]))
+            .await?)
+    }
+
+    /// New handles for the client, which replace its earlier ones.
+    fn handles(&self, id: &PaymentChannelId) -> Result<Handles, WatchError> {
+        let (record, over) = (key(&[CURSORS, id]), Ct::new());
+        let cursor = relay::cursor(self.cursors(), &record)?;
+        if let Some(earlier) = self.0.0.handles.lock().insert(id.clone(), over.clone()) {
+            earlier.cancel();
+        }
+        let events = self.events(id.clone(), cursor.next, true);
+        let reports =
+            events.map(|found| (AdjudicatorEvent::from_wire(found.number, found.event), found.late));
+        let relay = Relay::new(
+            self.cursors().clone(),
+            record,
+            cursor,
+            reports.boxed(),
+            over.clone(),
+        );
+        let (watcher, id) = (self.clone(), id.clone());
+        Ok((
+            StatesPub::new(PublishHandle { watcher, id, over }),
+            relay.into_sub(),
+        ))
+    }
+
+    /// The watcher of the ordering channel that a payment channel names.
+    fn watcher_for(&self, state: &SignedState) -> Result<local::Watcher, WatchError> {
+        let ledger = self
+            .0
+            .0
+            .ledgers
+            .iter()
+            .find(|ledger| state.params.channel == ledger.tag().0[..]);
+        Ok(ledger
+            .ok_or(WatchError::MultiLedger)?
+            .payments
+            .watcher_for_applications())
+    }
+
+    /// The watcher that has the payment channel or sub-channel `id`.
+    async fn watcher_of(&self, id: &PaymentChannelId) -> Result<local::Watcher, WatchError> {
+        for ledger in &self.0.0.ledgers {
+            let watcher = ledger.payments.watcher_for_applications();
+            if watcher.kept(id).await.is_some() {
+                return Ok(watcher);
+            }
+        }
+        Err(WatchError::Unknown)
+    }
+}
+
+/// None if the params, the state or the permit are invalid.
+fn check(first: &MultiLedgerState) -> Option<Agreement> {
+    let agreement = first.agreement()?;
+    let is_permit = first.permit.is_empty()
+        || agreement.is_signed_by(Part::Leader, PERMIT, agreement.id(), &first.permit);
+    (is_permit && first.state.iter().all(|state| is_complete(&agreement, state))).then_some(agreement)
+}
+
+#[async_trait]
+impl Watcher for MultiLedgerWatcher {
+    async fn start_watching_ledger_channel(&self, ct: Ct, state: SignedState) -> Result<Handles, WatchError> {
+        self.watcher_for(&state)?
+            .start_watching_ledger_channel(ct, state)
+            .await
+    }
+
+    async fn start_watching_multi_ledger_channel(
+        &self,
+        ct: Ct,
+        state: MultiLedgerState,
+    ) -> Result<Handles, WatchError> {
+        let started = self.complete(ct, self.clone().start(state));
+        started.await.unwrap_or(Err(WatchError::Cancelled))
+    }
+
+    async fn start_watching_sub_channel(
+        &self,
+        ct: Ct,
+        parent: PaymentChannelId,
+        state: SignedState,
+    ) -> Result<Handles, WatchError> {
+        self.watcher_for(&state)?
+            .start_watching_sub_channel(ct, parent, state)
+            .await
+    }
+
+    async fn stop_watching(&self, ct: Ct, id: PaymentChannelId) -> Result<(), WatchError> {
+        if !self.is_watching(&id) {
+            return self.watcher_of(&id).await?.stop_watching(ct, id).await;
+        }
+        let stopped = self.complete(ct, self.clone().stop(id));
+        stopped.await.unwrap_or(Err(WatchError::Cancelled))
+    }
+
+    async fn resume(&self, ct: Ct, id: PaymentChannelId) -> Result<Handles, WatchError> {
+        if !self.is_watching(&id) {
+            return self.watcher_of(&id).await?.resume(ct, id).await;
+        }
+        self.handles(&id)
+    }
+}
+
+struct PublishHandle {
+    watcher: MultiLedgerWatcher,
+    id: PaymentChannelId,
+    /// Cancelled when this handle is closed.
+    over: Ct,
+}
+
+#[async_trait]
+impl Publisher for PublishHandle {
+    async fn publish(&self, ct: Ct, state: Transaction) -> Result<(), PublishError> {
+        if self.over.is_cancelled() {
+            return Err(PublishError::Closed);
+        }
+        self.watcher.publish(ct, self.id.clone(), state).await
+    }
+
+    /// Multi-ledger channels have no hash locks.
+    async fn preimage(&self, _ct: Ct, _preimage: [u8; 32]) -> Result<(), PublishError> {
+        Err(PublishError::NotComplete)
+    }
+}

@@ -1,0 +1,100 @@
+//! Hands each of the member's swap channels to the arbitrators of its two ledgers.
+
+use async_trait::async_trait;
+use tokio::sync::watch;
+
+use super::channel::Channel;
+use super::{Entry, SwapError, Swaps, Wakeups, duties};
+use crate::arbitrator::swap::{SwapHalf, SwapStatus};
+use state::store::StoreError;
+use state::wire::swap_channel::swap_channel_message::Kind;
+
+struct Half {
+    swaps: Swaps,
+    entry: watch::Receiver<Entry>,
+    place: usize,
+    wakeups: Wakeups,
+}
+
+impl Swaps {
+    /// Runs until the ledger at `place` has paid out, and its arbitrator has recorded that.
+    pub(super) async fn arbitrate(self, entry: watch::Receiver<Entry>, place: usize) {
+        let agreement = entry.borrow().channel.agreement.clone();
+        let Some(ledger) = self.ledgers_of(&agreement)[place] else {
+            return;
+        };
+        let mut started = ledger.payments.0.swaps.arbitrator.subscribe();
+        let arbitrator = loop {
+            let arbitrator = started.borrow_and_update().upgrade();
+            match arbitrator {
+                Some(arbitrator) => break arbitrator,
+                None => drop(started.changed().await), // `self` keeps the sender
+            }
+        };
+        let half = Half {
+            wakeups: self.wakeups(),
+            swaps: self.clone(),
+            entry,
+            place,
+        };
+        arbitrator.oversee_swap(Box::new(half)).await;
+        self.change_or_log(agreement.id(), |entry| entry.is_resolved[place] = true)
+            .await;
+    }
+}
+
+impl Half {
+    fn channel(&self) -> Channel {
+        self.entry.borrow().channel.clone()
+    }
+}
+
+#[async_trait]
+impl SwapHalf for Half {
+    fn status(&self) -> SwapStatus {
+        let channel = self.channel();
+        let is_closing = channel.record.is_closing;
+        SwapStatus {
+            place: self.place,
+            part: channel.part,
+            partner_name: self.swaps.partner_name(&channel),
+            version: channel.state().version,
+            must_close: is_closing
+                && duties::must_close(&channel, &self.swaps.views(&channel.agreement), self.place),
+            is_unchecked: channel.record.is_restored && !is_closing,
+            agreement: channel.agreement,
+        }
+    }
+
+    async fn close(&self) -> Result<Option<Kind>, StoreError> {
+        let agreement = self.channel().agreement;
+        // A pending write of another swap channel must not delay a close that is durable already.
+        if !self.channel().record.is_closing {
+            let stopping = self.swaps.change(agreement.id(), |entry| {
+                entry.channel.record.is_closing = true;
+                Ok(())
+            });
+            if let Err(SwapError::Store(error)) = stopping.await {
+                return Err(error);
+            }
+        }
+        // Read after signing has stopped, so that the state is the last one.
+        let (channel, views) = (self.channel(), self.swaps.views(&agreement));
+        Ok(duties::close_request(
+            &channel,
+            &self.swaps.0.key,
+            &views,
+            self.place,
+        ))
+    }
+
+    fn waiver(&self) -> Option<Kind> {
+        let channel = Some(self.channel()).filter(|channel| channel.record.is_closing)?;
+        let views = self.swaps.views(&channel.agreement);
+        duties::waiver(&channel, &self.swaps.0.key, &views, self.place)
+    }
+
+    async fn changed(&mut self) {
+        self.wakeups.next().await;
+    }
+}

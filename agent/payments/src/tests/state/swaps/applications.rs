@@ -1,0 +1,173 @@
+//! An application of Alice and Carol uses Bob's watcher.
+
+use futures::StreamExt as _;
+
+use super::*;
+use crate::watch::{
+    AdjudicatorEventKind, AdjudicatorSub, LateRefutation, MultiLedgerState, PublishError, StatesPub,
+    WatchError, Watcher as _,
+};
+use ::state::modules::swap_channel::PERMIT;
+
+fn first(market: &Market) -> MultiLedgerState {
+    MultiLedgerState {
+        params: market.params.clone(),
+        state: None,
+        permit: market.sign(PERMIT, market.id()).leader,
+    }
+}
+
+async fn watch(agent: &Agent) -> (StatesPub, AdjudicatorSub) {
+    let watcher = agent.swaps.watcher();
+    watcher
+        .start_watching_multi_ledger_channel(Ct::new(), first(&agent.market))
+        .await
+        .unwrap()
+}
+
+/// Reads until the payout, and returns its version and amounts.
+async fn payout(events: &mut AdjudicatorSub) -> (u64, Balances) {
+    loop {
+        let event = timeout(TIMEOUT, events.event_stream().next())
+            .await
+            .unwrap()
+            .unwrap();
+        if let AdjudicatorEventKind::Concluded { paid } = event.kind {
+            return (event.version, paid);
+        }
+    }
+}
+
+#[tokio::test]
+async fn old_state_on_one_ledger_is_refuted_on_both() {
+    let agent = Market::signed(carol()).start().await;
+    let (market, watcher) = (&agent.market, agent.swaps.watcher());
+    let (states, mut events) = watch(&agent).await;
+    let unfunded = states.publish(Ct::new(), market.state(1)).await;
+    assert!(matches!(unfunded, Err(PublishError::Failed(_))), "{unfunded:?}");
+    let Signed { leader, follower, .. } = market.signed_params();
+    assert_eq!(
+        watcher.open(Ct::new(), &market.id(), leader, follower).await,
+        Ok(Code::Ok)
+    );
+    let half_signed = Signed {
+        follower: Bytes::new(),
+        ..market.state(3)
+    };
+    for (state, expected) in [
+        (market.state(2), Ok(())),
+        (market.state(2), Ok(())),
+        (market.state(1), Err(PublishError::Stale)),
+        (
+            market.state_with(2, |state| state.leader_gains_on = 1),
+            Err(PublishError::Conflict),
+        ),
+        (half_signed, Err(PublishError::NotComplete)),
+    ] {
+        assert_eq!(states.publish(Ct::new(), state).await, expected);
+    }
+    agent.order(1, market.close_with(market.state(1)));
+    agent.until_registered(2).await;
+    agent.end_dispute();
+    assert_eq!(payout(&mut events).await, (2, balances(2)));
+    watcher.stop_watching(Ct::new(), market.id()).await.unwrap();
+    assert_eq!((events.event_stream().next().await, events.err()), (None, None));
+    assert_eq!(
+        states.publish(Ct::new(), market.state(3)).await,
+        Err(PublishError::Closed)
+    );
+    agent.stop().await;
+}
+
+#[tokio::test]
+async fn state_that_one_ledger_would_reject_is_not_stored() {
+    let mut market = Market::opened(carol());
+    market.submit(1, market.close_with(market.state(1)));
+    market.chains[1].wait_until(WINDOW + 1);
+    let agent = market.start().await;
+    let (states, _events) = watch(&agent).await;
+    let published = states.publish(Ct::new(), agent.market.state(2)).await;
+    assert!(matches!(&published, Err(PublishError::Failed(text)) if text.contains("window has ended")));
+    assert_eq!(
+        agent.swaps.watcher().list(),
+        [(agent.market.id(), first(&agent.market))]
+    );
+    agent.until_registered(1).await;
+    agent.stop().await;
+}
+
+#[tokio::test]
+async fn payout_of_an_old_state_during_an_outage_is_an_error() {
+    let before = Market::opened(carol()).start().await;
+    let (states, _events) = watch(&before).await;
+    states.publish(Ct::new(), before.market.state(2)).await.unwrap();
+    let view = before.members[0].payments.0.store.view().unwrap();
+    let records = ::state::fold::Source::scan(&view, b"swap/", b"swap0", 9).unwrap();
+    before.stop().await;
+
+    let mut market = Market::opened(carol());
+    for place in 0..2 {
+        market.submit(place, market.close_with(market.state(1)));
+        market.chains[place].wait_until(8 * WINDOW + 1);
+    }
+    let agent = market
+        .start_with(
+            records
+                .into_iter()
+                .map(|(key, value)| (key, Some(value)))
+                .collect(),
+        )
+        .await;
+    let (_states, mut events) = agent
+        .swaps
+        .watcher()
+        .resume(Ct::new(), agent.market.id())
+        .await
+        .unwrap();
+    assert_eq!(payout(&mut events).await, (1, balances(1)));
+    assert_eq!(events.event_stream().next().await, None);
+    assert_eq!(events.err(), LateRefutation::detect(0, 1, 2).map(Into::into));
+    agent.stop().await;
+}
+
+#[tokio::test]
+async fn invalid_first_states_are_rejected() {
+    let agent = Market::opened(carol()).start().await;
+    let _handles = watch(&agent).await;
+    let (valid, watcher) = (first(&agent.market), agent.swaps.watcher());
+    let mut other_permit = valid.clone();
+    other_permit.permit = agent.market.sign(PERMIT, agent.market.id()).follower;
+    let mut other_ledger = MultiLedgerState {
+        permit: Bytes::new(),
+        ..valid.clone()
+    };
+    other_ledger.params.ledgers[1].channel = vec![9; 32].into();
+    for (state, expected) in [
+        (valid, WatchError::AlreadyWatching),
+        (other_permit, WatchError::NotComplete),
+        (other_ledger, WatchError::MultiLedger),
+    ] {
+        let started = watcher
+            .start_watching_multi_ledger_channel(Ct::new(), state)
+            .await;
+        assert_eq!(started.err(), Some(expected));
+    }
+    agent.stop().await;
+}
+
+#[tokio::test]
+async fn closing_a_half_opened_channel_returns_the_deposits() {
+    let mut market = Market::signed(carol());
+    market.submit(0, Kind::Open(market.signed_params()));
+    let agent = market.start().await;
+    let (_states, mut events) = watch(&agent).await;
+    let (watcher, closer) = (agent.swaps.watcher(), Some(agent.market.alices_request()));
+    assert_eq!(
+        watcher.close(Ct::new(), &agent.market.id(), closer).await,
+        Ok(Code::Ok)
+    );
+    agent.end_dispute();
+    let (_, paid) = payout(&mut events).await;
+    assert_eq!([paid.leader, paid.follower], [[DEPOSIT, 0]; 2]);
+    agent.stop().await;
+}

@@ -1,0 +1,152 @@
+//! Bob's own swap channel ends through his arbitrators.
+
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+
+use super::*;
+use crate::arbitrator::{
+    ArbitratorLog as _, ArbitratorState, CloseEvent, CloseKind, ContractOutcome, StoreLog,
+};
+use crate::wire::swaps::{Record, Stored};
+
+/// Bob's record with a state, in the format of the released agent.
+fn records(market: &Market, newest: Option<Signed>) -> Writes {
+    let stored = Stored {
+        own: Some(Record {
+            params: Some(market.signed_params()),
+            newest,
+            partner: "alice".to_owned(),
+            ..Record::default()
+        }),
+        ..Stored::default()
+    };
+    let key = [b"swap/", &market.id()[..], &bob().account().0].concat();
+    Writes::from([(key, Some(stored.encode_to_vec()))])
+}
+
+async fn start(market: Market, version: u64) -> Agent {
+    let records = records(&market, Some(market.state(version)));
+    market.start_with(records).await
+}
+
+async fn subscribe(agent: &Agent, place: usize) -> BoxStream<'static, CloseEvent> {
+    let subscribe = || agent.arbitrators[place].subscribe_channel_events(&agent.market.id());
+    until(|| subscribe().is_ok()).await;
+    subscribe().unwrap()
+}
+
+async fn all(events: BoxStream<'static, CloseEvent>) -> Vec<CloseEvent> {
+    timeout(TIMEOUT, events.collect()).await.expect("it is resolved")
+}
+
+/// Both ledgers have recorded the payout of state `version`, and no contract is left.
+async fn assert_history(agent: &Agent, kinds: [CloseKind; 2], version: u64) {
+    for (place, arbitrator) in agent.arbitrators.iter().enumerate() {
+        let closed = || arbitrator.history().get(&agent.market.id()).unwrap();
+        until(|| closed().is_some_and(|closed| closed.is_resolved)).await;
+        let closed = closed().unwrap();
+        assert_eq!((closed.kind(), closed.version), (kinds[place], version));
+        assert!(closed.block > 0 && closed.partner_name == "alice", "{closed:?}");
+        let results: Vec<_> = closed
+            .contracts
+            .iter()
+            .map(|result| (result.amount, result.outcome()))
+            .collect();
+        assert_eq!(
+            results,
+            [(balances(version).follower[place], ContractOutcome::PaidOut)]
+        );
+        assert_eq!(
+            arbitrator.history().totals().unwrap().channels[&kinds[place].into()],
+            1
+        );
+        assert_eq!(arbitrator.contracts().unwrap(), []);
+    }
+}
+
+#[tokio::test]
+async fn force_close_on_one_ledger_closes_both() {
+    let agent = start(Market::opened(bob()), 2).await;
+    let events = [subscribe(&agent, 0).await, subscribe(&agent, 1).await];
+    agent.arbitrators[1]
+        .force_close_contract(agent.market.id())
+        .await
+        .unwrap();
+    agent.until_registered(2).await;
+    until(|| {
+        agent.arbitrators[0]
+            .contracts()
+            .unwrap()
+            .first()
+            .is_some_and(|open| open.amount == 102)
+    })
+    .await;
+    agent.end_dispute();
+    for events in events {
+        assert_eq!(
+            all(events).await,
+            [CloseEvent::Local { version: 2 }, CloseEvent::Resolved]
+        );
+    }
+    assert_history(&agent, [CloseKind::Local; 2], 2).await;
+    agent.stop().await;
+}
+
+#[tokio::test]
+async fn old_state_is_refuted_and_recorded_as_a_breach() {
+    let agent = start(Market::opened(bob()), 2).await;
+    let events = subscribe(&agent, 0).await;
+    agent.order(0, agent.market.close_with(agent.market.state(1)));
+    agent.until_registered(2).await;
+    agent.end_dispute();
+    assert_eq!(
+        all(events).await,
+        [CloseEvent::Breach { version: 1 }, CloseEvent::Resolved]
+    );
+    assert_history(&agent, [CloseKind::OldState, CloseKind::Remote], 2).await;
+    agent.stop().await;
+}
+
+#[tokio::test]
+async fn final_state_is_recorded_before_the_record_is_deleted() {
+    let market = Market::opened(bob());
+    let records = records(&market, Some(market.state_with(3, |state| state.r#final = true)));
+    let agent = market.start_with(records).await;
+    until(|| agent.swaps.list().is_empty()).await;
+    assert!(
+        agent
+            .arbitrators
+            .iter()
+            .all(|arbitrator| arbitrator.history().totals().unwrap().kept == 1)
+    );
+    assert_history(&agent, [CloseKind::Cooperative; 2], 3).await;
+    agent.stop().await;
+}
+
+#[tokio::test]
+async fn logged_close_is_resumed_after_a_restart() {
+    let market = Market::opened(bob());
+    let earlier = File::default().open();
+    let log = StoreLog::new(earlier.clone(), market.id());
+    log.commit_state(ArbitratorState::BroadcastCommit).await.unwrap();
+    let logged = ::state::fold::Source::scan(&earlier.view().unwrap(), b"arb/", b"arc", 9).unwrap();
+    let mut records = records(&market, Some(market.state(2)));
+    records.extend(logged.into_iter().map(|(key, value)| (key, Some(value))));
+    let agent = market.start_with(records).await;
+    agent.until_registered(2).await;
+    agent.stop().await;
+}
+
+#[tokio::test]
+async fn dispute_that_ended_while_offline_is_recorded() {
+    let mut market = Market::opened(bob());
+    for place in 0..2 {
+        market.submit(place, market.close_with(market.state(1)));
+        market.submit(place, market.close_with(market.state(2)));
+        market.chains[place].wait_until(8 * WINDOW + 1);
+    }
+    let agent = start(market, 2).await;
+    assert_history(&agent, [CloseKind::OldState; 2], 2).await;
+    until(|| agent.swaps.list().is_empty()).await;
+    agent.stop().await;
+}

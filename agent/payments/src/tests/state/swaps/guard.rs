@@ -1,0 +1,48 @@
+//! Bob guards for Carol.
+
+use super::*;
+use crate::swaps::{Refusal, Undefended};
+use crate::wire::swaps::Watched;
+
+async fn guard(agent: &Agent, version: u64) -> Result<Option<Signed>, Refusal> {
+    let watched = Watched {
+        params: agent.market.agreement.body().clone(),
+        newest: Some(agent.market.state(version)),
+        permit: Bytes::new(),
+    };
+    Ok(agent
+        .swaps
+        .guard_over_first(carol().account(), watched)
+        .await?
+        .newest)
+}
+
+#[tokio::test]
+async fn guard_confirms_only_while_both_windows_leave_time() {
+    for (place, beat, is_confirmed) in [(0, WINDOW - 1, true), (0, WINDOW, false), (1, WINDOW + 1, false)] {
+        let mut market = Market::opened(carol());
+        market.submit(place, market.close_with(market.state(1)));
+        market.chains[place].wait_until(beat);
+        let agent = market.start().await;
+        match guard(&agent, 2).await {
+            Ok(_) => assert!(is_confirmed, "beat {beat}"),
+            Err(Refusal::Undefended(Undefended::Ended { .. })) => assert!(!is_confirmed, "beat {beat}"),
+            Err(error) => panic!("beat {beat}: {error}"),
+        }
+        agent.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn guard_with_a_closed_gate_stores_but_refuses() {
+    let agent = Market::opened(carol()).start().await;
+    guard(&agent, 1).await.unwrap();
+    agent.get_stuck(1).await;
+    let refused = guard(&agent, 2).await;
+    assert!(
+        matches!(refused, Err(Refusal::Undefended(Undefended::Closed { .. }))),
+        "{refused:?}"
+    );
+    assert_eq!(guard(&agent, 1).await.unwrap(), Some(agent.market.state(2)));
+    agent.stop().await;
+}
