@@ -1,7 +1,7 @@
 //! Generates the API of `proto` with a compiler written in Rust: no `protoc` is needed to build.
 
 use std::error::Error;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use protox::Compiler;
 
@@ -27,6 +27,12 @@ const API: [&str; 9] = [
     "agent/votes.proto",
     "agent/watcher.proto",
 ];
+/// Calls that were added to a released service. Their server methods get a default, so that existing implementations still compile.
+const ADDED_CALLS: [&str; 3] = [
+    "move_watched",
+    "start_watching_multi_ledger",
+    "list_watched_multi_ledger",
+];
 const STATE: &str = "../state/proto";
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -46,5 +52,19 @@ fn main() -> Result<(), Box<dyn Error>> {
         builder = builder.extern_path(format!(".ordain.{module}"), format!("::services::wire::{module}"));
     }
     builder.compile_fds(compiler.file_descriptor_set())?;
-    Ok(())
+    add_default_methods(&out.join("ordain.agent.v1.rs"))
+}
+
+/// The generator's own default methods would remove the associated stream types of the released traits.
+fn add_default_methods(file: &Path) -> Result<(), Box<dyn Error>> {
+    let mut code = std::fs::read_to_string(file)?;
+    for call in ADDED_CALLS {
+        // The client's method of the same name is `pub`.
+        let start = code.find(&format!("  async fn {call}("));
+        let end = start.and_then(|start| Some(start + code[start..].find(';')?));
+        let end = end.ok_or_else(|| format!("no server trait has the method {call}"))?;
+        let body = format!(" {{ drop(request); Err(tonic::Status::unimplemented({call:?})) }}");
+        code.replace_range(end..=end, &body);
+    }
+    Ok(std::fs::write(file, code)?)
 }

@@ -22,5 +22,5 @@ pub async fn run(
         }
         seen.push(event);
     }
-    Ok(seen)
+    subscription.err().map_or(Ok(seen), |error| Err(error.into()))
 }

@@ -1,13 +1,15 @@
 //! The code of `docs/build-on-ordain.md` stands in the programs as it is shown there.
 
 const PAGE: &str = include_str!("../../../docs/build-on-ordain.md");
-const PROGRAMS: [&str; 9] = [
+const PROGRAMS: &[&str] = &[
     include_str!("../programs/application.rs"),
     include_str!("../programs/arbitrator.rs"),
     include_str!("../programs/consenter.rs"),
+    include_str!("../programs/game.rs"),
     include_str!("../programs/genesis.rs"),
     include_str!("../programs/listener.rs"),
     include_str!("../programs/log.rs"),
+    include_str!("../programs/multi_ledger.rs"),
     include_str!("../programs/relays.rs"),
     include_str!("../programs/resolver.rs"),
     include_str!("../programs/watcher.rs"),

@@ -4,11 +4,17 @@
 mod application;
 #[path = "../programs/arbitrator.rs"]
 mod arbitrator;
+#[path = "../programs/game.rs"]
+#[allow(dead_code, reason = "the suite `agents` runs it")]
+mod game;
 #[path = "../programs/listener.rs"]
 #[allow(dead_code, reason = "it runs as a program; the members here have its rules")]
 mod listener;
 #[path = "../programs/log.rs"]
 mod log;
+#[path = "../programs/multi_ledger.rs"]
+#[allow(dead_code, reason = "the suite `agents` runs it")]
+mod multi_ledger;
 #[path = "../programs/relays.rs"]
 mod relays;
 #[path = "../programs/resolver.rs"]

@@ -24,9 +24,15 @@ pub(super) fn list(member: &Member) -> Result<ListContractsResponse, Status> {
             (info.id, name)
         })
         .collect();
+    // Swap channels are not among the payment channels.
+    let closed_with = |id: &[u8]| Some(member.arbitrator().history().get(id).ok()??.partner_name);
     let contracts = member.arbitrator().contracts().map_err(failed)?.into_iter();
     let contracts = contracts.map(|contract| Contract {
-        partner: partners.get(&contract.id).cloned().unwrap_or_default(),
+        partner: partners
+            .get(&contract.id)
+            .cloned()
+            .or_else(|| closed_with(&contract.id))
+            .unwrap_or_default(),
         id: hex::encode(&contract.id),
         what: contract.what.to_owned(),
         asset: contract.asset,

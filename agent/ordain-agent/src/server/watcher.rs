@@ -9,8 +9,12 @@ use prost::Message as _;
 use services::member::Member;
 use services::modules::settlement::states::channel_id;
 use services::replica::Position;
-use services::watch::{Ct, PublishError, SignedState, WatchError, Watcher as _};
-use services::wire::settlement::AdjudicatorEvent;
+use services::swaps::{MultiLedgerWatcher, Swaps};
+use services::watch::{
+    Ct, LateRefutation, MultiLedgerState, PublishError, SignedState, WatchError, Watcher as _,
+};
+use services::wire::settlement::adjudicator_event::Kind;
+use services::wire::settlement::{AdjudicatorEvent, Move};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
@@ -21,9 +25,10 @@ use super::service::id;
 use super::streams::until_stopped;
 use crate::api::v1::watcher_server::Watcher;
 use crate::api::v1::{
-    ChannelRequest, CloseWatchedRequest, Done, OpenWatchedRequest, PublishPreimageRequest,
-    PublishStateRequest, ReadWatchedEventsRequest, StartWatchingRequest, StartWatchingResponse,
-    WatchedChannel, WatchedEvent, WatchedRequest,
+    ChannelRequest, CloseWatchedRequest, Done, ListWatchedMultiLedgerRequest, ListWatchedMultiLedgerResponse,
+    MoveWatchedRequest, OpenWatchedRequest, PublishPreimageRequest, PublishStateRequest,
+    ReadWatchedEventsRequest, StartWatchingMultiLedgerRequest, StartWatchingRequest, StartWatchingResponse,
+    WatchedChannel, WatchedEvent, WatchedMultiLedgerChannel, WatchedRequest,
 };
 use crate::refusal::{accept, failed};
 
@@ -51,6 +56,16 @@ impl Service {
 
     fn member(&self, channel: &str) -> Result<&Member, Status> {
         Ok(&self.channels.get(channel)?.member)
+    }
+
+    fn multi_ledger(&self) -> Result<MultiLedgerWatcher, Status> {
+        let watcher = self.channels.swaps.as_ref().map(Swaps::watcher);
+        watcher.ok_or_else(|| failed("the agent follows no channel"))
+    }
+
+    /// None unless `id` is a watched multi-ledger channel.
+    fn multi_ledger_for(&self, id: &Bytes) -> Option<MultiLedgerWatcher> {
+        self.multi_ledger().ok().filter(|watcher| watcher.is_watching(id))
     }
 }
 
@@ -85,9 +100,17 @@ impl Watcher for Service {
 
     async fn publish_state(&self, request: Request<PublishStateRequest>) -> Answer<Done> {
         let request = request.into_inner();
-        let (watcher, id) = (self.member(&request.channel)?.watcher(), id(&request.id)?);
+        let id = id(&request.id)?;
         let state = request.state.ok_or_else(|| missing("state"))?;
-        published(watcher.publish(Ct::new(), id, state).await)
+        published(match self.multi_ledger_for(&id) {
+            Some(watcher) => watcher.publish(Ct::new(), id, state).await,
+            None => {
+                self.member(&request.channel)?
+                    .watcher()
+                    .publish(Ct::new(), id, state)
+                    .await
+            }
+        })
     }
 
     async fn publish_preimage(&self, request: Request<PublishPreimageRequest>) -> Answer<Done> {
@@ -104,8 +127,16 @@ impl Watcher for Service {
 
     async fn stop_watching(&self, request: Request<WatchedRequest>) -> Answer<Done> {
         let request = request.into_inner();
-        let (watcher, id) = (self.member(&request.channel)?.watcher(), id(&request.id)?);
-        let stopped = watcher.stop_watching(Ct::new(), id).await;
+        let id = id(&request.id)?;
+        let stopped = match self.multi_ledger_for(&id) {
+            Some(watcher) => watcher.stop_watching(Ct::new(), id).await,
+            None => {
+                self.member(&request.channel)?
+                    .watcher()
+                    .stop_watching(Ct::new(), id)
+                    .await
+            }
+        };
         stopped.map_err(|error| not_watched(&error))?;
         self.unwatched.send_replace(());
         Ok(Response::new(Done {}))
@@ -132,44 +163,133 @@ impl Watcher for Service {
         request: Request<ReadWatchedEventsRequest>,
     ) -> Answer<Self::ReadWatchedEventsStream> {
         let request = request.into_inner();
+        let id = id(&request.id)?;
+        if let Some(watcher) = self.multi_ledger_for(&id) {
+            let events = watcher
+                .events(id, request.first, request.follow)
+                .flat_map(|found| {
+                    let event = WatchedEvent {
+                        number: found.number,
+                        block: 0,
+                        event: Some(found.event),
+                    };
+                    stream::iter([Ok(event)].into_iter().chain(found.late.map(too_late).map(Err)))
+                });
+            return Ok(Response::new(until_stopped(events.boxed(), &self.stop)));
+        }
         let member = self.member(&request.channel)?.clone();
+        let kept = member.watcher().kept(&id).await;
+        let kept = kept.ok_or_else(|| not_watched(&WatchError::Unknown))?;
         let reading = EventStream {
-            id: id(&request.id)?,
+            is_sub: kept.params.is_some_and(|params| channel_id(&params) != id),
+            id,
             next: request.first,
             follows: request.follow,
+            late: None,
             position: member.replica().position(),
             unwatched: self.unwatched.subscribe(),
             member,
         };
-        if !reading.is_watched().await {
-            return Err(not_watched(&WatchError::Unknown));
-        }
         let events = stream::try_unfold(reading, EventStream::next).boxed();
         Ok(Response::new(until_stopped(events, &self.stop)))
     }
 
     async fn open_watched(&self, request: Request<OpenWatchedRequest>) -> Answer<Done> {
         let request = request.into_inner();
-        let (member, id) = (self.member(&request.channel)?, id(&request.id)?);
-        let code = member.open_watched(&id, request.leader, request.follower).await;
-        accept(code.map_err(modules::status)?)?;
+        let (id, leader, follower) = (id(&request.id)?, request.leader, request.follower);
+        let code = if let Some(watcher) = self.multi_ledger_for(&id) {
+            let code = watcher.open(Ct::new(), &id, leader, follower).await;
+            code.map_err(|error| not_watched(&error))
+        } else {
+            let code = self
+                .member(&request.channel)?
+                .open_watched(&id, leader, follower)
+                .await;
+            code.map_err(modules::status)
+        };
+        accept(code?)?;
         Ok(Response::new(Done {}))
     }
 
     async fn close_watched(&self, request: Request<CloseWatchedRequest>) -> Answer<Done> {
         let request = request.into_inner();
-        let (member, id) = (self.member(&request.channel)?, id(&request.id)?);
-        let code = member.close_watched(&id, request.closer).await;
+        let id = id(&request.id)?;
+        let code = if let Some(watcher) = self.multi_ledger_for(&id) {
+            let code = watcher.close(Ct::new(), &id, request.closer).await;
+            code.map_err(|error| not_watched(&error))
+        } else {
+            let code = self
+                .member(&request.channel)?
+                .close_watched(&id, request.closer)
+                .await;
+            code.map_err(modules::status)
+        };
+        accept(code?)?;
+        Ok(Response::new(Done {}))
+    }
+
+    async fn move_watched(&self, request: Request<MoveWatchedRequest>) -> Answer<Done> {
+        let request = request.into_inner();
+        let signed = Move {
+            id: id(&request.id)?,
+            part: request.part,
+            state: request.state,
+            signature: request.signature,
+        };
+        let code = self.member(&request.channel)?.move_watched(signed).await;
         accept(code.map_err(modules::status)?)?;
         Ok(Response::new(Done {}))
+    }
+
+    async fn start_watching_multi_ledger(
+        &self,
+        request: Request<StartWatchingMultiLedgerRequest>,
+    ) -> Answer<StartWatchingResponse> {
+        let request = request.into_inner();
+        let first = MultiLedgerState {
+            params: request.params.ok_or_else(|| missing("params"))?,
+            state: request.state,
+            permit: request.permit,
+        };
+        let agreement = first.agreement().ok_or_else(|| {
+            Status::invalid_argument(
+                "params need two accounts and two ledgers with money on each, in at most 384 bytes",
+            )
+        })?;
+        let started = self
+            .multi_ledger()?
+            .start_watching_multi_ledger_channel(Ct::new(), first)
+            .await;
+        started.map_err(|error| not_watched(&error))?;
+        Ok(Response::new(StartWatchingResponse {
+            id: hex::encode(agreement.id()),
+        }))
+    }
+
+    async fn list_watched_multi_ledger(
+        &self,
+        _request: Request<ListWatchedMultiLedgerRequest>,
+    ) -> Answer<ListWatchedMultiLedgerResponse> {
+        let watched = self.multi_ledger()?.list().into_iter();
+        let channels = watched.map(|(id, watched)| WatchedMultiLedgerChannel {
+            id: hex::encode(id),
+            params: Some(watched.params),
+            state: watched.state,
+        });
+        Ok(Response::new(ListWatchedMultiLedgerResponse {
+            channels: channels.collect(),
+        }))
     }
 }
 
 struct EventStream {
     member: Member,
     id: Bytes,
+    is_sub: bool,
     next: u64,
     follows: bool,
+    /// Ends the stream after the event that was sent last.
+    late: Option<LateRefutation>,
     position: watch::Receiver<Position>,
     unwatched: watch::Receiver<()>,
 }
@@ -179,7 +299,14 @@ impl EventStream {
         self.member.watcher().kept(&self.id).await.is_some()
     }
 
+    fn late_refutation(&self) -> Option<LateRefutation> {
+        self.member.watcher().late_refutation(&self.id)
+    }
+
     async fn next(mut self) -> Result<Option<(WatchedEvent, Self)>, Status> {
+        if let Some(late) = self.late {
+            return Err(too_late(late));
+        }
         loop {
             let found = self.member.replica().events_about(&self.id, self.next, 1);
             if let Some((number, event)) = found.map_err(failed)?.pop() {
@@ -188,12 +315,22 @@ impl EventStream {
                 if event.kind != "AdjudicatorEvent" {
                     continue;
                 }
+                let decoded = AdjudicatorEvent::decode(event.data).map_err(failed)?;
+                if matches!(decoded.kind, Some(Kind::Progressed(_) | Kind::Concluded(_))) {
+                    self.late = self.late_refutation().filter(|late| late.event == number);
+                }
                 let event = WatchedEvent {
                     number,
                     block: event.block,
-                    event: Some(AdjudicatorEvent::decode(event.data).map_err(failed)?),
+                    event: Some(decoded),
                 };
                 return Ok(Some((event, self)));
+            }
+            // A sub-channel has no event after the dispute window.
+            if self.is_sub
+                && let Some(late) = self.late_refutation()
+            {
+                return Err(too_late(late));
             }
             if !self.follows || !self.is_watched().await {
                 return Ok(None);
@@ -205,6 +342,10 @@ impl EventStream {
             changed.map_err(|_| Status::unavailable("the agent is stopping"))?;
         }
     }
+}
+
+fn too_late(late: LateRefutation) -> Status {
+    Status::data_loss(late.to_string())
 }
 
 fn missing(field: &str) -> Status {

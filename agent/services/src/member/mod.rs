@@ -346,7 +346,8 @@ async fn start_payments(
         organisation,
         events_here,
         submitter.clone(),
-    )?;
+    )?
+    .with_account(settings.key.account());
     if let Some(address) = settings.listen {
         listen(
             &links,

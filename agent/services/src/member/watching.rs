@@ -11,7 +11,7 @@ use state::fold::Code;
 use state::modules::settlement;
 use state::modules::settlement::states::channel_id;
 use state::wire::settlement::settlement_message::Kind;
-use state::wire::settlement::{Closer, Open, Register, SettlementMessage, Signed};
+use state::wire::settlement::{Closer, Move, Open, Register, SettlementMessage, Signed};
 
 impl Member {
     /// Answers old states of the payment channels that it is given, and has them paid out, also after a restart. It keeps them apart from
@@ -48,6 +48,12 @@ impl Member {
             ..duties::register(&self.watched(id).await?, id.clone())
         };
         self.submit_settlement(Kind::Register(register)).await
+    }
+
+    /// Makes a move of the app of such a payment channel on the ordering channel, after its dispute window has ended.
+    pub async fn move_watched(&self, signed: Move) -> Result<Code, MessageError> {
+        self.watched(&signed.id).await?;
+        self.submit_settlement(Kind::Move(signed)).await
     }
 
     async fn watched(&self, id: &PaymentChannelId) -> Result<Watched, MessageError> {

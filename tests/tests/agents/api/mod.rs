@@ -12,6 +12,7 @@
 //! | `stored` | nothing: node and agents go on with what those of the first release have stored |
 //! | `setup` | a new setup would put some of it out of reach |
 //! | `watcher` | a partner of another protocol cheats; payment channels are closed |
+//! | `multi_ledger` | an application has a channel on two ledgers watched |
 //! | `modules` | applications send messages of their own |
 //! | `doctor` | nothing: an agent's settings have a mistake |
 
@@ -20,6 +21,7 @@ mod copies;
 mod doctor;
 mod killed;
 mod modules;
+mod multi_ledger;
 mod orderers;
 mod pruned;
 mod setup;

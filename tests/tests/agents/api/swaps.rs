@@ -181,6 +181,15 @@ fn exchanges_outlast_killed_agents_a_restored_backup_and_a_declined_opening() {
         restart(&mut market.agents[2]);
         market.agents[1].succeed(&words("finish south --timeout 60s"));
         market.comes_to([100, 300]).await;
+        let scraper = market.agents[1].scraper();
+        for channel in CHANNELS {
+            let series =
+                format!(r#"ordain_agent_closed_payment_channels{{channel="{channel}",kind="cooperative"}}"#);
+            until("the close is counted", async || {
+                scraper.scrape().get(&series) == Some(1.0)
+            })
+            .await;
+        }
 
         let declined = market.agents[1].fail(&words(&OPEN.replace("2000", "1000001")));
         assert!(declined.contains("Channel.Accept"), "{declined}");

@@ -1,13 +1,19 @@
 //! An application has payment channels of its own protocol watched, and asks how those of its agent have ended.
 
+#[path = "../../../released/programs/game.rs"]
+#[allow(unreachable_pub, reason = "a program of its own")]
+mod game;
+
 use bytes::Bytes;
 use ordain_agent::api::v1::{
-    CloseWatchedRequest, OpenWatchedRequest, PublishPreimageRequest, PublishStateRequest,
+    CloseWatchedRequest, MoveWatchedRequest, OpenWatchedRequest, PublishPreimageRequest, PublishStateRequest,
     ReadClosedChannelsRequest, ReadWatchedEventsRequest, StartWatchingRequest, WatchedRequest,
 };
 use ordain_agent::api::{ArbitratorClient, WatcherClient};
 use services::account::{AccountKey, ChannelTag, Purpose};
-use services::modules::settlement::states::{CLOSE, LEDGER_STATE, OPEN, channel_id};
+use services::modules::settlement::nim;
+use services::modules::settlement::states::{CLOSE, LEDGER_STATE, MOVE, OPEN, channel_id};
+use services::watch::SignedState;
 use services::wire::settlement::adjudicator_event::Kind;
 use services::wire::settlement::{Balances, Close, Closer, LedgerState, Params, Part, Signed, Sub};
 use tokio::runtime::Runtime;
@@ -141,7 +147,7 @@ async fn stop(agent: &Agent, id: String) -> Result<(), Code> {
     )
 }
 
-async fn next<T>(stream: &mut Streaming<T>) -> Option<T> {
+pub(super) async fn next<T>(stream: &mut Streaming<T>) -> Option<T> {
     timeout(TIMEOUT, stream.message())
         .await
         .expect("it comes")
@@ -256,6 +262,118 @@ fn a_published_state_answers_an_old_one_after_a_kill_and_the_agent_closes_nothin
         assert_eq!(balances, [0, MONEY - 40, 40]);
         assert_eq!(stop(&south, pair.id()).await, Ok(()));
         assert_eq!(next(&mut events).await, None);
+    });
+}
+
+/// South is off while north closes with state 1 and makes a move from there.
+#[test]
+fn late_refutation_ends_the_event_stream_after_the_move() {
+    let runtime = Runtime::new().expect("a runtime");
+    let (members, [bank, mut south]) = start(&runtime, "south", "UnknownPaymentChannels: leave");
+    let mut pair = Pair::new(&members);
+    pair.params.app = Some(nim::game(5));
+    runtime.block_on(async {
+        let setup = members.edited_setup(&["bank"], |setup| {
+            setup.sequence += 1;
+            let name = format!("settlement/{}", nim::NAME);
+            setup
+                .modules
+                .push(services::wire::setup::Module { name, version: 1 });
+        });
+        let request = SubmitSetupRequest {
+            setup: Some(setup),
+            ..SubmitSetupRequest::default()
+        };
+        api(&bank).await.submit_setup(request).await.unwrap();
+        pair.start(&bank).await.unwrap();
+        pair.open(&bank).await.unwrap();
+        pair.start(&south).await.unwrap();
+        pair.publish(&south, pair.state(2, 40)).await.unwrap();
+        south.kill();
+        pair.close(&bank).await.unwrap();
+        let from: LedgerState = prost::Message::decode(pair.state(1, 1).body).unwrap();
+        let moved = pair.sign(MOVE, &nim::take(&from, 1).unwrap());
+        let request = MoveWatchedRequest {
+            channel: String::new(),
+            id: pair.id(),
+            part: Part::Leader.into(),
+            state: moved.body,
+            signature: moved.leader,
+        };
+        let is_accepted = async || watcher(&bank).await.move_watched(request.clone()).await.is_ok();
+        until("the window has ended", is_accepted).await;
+
+        south.launch();
+        south.wait_until_ready();
+        let request = ReadWatchedEventsRequest {
+            id: pair.id(),
+            follow: true,
+            ..ReadWatchedEventsRequest::default()
+        };
+        let mut events = watcher(&south)
+            .await
+            .read_watched_events(request)
+            .await
+            .unwrap()
+            .into_inner();
+        let mut last = None;
+        for _ in ["opened", "registered", "progressed"] {
+            last = next(&mut events).await.and_then(|found| found.event?.kind);
+        }
+        assert!(matches!(last, Some(Kind::Progressed(_))), "{last:?}");
+        let end = timeout(TIMEOUT, events.message()).await.unwrap();
+        assert_eq!(code(end), Err(Code::DataLoss));
+        assert_eq!(
+            pair.publish(&south, pair.state(3, 50)).await,
+            Err(Code::FailedPrecondition)
+        );
+    });
+}
+
+/// The leader has to start from four stones, so the follower wins by responding to its move.
+#[test]
+fn game_program_is_played_on_the_channel() {
+    Runtime::new().expect("a runtime").block_on(async {
+        let mut members = Members::new();
+        members.start().await;
+        let (bank, south) = (members.member("bank").await, members.member("south").await);
+        let mut pair = Pair::new(&members);
+        pair.keys = [(); 2].map(|()| AccountKey::generate());
+        [pair.params.leader, pair.params.follower] = pair.keys.each_ref().map(|key| key.account().to_bytes());
+        (pair.params.app, pair.params.window) = (Some(nim::game(4)), 50);
+        bank.setup(members.setup_with_module(&["bank"], "settlement/example-nim"))
+            .await
+            .unwrap();
+        bank.issue(EURO, pair.keys[0].account(), 100).await.unwrap();
+        let first = SignedState {
+            params: pair.params.clone(),
+            sub: None,
+            state: None,
+        };
+        let id = first.id();
+        let games = [(&bank, Part::Leader), (&south, Part::Follower)]
+            .map(|(member, part)| game::play(member, &pair.keys[part as usize], part, first.clone()));
+        let dispute = async {
+            until("it is watched", async || bank.watcher().kept(&id).await.is_some()).await;
+            let Signed { leader, follower, .. } = pair.sign(OPEN, &pair.params);
+            assert_eq!(
+                bank.open_watched(&id, leader, follower).await.unwrap(),
+                services::Code::Ok
+            );
+            let closer = Closer {
+                part: Part::Leader.into(),
+                signature: pair.sign(CLOSE, &Close { id: id.clone() }).leader,
+            };
+            bank.close_watched(&id, Some(closer)).await.unwrap();
+        };
+        let (paid, ()) = tokio::join!(
+            timeout(2 * TIMEOUT, futures::future::try_join_all(games)),
+            dispute
+        );
+        assert_eq!(paid.unwrap().unwrap(), [shares(100), shares(100)]);
+        for member in [bank, south] {
+            member.stop().await;
+        }
     });
 }
 
