@@ -102,22 +102,38 @@ impl ServiceAsset {
         service: &str,
         named: Option<String>,
     ) -> Result<Self, ChannelError> {
+        let asset = Self::new(records, role, service, named);
+        asset.load()?;
+        Ok(asset)
+    }
+
+    /// Like [`open`](Self::open), but the binding is read by [`load`](Self::load).
+    pub(crate) fn new(records: &Store, role: Role, service: &str, named: Option<String>) -> Self {
         let role = match role {
             Role::Buyer => "buyer",
             Role::Supplier => "supplier",
         };
-        let key = format!("relay/asset/{role}/{service}").into_bytes();
-        let stored = records.view()?.get(&key);
-        let stored = stored.map_err(|error| records.error(error.to_string()))?;
-        let stored = stored.map(String::from_utf8).transpose();
-        let stored = stored.map_err(|error| records.unreadable(&key, &error))?;
-        Ok(Self(Arc::new(Shared {
+        Self(Arc::new(Shared {
             records: records.clone(),
-            key,
+            key: format!("relay/asset/{role}/{service}").into_bytes(),
             service: service.to_owned(),
             named,
-            bound: stored.map_or_else(OnceLock::new, OnceLock::from),
-        })))
+            bound: OnceLock::new(),
+        }))
+    }
+
+    /// Reads the stored binding, if there is one.
+    pub(crate) fn load(&self) -> Result<(), ChannelError> {
+        let Shared {
+            records, key, bound, ..
+        } = &*self.0;
+        let stored = records.view()?.get(key);
+        let stored = stored.map_err(|error| records.error(error.to_string()))?;
+        let stored = stored.map(String::from_utf8).transpose();
+        if let Some(asset) = stored.map_err(|error| records.unreadable(key, &error))? {
+            bound.get_or_init(|| asset);
+        }
+        Ok(())
     }
 
     /// The named asset, or else the bound one. None until the service has been seen.

@@ -43,7 +43,7 @@ pub trait StartStop: Send + Sync {
     async fn stop(&self, ct: Ct) -> Result<(), RelayError>;
 }
 
-/// A listener for HTTP and JSON-RPC.
+/// A listener for requests: the built-in one for HTTP, or a [registered](crate::register_relay_server) one.
 pub trait RelayServer: StartStop {}
 
 /// Serves requests of applications and reports them.

@@ -51,7 +51,13 @@ pub use gateway::Relays;
 pub use meter::RelayMeter;
 pub use miner::RelayMiner;
 pub use piece::Piece;
-pub use proxy::{Admission, AdmittedRequest};
+pub use proxy::{
+    Admission, AdmittedRequest, AnswerFrame, ServerContext, ServerError, StreamedAnswer,
+    register_relay_server,
+};
+pub use sessions::{SessionTree, SessionTrees};
+pub use smst;
 pub use web::Body;
 pub use web::calls::Timeouts;
 pub use web::listener::ListenerSettings;
+pub use web::url::{UrlError, check_supplier_url};

@@ -8,11 +8,12 @@ use async_trait::async_trait;
 use services::member::Member;
 use services::watch::Ct;
 
+use crate::asset::{Amount, Role, ServiceAsset};
 use crate::channel::{Channel, MemberChannel};
 use crate::contracts::{Miner, RelayerProxy, RelayerSessionsManager, StartStop};
 use crate::error::RelayError;
 use crate::meter::RelayMeter;
-use crate::mining::EveryRelay;
+use crate::mining::DifficultyMiner;
 use crate::proxy::Admission;
 use crate::sessions::{LoggedSessions, RelayerSessionsManagerSettings, SessionsParts};
 
@@ -37,18 +38,41 @@ impl RelayMiner {
         }
     }
 
-    /// For a member whose servers are its own: they have each request admitted at what comes beside the miner. `prices` has the lowest
-    /// one of each service, and served relays are stored in `folder`.
+    /// A miner for a program that runs its own servers, which pass each request to the returned [`Admission`]. Served relays are
+    /// stored in `folder`.
+    ///
+    /// `prices` has the lowest price of each service, which is bound to the first asset seen for the service
+    /// ([`asset`](crate::asset)). A price of 0 accepts any asset.
     pub fn of_member(
         member: &Member,
         folder: &Path,
         prices: BTreeMap<String, u64>,
     ) -> (Self, Arc<Admission>) {
+        let bare = |(service, value)| (service, Amount { asset: None, value });
+        Self::with_prices(member, folder, &prices.into_iter().map(bare).collect())
+    }
+
+    /// Like [`of_member`](Self::of_member), with prices that can name their asset.
+    pub fn with_prices(
+        member: &Member,
+        folder: &Path,
+        prices: &BTreeMap<String, Amount>,
+    ) -> (Self, Arc<Admission>) {
+        let limited = prices.iter().filter(|(_, price)| **price != Amount::default());
+        let assets = limited.map(|(service, price)| {
+            let asset = ServiceAsset::new(member.records(), Role::Supplier, service, price.asset.clone());
+            (service.clone(), asset)
+        });
+        let prices = prices
+            .iter()
+            .map(|(service, price)| (service.clone(), price.value))
+            .collect();
         let channel: Arc<dyn Channel> = Arc::new(MemberChannel::new(member));
         let key = member.key().clone();
         let meter = RelayMeter::new(Arc::clone(&channel), key.account());
         let admission = Admission::new(Arc::clone(&channel), key.clone(), meter.clone(), prices);
-        let admission = Arc::new(admission);
+        let admission = Arc::new(admission.with_assets(assets.collect()));
+        let mining = DifficultyMiner::new(key.clone(), *channel.tag(), meter.clone());
         let parts = SessionsParts {
             channel,
             key,
@@ -58,7 +82,7 @@ impl RelayMiner {
         };
         let sessions = LoggedSessions::new(parts, RelayerSessionsManagerSettings::default());
         let proxy = Arc::clone(&admission) as _;
-        let miner = Self::new(proxy, Arc::new(EveryRelay), Arc::new(sessions));
+        let miner = Self::new(proxy, Arc::new(mining), Arc::new(sessions));
         (miner, admission)
     }
 }

@@ -1,13 +1,20 @@
-//! Which relays will be claimed: all, since the channel pays for each one alike.
+//! Miners, which choose the relays that are stored and claimed.
+
+use std::future::ready;
+use std::sync::Arc;
 
 use futures::StreamExt as _;
 use prost::Message as _;
+use services::modules::relay::Sampler;
 use services::watch::Ct;
+use services::wire::relay::{Relay, Request};
+use services::{AccountKey, ChannelTag};
 use sha2::{Digest as _, Sha256};
 
 use crate::contracts::{MinedRelay, MinedRelaysObservable, Miner, RelaysObservable};
+use crate::meter::RelayMeter;
 
-/// Claims every relay. One that dropped some, as difficulties do elsewhere, would only lose money.
+/// Passes on every relay. In sampled sessions, the sessions manager then drops those that miss the difficulty.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct EveryRelay;
 
@@ -22,12 +29,51 @@ impl Miner for EveryRelay {
     }
 }
 
+/// Hashes each relay, and passes on those that meet the difficulty of their session.
+#[derive(Clone)]
+pub struct DifficultyMiner {
+    key: AccountKey,
+    channel: ChannelTag,
+    meter: RelayMeter,
+}
+
+impl DifficultyMiner {
+    /// `key` is the supplier's, and `meter` is shared with the proxy and the sessions manager.
+    pub fn new(key: AccountKey, channel: ChannelTag, meter: RelayMeter) -> Self {
+        Self { key, channel, meter }
+    }
+
+    /// Returns whether the relay is passed on. The sessions manager reports those of unknown sessions.
+    fn mine(&self, relay: &Relay) -> bool {
+        let Ok(request) = Request::decode(relay.request.clone()) else {
+            return true;
+        };
+        let session = self.meter.find(&request.session);
+        let Some(session) = session.filter(|session| session.terms.is_sampled()) else {
+            return true;
+        };
+        let derive = || Sampler::derive(&self.key, &self.channel, &session.id, session.terms.difficulty);
+        let counts = session.sampler.get_or_init(derive).counts(relay);
+        if !counts {
+            self.meter.skip(&session, request.number);
+        }
+        counts
+    }
+}
+
+impl Miner for DifficultyMiner {
+    fn mined_relays(&self, ct: Ct, served: RelaysObservable) -> MinedRelaysObservable {
+        let miner = self.clone();
+        let sample = served
+            .0
+            .filter(move |relay: &Arc<Relay>| ready(miner.mine(relay)));
+        EveryRelay.mined_relays(ct, RelaysObservable(sample.boxed()))
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use futures::stream;
-    use services::wire::relay::Relay;
 
     use super::*;
     use crate::relay::Hash;

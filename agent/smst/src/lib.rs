@@ -20,7 +20,8 @@
 //! | module | holds |
 //! |---|---|
 //! | `tree` | [`SumTree`]: a million [`Leaf`]s, their root, and proofs by number |
-//! | `leaf_proof` | [`LeafProof::is_good`]: the check of a proof |
+//! | `leaf_proof` | [`LeafProof::is_good`] and [`LeafProof::is_closest`]: the checks of a proof |
+//! | `spec` | [`Spec`]: the parameters that roots and proofs depend on |
 //! | `root`, `path` | what is hashed, and where leaves lie |
 //!
 //! Roots and siblings are those of the library `pokt-network/smt`; `tests/vectors` holds its results. Where it lets sums wrap, this
@@ -34,9 +35,11 @@
 mod leaf_proof;
 mod path;
 mod root;
+mod spec;
 mod tree;
 
 pub use leaf_proof::{InclusionProof, LeafProof};
 pub use path::Path;
 pub use root::Root;
+pub use spec::Spec;
 pub use tree::{Leaf, Overflow, SumTree};

@@ -10,8 +10,10 @@ const PROGRAMS: &[&str] = &[
     include_str!("../programs/listener.rs"),
     include_str!("../programs/log.rs"),
     include_str!("../programs/multi_ledger.rs"),
+    include_str!("../programs/relay_server.rs"),
     include_str!("../programs/relays.rs"),
     include_str!("../programs/resolver.rs"),
+    include_str!("../programs/session_tree.rs"),
     include_str!("../programs/watcher.rs"),
 ];
 

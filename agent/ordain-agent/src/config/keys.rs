@@ -53,6 +53,7 @@ const KEYS: &[Key] = &[
     key("Relay.Gateway.ListenAddress", Kind::Text, "127.0.0.1:9055"),
     key("Relay.Gateway.Suppliers", Kind::Texts, ""),
     key("Relay.Gateway.HighestPrice", Kind::Text, ""),
+    key("Relay.Gateway.HighestDifficulty", Kind::Count, "1"),
     key("Relay.Gateway.MostPieces", Kind::Count, "100"),
     key("Relay.Gateway.Stake", Kind::Text, ""),
     key("Relay.Gateway.ChallengeAbove", Kind::Text, ""),

@@ -21,7 +21,7 @@ use services::listeners::Settings;
 use services::member::UnknownChannels;
 use services::replica::history::Retention;
 
-pub(crate) use relay::{ASSET_METADATA, GatewayConfig, RelayConfig, is_url};
+pub(crate) use relay::{ASSET_METADATA, DIFFICULTY_METADATA, GatewayConfig, RelayConfig};
 
 /// Names the settings file.
 const VARIABLE: &str = "ORDAIN_AGENT_CONFIG";
@@ -137,7 +137,7 @@ impl Config {
             account_key,
             api: api(&mut assembly),
             operations: operations(&mut assembly),
-            effective: values.effective(),
+            effective: relay::hide_logins(values.effective()),
             warnings: Vec::new(),
         };
         let further = assembly.paths("FurtherChannels");

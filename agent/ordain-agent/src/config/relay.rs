@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use ::settings::{Assembly, Listen};
-use http::Uri;
+use ::settings::{Assembly, Effective, Listen};
 use relayer::asset::Amount;
 use relayer::gateway::{GatewayAssets, GatewaySettings};
 use relayer::proxy::BackEndSettings;
@@ -14,6 +13,9 @@ use services::modules::relay::CHALLENGERS_MAX;
 
 /// Metadata of the call `RunGateway` that names the asset of its amounts.
 pub(crate) const ASSET_METADATA: &str = "ordain-asset";
+
+/// Metadata of the call `SetService` with the difficulty of the service.
+pub(crate) const DIFFICULTY_METADATA: &str = "ordain-difficulty";
 
 /// Settings of metered services on a channel.
 #[derive(Clone, Debug, PartialEq)]
@@ -40,6 +42,8 @@ pub(crate) struct RelayConfig {
     pub(crate) challengers: BTreeSet<Account>,
     /// Accounts in whose sessions this agent challenges claims.
     pub(crate) challenge_for: BTreeSet<Account>,
+    /// The highest mining difficulty that gateways accept. 1: every request counts.
+    pub(crate) highest_difficulty: u64,
     /// Most pieces of one answer that are paid. For all gateways.
     pub(crate) most_pieces: u64,
     /// The largest body of a request, in bytes. For all gateways.
@@ -115,6 +119,7 @@ pub(super) fn relay(assembly: &mut Assembly<'_>) -> RelayConfig {
         challenge_above: amount(assembly, "Relay.Gateway.ChallengeAbove"),
         challengers: accounts(assembly, "Relay.Gateway.Challengers", CHALLENGERS_MAX),
         challenge_for: accounts(assembly, "Relay.ChallengeFor", usize::MAX),
+        highest_difficulty: assembly.values.number("Relay.Gateway.HighestDifficulty"),
         most_pieces: assembly.values.number("Relay.Gateway.MostPieces"),
         largest_request: assembly.size("Relay.Gateway.LargestRequest"),
         timeouts,
@@ -126,18 +131,19 @@ fn services(assembly: &mut Assembly<'_>, timeouts: Timeouts) -> BTreeMap<String,
     for text in assembly.values.list("Relay.Services") {
         let service = text.split_once('=');
         let service = service.map(|(name, url)| (name.trim(), url.trim()));
-        let Some((name, url)) = service.filter(|(name, url)| !name.is_empty() && is_url(url)) else {
-            let form = "NAME=URL is expected, such as weather=http://127.0.0.1:8080";
-            assembly.problem(
-                "Relay.Services",
-                format!("Relay.Services has '{text}', but {form}"),
-            );
-            continue;
-        };
+        let (name, url) = service.filter(|(name, _)| !name.is_empty()).unwrap_or_default();
         let back_end = BackEndSettings {
             patience: timeouts,
             ..BackEndSettings::new(url)
         };
+        if let Err(error) = back_end.check_url() {
+            let form = "NAME=URL is expected, such as weather=http://127.0.0.1:8080";
+            assembly.problem(
+                "Relay.Services",
+                format!("Relay.Services has '{}', but {error}; {form}", redact(text)),
+            );
+            continue;
+        }
         if services.insert(name.to_owned(), back_end).is_some() {
             assembly.problem("Relay.Services", format!("Relay.Services has {name} twice"));
         }
@@ -267,13 +273,34 @@ fn suppliers(assembly: &mut Assembly<'_>) -> Vec<Account> {
     suppliers
 }
 
-/// Whether this is an HTTP URL.
-pub(crate) fn is_url(text: &str) -> bool {
-    let url: Result<Uri, _> = text.parse();
-    url.is_ok_and(|url| {
-        let is_http = matches!(url.scheme_str(), Some("http" | "https"));
-        is_http && url.host().is_some_and(|host| !host.is_empty()) && url.query().is_none()
-    })
+/// An entry of `Relay.Services` without the login and the query of its URL, which can hold secrets.
+fn redact(entry: &str) -> String {
+    let entry = match entry.rsplit_once('@') {
+        Some((before, host)) => {
+            let scheme = before.find("://").map(|at| at + 3);
+            let kept = scheme.or_else(|| before.find('=').map(|at| at + 1));
+            let host = if before.contains('?') { "…" } else { host };
+            format!("{}…@{host}", &before[..kept.unwrap_or_default()])
+        }
+        None => entry.to_owned(),
+    };
+    match entry.split_once('?') {
+        Some((before, _)) => format!("{before}?…"),
+        None => entry,
+    }
+}
+
+/// The settings as they may be logged.
+pub(super) fn hide_logins(mut settings: Vec<Effective>) -> Vec<Effective> {
+    for setting in settings
+        .iter_mut()
+        .filter(|setting| setting.key == "Relay.Services")
+    {
+        // The entries are quoted, and a valid URL has no quotes in its login.
+        let parts: Vec<_> = setting.value.split('"').map(redact).collect();
+        setting.value = parts.join("\"");
+    }
+    settings
 }
 
 #[cfg(test)]
@@ -397,6 +424,27 @@ Relay:
     }
 
     #[test]
+    fn logins_appear_in_neither_the_log_nor_errors() {
+        let config = parse(
+            "Relay: {Services: ['a=http://me:secret@a/x', 'b=custom:words:1', 'c=https://me:secret@c']}",
+        )
+        .unwrap();
+        let shown = config
+            .effective
+            .iter()
+            .find(|setting| setting.key == "Relay.Services")
+            .unwrap();
+        assert!(
+            !shown.value.contains("secret") && shown.value.contains("a=http://…@a/x"),
+            "{shown}"
+        );
+        let told = problems(
+            "Relay: {Services: ['a=http://me:se/cr et@a', 'b=http://b/?key=secret', 'c=me:secret@c']}",
+        );
+        assert!(!told.contains("secret") && !told.contains("se/cr"), "{told}");
+    }
+
+    #[test]
     fn what_does_not_fit_is_named() {
         let text = "
 Relay:
@@ -409,7 +457,7 @@ Relay:
         for part in [
             "Relay.Services has 'weather'",
             "Relay.Services has 'maps=ftp://maps'",
-            "Relay.Services has 'routes=http://r/?a=b'",
+            "Relay.Services has 'routes=http://r/?…', but the URL has a query",
             "Relay.LowestPrices has 'weather=much'",
             "Relay.LowestPrices has tides",
             "Relay.IdleTime is 0",

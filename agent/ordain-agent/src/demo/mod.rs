@@ -53,6 +53,7 @@ Examples:
   ordain-agent demo
   ordain-agent demo --payments 10000
   ordain-agent demo --relay
+  ordain-agent demo --relay --difficulty 16
   ordain-agent demo --bridge
   ordain-agent demo --swap
 
@@ -65,6 +66,9 @@ pub(crate) struct Args {
     /// Show metered service instead: a shop serves 1,000 requests and is paid for them.
     #[arg(long, conflicts_with_all = ["payments", "bridge"])]
     relay: bool,
+    /// With --relay: the shop stores one request in this many, and is paid this many times the price for each.
+    #[arg(long, value_name = "NUMBER", default_value_t = 1, requires = "relay", value_parser = clap::value_parser!(u64).range(1..=50))]
+    difficulty: u64,
     /// Have ether come from Ethereum and leave again instead. Needs anvil, an Ethereum node for trying things out.
     #[arg(long, conflicts_with = "payments")]
     bridge: bool,
@@ -95,7 +99,7 @@ impl Args {
         join(&folder).await?;
         let outcome = match &anvil {
             Some(anvil) => bridge::run(&network, anvil).await,
-            None if self.relay => relay::run(network).await,
+            None if self.relay => relay::run(network, self.difficulty).await,
             None => PaymentsDemo::new(network, u64::from(self.payments)).run().await,
         };
         node.stop().await.map_err(|error| explain(&error))?;

@@ -29,7 +29,9 @@ use services::member::Member;
 use services::modules::relay;
 use services::wire::relay::relay_event::Kind as EventKind;
 use services::wire::relay::relay_message::Kind;
-use services::wire::relay::{Offer, Outcome, RelayEvent, RelayMessage, SetService, Settled, Stake, Unstake};
+use services::wire::relay::{
+    Offer, Outcome, RelayEvent, RelayMessage, SampledService, Settled, Stake, Unstake,
+};
 use services::wire::setup::Windows;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -42,11 +44,11 @@ use crate::server::relay::{Counts, Gateways, Miner};
 /// The service, and its price for a request.
 const SERVICE: &str = "prices";
 const PRICE: u64 = 3;
-/// Lost by a supplier that claims requests which were not made.
+/// The service's bond. That of a large claim is higher.
 const BOND: u64 = 300;
-/// The customer's balance, and the stake for a session.
-const MONEY: u64 = 10_000;
-const STAKE: u64 = 5000;
+/// The balance of each member, and the customer's stake for a session, which allows a difficulty of 50.
+const MONEY: u64 = 20_000;
+const STAKE: u64 = 10_000;
 const REQUESTS: u64 = 1000;
 /// Connections of the HTTP client.
 const CONNECTIONS: u64 = 8;
@@ -66,12 +68,12 @@ fn windows() -> Windows {
     }
 }
 
-pub(super) async fn run(network: DemoNetwork) -> Result<(), Failure> {
+pub(super) async fn run(network: DemoNetwork, difficulty: u64) -> Result<(), Failure> {
     let bank = network.start(MEMBERS[0]).await?;
     let customer = network.start(MEMBERS[1]).await?;
     let shop = network.start(MEMBERS[2]).await?;
-    issue(&network, &bank, [(&customer, MONEY), (&shop, BOND)]).await?;
-    let config = config(&start_http_server().await?)?;
+    issue(&network, &bank, [(&customer, MONEY), (&shop, MONEY)]).await?;
+    let config = config(&start_http_server().await?, difficulty)?;
     let miner = offer_service(&network, &shop, &config).await?;
     catch_up(&customer, &shop).await?;
     let gateways = Gateways::new(&customer, &config, None);
@@ -86,7 +88,7 @@ pub(super) async fn run(network: DemoNetwork) -> Result<(), Failure> {
         "the customer's agent serves any HTTP client at http://{address}"
     ));
 
-    let is_good = run_session(&network, &bank, address).await?;
+    let (cost, is_good) = run_session(&network, &bank, address, difficulty).await?;
     gateways.stop().await;
     miner.stop().await;
     for member in [&customer, &shop] {
@@ -94,8 +96,7 @@ pub(super) async fn run(network: DemoNetwork) -> Result<(), Failure> {
         unstake(member).await?;
     }
     network.print("both take back what they had set aside");
-    let cost = REQUESTS * PRICE;
-    let are_right = report::balances(&[(&customer, MONEY - cost), (&shop, BOND + cost)]).await?;
+    let are_right = report::balances(&[(&customer, MONEY - cost), (&shop, MONEY + cost)]).await?;
     if are_right && is_good {
         network.print("every balance is right, and the shop could show what it was asked for");
         return Ok(());
@@ -116,8 +117,13 @@ async fn issue(network: &DemoNetwork, bank: &Member, members: [(&Member, u64); 2
     Ok(())
 }
 
-/// Uses the service for one session. Returns whether the shop was paid after it had proved the challenged requests.
-async fn run_session(network: &DemoNetwork, bank: &Member, gateway: SocketAddr) -> Result<bool, Failure> {
+/// Uses the service for one session. Returns the payout, and whether the shop proved its claim and was paid the right amount.
+async fn run_session(
+    network: &DemoNetwork,
+    bank: &Member,
+    gateway: SocketAddr,
+    difficulty: u64,
+) -> Result<(u64, bool), Failure> {
     let (first_event, began) = (bank.replica().position().borrow().next_event, Instant::now());
     send_requests(gateway).await?;
     let rate = REQUESTS * 1000 / millis(began.elapsed()).max(1);
@@ -129,13 +135,28 @@ async fn run_session(network: &DemoNetwork, bank: &Member, gateway: SocketAddr) 
     network.print(&text);
     let settled = timeout(TIMEOUT, follow(network, bank, first_event)).await;
     let (settled, was_shown) = settled.map_err(|_| Failure::new("the session is not settled"))??;
+    let stored = settled.paid / (PRICE * difficulty);
+    if difficulty > 1 {
+        network.print(&format!(
+            "the shop has stored {stored} of {} requests ({}.{} %), each worth {}; exact counting would pay {}",
+            HumanCount(REQUESTS),
+            stored * 100 / REQUESTS,
+            stored * 1000 / REQUESTS % 10,
+            report::money(PRICE * difficulty),
+            report::money(REQUESTS * PRICE)
+        ));
+    }
     let text = format!(
         "the shop is paid {}, {:.1} s after the first request",
         report::money(settled.paid),
         began.elapsed().as_secs_f64()
     );
     network.print(&text);
-    Ok(was_shown && settled.outcome() == Outcome::Paid)
+    let is_complete = difficulty > 1 || stored == REQUESTS;
+    Ok((
+        settled.paid,
+        was_shown && is_complete && settled.outcome() == Outcome::Paid,
+    ))
 }
 
 /// Starts the shop's HTTP server. Returns its URL.
@@ -152,7 +173,7 @@ fn loopback() -> Result<Listen, Failure> {
 }
 
 /// For both sides.
-fn config(url: &str) -> Result<RelayConfig, Failure> {
+fn config(url: &str, highest_difficulty: u64) -> Result<RelayConfig, Failure> {
     Ok(RelayConfig {
         challengers: BTreeSet::new(),
         challenge_for: BTreeSet::new(),
@@ -165,6 +186,7 @@ fn config(url: &str) -> Result<RelayConfig, Failure> {
         hosts: Vec::new(),
         price_assets: BTreeMap::new(),
         challenge_above: Some(Amount::default()), // so that there is something to see
+        highest_difficulty,
         most_pieces: 1,
         largest_request: 1 << 20,
         timeouts: Timeouts::default(),
@@ -173,7 +195,8 @@ fn config(url: &str) -> Result<RelayConfig, Failure> {
 
 /// Sets the price of the shop's service, and offers it.
 async fn offer_service(network: &DemoNetwork, shop: &Member, config: &RelayConfig) -> Result<Miner, Failure> {
-    let set = |number| SetService {
+    let set = |number| SampledService {
+        difficulty: config.highest_difficulty,
         number,
         service: SERVICE.to_owned(),
         asset: ASSET.to_owned(),
@@ -185,7 +208,7 @@ async fn offer_service(network: &DemoNetwork, shop: &Member, config: &RelayConfi
     let bond = |number| Stake {
         number,
         asset: ASSET.to_owned(),
-        amount: BOND,
+        amount: MONEY,
     };
     let staked = shop.order(relay::STAKE, bond, |order| message(Kind::Stake(order)));
     expect(staked.await.map_err(Failure::new)?)?;
@@ -204,9 +227,9 @@ async fn offer_service(network: &DemoNetwork, shop: &Member, config: &RelayConfi
     let offer = shop.order(relay::OFFER, offer, |order| message(Kind::Offer(order)));
     expect(offer.await.map_err(Failure::new)?)?;
     let text = format!(
-        "the shop offers its prices for {} a request, and puts {} aside that it loses if it claims too many",
+        "the shop offers its prices for {} a request, and stakes {} for the bond that it loses if it claims too many",
         report::money(PRICE),
-        report::money(BOND)
+        report::money(MONEY)
     );
     network.print(&text);
     Ok(miner)

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use relayer::channel::{ChainPosition, Channel, ChannelError};
 use services::modules::RulesVersion;
 use services::modules::relay::session_id;
-use services::wire::relay::{Claimed, OpenSession, RelayMessage, Service, SessionHeader, Settled, Staked};
+use services::wire::relay::{
+    Claimed, OpenSession, RelayMessage, Sample, Service, SessionHeader, SessionTerms, Settled, Staked,
+};
 use services::{Account, AccountKey, ChannelTag, Code};
 use tokio::sync::watch;
 
@@ -18,6 +20,7 @@ const PRICE: u64 = 1;
 pub(crate) struct OneSession {
     now: watch::Sender<ChainPosition>,
     pub(crate) header: SessionHeader,
+    difficulty: u64,
     /// The newest message that was submitted.
     pub(crate) submitted: watch::Sender<Option<RelayMessage>>,
 }
@@ -32,6 +35,10 @@ pub(crate) fn supplier() -> AccountKey {
 
 impl OneSession {
     pub(crate) fn new() -> Arc<Self> {
+        Self::with_difficulty(1)
+    }
+
+    pub(crate) fn with_difficulty(difficulty: u64) -> Arc<Self> {
         let header = SessionHeader {
             id: session_id(application().account(), 0),
             application: application().account().to_bytes(),
@@ -51,6 +58,7 @@ impl OneSession {
         Arc::new(Self {
             now: watch::Sender::new(ChainPosition { height: 1, beat: 1 }),
             header,
+            difficulty,
             submitted: watch::Sender::new(None),
         })
     }
@@ -96,13 +104,24 @@ impl Channel for OneSession {
 
     fn staked(&self, _account: Account, _asset: &str) -> Result<Staked, ChannelError> {
         Ok(Staked {
-            total: 1000,
+            total: u64::MAX,
             reserved: 0,
         })
     }
 
     fn session(&self, id: &[u8]) -> Result<Option<SessionHeader>, ChannelError> {
         Ok((self.header.id == *id).then(|| self.header.clone()))
+    }
+
+    fn terms(&self, _session: &[u8]) -> Result<SessionTerms, ChannelError> {
+        Ok(SessionTerms {
+            difficulty: self.difficulty,
+            bond_covers_claim: true,
+        })
+    }
+
+    fn sample(&self, _session: &[u8], _supplier: Account) -> Result<Option<Sample>, ChannelError> {
+        Ok(Some(Sample::default()))
     }
 
     fn sessions_of(&self, _account: Account) -> Result<Vec<SessionHeader>, ChannelError> {

@@ -3,7 +3,7 @@
 //! | part | measures | should be |
 //! |---|---|---|
 //! | `proxy` | requests of 1 KiB a second, signed beforehand, and their time at 30 % of that, when they come evenly and when 64 come at a time; the same through nginx as a plain reverse proxy, if it is installed | a quarter of nginx; 2 ms above it |
-//! | `sessions` | a session with 1,000,000 relays: to write them, to start again, to claim them; memory | -; 5 s; -; 500 MB |
+//! | `sessions` | a session with 1,000,000 relays, sampled and not: to write them, to start again, to claim them; disk use, payout, memory | a restart in 5 s; 500 MB of memory |
 //!
 //! Words choose parts: `cargo bench -p relayer --bench miner -- proxy`. The back end, the proxy and the load share the machine.
 //! For each request it is told what each of them has used of the processors (nginx is not in that), and where the slowest ones

@@ -1,4 +1,4 @@
-//! A session with a million relays.
+//! A session with a million relays, with and without sampling.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,83 +7,98 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
+use relayer::mining::DifficultyMiner;
 use relayer::sessions::{LoggedSessions, RelayerSessionsManagerSettings, SessionsParts};
-use relayer::{MinedRelay, MinedRelaysObservable, RelayMeter, RelayerSessionsManager as _, StartStop as _};
+use relayer::{Miner as _, RelayMeter, RelayerSessionsManager as _, RelaysObservable, StartStop as _};
 use services::store::Store;
 use services::watch::Ct;
-use services::wire::relay::Relay;
-use sha2::{Digest as _, Sha256};
+use services::wire::relay::{Relay, Request};
 
-use crate::channel::{OneSession, request, supplier};
+use crate::channel::{OneSession, TAG, request, supplier};
 use crate::row;
 
 const RELAYS: u64 = 1_000_000;
 
 pub(crate) async fn run() {
+    for difficulty in [1000, 100, 1] {
+        measure(difficulty).await;
+    }
+    row("most memory of all this", &memory(), "500 MB");
+}
+
+async fn measure(difficulty: u64) {
     let folder = tempfile::tempdir().expect("a folder");
     let records = Store::open(&folder.path().join("own.redb")).expect("a store");
-    let channel = OneSession::new();
-    let sessions = || manager(&channel, &records, folder.path());
+    let (channel, files) = (
+        OneSession::with_difficulty(difficulty),
+        folder.path().join("relays"),
+    );
+    let report = |what: &str, value: String, should_be| {
+        row(&format!("difficulty {difficulty}: {what}"), &value, should_be)
+    };
 
-    let first = sessions();
+    let (first, miner) = manager(&channel, &records, &files);
     first.start(Ct::new()).await.expect("a start");
-    let relays = stream::iter(0..RELAYS).map({
-        let header = channel.header.clone();
-        move |number| mined(&request(&header, number, &[7; 32]))
-    });
+    let header = channel.header.clone();
+    let served = stream::iter(0..RELAYS).map(move |number| relay(&request(&header, number, &[7; 32])));
     let begin = Instant::now();
-    first.insert_relays(MinedRelaysObservable(relays.boxed()));
+    first.insert_relays(miner.mined_relays(Ct::new(), RelaysObservable(served.boxed())));
     first.stop(Ct::new()).await.expect("an end");
-    row(
-        "1,000,000 relays are on disk after",
-        &format!("{:.1?}", begin.elapsed()),
+    report(
+        "1,000,000 relays are mined and on disk after",
+        format!("{:.1?}", begin.elapsed()),
         "",
     );
-    drop(first);
+    drop((first, miner));
 
-    let again = sessions();
+    let (again, _) = manager(&channel, &records, &files);
     let begin = Instant::now();
     again.start(Ct::new()).await.expect("a start");
-    row(
-        "a restart with them takes",
-        &format!("{:.1?}", begin.elapsed()),
-        "5 s",
-    );
+    report("a restart takes", format!("{:.1?}", begin.elapsed()), "5 s");
     assert_eq!(again.status()[0].relays, RELAYS);
 
     let begin = Instant::now();
     channel.set_beat(channel.header.grace_end + 1);
     let mut submitted = channel.submitted.subscribe();
-    let claim = submitted.wait_for(Option::is_some).await;
-    assert!(claim.is_ok());
-    row("their claim takes", &format!("{:.1?}", begin.elapsed()), "");
-    row("most memory of all this", &memory(), "500 MB");
+    assert!(submitted.wait_for(Option::is_some).await.is_ok());
+    report("the claim takes", format!("{:.1?}", begin.elapsed()), "");
+    report("disk use", format!("{} kB", disk_use(&files) / 1000), "");
+    report(
+        "requests paid",
+        again.status()[0].relays.to_string(),
+        "about 1000000",
+    );
+    again.stop(Ct::new()).await.expect("an end");
 }
 
-fn manager(channel: &Arc<OneSession>, records: &Store, folder: &Path) -> LoggedSessions {
+fn manager(channel: &Arc<OneSession>, records: &Store, folder: &Path) -> (LoggedSessions, DifficultyMiner) {
+    let meter = RelayMeter::new(Arc::clone(channel) as _, supplier().account());
     let parts = SessionsParts {
         channel: Arc::clone(channel) as _,
         key: supplier(),
         records: records.clone(),
-        folder: folder.join("relays"),
-        meter: RelayMeter::new(Arc::clone(channel) as _, supplier().account()),
+        folder: folder.to_owned(),
+        meter: meter.clone(),
     };
-    LoggedSessions::new(parts, RelayerSessionsManagerSettings::default())
+    let sessions = LoggedSessions::new(parts, RelayerSessionsManagerSettings::default());
+    (sessions, DifficultyMiner::new(supplier(), TAG, meter))
 }
 
-/// As long as a real one; nobody looks at its signatures here.
-fn mined(request: &services::wire::relay::Request) -> MinedRelay {
-    let relay = Relay {
+/// As long as a real relay. Its signatures are not verified here.
+fn relay(request: &Request) -> Arc<Relay> {
+    Arc::new(Relay {
         request: request.encode_to_vec().into(),
         request_signature: Bytes::from_static(&[1; 64]),
         response: Bytes::from_static(&[2; 68]),
         response_signature: Bytes::from_static(&[3; 64]),
-    };
-    MinedRelay {
-        bytes: relay.encode_to_vec().into(),
-        hash: Sha256::digest(&relay.request).into(),
-        relay: Arc::new(relay),
-    }
+    })
+}
+
+fn disk_use(folder: &Path) -> u64 {
+    let files = std::fs::read_dir(folder).expect("a folder");
+    files
+        .map(|file| file.and_then(|file| file.metadata()).expect("a file").len())
+        .sum()
 }
 
 /// The most that this process ever had.

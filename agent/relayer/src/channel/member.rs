@@ -11,7 +11,8 @@ use services::replica::{Position, Replica};
 use services::submit::Submitter;
 use services::wire::relay::relay_message::Kind;
 use services::wire::relay::{
-    Claimed, OpenSession, RelayMessage, Service, SessionHeader, Settled, Stake, Staked,
+    Claimed, CommitMessage, OpenSession, RelayMessage, Sample, Service, SessionHeader, SessionTerms, Settled,
+    Signed, Stake, Staked,
 };
 use services::{Account, ChannelTag, Code, StateTx};
 use tokio::sync::watch;
@@ -157,6 +158,26 @@ impl Channel for MemberChannel {
 
     fn session(&self, id: &[u8]) -> Result<Option<SessionHeader>, ChannelError> {
         self.read(|state| relay::session(state, id))
+    }
+
+    fn terms(&self, session: &[u8]) -> Result<SessionTerms, ChannelError> {
+        self.read(|state| relay::terms(state, session))
+    }
+
+    fn sample(&self, session: &[u8], supplier: Account) -> Result<Option<Sample>, ChannelError> {
+        self.read(|state| relay::sample(state, session, supplier))
+    }
+
+    fn uncommitted(&self, supplier: Account) -> Result<Vec<SessionHeader>, ChannelError> {
+        self.read(|state| relay::uncommitted(state, supplier, LISTED_MAX))
+    }
+
+    async fn commit(&self, key: &[u8], commit: Signed) -> Result<Code, ChannelError> {
+        let message = CommitMessage { commit: Some(commit) };
+        Ok(self
+            .submitter
+            .submit_unrecorded(key, relay::NAME, &message)
+            .await?)
     }
 
     fn sessions_of(&self, account: Account) -> Result<Vec<SessionHeader>, ChannelError> {

@@ -9,7 +9,7 @@ use services::member::MemberError;
 use services::modules::RulesVersion;
 use services::store::StoreError;
 use services::wire::relay::{
-    Claimed, OpenSession, RelayMessage, Service, SessionHeader, Settled, Signed, Staked,
+    Claimed, OpenSession, RelayMessage, Sample, Service, SessionHeader, SessionTerms, Settled, Signed, Staked,
 };
 use services::{Account, AccountKey, ChannelTag, Code};
 
@@ -76,6 +76,26 @@ pub trait Channel: Send + Sync {
 
     /// A session that is not settled.
     fn session(&self, id: &[u8]) -> Result<Option<SessionHeader>, ChannelError>;
+
+    /// The terms of a session that is not settled. By default every relay counts.
+    fn terms(&self, _session: &[u8]) -> Result<SessionTerms, ChannelError> {
+        Ok(SessionTerms::default())
+    }
+
+    /// A supplier's part in a sampled session. None before its commitment.
+    fn sample(&self, _session: &[u8], _supplier: Account) -> Result<Option<Sample>, ChannelError> {
+        Ok(None)
+    }
+
+    /// Sampled sessions that lack the supplier's commitment.
+    fn uncommitted(&self, _supplier: Account) -> Result<Vec<SessionHeader>, ChannelError> {
+        Ok(Vec::new())
+    }
+
+    /// Submits a supplier's commitment. Joins a pending one with the same key.
+    async fn commit(&self, _key: &[u8], _commit: Signed) -> Result<Code, ChannelError> {
+        Ok(Code::Unknown)
+    }
 
     /// Open sessions of an account, as application or as supplier.
     fn sessions_of(&self, account: Account) -> Result<Vec<SessionHeader>, ChannelError>;

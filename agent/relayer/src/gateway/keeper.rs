@@ -8,9 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use rand::seq::SliceRandom as _;
 use sdk::Backoff;
-use services::modules::relay::{CHALLENGE, NUMBERS};
+use services::modules::relay::{CHALLENGE, NUMBERS, random_path};
 use services::wire::relay::relay_message::Kind;
-use services::wire::relay::{Challenge, OpenSession, RelayMessage, Service, SessionHeader};
+use services::wire::relay::{OpenSession, RelayMessage, SampledChallenge, Service, SessionHeader};
 use services::{Account, Code};
 use smst::Root;
 use tokio::time::{Instant, sleep_until};
@@ -77,6 +77,7 @@ impl Shared {
         let failed = |error: ChannelError| error.to_string();
         self.asset.try_bind(&*self.channel).await.map_err(failed)?;
         self.refresh(now).await.map_err(failed)?;
+        self.check_commitments().map_err(failed)?;
         self.doubt(now, challenged).map_err(failed)?;
         if !may_open || !self.needs_session(now) {
             return Ok(false);
@@ -113,10 +114,29 @@ impl Shared {
         numbers::forget_old(&self.records, now.beat).await
     }
 
+    /// Releases the requests that wait for suppliers which have now committed.
+    fn check_commitments(&self) -> Result<(), ChannelError> {
+        let sessions = self.sessions.borrow().clone();
+        for session in sessions {
+            for lane in session.lanes.iter().filter(|lane| lane.is_uncommitted()) {
+                if self
+                    .channel
+                    .sample(&session.header.id, lane.supplier.account)?
+                    .is_some()
+                {
+                    lane.committed();
+                    self.sessions.send_modify(|_| {});
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn session(&self, header: SessionHeader) -> Result<Session, ChannelError> {
         let is_too_dear = self.settings.price_max.is_some_and(|most| header.price > most);
         // The order that opens a session names no asset, so the owner of the service can change it while the order is in flight.
         let is_other_asset = !self.asset.allows(&header.asset);
+        let terms = self.channel.terms(&header.id)?;
         let mut lanes = Vec::new();
         for account in header
             .suppliers
@@ -132,9 +152,12 @@ impl Shared {
             if is_too_dear || is_other_asset {
                 lane.leave();
             }
+            if terms.is_sampled() {
+                lane.await_commitment();
+            }
             lanes.push(Arc::new(lane));
         }
-        Ok(Session::new(header, lanes))
+        Ok(Session::new(header, terms, lanes))
     }
 
     /// A supplier, shared by all sessions with its statistics.
@@ -305,7 +328,8 @@ impl Shared {
             .collect()
     }
 
-    /// Challenges claims that count more requests than were signed, or exceed `challenge_above`.
+    /// Challenges claims that count more requests than were signed or exceed `challenge_above`, and all sampled claims, whose
+    /// correct size the gateway does not know.
     pub(super) fn doubt(
         self: &Arc<Self>,
         now: ChainPosition,
@@ -322,9 +346,10 @@ impl Shared {
                 if challenged.contains(&part) {
                     continue;
                 }
-                if let Some(count) = self.doubted(header, lane)? {
+                if let Some(count) = self.doubted(&session, lane)? {
                     challenged.insert(part.clone());
-                    self.tasks.spawn(Arc::clone(self).challenge(part, count));
+                    let path = random_path(&session.terms);
+                    self.tasks.spawn(Arc::clone(self).challenge(part, count, path));
                 }
             }
         }
@@ -341,15 +366,17 @@ impl Shared {
     /// The number of claimed requests, if the claim has to be challenged and was not yet.
     pub(super) fn doubted(
         &self,
-        header: &SessionHeader,
+        session: &Session,
         lane: &SessionSupplier,
     ) -> Result<Option<u64>, ChannelError> {
+        let header = &session.header;
         let claimed = self.channel.claimed(&header.id, lane.supplier.account)?;
         let claimed = claimed.unwrap_or_default();
         let is_ours = |challenger: &Bytes| *challenger == self.account.0[..];
         let is_done = claimed.challenges.iter().any(|asked| is_ours(&asked.challenger));
         let root = Root::from_bytes(&claimed.root);
-        let root = root.filter(|root| !is_done && root.count() > 0 && self.is_doubtful(header, root, lane));
+        let is_doubtful = |root: &Root| session.terms.is_sampled() || self.is_doubtful(header, root, lane);
+        let root = root.filter(|root| !is_done && root.count() > 0 && is_doubtful(root));
         Ok(root.map(|root| root.count()))
     }
 
@@ -360,14 +387,19 @@ impl Shared {
     }
 
     /// Challenges a claim with random numbers, which the supplier cannot predict.
-    async fn challenge(self: Arc<Self>, (session, supplier): (Bytes, Account), count: u64) {
+    async fn challenge(self: Arc<Self>, (session, supplier): (Bytes, Account), count: u64, path: Bytes) {
         let key = [b"relay/challenge/", &session[..], &supplier.0].concat();
-        let challenge = Challenge {
+        let challenge = SampledChallenge {
+            path,
             session,
             supplier: supplier.to_bytes(),
             numbers: (0..NUMBERS).map(|_| rand::random_range(0..count)).collect(),
         };
-        tracing::warn!("supplier {supplier} claims {count} requests, and has to show some of them");
+        if challenge.path.is_empty() {
+            tracing::warn!("supplier {supplier} claims {count} requests, and has to show some of them");
+        } else {
+            tracing::info!("challenging the sample of {count} requests that supplier {supplier} claims");
+        }
         let message = signed(&self.key, CHALLENGE, self.channel.tag(), &challenge);
         let message = RelayMessage {
             kind: Some(Kind::Challenge(message)),

@@ -274,7 +274,7 @@ impl Relays {
             let (mut signed, mut is_doubted) = (0, false);
             for lane in &session.lanes {
                 signed += lane.numbers.signed();
-                is_doubted |= self.0.doubted(&session.header, lane)?.is_some();
+                is_doubted |= self.0.doubted(session, lane)?.is_some();
             }
             Ok(ApplicationSession {
                 header: session.header.clone(),
@@ -321,7 +321,7 @@ impl Shared {
             let sessions = changes.borrow_and_update().clone();
             let beat = self.channel.now().beat;
             let mut is_any_open = false;
-            for session in sessions.iter().filter(|session| session.is_open(beat)) {
+            for session in sessions.iter().filter(|session| session.is_ready(beat)) {
                 is_any_open = true;
                 if let Some(lane) = session.choose(tried) {
                     session.note_use(beat);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use services::Account;
-use services::wire::relay::SessionHeader;
+use services::wire::relay::{SessionHeader, SessionTerms};
 use tokio::time::Instant;
 
 use super::numbers::RequestSequence;
@@ -26,6 +26,9 @@ const REFUSAL_BACKOFF: Duration = if cfg!(test) {
     Duration::from_mins(1)
 };
 
+/// How long a supplier may take to commit in a sampled session before other suppliers are tried.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// One supplier in one session.
 pub(super) struct SessionSupplier {
     pub(super) supplier: Arc<Supplier>,
@@ -36,10 +39,13 @@ pub(super) struct SessionSupplier {
     is_out: AtomicBool,
     /// When it has refused a valid request, unless it has accepted one since.
     declined: Mutex<Option<Instant>>,
+    /// Since when its commitment has been missing. It could choose its secret to fit any request that is signed before.
+    uncommitted: Mutex<Option<Instant>>,
 }
 
 pub(super) struct Session {
     pub(super) header: SessionHeader,
+    pub(super) terms: SessionTerms,
     pub(super) lanes: Vec<Arc<SessionSupplier>>,
     /// The beat after the newest request; 0 if there was none since the start.
     used_until: AtomicU64,
@@ -56,7 +62,27 @@ impl SessionSupplier {
             piece,
             is_out: AtomicBool::new(false),
             declined: Mutex::default(),
+            uncommitted: Mutex::default(),
         }
+    }
+
+    /// Holds back requests until [`committed`](Self::committed).
+    pub(super) fn await_commitment(&self) {
+        *self.uncommitted.lock() = Some(Instant::now());
+    }
+
+    pub(super) fn committed(&self) {
+        *self.uncommitted.lock() = None;
+    }
+
+    pub(super) fn is_uncommitted(&self) -> bool {
+        self.uncommitted.lock().is_some()
+    }
+
+    fn is_commitment_overdue(&self) -> bool {
+        self.uncommitted
+            .lock()
+            .is_some_and(|since| since.elapsed() >= COMMIT_TIMEOUT)
     }
 
     /// Sends it no more requests in this session.
@@ -78,7 +104,7 @@ impl SessionSupplier {
     /// Whether it accepts no requests although it has money left in this session.
     pub(super) fn is_idle(&self) -> bool {
         let is_lost = self.supplier.was_lost() && !self.is_out.load(Ordering::Relaxed);
-        is_lost || self.supplier.is_left() || self.declined.lock().is_some()
+        is_lost || self.supplier.is_left() || self.declined.lock().is_some() || self.is_commitment_overdue()
     }
 
     fn is_in(&self) -> bool {
@@ -87,14 +113,15 @@ impl SessionSupplier {
             .lock()
             .is_some_and(|since| since.elapsed() < REFUSAL_BACKOFF);
         let is_there = self.supplier.base().is_some() && !self.supplier.is_lost() && !self.supplier.is_left();
-        is_there && !rests && !self.is_out.load(Ordering::Relaxed)
+        is_there && !rests && !self.is_commitment_overdue() && !self.is_out.load(Ordering::Relaxed)
     }
 }
 
 impl Session {
-    pub(super) fn new(header: SessionHeader, lanes: Vec<Arc<SessionSupplier>>) -> Self {
+    pub(super) fn new(header: SessionHeader, terms: SessionTerms, lanes: Vec<Arc<SessionSupplier>>) -> Self {
         Self {
             header,
+            terms,
             lanes,
             used_until: AtomicU64::new(0),
         }
@@ -105,10 +132,19 @@ impl Session {
         beat <= self.header.session_end && self.lanes.iter().any(|lane| lane.is_in())
     }
 
+    /// Whether a supplier can be asked now. An open session may still wait for commitments.
+    pub(super) fn is_ready(&self, beat: u64) -> bool {
+        beat <= self.header.session_end
+            && self
+                .lanes
+                .iter()
+                .any(|lane| lane.is_in() && !lane.is_uncommitted())
+    }
+
     /// Whether a supplier's claim is plausible that the session is over or its share used up.
     pub(super) fn can_be_over(&self, lane: &SessionSupplier, beat: u64) -> bool {
         let header = &self.header;
-        let is_spent = lane.numbers.signed().saturating_mul(header.price) > header.share;
+        let is_spent = self.highest_cost(lane) > header.share;
         is_spent || lane.numbers.are_resumed() || beat > header.start.midpoint(header.session_end)
     }
 
@@ -116,7 +152,7 @@ impl Session {
     pub(super) fn choose(&self, tried: &ContactedSuppliers) -> Option<Arc<SessionSupplier>> {
         let is_new = |lane: &&Arc<SessionSupplier>| {
             let part = (self.header.id.clone(), lane.supplier.account);
-            lane.is_in() && !tried.contains(&part)
+            lane.is_in() && !lane.is_uncommitted() && !tried.contains(&part)
         };
         let lanes = self.lanes.iter().filter(is_new);
         choose(
@@ -151,6 +187,13 @@ impl Session {
     fn is_spent(&self, lane: &SessionSupplier) -> bool {
         let header = &self.header;
         let spent = lane.numbers.signed().saturating_mul(header.price);
-        spent.saturating_add(header.share / LEFT) >= header.share
+        let has_run_out = lane.is_out.load(Ordering::Relaxed) && self.highest_cost(lane) > header.share;
+        has_run_out || spent.saturating_add(header.share / LEFT) >= header.share
+    }
+
+    /// The most that the signed requests plausibly cost. A sample that fills a share is almost never twice its expected size.
+    fn highest_cost(&self, lane: &SessionSupplier) -> u64 {
+        let expected = lane.numbers.signed().saturating_mul(self.header.price);
+        expected.saturating_mul(if self.terms.is_sampled() { 2 } else { 1 })
     }
 }

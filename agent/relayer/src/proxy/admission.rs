@@ -23,8 +23,14 @@ use crate::contracts::{RelayerProxy, RelaysObservable, StartStop};
 use crate::error::RelayError;
 use crate::meter::{MeteredSession, RelayMeter, Reservation};
 use crate::piece::Piece;
-use crate::relay::{self, Hash, RelayRequest, RelayResponse};
+use crate::relay::{self, Hash, PayloadHash, RelayRequest, RelayResponse};
 use crate::web::body::Fault;
+
+pub(super) const OTHER_PAYLOAD: RelayError =
+    RelayError::Signature("its payload has not come in full, or is not the one that was signed");
+
+const NO_REST: RelayError =
+    RelayError::Piece("the rest of this answer is gone; next: ask for the whole answer again");
 
 /// Admits requests to the services of one account. It is the whole proxy of a supplier whose servers start by themselves.
 pub struct Admission {
@@ -42,7 +48,7 @@ pub struct Admission {
     /// The current stream of served relays.
     served: ArcSwapOption<mpsc::Sender<Arc<Relay>>>,
     pub(super) counts: RelayCounts,
-    pub(super) paused: PausedResponses,
+    paused: PausedResponses,
 }
 
 /// A request that is being served. If it is dropped, nothing is claimed for it, and it can be sent again.
@@ -80,6 +86,18 @@ impl AdmittedRequest {
     /// To be set while the application has a part of the response.
     pub(super) fn has_begun(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.has_begun)
+    }
+
+    /// Takes the rest of the answer to request `before`, if this request asks for it.
+    pub(super) fn take_rest(&self, before: u64) -> Result<PausedResponse, RelayError> {
+        let request = &self.request.request;
+        if request.payload_hash != PayloadHash::of_next_piece(before).end()[..] {
+            return Err(OTHER_PAYLOAD);
+        }
+        self.admission
+            .paused
+            .take(&request.session, before)
+            .ok_or(NO_REST)
     }
 
     /// Keeps what follows this piece of an answer until it is asked for.
@@ -187,10 +205,25 @@ impl Admission {
 
     /// Checks a request that will be served, and reserves what its claim needs.
     pub fn admit(self: &Arc<Self>, request: RelayRequest) -> Result<AdmittedRequest, RelayError> {
+        self.admit_for(None, request)
+    }
+
+    /// Like [`admit`](Self::admit), but only in sessions of `service`, if it is given.
+    pub(super) fn admit_for(
+        self: &Arc<Self>,
+        service: Option<&str>,
+        request: RelayRequest,
+    ) -> Result<AdmittedRequest, RelayError> {
         let taker = self.served.load_full().ok_or(RelayError::Busy)?;
         let room = mpsc::Sender::clone(&taker).try_reserve_owned();
         let room = room.map_err(|_| RelayError::Busy)?;
         let (session, place) = self.check(&request)?;
+        if service.is_some_and(|service| service != session.header.service) {
+            return Err(RelayError::Service {
+                service: session.header.service.clone(),
+                price: session.header.price,
+            });
+        }
         Ok(AdmittedRequest {
             admission: Arc::clone(self),
             piece: self.meter.piece(&session)?,
@@ -213,6 +246,7 @@ impl StartStop for Admission {
     async fn start(&self, _ct: Ct) -> Result<(), RelayError> {
         let mut binding = JoinSet::new();
         for asset in self.assets.values() {
+            asset.load()?;
             let (asset, channel) = (asset.clone(), Arc::clone(&self.channel));
             binding.spawn(async move { asset.bind(&*channel).await });
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::header::{CONTENT_LENGTH, CONTENT_LOCATION, HOST, LOCATION, TRANSFER_ENCODING};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_LOCATION, HOST, LOCATION, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderValue, Request, Response, Uri, request};
 use hyper::body::Incoming;
 use rustls::pki_types::CertificateDer;
@@ -15,6 +15,7 @@ use crate::relay::RELAY;
 use crate::web::body::{HashedBody, whole};
 use crate::web::calls::{Base, CallError, Caller};
 use crate::web::reach::AllowedTargets;
+use crate::web::url::{UrlError, split_login};
 use crate::web::{FORWARDED_HOST, drop_connection_headers};
 
 /// First pause before a connection is retried, with exponential backoff.
@@ -22,6 +23,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct BackEnd {
     base: Base,
+    /// From the URL. It replaces the client's `Authorization` header.
+    login: Option<HeaderValue>,
     caller: Caller,
     attempts: u32,
 }
@@ -33,22 +36,29 @@ pub(super) enum Body {
     Part(Box<HashedBody>),
 }
 
+impl BackEndSettings {
+    /// Checks that the URL names an HTTP server or a custom server.
+    pub fn check_url(&self) -> Result<(), UrlError> {
+        if self.custom_server().is_some() {
+            return Ok(());
+        }
+        split_login(&self.url).map(drop)
+    }
+}
+
 impl BackEnd {
     pub(super) fn new(
         settings: &BackEndSettings,
         trusted: &[CertificateDer<'static>],
     ) -> Result<Self, OptionError> {
         let refused = |reason| OptionError { name: "url", reason };
-        let no_url = || {
-            refused(format!(
-                "{:?} is no URL that begins with http or https",
-                settings.url
-            ))
-        };
+        let invalid = |error: UrlError| refused(error.to_string());
+        let (url, login) = split_login(&settings.url).map_err(invalid)?;
         let caller = Caller::new(settings.patience, trusted, AllowedTargets::Anywhere)
             .map_err(|error| refused(error.to_string()))?;
         Ok(Self {
-            base: Base::parse(&settings.url).ok_or_else(no_url)?,
+            base: Base::parse(&url).ok_or_else(|| invalid(UrlError::NotHttp))?,
+            login,
             caller,
             attempts: settings.attempts,
         })
@@ -106,6 +116,9 @@ impl BackEnd {
         drop_connection_headers(headers);
         headers.remove(HOST); // that of the back end takes its place
         headers.remove(&RELAY);
+        if let Some(login) = &self.login {
+            headers.insert(AUTHORIZATION, login.clone());
+        }
         let bytes = match body {
             Body::Whole(bytes) => bytes,
             Body::Part(body) => {

@@ -14,12 +14,16 @@
 //! |---|---|
 //! | `admission` | what all servers share: checks, keys, and the way to the miner |
 //! | `server` | one listener: from a request to its response |
+//! | `custom` | servers that a program registers, and their streamed answers |
+//! | `response` | responses that are signed at their end |
 //! | `pieces` | answers that are paid in pieces |
 //! | `back_end` | where a service is, with time limits and repeated attempts |
 
 mod admission;
 mod back_end;
+mod custom;
 mod pieces;
+mod response;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -44,6 +48,9 @@ use crate::web::calls::Timeouts;
 use crate::web::listener::ListenerSettings;
 pub use admission::{Admission, AdmittedRequest};
 use back_end::BackEnd;
+pub use custom::{
+    AnswerFrame, RegisterError, ServerContext, ServerError, StreamedAnswer, register_relay_server,
+};
 use server::{BackEnds, HttpServer};
 
 /// Most pending relays and relays that wait for the miner: some 40 MB.
@@ -51,7 +58,7 @@ const WAITING_MAX: usize = 65_536;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackEndSettings {
-    /// Base URL of the server.
+    /// Base URL of the server, or `custom:NAME[:ARGUMENT]` for a [registered](register_relay_server) one.
     pub url: String,
     /// The lowest price for which it is served.
     pub price_min: u64,
@@ -160,7 +167,12 @@ impl HttpProxy {
             .map(|(name, service)| (name.clone(), service.price_min));
         let admission = Admission::new(channel, key, meter, prices.collect()).with_assets(assets);
         let admission = Arc::new(admission.with_limits(settings.waiting_max, settings.counts));
-        let back_ends = services.map(|(name, service)| {
+        let custom = services
+            .clone()
+            .filter_map(|(name, service)| custom::create(&admission, name, service));
+        let custom = custom.collect::<Result<Vec<_>, _>>()?;
+        let over_http = services.filter(|(_, service)| service.custom_server().is_none());
+        let back_ends = over_http.map(|(name, service)| {
             let back_end = BackEnd::new(service, &settings.trusted)?;
             Ok((name.clone(), back_end))
         });
@@ -176,7 +188,7 @@ impl HttpProxy {
             .iter()
             .map(|server| Arc::clone(server) as Arc<dyn RelayServer>);
         Ok(Self {
-            servers: servers.collect(),
+            servers: servers.chain(custom).collect(),
             admission,
             own,
             running: tokio::sync::Mutex::default(),

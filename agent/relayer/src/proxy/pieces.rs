@@ -8,19 +8,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use hyper::body::{Body as HttpBody, Frame, Incoming};
+use hyper::body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
 use services::wire::relay::Request;
 use tokio::time::{Instant, sleep};
 
 use crate::piece::Piece;
+use crate::web::Body;
 use crate::web::body::Fault;
 
 /// Each holds a connection to a back end.
 const RESTS_MAX: usize = 1024;
 
 /// What comes after a piece: bytes that were read already, and the others.
-pub(super) type RemainingBody = (Bytes, Incoming);
+pub(super) type RemainingBody = (Bytes, Body);
 
 /// An answer whose next piece was not asked for yet.
 pub(super) struct PausedResponse {
@@ -102,7 +103,7 @@ impl HttpBody for PieceBody {
         if start.is_empty() {
             match ready!(Pin::new(rest).poll_frame(context)) {
                 None => return Poll::Ready(None),
-                Some(Err(error)) => return Poll::Ready(Some(Err(error.into()))),
+                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(next) => *start = next,
                     Err(trailers) => return Poll::Ready(Some(Ok(trailers))),

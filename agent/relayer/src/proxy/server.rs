@@ -2,28 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, TRAILER};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
-use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 use services::watch::Ct;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::admission::{Admission, AdmittedRequest};
+use super::admission::{Admission, AdmittedRequest, OTHER_PAYLOAD};
 use super::back_end::{BackEnd, Body as Asked};
-use super::pieces::{PausedResponse, PieceBody, RemainingBody};
+use super::response::RequestContext;
 use crate::contracts::{RelayServer, StartStop};
 use crate::error::RelayError;
-use crate::relay::{self, DOWN, Hash, PIECE, PayloadHash, REFUSED, RELAY, RelayRequest};
-use crate::web::body::{Fault, HashedBody, PartialBody, SMALL_BYTES, begin, passed_on, whole};
+use crate::relay::{DOWN, Hash, PIECE, PayloadHash, REFUSED, RELAY, RelayRequest};
+use crate::web::body::{Fault, HashedBody, PartialBody, SMALL_BYTES, begin, passed_on};
 use crate::web::calls::CallError;
 use crate::web::listener::{Answer, Listener, ListenerSettings};
 use crate::web::{Body, FlushCallback, drop_connection_headers, has_body, text};
@@ -103,12 +100,6 @@ impl Answer for RelayHandler {
     }
 }
 
-/// Context of a request that is being served.
-struct RequestContext {
-    admitted: AdmittedRequest,
-    out: FlushCallback,
-}
-
 impl RelayHandler {
     async fn relay(
         &self,
@@ -121,7 +112,7 @@ impl RelayHandler {
         if admitted.piece.is_some() {
             let piece = piece.ok_or(NO_PIECES)?;
             if let Some(before) = piece.to_str().ok().and_then(|number| number.parse().ok()) {
-                return self.go_on(admitted, before, out);
+                return RequestContext::new(admitted, out).resume(before);
             }
         }
         let back_end = self.back_end(&admitted)?;
@@ -144,12 +135,9 @@ impl RelayHandler {
         if response.status().is_server_error() || !is_read(response.status(), &is_sent).await {
             return Ok(not_counted(response));
         }
-        let serving = RequestContext {
-            admitted,
-            out: out.clone(),
-        };
+        let serving = RequestContext::new(admitted, out);
         Ok(if has_body(&method, response.status()) {
-            let response = response.map(|body| (Bytes::new(), body));
+            let response = response.map(|body| (Bytes::new(), passed_on(body)));
             serving.respond(response, back_end.idle_time())
         } else {
             serving.respond_at_once(response)
@@ -163,28 +151,6 @@ impl RelayHandler {
             service: session.service.clone(),
             price: session.price,
         })
-    }
-
-    /// Serves what follows the answer to request `before`.
-    fn go_on(
-        &self,
-        admitted: AdmittedRequest,
-        before: u64,
-        out: &FlushCallback,
-    ) -> Result<Response<Body>, RelayError> {
-        let request = &admitted.request.request;
-        if request.payload_hash != PayloadHash::of_next_piece(before).end()[..] {
-            return Err(OTHER_PAYLOAD);
-        }
-        let rest = self.admission.paused.take(&request.session, before);
-        let rest = rest.ok_or(NO_REST)?;
-        let mut response = Response::new(rest.later);
-        *response.status_mut() = rest.status;
-        let serving = RequestContext {
-            admitted,
-            out: out.clone(),
-        };
-        Ok(serving.respond(response, rest.idle_time))
     }
 
     fn refuse(&self, error: &RelayError) -> Response<Body> {
@@ -224,15 +190,9 @@ fn unanswered(error: &CallError) -> Response<Body> {
     response
 }
 
-const OTHER_PAYLOAD: RelayError =
-    RelayError::Signature("its payload has not come in full, or is not the one that was signed");
-
 const NO_PIECES: RelayError = RelayError::Piece(
     "this service is paid in pieces, which this gateway does not ask for; next: buy it with a newer version, or from another supplier",
 );
-
-const NO_REST: RelayError =
-    RelayError::Piece("the rest of this answer is gone; next: ask for the whole answer again");
 
 /// Checks the hash of a small body. A large one is checked while it is streamed, and aborted if it is wrong.
 async fn check_body(
@@ -290,81 +250,4 @@ fn not_counted(response: Response<Incoming>) -> Response<Body> {
     drop_connection_headers(&mut head.headers);
     head.headers.remove(&RELAY);
     Response::from_parts(head, passed_on(body))
-}
-
-/// Sets `has_begun` once a piece was written, unless the back end fails after it. An application that goes away then has to pay, or
-/// it could have all but the end of each response for nothing.
-fn charged_from_first_piece(body: Body, has_begun: Arc<AtomicBool>, out: FlushCallback) -> Body {
-    let (failed, after_failure, mut is_first) = (Arc::clone(&has_begun), out.clone(), true);
-    let body = body.map_frame(move |piece| {
-        if piece.is_data() && std::mem::take(&mut is_first) {
-            let has_begun = Arc::clone(&has_begun);
-            out.then(move || has_begun.store(true, Ordering::Relaxed));
-        }
-        piece
-    });
-    let body = body.map_err(move |error| {
-        after_failure.then(|| {});
-        failed.store(false, Ordering::Relaxed);
-        error
-    });
-    body.boxed_unsync()
-}
-
-impl RequestContext {
-    /// Streams the response, or a piece of it, and signs that at its end.
-    fn respond(self, response: Response<RemainingBody>, idle_time: Duration) -> Response<Body> {
-        let (mut head, answer) = response.into_parts();
-        let hash = PayloadHash::of_response(head.status);
-        drop_connection_headers(&mut head.headers);
-        head.headers.remove(&RELAY);
-        head.headers.remove(CONTENT_LENGTH); // only a body in pieces can have a trailer
-        head.headers.insert(
-            TRAILER,
-            HeaderValue::from_static("ordain-relay, ordain-relay-piece"),
-        );
-        let later = Arc::default();
-        let body = match self.admitted.piece {
-            Some(piece) => PieceBody::new(piece, answer, &later).boxed_unsync(),
-            None => passed_on(answer.1),
-        };
-        let (has_begun, out) = (self.admitted.has_begun(), self.out.clone());
-        let status = head.status;
-        let at_end = move |hash: Hash, _: HeaderMap| -> Result<HeaderMap, Fault> {
-            let Some(later) = later.lock().take() else {
-                return Ok(HeaderMap::from_iter([(RELAY.clone(), self.end(&hash))]));
-            };
-            let rest = PausedResponse {
-                status,
-                later,
-                idle_time,
-            };
-            self.admitted.keep(rest)?;
-            let signature = self.end(&relay::hash_before_more(&hash));
-            let more = HeaderValue::from_static("more");
-            Ok(HeaderMap::from_iter([
-                (RELAY.clone(), signature),
-                (PIECE.clone(), more),
-            ]))
-        };
-        let body = HashedBody::new(hash, (Bytes::new(), body), idle_time, Box::new(at_end));
-        Response::from_parts(head, charged_from_first_piece(body.boxed(), has_begun, out))
-    }
-
-    /// Signs a response without a body in its headers.
-    fn respond_at_once(self, response: Response<Incoming>) -> Response<Body> {
-        let hash = PayloadHash::of_response(response.status()).end();
-        let (mut head, _) = response.into_parts();
-        drop_connection_headers(&mut head.headers);
-        head.headers.insert(&RELAY, self.end(&hash));
-        Response::from_parts(head, whole(Bytes::new()))
-    }
-
-    /// Signs the response, and counts it once it is fully written.
-    fn end(self, payload_hash: &Hash) -> HeaderValue {
-        let response = self.admitted.sign(payload_hash);
-        let (header, admitted) = (response.header(), self.admitted);
-        self.out.then(move || admitted.count(&response));
-        header
-    }
 }

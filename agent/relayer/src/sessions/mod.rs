@@ -15,10 +15,12 @@
 //! | `records` | what is kept of sessions beside their relays |
 //! | `steps` | how that is done |
 //! | `writer` | relays on their way to the disk |
-//! | `tree`, `log` | the files of a session |
+//! | `sampling` | commitments, and the record of skipped relays |
+//! | `tree`, `log` | [`SessionTree`], and the files that implement it |
 
 mod log;
 mod records;
+mod sampling;
 mod stage;
 mod steps;
 #[cfg(test)]
@@ -49,7 +51,7 @@ use stage::TreeRecord;
 use writer::Active;
 
 pub use stage::Stage;
-pub use tree::{LoggedTree, TreeError};
+pub use tree::{LoggedTree, LoggedTrees, SessionTree, SessionTrees, TreeError};
 
 /// Settings of a sessions manager.
 #[derive(Clone, Debug)]
@@ -120,7 +122,7 @@ pub struct SessionsParts {
 pub struct SessionStatus {
     pub header: SessionHeader,
     pub stage: Stage,
-    /// Number of served requests.
+    /// Number of served requests. For a claimed sample, the number that it stands for.
     pub relays: u64,
     /// The last beat of its stage.
     pub due: u64,
@@ -135,6 +137,7 @@ struct Shared {
     account: Account,
     records: Store,
     folder: PathBuf,
+    trees: Arc<dyn SessionTrees>,
     meter: RelayMeter,
     settings: RelayerSessionsManagerSettings,
     /// Records of all unsettled sessions.
@@ -186,12 +189,23 @@ impl From<StepError> for RelayError {
 impl LoggedSessions {
     /// Idle until it is started.
     pub fn new(parts: SessionsParts, settings: RelayerSessionsManagerSettings) -> Self {
+        let trees = LoggedTrees::new(&parts.folder, parts.key.account());
+        Self::with_trees(parts, settings, Arc::new(trees))
+    }
+
+    /// Like [`new`](Self::new), with another storage for the trees.
+    pub fn with_trees(
+        parts: SessionsParts,
+        settings: RelayerSessionsManagerSettings,
+        trees: Arc<dyn SessionTrees>,
+    ) -> Self {
         Self(Arc::new(Shared {
             account: parts.key.account(),
             channel: parts.channel,
             key: parts.key,
             records: parts.records,
             folder: parts.folder,
+            trees,
             meter: parts.meter,
             settings,
             known: Mutex::default(),
@@ -210,7 +224,10 @@ impl LoggedSessions {
             let (header, stage) = (record.header.clone().unwrap_or_default(), record.stage());
             let claimed = smst::Root::from_bytes(&record.root);
             SessionStatus {
-                relays: claimed.map_or_else(|| self.0.meter.served(id), |root| root.count()),
+                relays: claimed.map_or_else(
+                    || self.0.meter.served(id),
+                    |root| root.sum() / header.price.max(1),
+                ),
                 due: stage::due(&header, stage),
                 header,
                 stage,
@@ -230,11 +247,14 @@ impl StartStop for LoggedSessions {
         let active = loaded.ok_or(RelayError::Cancelled)??;
         self.0.active.lock().await.extend(active);
         let shared = Arc::clone(&self.0);
-        self.0
-            .tasks
-            .spawn(supervisor::Task::scoped("relay sessions").run(async move {
-                shared.over.run_until_cancelled(shared.run()).await;
-            }));
+        self.0.tasks.spawn(supervisor::Task::scoped("relay sessions").run(async move {
+            let running = async { tokio::join!(shared.run(), shared.commit_at_each_block()) };
+            shared.over.run_until_cancelled(running).await;
+        }));
+        let shared = Arc::clone(&self.0);
+        self.0.tasks.spawn(async move {
+            shared.store_skipped_periodically().await;
+        });
         Ok(())
     }
 

@@ -1,7 +1,6 @@
 //! Records of sessions, without their relays.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use prost::Message as _;
 use services::fold::{Source as _, Writes};
@@ -9,8 +8,7 @@ use services::wire::relay::{Relay, Request};
 use smst::Root;
 
 use super::stage::{Stage, TreeRecord};
-use super::tree::LoggedTree;
-use super::writer::Active;
+use super::writer::{Active, ActiveTree};
 use super::{Shared, StepError};
 use crate::channel::ChannelError;
 use crate::meter::SessionId;
@@ -19,12 +17,6 @@ use crate::meter::SessionId;
 const RECORDS: [&[u8]; 2] = [b"relay/tree/", b"relay/tree0"];
 
 impl Shared {
-    /// Log file of a session.
-    pub(super) fn path(&self, id: &SessionId) -> PathBuf {
-        let supplier = hex::encode(&self.account.0[..4]);
-        self.folder.join(format!("{}-{supplier}.log", hex::encode(id)))
-    }
-
     fn record_key(&self, id: &SessionId) -> Vec<u8> {
         [RECORDS[0], id, &self.account.0].concat()
     }
@@ -57,6 +49,7 @@ impl Shared {
     pub(super) fn load(&self) -> Result<Active, StepError> {
         let failed = |error: std::io::Error| StepError::File(format!("{}: {error}", self.folder.display()));
         std::fs::create_dir_all(&self.folder).map_err(failed)?;
+        self.restore_skipped()?;
         let view = self.records.view()?;
         let records = view.scan(RECORDS[0], RECORDS[1], usize::MAX);
         let records = records.map_err(|error| ChannelError(error.to_string()))?;
@@ -85,22 +78,26 @@ impl Shared {
         Ok(active)
     }
 
-    fn resume(&self, id: SessionId, record: &TreeRecord) -> Result<Option<LoggedTree>, StepError> {
+    fn resume(&self, id: SessionId, record: &TreeRecord) -> Result<Option<ActiveTree>, StepError> {
         let header = record.header.clone().unwrap_or_default();
         if record.stage() < Stage::Claimed {
             let root = Root::from_bytes(&record.root);
-            self.meter
-                .hold_bond(id, &header, root.map_or(header.share, |root| root.sum()));
+            self.meter.hold_bond(
+                id,
+                &header,
+                record.terms(),
+                root.map_or(header.share, |root| root.sum()),
+            );
         }
         if record.stage() != Stage::Active {
             return Ok(None);
         }
         let mut numbers = BTreeSet::new();
-        let tree = LoggedTree::open(&self.path(&id), header.price, |relay| {
+        let tree = self.trees.resume(&header, &mut |relay| {
             numbers.extend(number(relay));
         })?;
-        self.meter.resume(id, &header, numbers);
-        Ok(Some(tree))
+        self.meter.resume(id, &header, record.terms(), numbers);
+        self.activate(tree, record.terms()).map(Some)
     }
 }
 

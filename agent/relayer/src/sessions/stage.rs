@@ -8,7 +8,7 @@
 //! Source: `docs/spec/services.md` §4.3 and §4.4.
 
 use bytes::Bytes;
-use services::wire::relay::{Challenged, Claimed, SessionHeader, Settled};
+use services::wire::relay::{Challenged, Claimed, SessionHeader, SessionTerms, Settled};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
@@ -35,9 +35,18 @@ pub(super) struct TreeRecord {
     /// From stage `Claiming` on.
     #[prost(bytes = "bytes", tag = "3")]
     pub(super) root: Bytes,
-    /// The last proof that was sent.
+    /// The last leaf proof that was sent.
     #[prost(bytes = "bytes", tag = "4")]
     pub(super) proof: Bytes,
+    /// Missing in records of older versions, whose sessions have the default terms.
+    #[prost(message, optional, tag = "5")]
+    pub(super) terms: Option<SessionTerms>,
+}
+
+impl TreeRecord {
+    pub(super) fn terms(&self) -> SessionTerms {
+        self.terms.unwrap_or_default()
+    }
 }
 
 /// The channel's state of a session.

@@ -7,18 +7,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use prost::Message as _;
 use services::Code;
-use services::modules::relay::{CLAIM, PROOF, bond, is_good_leaf};
+use services::modules::relay::{CLAIM, ClaimedTree, PROOF};
 use services::wire::relay::relay_message::Kind;
 use services::wire::relay::{
-    Challenged, Claim, LeafProof, Outcome, Proof, RelayMessage, SessionHeader, Settled,
+    Challenged, LeafProof, Outcome, Proof, RelayMessage, SampledClaim, SessionHeader, Settled,
 };
 use smst::Root;
 use tokio::time::{Instant, sleep};
 
 use super::stage::{ChannelView, Stage, Step, TreeRecord, next};
-use super::tree::LoggedTree;
+use super::tree::{SessionTree, TreeError};
 use super::{Shared, StepError};
 use crate::channel::{ChainPosition, ChannelError, signed};
 use crate::meter::SessionId;
@@ -111,16 +110,18 @@ impl Shared {
         if record.root.is_empty() {
             let root = self.close(id, &header).await?;
             if root.count() == 0 {
-                return self.delete(id).await;
+                return self.delete(id, &record).await;
             }
             record.root = Bytes::copy_from_slice(&root.0);
             record.stage = Stage::Claiming as i32;
             self.note(id, record.clone()).await?;
         }
         let sum = Root::from_bytes(&record.root).map_or(0, |root| root.sum());
-        let bond = bond(&header, sum, self.channel.rules());
+        let bond = record.terms().bond(&header, sum, self.channel.rules());
         self.channel.stake(&header.asset, bond).await?; // sessions that the account pays for may have taken what was free
-        let claim = Claim {
+        let sampler = self.sampler(&id, record.terms());
+        let claim = SampledClaim {
+            secret: sampler.map(|sampler| sampler.secret()).unwrap_or_default(),
             session: Bytes::copy_from_slice(&id),
             root: record.root.clone(),
         };
@@ -151,10 +152,12 @@ impl Shared {
             }
             active.remove(&id)
         };
-        let (path, price, meter) = (self.path(&id), header.price, self.meter.clone());
+        let (trees, header, meter) = (Arc::clone(&self.trees), header.clone(), self.meter.clone());
         let flushing = self.blocking(move || {
-            let tree = tree.map_or_else(|| LoggedTree::open(&path, price, |_| {}), Ok);
-            let root = tree?.flush()?;
+            let mut tree =
+                tree.map_or_else(|| trees.resume(&header, &mut |_| {}), |active| Ok(active.tree))?;
+            tree.start_claiming()?;
+            let root = tree.flush()?;
             meter.close(&id);
             Ok(root)
         });
@@ -176,9 +179,9 @@ impl Shared {
     ) -> Result<(), StepError> {
         let header = record.header.clone().unwrap_or_default();
         let proofs = self.show(id, &record, asked).await?;
-        for proof in proofs {
+        for (proof, last_leaf) in proofs {
             record.stage = Stage::Proving as i32;
-            record.proof = proof.encode_to_vec().into();
+            record.proof = last_leaf;
             self.note(id, record.clone()).await?;
             let message = Kind::Proof(signed(&self.key, PROOF, self.channel.tag(), &proof));
             let key = [b"relay/proof/", &id[..], &proof.challenger[..]].concat();
@@ -190,38 +193,55 @@ impl Shared {
         Ok(())
     }
 
-    /// Proofs for challenges. Each leaf is checked like on the channel: a wrong one costs the bond, no answer does not.
+    /// Returns a function that opens the flushed tree of a session, with blocking I/O.
+    fn opener(
+        &self,
+        record: &TreeRecord,
+    ) -> impl FnOnce() -> Result<Box<dyn SessionTree>, TreeError> + Send + use<> {
+        let (trees, header) = (Arc::clone(&self.trees), record.header.clone().unwrap_or_default());
+        let root = Root::from_bytes(&record.root).unwrap_or(Root::EMPTY);
+        move || trees.claimed(&header, root)
+    }
+
+    /// Proofs for challenges, each with its last leaf in encoded form. They are verified as on the channel, since a wrong one
+    /// forfeits the bond immediately, while the operator may still repair the disk.
     pub(super) async fn show(
         &self,
         id: SessionId,
         record: &TreeRecord,
         asked: Vec<Challenged>,
-    ) -> Result<Vec<Proof>, StepError> {
-        let header = record.header.clone().unwrap_or_default();
-        let (path, account, tag) = (self.path(&id), self.account, *self.channel.tag());
-        let root = Root::from_bytes(&record.root);
-        // Differs from this tree's root after a restore, or with two agents for one account.
-        let claimed = self.channel.claimed(&id, account)?.unwrap_or_default().root;
+    ) -> Result<Vec<(Proof, Bytes)>, StepError> {
+        let (open, terms, tag) = (self.opener(record), record.terms(), *self.channel.tag());
+        let claimed = self.channel.claimed(&id, self.account)?.unwrap_or_default();
+        let sample = self.channel.sample(&id, self.account)?.unwrap_or_default();
         let showing = self.blocking(move || {
-            let mut tree = LoggedTree::flushed(&path, header.price, root)?;
-            let mut leaf = |number: u64| -> Result<LeafProof, StepError> {
-                let leaf = LeafProof::from(tree.prove(number)?);
-                let is_good = is_good_leaf(&tag, &header, account, &claimed, number, &leaf);
-                is_good.then_some(leaf).ok_or_else(|| {
-                    let text = format!(
-                        "leaf {number} would cost the bond, and is not shown: the disk is damaged, or was restored, or another \
-                         agent has made the claim"
-                    );
-                    StepError::Refused(text)
-                })
-            };
-            let proof = |asked: &Challenged| -> Result<Proof, StepError> {
-                let leaves = asked.numbers.iter().map(|number| leaf(*number));
-                Ok(Proof {
+            let mut tree = open()?;
+            if tree.get_claim_root() != Root::from_bytes(&claimed.root) {
+                let text = "cannot prove the claim: it is of another tree; the disk was restored, or another agent has made the claim";
+                return Err(StepError::Refused(text.to_owned()));
+            }
+            let proof = |asked: &Challenged| {
+                let mut paths = claimed.challenges.iter().zip(&sample.paths);
+                let path = paths.find(|(other, _)| other.challenger == asked.challenger);
+                let path = path.map_or(&[][..], |(_, path)| path);
+                let leaves = prove_leaves(&mut *tree, &asked.numbers, path)?;
+                let claim = ClaimedTree {
+                    header: tree.get_session_header(),
+                    terms,
+                    supplier: *tree.get_supplier_operator_address(),
+                    root: &claimed.root,
+                    secret: &sample.secret,
+                };
+                if !claim.is_answered_by(&tag, &asked.numbers, path, &leaves) {
+                    let text = "cannot prove the claim: the channel would reject a stored leaf; check the disk";
+                    return Err(StepError::Refused(text.to_owned()));
+                }
+                let proof = Proof {
                     session: Bytes::copy_from_slice(&id),
                     challenger: asked.challenger.clone(),
-                    leaves: leaves.collect::<Result<_, StepError>>()?,
-                })
+                    leaves,
+                };
+                Ok((proof, Bytes::copy_from_slice(tree.get_proof_bz().unwrap_or_default())))
             };
             asked.iter().map(proof).collect()
         });
@@ -240,13 +260,13 @@ impl Shared {
         self.meter.release_bond(&id);
         self.meter.close(&id);
         self.active.lock().await.remove(&id);
-        self.delete(id).await
+        self.delete(id, &record).await
     }
 
     /// Removes the files of a session before its record, so this is repeated after a crash.
-    async fn delete(&self, id: SessionId) -> Result<(), StepError> {
-        let path = self.path(&id);
-        let deleting = self.blocking(move || Ok(LoggedTree::delete(&path)?));
+    async fn delete(&self, id: SessionId, record: &TreeRecord) -> Result<(), StepError> {
+        let open = self.opener(record);
+        let deleting = self.blocking(move || Ok(open()?.delete()?));
         deleting.await?;
         self.meter.release_bond(&id);
         self.forget(id).await
@@ -269,6 +289,9 @@ impl Shared {
                 return;
             }
             Outcome::Unclaimed => "no claim was in a block in time",
+            Outcome::Silent if record.terms().bond_covers_claim => {
+                "a challenge was not answered in time, and the bond is lost"
+            }
             Outcome::Silent => "leaves that were asked for were not shown in time",
             Outcome::Forged => "a leaf was shown that the channel does not take, and the bond is lost",
         };
@@ -302,4 +325,18 @@ impl Shared {
             self.channel.beyond(now.height).await;
         }
     }
+}
+
+/// The leaves with these numbers, followed by the leaf closest to `path` if the challenge has one.
+fn prove_leaves(
+    tree: &mut dyn SessionTree,
+    numbers: &[u64],
+    path: &[u8],
+) -> Result<Vec<LeafProof>, TreeError> {
+    let numbered = numbers.iter().map(|number| tree.prove_number(*number));
+    let mut leaves = numbered.collect::<Result<Vec<_>, _>>()?;
+    if let Ok(path) = path.try_into() {
+        leaves.push(tree.prove_closest(path)?);
+    }
+    Ok(leaves.into_iter().map(LeafProof::from).collect())
 }

@@ -6,14 +6,16 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
 use services::Code;
+use services::modules::relay::Sampler;
 use services::wire::relay::{Challenged, Outcome, Relay};
 use sha2::{Digest as _, Sha256};
 use smst::Root;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::contracts::MinedRelay;
-use crate::testing::{PRICE, TestChannel, sign, supplier, wait_until};
+use crate::contracts::{MinedRelay, Miner as _, RelaysObservable};
+use crate::mining::DifficultyMiner;
+use crate::testing::{PRICE, TAG, TestChannel, sign, supplier, wait_until};
 
 /// A supplier whose agent can be started again.
 struct Agent {
@@ -66,6 +68,10 @@ impl Agent {
             meter,
             relays,
         }
+    }
+
+    fn trees(&self) -> LoggedTrees {
+        LoggedTrees::new(&self.folder.path().join("relays"), supplier().account())
     }
 
     /// Everything that is on disk of relays.
@@ -303,7 +309,6 @@ async fn a_session_without_a_claim_in_time_is_told_as_a_loss() {
     assert!(agent.channel.kinds().is_empty());
 }
 
-/// A wrong leaf costs the bond, and silence does not.
 #[tokio::test]
 async fn a_leaf_that_the_channel_would_not_take_is_not_shown() {
     let agent = Agent::new();
@@ -330,7 +335,7 @@ async fn a_leaf_that_the_channel_would_not_take_is_not_shown() {
     let mut refused = 0;
     for number in 0..6 {
         match run.sessions.0.show(id, &record, vec![asked(number)]).await {
-            Ok(proofs) => assert_eq!(proofs[0].leaves.len(), 8),
+            Ok(proofs) => assert_eq!(proofs[0].0.leaves.len(), 8),
             Err(StepError::Refused(_)) => refused += 1,
             Err(error) => panic!("{error}"),
         }
@@ -346,8 +351,7 @@ async fn a_session_that_cannot_be_read_keeps_no_other_one_from_its_claim() {
     for session in &sessions {
         run.serve(session, 0..5).await;
     }
-    let id: SessionId = sessions[0].id[..].try_into().unwrap();
-    let log = run.sessions.0.path(&id);
+    let log = agent.trees().path(&sessions[0].id);
     run.stop().await;
     fs::remove_file(&log).unwrap();
     fs::create_dir(&log).unwrap();
@@ -384,13 +388,80 @@ async fn a_log_that_was_there_before_its_session_is_not_taken_over() {
     let agent = Agent::new();
     let (old, session) = (agent.channel.open(1000), agent.channel.open(1000));
     let run = agent.start().await;
-    let id: SessionId = session.id[..].try_into().unwrap();
-    let mut leftover = LoggedTree::open(&run.sessions.0.path(&id), PRICE, |_| {}).unwrap();
+    let mut leftover = agent.trees().create(&session).unwrap();
     let leaf = mined(&old, 9);
-    leftover.add(&leaf.hash, &leaf.bytes).unwrap();
+    leftover.update(&leaf.hash, &leaf.bytes, PRICE).unwrap();
     leftover.sync().unwrap();
     drop(leftover);
     run.serve(&session, 0..3).await;
     agent.channel.set_beat(session.grace_end + 1);
     assert_eq!(claimed(&agent, &session).await, expected(&session, 0..3));
+}
+
+const DIFFICULTY: u64 = 4;
+
+/// Opens a sampled session, and waits for the commitment of the running manager.
+async fn open_sampled(agent: &Agent) -> SessionHeader {
+    agent.channel.set_difficulty(DIFFICULTY);
+    let session = agent.channel.open(1000 * PRICE);
+    agent.channel.set_beat(session.start);
+    let sample = || agent.channel.sample(&session.id, supplier().account()).unwrap();
+    wait_until("the supplier commits", async || sample().is_some()).await;
+    session
+}
+
+/// The relays among the first `count` that meet the difficulty.
+fn sample_of(session: &SessionHeader, count: u64) -> Vec<MinedRelay> {
+    let sampler = Sampler::derive(&supplier(), &TAG, &session.id, DIFFICULTY);
+    let all = (0..count).map(|number| mined(session, number));
+    all.filter(|mined| sampler.counts(&mined.relay)).collect()
+}
+
+#[tokio::test]
+async fn miner_passes_on_only_relays_that_meet_the_difficulty() {
+    let agent = Agent::new();
+    let run = agent.start().await;
+    let exact = agent.channel.open(1000);
+    let sampled = open_sampled(&agent).await;
+    let miner = DifficultyMiner::new(supplier(), TAG, run.meter.clone());
+    let all = (0..100).map(|number| mined(&exact, number)).collect();
+    for (session, expected) in [(&sampled, sample_of(&sampled, 100)), (&exact, all)] {
+        let served: Vec<_> = (0..100).map(|number| mined(session, number).relay).collect();
+        let passed = miner.mined_relays(Ct::new(), RelaysObservable(stream::iter(served).boxed()));
+        assert_eq!(passed.0.collect::<Vec<_>>().await, expected);
+    }
+}
+
+#[tokio::test]
+async fn sampled_session_is_claimed_and_proven_across_restarts() {
+    let (agent, account) = (Agent::new(), supplier().account());
+    let run = agent.start().await;
+    let session = open_sampled(&agent).await;
+    run.serve(&session, 0..50).await;
+    run.stop().await;
+
+    let run = agent.start().await;
+    let metered = run.meter.session(&session.id).unwrap();
+    for number in 0..50 {
+        assert_eq!(
+            run.meter.count(&metered, number).err(),
+            Some(RelayError::Repeated { number })
+        );
+    }
+    run.serve(&session, 50..80).await;
+    assert_eq!(run.sessions.status()[0].relays, 80);
+    agent.channel.set_beat(session.grace_end + 1);
+    let (root, leaves) = (
+        claimed(&agent, &session).await,
+        sample_of(&session, 80).len() as u64,
+    );
+    assert_eq!((root.count(), root.sum()), (leaves, leaves * DIFFICULTY * PRICE));
+    run.stop().await;
+
+    agent
+        .channel
+        .challenge(&session, account, [0, 1, 2, 3, 0, 1, 2, leaves - 1]);
+    let _run = agent.start().await;
+    let is_answered = async || agent.channel.claimed_by(&session, account).unwrap().challenges[0].is_answered;
+    wait_until("leaves are proven", is_answered).await;
 }

@@ -8,13 +8,15 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use prost::Message as _;
-use services::wire::relay::Request;
+use services::modules::relay::Sampler;
+use services::wire::relay::{Request, SessionTerms};
+use smst::Spec;
 use tokio::task::coop::consume_budget;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::stage::{Stage, TreeRecord};
-use super::tree::LoggedTree;
+use super::tree::{SessionTree, TreeError};
 use super::{Shared, StepError};
 use crate::contracts::{MinedRelay, MinedRelaysObservable};
 use crate::meter::SessionId;
@@ -25,7 +27,14 @@ const GROUP_MAX: usize = 10_000;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Trees that accept relays.
-pub(super) type Active = BTreeMap<SessionId, LoggedTree>;
+pub(super) type Active = BTreeMap<SessionId, ActiveTree>;
+
+pub(super) struct ActiveTree {
+    pub(super) tree: Box<dyn SessionTree>,
+    /// The weight of each leaf.
+    weight: u64,
+    sampler: Option<Sampler>,
+}
 
 impl Shared {
     /// Writes relays until the stream ends, or the manager stops and all received relays are written.
@@ -57,55 +66,81 @@ impl Shared {
         for mined in group {
             consume_budget().await; // after a slow sync there are thousands, and requests wait for this thread
             match self.add(&mut active, &mined).await {
-                Ok(id) => *added.entry(id).or_default() += 1,
+                Ok(Some(id)) => *added.entry(id).or_default() += 1,
+                Ok(None) => {}
                 Err(error) => tracing::warn!("a served request will not be paid: {error}"),
             }
         }
         self.sync(&mut active, added).await;
     }
 
-    async fn add(&self, active: &mut Active, mined: &MinedRelay) -> Result<SessionId, StepError> {
+    /// Returns the relay's session, or None if the relay misses the difficulty.
+    async fn add(&self, active: &mut Active, mined: &MinedRelay) -> Result<Option<SessionId>, StepError> {
         let request = Request::decode(mined.relay.request.clone()).map_err(|_| StepError::Unreadable)?;
         let id: SessionId = request.session[..]
             .try_into()
             .map_err(|_| StepError::Unreadable)?;
-        let tree = match active.entry(id) {
+        let ActiveTree {
+            tree,
+            weight,
+            sampler,
+        } = match active.entry(id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(self.begin(id).await?),
         };
-        tree.add(&mined.hash, &mined.bytes)?;
-        Ok(id)
+        // Not every miner checks this, and such a leaf would cost the bond.
+        if sampler.is_some_and(|sampler| !sampler.counts(&mined.relay)) {
+            if let Some(session) = self.meter.find(&id) {
+                self.meter.skip(&session, request.number);
+            }
+            return Ok(None);
+        }
+        tree.update(&mined.hash, &mined.bytes, *weight)?;
+        Ok(Some(id))
+    }
+
+    pub(super) fn activate(
+        &self,
+        tree: Box<dyn SessionTree>,
+        terms: SessionTerms,
+    ) -> Result<ActiveTree, StepError> {
+        if tree.get_trie_spec() != Spec::SUM_TREE {
+            return Err(TreeError::UnsupportedSpec(tree.get_trie_spec()).into());
+        }
+        let header = tree.get_session_header();
+        Ok(ActiveTree {
+            weight: terms.weight(header),
+            sampler: self.sampler(&header.id, terms),
+            tree,
+        })
     }
 
     /// Creates the tree for the first relay of a session.
-    async fn begin(&self, id: SessionId) -> Result<LoggedTree, StepError> {
+    async fn begin(&self, id: SessionId) -> Result<ActiveTree, StepError> {
         let known = self.known.lock().get(&id).cloned();
         let is_known = known.is_some();
         let record = match known {
             Some(record) if record.stage() == Stage::Active => record,
             Some(_) => return Err(StepError::TooLate),
             None => TreeRecord {
+                terms: Some(self.channel.terms(&id)?),
                 header: Some(self.channel.session(&id)?.ok_or(StepError::TooLate)?),
                 ..TreeRecord::default()
             },
         };
-        let price = record.header.as_ref().map_or(0, |header| header.price);
-        // Stored before the log is created: a log without a record is not ours.
+        let (header, terms) = (record.header.clone().unwrap_or_default(), record.terms());
+        // Stored before the tree is created: a tree without a record is a leftover.
         self.note(id, record).await?;
-        let path = self.path(&id);
+        let trees = Arc::clone(&self.trees);
         let opening = self.blocking(move || {
-            if !is_known && path.exists() {
-                let aside = path.with_extension("old");
-                tracing::warn!(
-                    "{} was there already, and is now {}",
-                    path.display(),
-                    aside.display()
-                );
-                std::fs::rename(&path, &aside).map_err(|error| StepError::File(error.to_string()))?;
-            }
-            Ok(LoggedTree::open(&path, price, |_| {})?)
+            let tree = if is_known {
+                trees.resume(&header, &mut |_| {})
+            } else {
+                trees.create(&header)
+            };
+            Ok(tree?)
         });
-        opening.await
+        self.activate(opening.await?, terms)
     }
 
     /// Returns when all added relays are durable.
@@ -117,7 +152,7 @@ impl Shared {
             }
             let trees = added.keys().filter_map(|id| active.remove_entry(id));
             let syncing = trees.map(|(id, mut tree)| async move {
-                let synced = spawn_blocking(move || (tree.sync(), tree)).await;
+                let synced = spawn_blocking(move || (tree.tree.sync(), tree)).await;
                 (id, synced)
             });
             let all: Vec<_> = syncing.collect();

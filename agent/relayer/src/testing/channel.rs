@@ -8,13 +8,13 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use services::modules::RulesVersion;
-use services::modules::relay::{bond, is_good_leaf, session_id};
+use services::modules::relay::{ClaimedTree, Sampler, random_path, session_id};
 use services::wire::relay::relay_message::Kind;
 use services::wire::relay::{
-    Challenge, Challenged, Claim, Claimed, OpenSession, Outcome, Proof, RelayMessage, Service, SessionHeader,
-    Settled, Signed, Staked,
+    Challenged, Claimed, Commit, OpenSession, Outcome, Proof, RelayMessage, Sample, SampledChallenge,
+    SampledClaim, Service, SessionHeader, SessionTerms, Settled, Signed, Staked,
 };
-use services::{Account, ChannelTag, Code};
+use services::{Account, AccountKey, ChannelTag, Code};
 use smst::Root;
 use tokio::sync::watch;
 
@@ -52,6 +52,12 @@ struct State {
     bond: Option<u64>,
     /// Of the service, in place of [`ASSET`].
     asset: Option<&'static str>,
+    /// Of sessions that are opened from now on.
+    difficulty: u64,
+    terms: BTreeMap<Bytes, SessionTerms>,
+    samples: BTreeMap<Part, Sample>,
+    /// The freshness gate is closed.
+    is_stale: bool,
     claims: BTreeMap<Part, Claimed>,
     outcomes: BTreeMap<Part, Settled>,
     kinds: Vec<&'static str>,
@@ -99,6 +105,11 @@ impl TestChannel {
             challenge_end: start + 22,
             proof_end: start + 27,
         };
+        let terms = SessionTerms {
+            difficulty: state.difficulty,
+            bond_covers_claim: state.difficulty > 0,
+        };
+        state.terms.insert(header.id.clone(), terms);
         state.next_order += 1;
         state.sessions.insert(header.id.clone(), header.clone());
         header
@@ -126,6 +137,30 @@ impl TestChannel {
 
     pub(crate) fn set_replaying(&self, is_replaying: bool) {
         self.is_replaying.send_replace(is_replaying);
+    }
+
+    pub(crate) fn set_current(&self, is_current: bool) {
+        self.state.lock().is_stale = !is_current;
+    }
+
+    /// Later sessions have the terms of version 3, with this difficulty.
+    pub(crate) fn set_difficulty(&self, difficulty: u64) {
+        self.state.lock().difficulty = difficulty;
+    }
+
+    /// Commits for a supplier that has no sessions manager.
+    pub(crate) fn commit_for(&self, session: &SessionHeader, supplier: &AccountKey) {
+        let commitment = Sampler::derive(supplier, &TAG, &session.id, 1).commitment();
+        self.add_sample((session.id.clone(), supplier.account()), commitment);
+    }
+
+    fn add_sample(&self, part: Part, commitment: Bytes) {
+        let sample = Sample {
+            commitment,
+            ..Sample::default()
+        };
+        self.state.lock().samples.insert(part, sample);
+        self.next_block(None);
     }
 
     pub(crate) fn set_bond(&self, bond: u64) {
@@ -188,6 +223,11 @@ impl TestChannel {
         let part = (session.id.clone(), supplier);
         let mut state = self.state.lock();
         state.claims.get_mut(&part).unwrap().challenges.push(challenged);
+        let path = random_path(&state.terms[&session.id]);
+        state
+            .samples
+            .entry(part)
+            .and_modify(|sample| sample.paths.push(path));
         drop(state);
         self.next_block(None);
     }
@@ -215,10 +255,10 @@ impl TestChannel {
 
 impl State {
     fn claim(&mut self, signed: &Signed) -> Code {
-        let claim = Claim::decode(signed.body.clone()).unwrap();
+        let claim = SampledClaim::decode(signed.body.clone()).unwrap();
         let part = (claim.session, Account::from_bytes(&signed.account).unwrap());
         let root = Root::from_bytes(&claim.root).unwrap();
-        let bond = bond(&self.sessions[&part.0], root.sum(), RulesVersion::NEWEST);
+        let bond = self.terms[&part.0].bond(&self.sessions[&part.0], root.sum(), RulesVersion::NEWEST);
         if self.stakes.get(&part.1).is_none_or(|staked| staked.free() < bond) {
             return Code::Poor;
         }
@@ -233,12 +273,19 @@ impl State {
             root: claim.root,
             ..Claimed::default()
         };
+        if let Some(sample) = self.samples.get_mut(&part) {
+            assert_eq!(
+                Sampler::from_secret(&claim.secret, 1).unwrap().commitment(),
+                sample.commitment
+            );
+            sample.secret = claim.secret;
+        }
         self.claims.insert(part, claimed);
         Code::Ok
     }
 
     fn challenge(&mut self, signed: &Signed) -> Code {
-        let challenge = Challenge::decode(signed.body.clone()).unwrap();
+        let challenge = SampledChallenge::decode(signed.body.clone()).unwrap();
         let part = (
             challenge.session,
             Account::from_bytes(&challenge.supplier).unwrap(),
@@ -251,6 +298,9 @@ impl State {
             numbers: challenge.numbers,
             is_answered: false,
         });
+        self.samples
+            .entry(part)
+            .and_modify(|sample| sample.paths.push(challenge.path));
         Code::Ok
     }
 
@@ -263,12 +313,16 @@ impl State {
         let root = claimed.root.clone();
         let mut asked = claimed.challenges.iter_mut();
         let asked = asked.find(|asked| asked.challenger == proof.challenger).unwrap();
-        assert_eq!(proof.leaves.len(), asked.numbers.len());
-        let is_good = asked
-            .numbers
-            .iter()
-            .zip(&proof.leaves)
-            .all(|(number, leaf)| is_good_leaf(&TAG, header, supplier, &root, *number, leaf));
+        let sample = self.samples.get(&part).cloned().unwrap_or_default();
+        let tree = ClaimedTree {
+            header,
+            terms: self.terms[&part.0],
+            supplier,
+            root: &root,
+            secret: &sample.secret,
+        };
+        let path = sample.paths.first().cloned().unwrap_or_default();
+        let is_good = tree.is_answered_by(&TAG, &asked.numbers, &path, &proof.leaves);
         asked.is_answered = is_good;
         if !is_good {
             let settled = Settled {
@@ -294,6 +348,35 @@ impl Channel for TestChannel {
     async fn beyond(&self, height: u64) {
         let mut now = self.now.subscribe();
         now.wait_for(|now| now.height > height).await.unwrap();
+    }
+
+    fn is_current(&self, _beats: u64) -> bool {
+        !self.state.lock().is_stale
+    }
+
+    fn terms(&self, session: &[u8]) -> Result<SessionTerms, ChannelError> {
+        Ok(self.state.lock().terms.get(session).copied().unwrap_or_default())
+    }
+
+    fn sample(&self, session: &[u8], supplier: Account) -> Result<Option<Sample>, ChannelError> {
+        let part = (Bytes::copy_from_slice(session), supplier);
+        Ok(self.state.lock().samples.get(&part).cloned())
+    }
+
+    fn uncommitted(&self, supplier: Account) -> Result<Vec<SessionHeader>, ChannelError> {
+        let state = self.state.lock();
+        let is_missing = |header: &&SessionHeader| {
+            state.terms[&header.id].is_sampled()
+                && !state.samples.contains_key(&(header.id.clone(), supplier))
+        };
+        Ok(state.sessions.values().filter(is_missing).cloned().collect())
+    }
+
+    async fn commit(&self, _key: &[u8], signed: Signed) -> Result<Code, ChannelError> {
+        let commit = Commit::decode(signed.body).unwrap();
+        let supplier = Account::from_bytes(&signed.account).unwrap();
+        self.add_sample((commit.session, supplier), commit.commitment);
+        Ok(Code::Ok)
     }
 
     async fn caught_up(&self) {

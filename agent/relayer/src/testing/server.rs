@@ -35,6 +35,7 @@ const PIECE: usize = 10_000;
 /// | `/none` | 204 |
 /// | `/redirect` | 302 to `/echo` |
 /// | `/link` | the URL of `/echo` where the client has asked |
+/// | `/login` | the header `Authorization` |
 /// | `/large` | 100 pieces, without a length |
 /// | `/words` | [`WORDS`], each when the test allows it |
 /// | `/endless` | a piece, and then silence |
@@ -103,6 +104,8 @@ impl TestServer {
             let value = request.headers().get(name);
             value.map_or("none", |value| value.to_str().unwrap()).to_owned()
         });
+        let login = request.headers().get(http::header::AUTHORIZATION);
+        let login = login.map(|login| login.as_bytes().to_vec()).unwrap_or_default();
         let Ok(body) = request.into_body().collect().await else {
             return Response::new(whole(Bytes::new()));
         };
@@ -120,6 +123,7 @@ impl TestServer {
             "/endless" => pieces(1, true),
             "/broken" => broken(1),
             "/torn" => broken(10),
+            "/login" => whole(login),
             "/link" => whole(format!("{}/echo", link.join("://"))),
             _ => whole(body.to_bytes()),
         });

@@ -182,14 +182,11 @@ pub(crate) struct Base {
 }
 
 impl Base {
-    /// Parses a URL such as `https://shop.example/api`. None if it is not an HTTP URL.
+    /// Parses a URL such as `https://shop.example/api`. None if it is not an HTTP URL, or has a login or a query.
     pub(crate) fn parse(url: &str) -> Option<Self> {
-        let uri: Uri = url.parse().ok()?;
-        let scheme = uri.scheme()?.clone();
-        let is_http = scheme == Scheme::HTTP || scheme == Scheme::HTTPS;
-        (is_http && uri.query().is_none()).then_some(())?;
+        let uri = super::url::parse(url).ok()?;
         Some(Self {
-            scheme,
+            scheme: uri.scheme()?.clone(),
             authority: uri.authority()?.clone(),
             path: uri.path().trim_end_matches('/').to_owned(),
         })

@@ -23,7 +23,7 @@ impl FlushCallback {
         *self.0.lock() = Some(Box::new(act));
     }
 
-    fn flushed(&self) {
+    pub(crate) fn flushed(&self) {
         let act = self.0.lock().take();
         if let Some(act) = act {
             act();

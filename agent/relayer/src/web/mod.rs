@@ -5,6 +5,7 @@
 //! | [`body`] | bodies that are hashed while they pass |
 //! | [`calls`] | calls to servers elsewhere, on connections that stay open |
 //! | [`reach`] | which addresses are called |
+//! | [`url`] | which URLs are accepted |
 //! | [`listener`] | connections that are served, and when a response has left |
 
 pub(crate) mod body;
@@ -12,6 +13,7 @@ pub(crate) mod calls;
 mod flush;
 pub(crate) mod listener;
 pub(crate) mod reach;
+pub(crate) mod url;
 
 use http::header::{
     CONNECTION, CONTENT_TYPE, EXPECT, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRAILER,

@@ -14,6 +14,7 @@
 //! | `routes` | the same, as members agree on them, with payments over the honest one |
 //! | `clock` | episodes of tickers, one side of them dishonest |
 //! | `relays` | episodes of sessions with suppliers and applications, honest and not |
+//! | `samples` | episodes of sampled sessions: secrets, hidden subtrees and closest leaves |
 //! | `leaves` | trees of dishonest suppliers, and the leaves that they can show |
 //! | `polls` | episodes of votes in any order, while voters come and go |
 //! | `deposits`, `outside` | episodes of deposits on an outside chain that reorganises |
@@ -27,6 +28,8 @@
 //! | the adversary | gets something if |
 //! |---|---|
 //! | sells a service, refuses each request and claims all | `SignsOn`, `BelievesSupplier`, `refusals-cost-nothing` |
+//! | claims requests that it never got, and ignores the challenge | `SilentIsFree` |
+//! | chooses its secret after the requests, or the closest leaf itself | `AnySecret`, `AnyClosest` |
 //! | opens sessions of one request each | `WholeBond`, `ServesUncovered` |
 //! | offers a service under many free accounts | `FreeOffers` |
 //! | uses a supplier that buys too | `BuysWithBonds` |
@@ -60,6 +63,7 @@ mod polls;
 mod redemptions;
 mod relays;
 mod routes;
+mod samples;
 mod world;
 
 use std::ops::Range;
@@ -114,6 +118,11 @@ fn suppliers_are_paid_for_what_they_have_served() {
 }
 
 #[test]
+fn sampled_sessions_pay_only_for_the_committed_sample() {
+    assert_quiet(samples::run, 0..70);
+}
+
+#[test]
 fn a_tree_shows_as_many_leaves_as_requests_were_signed() {
     assert_quiet(leaves::run, 0..300);
 }
@@ -133,7 +142,7 @@ fn whoever_redeems_is_paid_although_voters_leave() {
     assert_quiet(redemptions::run, 0..30);
 }
 
-/// A test of many more episodes for each kind, for a change of the rules: 100,000 in all.
+/// A test of many more episodes for each kind, for a change of the rules: about 100,000 in all.
 macro_rules! many_more {
     ($($kind:ident: $episodes:literal,)*) => {
         mod many_more {
@@ -156,6 +165,7 @@ many_more! {
     routes: 12_000,
     clock: 10_000,
     relays: 6_000,
+    samples: 2_000,
     leaves: 20_000,
     polls: 7_000,
     deposits: 4_000,
@@ -223,6 +233,9 @@ noticed! {
     a_challenge_that_keeps_others_away: Fault::OneChallenge, relays, 1_000;
     a_leaf_of_another_session: Fault::AnySession, relays, 3_000;
     a_bond_lost_by_silence: Fault::SilentBond, relays, 1_000;
+    a_bond_kept_despite_silence: Fault::SilentIsFree, relays, 1_000;
+    a_secret_chosen_after_the_requests: Fault::AnySecret, samples, 100;
+    a_closest_leaf_of_choice: Fault::AnyClosest, samples, 100;
     a_claim_paid_in_full: Fault::PaysOverShare, relays, 1_000;
     a_share_that_is_not_all_free_again: Fault::ShareKept, relays, 1_000;
     a_whole_bond_for_little: Fault::WholeBond, relays, 1_000;

@@ -75,6 +75,21 @@ impl LeafProof {
         number < root.count() && !self.value.is_empty() && self.number_in(root) == Some(number)
     }
 
+    /// Whether this is the leaf that is closest to `path` in the tree with this root. At most one leaf is.
+    ///
+    /// This ignores weights and counts: a subtree that few paths lead to can claim any sum. Only [`is_good`](Self::is_good)
+    /// tests the size of a tree.
+    pub fn is_closest(&self, root: &Root, path: &Path) -> bool {
+        let own: Path = Sha256::digest(&self.key).into();
+        let is_forced = |(depth, sibling): (usize, &Root)| {
+            bit(&own, depth) == bit(path, depth) || *sibling == Root::EMPTY
+        };
+        let follows_path = |siblings: Vec<Root>| siblings.iter().rev().enumerate().all(is_forced);
+        !self.value.is_empty()
+            && self.number_in(root).is_some()
+            && self.proof.siblings().is_some_and(follows_path)
+    }
+
     /// The number of this leaf in the tree with this root. None if that does not follow from the proof.
     fn number_in(&self, root: &Root) -> Option<u64> {
         let path: Path = Sha256::digest(&self.key).into();

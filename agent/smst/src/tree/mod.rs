@@ -84,6 +84,19 @@ impl SumTree {
         Some(InclusionProof::new(&siblings))
     }
 
+    /// The number of the leaf that is closest to `path`. The walk from the root follows the path, and takes the other side
+    /// where its own side is empty. None for an empty tree.
+    pub fn closest(&self, path: &Path) -> Option<u64> {
+        let (mut leaves, mut depth) = (&self.leaves[..], 0);
+        while leaves.len() > 1 {
+            let (left, right) = halves(leaves, depth);
+            let (on, beside) = sides(path, depth, left, right);
+            leaves = if on.is_empty() { beside } else { on };
+            depth += 1;
+        }
+        self.number_of(&leaves.first()?.path)
+    }
+
     /// The number of the leaf with this path.
     pub fn number_of(&self, path: &Path) -> Option<u64> {
         let place = self.leaves.binary_search_by(|leaf| leaf.path.cmp(path)).ok()?;

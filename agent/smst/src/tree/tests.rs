@@ -48,3 +48,30 @@ fn leaves_of_a_large_tree_are_proven_with_the_roots_that_it_keeps() {
         assert!(proof.is_good(&tree.root(), number));
     }
 }
+
+#[test]
+fn only_the_leaf_at_the_least_xor_distance_is_closest() {
+    assert_eq!(SumTree::build(Vec::new()).unwrap().closest(&[0; 32]), None);
+    for count in [1, 2, 3, 40] {
+        let mut keys: Vec<[u8; 1]> = (0..count).map(|key| [key]).collect();
+        keys.sort_by_key(|key| Leaf::new(key, b"value", 3).path);
+        let leaves: Vec<_> = keys.iter().map(|key| Leaf::new(key, b"value", 3)).collect();
+        let tree = SumTree::build(leaves.clone()).unwrap();
+        for seed in 0..60 {
+            let path: Path = Sha256::digest([seed]).into();
+            let distance = |leaf: &&Leaf| -> Path { std::array::from_fn(|at| leaf.path[at] ^ path[at]) };
+            let expected = tree.number_of(&leaves.iter().min_by_key(distance).unwrap().path);
+            assert_eq!(tree.closest(&path), expected);
+            for (number, key) in (0..).zip(&keys) {
+                let proof = crate::LeafProof {
+                    key: key.to_vec(),
+                    value: b"value".to_vec(),
+                    weight: 3,
+                    proof: tree.prove(number).unwrap(),
+                };
+                assert_eq!(proof.is_closest(&tree.root(), &path), Some(number) == expected);
+                assert!(!proof.is_closest(&Root([1; 48]), &path));
+            }
+        }
+    }
+}

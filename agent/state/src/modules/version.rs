@@ -26,12 +26,13 @@ pub enum RulesVersion {
     /// paid redemptions are deleted.
     V2 = 2,
     /// Rejected orders and issues are final. Ticks carry a hash of the whole state. Changes of an escrow's voters are delayed.
-    /// Records that cost nothing to create are limited.
+    /// Records that cost nothing to create are limited. Metered services: sessions can be sampled, a bond exceeds its claim, and an
+    /// unanswered challenge forfeits it.
     V3 = 3,
 }
 
 /// What older rules leave open, by the version that no longer does.
-const CLOSED: [(RulesVersion, &str); 11] = [
+const CLOSED: [(RulesVersion, &str); 12] = [
     (
         RulesVersion::V2,
         "agents with different apps of payment channels come to different balances, and fields of a setup that an agent does not \
@@ -79,6 +80,10 @@ const CLOSED: [(RulesVersion, &str); 11] = [
     (
         RulesVersion::V3,
         "any writer can create unlimited service names, reveals and cancelled swap channels",
+    ),
+    (
+        RulesVersion::V3,
+        "a supplier of a metered service can claim requests that it never got, ignore the challenge and keep its bond",
     ),
 ];
 

@@ -14,6 +14,7 @@ use super::*;
 
 /// Requests that it claims.
 const CLAIMED: u64 = 1000;
+const CLAIM_BOND: u64 = (CLAIMED + 1) * PRICE;
 
 /// The bank's account, which sells what it does not have.
 struct Forger {
@@ -49,7 +50,7 @@ impl Forger {
         let stake = |number| Stake {
             number,
             asset: EURO.to_owned(),
-            amount: BOND,
+            amount: CLAIM_BOND,
         };
         let offer = |number| Offer {
             number,
@@ -148,7 +149,7 @@ async fn market() -> (Members, Forger) {
         &members,
         &bank,
         "bank",
-        &[(buying, MONEY), (bank.account(), BOND)],
+        &[(buying, MONEY), (bank.account(), CLAIM_BOND)],
     )
     .await;
     let forger = Forger {
@@ -240,5 +241,9 @@ async fn a_forged_proof_costs_the_bond_of_its_maker() {
     assert_eq!((parts.len(), parts[0].count), (1, CLAIMED));
     assert_eq!(parts[0].outcome(), Some(Outcome::Forged));
     assert_eq!(forger.staked(account), 0, "the bond is lost");
-    assert_eq!(forger.staked(buying), STAKE + BOND, "the application has it");
+    assert_eq!(
+        forger.staked(buying),
+        STAKE + CLAIM_BOND,
+        "the application has it"
+    );
 }

@@ -49,6 +49,8 @@ const BOND: u64 = 300;
 /// What north begins with, and what it stakes for a session.
 const MONEY: u64 = 1_000_000;
 const STAKE: u64 = 30_000;
+/// Staked by suppliers. The bond of a claim exceeds its payout.
+const SUPPLIER_STAKE: u64 = 10 * STAKE;
 const PAUSE: Duration = Duration::from_millis(10);
 /// Longer than anything takes here.
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -113,7 +115,7 @@ impl Market {
         let mut members = Members::with_nodes(nodes);
         runtime.block_on(members.start());
         let account = |name: &str| members.settings(name).key.account();
-        let money = [(account("north"), MONEY), (account("south"), BOND)];
+        let money = [(account("north"), MONEY), (account("south"), SUPPLIER_STAKE)];
         let bank = runtime.block_on(async {
             let bank = members.member("bank").await;
             begin(&members, &bank, "south", &money).await;
@@ -136,7 +138,7 @@ impl Market {
             "relay", "service", "set", SERVICE, EURO, "--price", &price, "--bond", &bond,
         ];
         south.succeed(&set);
-        south.succeed(&["relay", "stake", EURO, &bond]);
+        south.succeed(&["relay", "stake", EURO, &SUPPLIER_STAKE.to_string()]);
         south.succeed(&["relay", "offer", SERVICE, &format!("http://{miner}")]);
         Self {
             members,
@@ -173,7 +175,7 @@ impl Market {
             .expect("a state");
         assert_eq!(
             (staked.total, staked.reserved),
-            (BOND, 0),
+            (SUPPLIER_STAKE, 0),
             "no honest miner loses a stake"
         );
         let balances = self.bank.balances(supplier).expect("a state");

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::Relay;
 use crate::api::v1::{ChannelRequest, MeteredService, ServiceOffer, SetServiceRequest};
 use crate::commands::arguments;
+use crate::config::DIFFICULTY_METADATA;
 
 /// Say what a service costs, or show those that there are.
 #[derive(Debug, clap::Args)]
@@ -36,6 +37,9 @@ enum Action {
         /// What a supplier loses that claims requests which there were not.
         #[arg(long, value_name = "AMOUNT", value_parser = arguments::amount)]
         bond: u64,
+        /// Count one request in this many, at this many times the price, for buyers that accept sampling.
+        #[arg(long, value_name = "NUMBER", default_value_t = 1)]
+        difficulty: u64,
     },
     /// Show the services of the channel, and who serves them.
     #[command(after_long_help = "Examples:
@@ -56,6 +60,7 @@ impl Args {
                 asset,
                 price,
                 bond,
+                difficulty,
             } => {
                 let message = format!("a request of {service} costs {price} {asset}");
                 let request = SetServiceRequest {
@@ -65,6 +70,10 @@ impl Args {
                     price,
                     bond,
                 };
+                let mut request = tonic::Request::new(request);
+                request
+                    .metadata_mut()
+                    .insert(DIFFICULTY_METADATA, difficulty.into());
                 api.set_service(request).await?;
                 output::line(message)
             }

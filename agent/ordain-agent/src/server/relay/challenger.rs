@@ -9,7 +9,7 @@ use prost::Message as _;
 use services::member::Member;
 use services::modules::{clock, relay};
 use services::wire::relay::relay_message::Kind;
-use services::wire::relay::{Challenge, RelayMessage, Signed};
+use services::wire::relay::{RelayMessage, SampledChallenge, Signed};
 use services::{Account, Code, StateTx};
 
 /// Sessions of one account that are read at each beat.
@@ -34,7 +34,7 @@ pub(super) async fn run(member: Member, applications: BTreeSet<Account>) {
 }
 
 /// Challenges with random numbers for the unchallenged claims in those sessions of `applications` that name `own`.
-fn due(state: &StateTx<'_>, own: Account, applications: &BTreeSet<Account>) -> Vec<Challenge> {
+fn due(state: &StateTx<'_>, own: Account, applications: &BTreeSet<Account>) -> Vec<SampledChallenge> {
     let (beat, mut due) = (clock::beat(state), Vec::new());
     for application in applications {
         for session in relay::sessions_of(state, *application, SESSIONS_MAX) {
@@ -46,7 +46,8 @@ fn due(state: &StateTx<'_>, own: Account, applications: &BTreeSet<Account>) -> V
             due.extend(session.suppliers.iter().filter_map(|supplier| {
                 let numbers =
                     relay::random_challenge(state, &session.id, Account::from_bytes(supplier).ok()?)?;
-                Some(Challenge {
+                Some(SampledChallenge {
+                    path: relay::random_path(&relay::terms(state, &session.id)),
                     session: session.id.clone(),
                     supplier: supplier.clone(),
                     numbers,
@@ -57,7 +58,7 @@ fn due(state: &StateTx<'_>, own: Account, applications: &BTreeSet<Account>) -> V
     due
 }
 
-async fn submit(member: &Member, challenge: Challenge) {
+async fn submit(member: &Member, challenge: SampledChallenge) {
     let key = [b"relay/challenge/", &challenge.session[..], &challenge.supplier].concat();
     let body = challenge.encode_to_vec();
     let signed = Signed {

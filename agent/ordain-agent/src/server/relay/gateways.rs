@@ -20,7 +20,7 @@ use relayer::{ListenerSettings, RelayMeter, Relays};
 use services::member::Member;
 use services::modules::{RulesVersion, asset, relay};
 use services::wire::relay::relay_message::Kind;
-use services::wire::relay::{OpenSession, RelayMessage, SessionOrder};
+use services::wire::relay::{OpenSession, RelayMessage, SampledSessionOrder};
 use services::{Code, StateTx};
 use supervisor::Task;
 use tokio::sync::oneshot;
@@ -195,6 +195,7 @@ impl Gateways {
             member: self.member.clone(),
             channel: MemberChannel::new(&self.member),
             stake,
+            highest_difficulty: self.config.highest_difficulty,
             asset: asset.clone(),
             meter: self.meter.clone(),
             sold: Arc::clone(&self.sold),
@@ -272,6 +273,7 @@ struct Buyer {
     channel: MemberChannel,
     /// Staked for each session.
     stake: u64,
+    highest_difficulty: u64,
     /// The asset that the operator has named.
     asset: Option<String>,
     /// None if it has served nothing.
@@ -321,7 +323,10 @@ impl Buyer {
         if amount == 0 {
             return Ok(Code::Poor);
         }
-        let body = |number| SessionOrder {
+        // Older rules would reject the order.
+        let can_sample = self.channel.rules() >= RulesVersion::V3;
+        let body = |number| SampledSessionOrder {
+            difficulty_max: if can_sample { self.highest_difficulty } else { 0 },
             number,
             service: opening.service,
             suppliers: opening.suppliers,

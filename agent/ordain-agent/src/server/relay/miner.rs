@@ -9,7 +9,7 @@ use std::time::Duration;
 use http_server::tls::roots;
 use relayer::asset::{Role, ServiceAsset};
 use relayer::channel::{Channel, ChannelError, MemberChannel};
-use relayer::mining::EveryRelay;
+use relayer::mining::DifficultyMiner;
 use relayer::proxy::{HttpProxy, RelayCounts, RelayerProxySettings};
 use relayer::sessions::{
     LoggedSessions, RelayerSessionsManagerSettings, SessionCounts, SessionStatus, SessionsParts,
@@ -74,6 +74,7 @@ impl Miner {
             assets.clone(),
         );
         let proxy = Arc::new(proxy.map_err(|error| error.to_string())?);
+        let mining = DifficultyMiner::new(key.clone(), *channel.tag(), meter.clone());
         let parts = SessionsParts {
             channel,
             key,
@@ -89,7 +90,7 @@ impl Miner {
         Ok(Self {
             relays: RelayMiner::new(
                 Arc::clone(&proxy) as _,
-                Arc::new(EveryRelay),
+                Arc::new(mining),
                 Arc::clone(&sessions) as _,
             ),
             proxy,
@@ -150,7 +151,13 @@ fn proxy_settings(config: Option<&RelayConfig>, counts: &Counts) -> Result<Relay
         ..RelayerProxySettings::default()
     };
     if let Some(config) = config {
-        settings.listeners = vec![config.listener.clone()];
+        if config
+            .services
+            .values()
+            .any(|service| service.custom_server().is_none())
+        {
+            settings.listeners = vec![config.listener.clone()];
+        }
         settings.services = config.services.clone();
     }
     Ok(settings)

@@ -7,14 +7,16 @@ use ::settings::Listen;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use relayer::gateway::GatewaySettings;
+use relayer::{UrlError, check_supplier_url};
 use services::Account;
 use services::account::Purpose;
-use services::modules::relay::{self as module, OFFER, SET_SERVICE, STAKE, UNSTAKE};
-use services::modules::setup;
+use services::modules::relay::{self as module, DIFFICULTY_MAX, OFFER, SET_SERVICE, STAKE, UNSTAKE};
+use services::modules::{RulesVersion, setup};
 use services::wire::asset::Order;
 use services::wire::relay::relay_message::Kind;
-use services::wire::relay::{self as wire, RelayMessage, SetService};
+use services::wire::relay::{self as wire, RelayMessage, SampledService};
 use tokio_util::sync::CancellationToken;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use super::Session;
@@ -24,7 +26,7 @@ use crate::api::v1::{
     RelaySession, RunGatewayRequest, RunGatewayResponse, ServiceOffer, SetServiceRequest, StakeRequest,
     StakedAmount,
 };
-use crate::config::{ASSET_METADATA, GatewayConfig, is_url};
+use crate::config::{ASSET_METADATA, DIFFICULTY_METADATA, GatewayConfig};
 use crate::refusal::{accept, failed};
 use crate::server::channels::Channels;
 
@@ -64,8 +66,12 @@ impl Relay for Service {
     type RunGatewayStream = BoxStream<'static, Result<RunGatewayResponse, Status>>;
 
     async fn set_service(&self, request: Request<SetServiceRequest>) -> Answer<Done> {
+        let member = &self.channels.get(&request.get_ref().channel)?.member;
+        let rules = member.replica().position().borrow().rules;
+        let difficulty = difficulty(request.metadata(), rules)?;
         let request = request.into_inner();
-        let set = |number| SetService {
+        let set = |number| SampledService {
+            difficulty,
             number,
             service: request.service,
             asset: request.asset,
@@ -94,9 +100,21 @@ impl Relay for Service {
     async fn offer(&self, request: Request<OfferRequest>) -> Answer<Done> {
         let request = request.into_inner();
         let address = request.address;
-        if !address.is_empty() && !is_url(&address) {
-            let form = "a URL such as https://relay.shop.example:9054 is expected";
-            return Err(invalid(format!("address is '{address}', but {form}")));
+        let services = &self.channels.get(&request.channel)?.relay.config.services;
+        let is_custom = services
+            .get(&request.service)
+            .is_some_and(|service| service.custom_server().is_some());
+        match check_supplier_url(&address) {
+            Ok(()) => {}
+            // A custom server defines the form of its address.
+            Err(UrlError::NotHttp) if is_custom || address.is_empty() => {}
+            Err(error @ UrlError::Login) => {
+                return Err(invalid(format!("cannot publish the address: {error}")));
+            }
+            Err(error) => {
+                let form = "a URL such as https://relay.shop.example:9054 is expected";
+                return Err(invalid(format!("address is '{address}', but {form}: {error}")));
+            }
         }
         let offer = |number| wire::Offer {
             number,
@@ -210,6 +228,23 @@ fn to_api(session: Session) -> RelaySession {
     }
 }
 
+/// The difficulty in the metadata of `SetService`. 0 if every request counts, which all rules accept.
+fn difficulty(metadata: &MetadataMap, rules: RulesVersion) -> Result<u64, Status> {
+    let Some(text) = metadata.get(DIFFICULTY_METADATA) else {
+        return Ok(0);
+    };
+    match text.to_str().ok().and_then(|text| text.parse().ok()) {
+        Some(1) => Ok(0),
+        Some(difficulty @ 2..=DIFFICULTY_MAX) if rules >= RulesVersion::V3 => Ok(difficulty),
+        Some(2..=DIFFICULTY_MAX) => Err(Status::failed_precondition(
+            "cannot set a difficulty: sampling needs version 3 of the channel's rules; see ordain-agent setup make --rules newest",
+        )),
+        _ => Err(invalid(format!(
+            "the difficulty is {text:?}, but a whole number from 1 to {DIFFICULTY_MAX} is expected"
+        ))),
+    }
+}
+
 fn invalid(why: String) -> Status {
     Status::invalid_argument(why)
 }
@@ -255,6 +290,21 @@ mod tests {
         RunGatewayRequest {
             service: "weather".to_owned(),
             ..RunGatewayRequest::default()
+        }
+    }
+
+    #[test]
+    fn difficulty_needs_a_valid_number_and_version_3() {
+        let read = |text: &str, rules| {
+            let mut metadata = MetadataMap::new();
+            metadata.insert(DIFFICULTY_METADATA, text.parse().unwrap());
+            difficulty(&metadata, rules).map_err(|status| status.code())
+        };
+        assert_eq!(read("16", RulesVersion::V3), Ok(16));
+        assert_eq!(read("1", RulesVersion::V2), Ok(0));
+        assert_eq!(read("16", RulesVersion::V1), Err(tonic::Code::FailedPrecondition));
+        for text in ["0", "10001", "many"] {
+            assert_eq!(read(text, RulesVersion::V3), Err(tonic::Code::InvalidArgument));
         }
     }
 

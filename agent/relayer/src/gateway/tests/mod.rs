@@ -3,6 +3,7 @@
 mod assets;
 mod links;
 mod lost;
+mod sampled;
 mod streams;
 mod untrusted;
 

@@ -138,3 +138,17 @@ async fn a_back_end_that_is_starting_is_tried_again() {
     let (status, server) = tokio::join!(setup.get(&session, 0, "/echo"), starting);
     assert_eq!((status, server.count()), (StatusCode::OK, 1));
 }
+
+#[tokio::test]
+async fn login_in_the_url_reaches_the_back_end() {
+    let setup = TestProxy::with(|settings| {
+        for service in settings.services.values_mut() {
+            service.url = service.url.replace("://", "://agent:dumm%79@");
+        }
+    });
+    let setup = setup.await;
+    let url = setup.url("/login");
+    let signed = sign(&setup.channel.open(1000), 0, (GET, &url), b"");
+    let response = ask((GET, &url), "", Some(&signed)).await.unwrap();
+    assert_eq!(read(response).await.unwrap(), "Basic YWdlbnQ6ZHVtbXk=");
+}

@@ -1,6 +1,7 @@
 //! The proxy between an application and a back end, over real connections.
 
 mod back_ends;
+mod custom;
 
 use futures::StreamExt as _;
 use http::{Method, StatusCode};
@@ -351,4 +352,19 @@ async fn the_first_server_that_does_not_start_stops_the_others() {
     );
     let errors = proxy.stop(Ct::new()).await.unwrap_err().to_string();
     assert_eq!(errors, "does not stop; and does not stop");
+}
+
+#[tokio::test]
+async fn closed_freshness_gate_keeps_requests_from_the_back_end() {
+    let setup = TestProxy::new().await;
+    let session = setup.channel.open(1000);
+    assert_eq!(setup.get(&session, 0, "/echo").await, StatusCode::OK);
+    setup.channel.set_current(false);
+    assert_eq!(setup.get(&session, 1, "/echo").await, StatusCode::NOT_FOUND);
+    assert_eq!(
+        (setup.counts.refused["Session"].get(), setup.back_end.count()),
+        (1, 1)
+    );
+    setup.channel.set_current(true);
+    assert_eq!(setup.get(&session, 1, "/echo").await, StatusCode::OK);
 }

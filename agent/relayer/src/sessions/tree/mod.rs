@@ -8,6 +8,7 @@
 //! Nothing is in memory before the flush. The second file allows to rebuild the tree quickly, and to prove all other
 //! leaves if the log is damaged after a claim.
 
+mod contract;
 #[cfg(test)]
 mod tests;
 
@@ -15,9 +16,14 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use smst::{Leaf, LeafProof, Root, SumTree};
+use prost::Message as _;
+use services::Account;
+use services::wire::relay::{self as wire, SessionHeader};
+use smst::{Leaf, LeafProof, Root, Spec, SumTree};
 
 use super::log::{Log, sync_folder};
+
+pub use contract::{SessionTree, SessionTrees};
 
 const KEY_BYTES: usize = 32;
 /// Leaves written with one sync.
@@ -29,6 +35,15 @@ pub enum TreeError {
     /// It is flushed and accepts no more relays.
     #[error("the tree of this session is closed")]
     Closed,
+    /// `start_claiming` was called before.
+    #[error("the tree of this session is already being claimed")]
+    AlreadyClaiming,
+    /// The channel could not verify its proofs.
+    #[error("the tree has {0:?}, but the channel verifies only {expected:?}", expected = Spec::SUM_TREE)]
+    UnsupportedSpec(Spec),
+    /// An error of another implementation of [`SessionTrees`].
+    #[error("cannot access the tree: {0}")]
+    Storage(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// It is not flushed yet.
     #[error("the tree of this session is not closed yet")]
     NotClosed,
@@ -44,10 +59,19 @@ pub enum TreeError {
     File { path: PathBuf, source: io::Error },
 }
 
+/// Stores a supplier's trees as files in an existing directory.
+#[derive(Clone, Debug)]
+pub struct LoggedTrees {
+    folder: PathBuf,
+    supplier: Account,
+}
+
 /// A tree whose relays are in a log.
 pub struct LoggedTree {
-    /// For each relay.
-    price: u64,
+    header: SessionHeader,
+    supplier: Account,
+    is_claiming: bool,
+    proof: Option<Vec<u8>>,
     log: Log,
     path: PathBuf,
     root: Option<Root>,
@@ -61,51 +85,106 @@ struct BuiltTree {
     places: Vec<u64>,
 }
 
-impl LoggedTree {
-    /// Continues the log at `path`, or creates it. `each` is given the values of all relays in it.
-    pub(crate) fn open(path: &Path, price: u64, mut each: impl FnMut(&[u8])) -> Result<Self, TreeError> {
-        let log = Log::open(path, |_, content| {
+impl LoggedTrees {
+    pub fn new(folder: &Path, supplier: Account) -> Self {
+        let folder = folder.to_owned();
+        Self { folder, supplier }
+    }
+
+    /// The log file of a session.
+    pub(super) fn path(&self, session: &[u8]) -> PathBuf {
+        let supplier = hex::encode(&self.supplier.0[..4]);
+        self.folder
+            .join(format!("{}-{supplier}.log", hex::encode(session)))
+    }
+
+    fn tree(
+        &self,
+        header: &SessionHeader,
+        log: io::Result<Log>,
+        root: Option<Root>,
+    ) -> Result<Box<dyn SessionTree>, TreeError> {
+        let path = self.path(&header.id);
+        Ok(Box::new(LoggedTree {
+            header: header.clone(),
+            supplier: self.supplier,
+            is_claiming: root.is_some(),
+            proof: None,
+            log: log.map_err(|error| wrong(&path, error))?,
+            path,
+            root,
+            built: None,
+        }))
+    }
+}
+
+impl SessionTrees for LoggedTrees {
+    fn create(&self, header: &SessionHeader) -> Result<Box<dyn SessionTree>, TreeError> {
+        let path = self.path(&header.id);
+        if path.exists() {
+            let aside = path.with_extension("old");
+            tracing::warn!(
+                "{} already exists, and is renamed to {}",
+                path.display(),
+                aside.display()
+            );
+            fs::rename(&path, &aside).map_err(|error| wrong(&path, error))?;
+        }
+        self.resume(header, &mut |_| {})
+    }
+
+    fn resume(
+        &self,
+        header: &SessionHeader,
+        each: &mut dyn FnMut(&[u8]),
+    ) -> Result<Box<dyn SessionTree>, TreeError> {
+        let log = Log::open(&self.path(&header.id), |_, content| {
             if let Some((_, _, value)) = split(content) {
                 each(value);
             }
         });
-        let log = log.map_err(|error| wrong(path, error))?;
-        Ok(Self::new(path, price, log, None))
+        self.tree(header, log, None)
     }
 
-    /// The tree at `path`, which was flushed before and has this root.
-    pub(crate) fn flushed(path: &Path, price: u64, root: Option<Root>) -> Result<Self, TreeError> {
-        let log = Log::open_unread(path).map_err(|error| wrong(path, error))?;
-        Ok(Self::new(path, price, log, root))
+    fn claimed(&self, header: &SessionHeader, root: Root) -> Result<Box<dyn SessionTree>, TreeError> {
+        self.tree(header, Log::open_unread(&self.path(&header.id)), Some(root))
+    }
+}
+
+impl SessionTree for LoggedTree {
+    fn get_session_header(&self) -> &SessionHeader {
+        &self.header
     }
 
-    fn new(path: &Path, price: u64, log: Log, root: Option<Root>) -> Self {
-        Self {
-            price,
-            log,
-            path: path.to_owned(),
-            root,
-            built: None,
+    fn get_supplier_operator_address(&self) -> &Account {
+        &self.supplier
+    }
+
+    fn get_trie_spec(&self) -> Spec {
+        Spec::SUM_TREE
+    }
+
+    fn update(&mut self, key: &[u8; KEY_BYTES], value: &[u8], weight: u64) -> Result<(), TreeError> {
+        if self.is_claiming || self.root.is_some() {
+            return Err(TreeError::Closed);
         }
+        let appended = self.log.append(&[key, &weight.to_be_bytes(), value]);
+        appended.map_err(|error| wrong(&self.path, error))
     }
 
-    /// Makes added relays durable. Can be retried after an error.
-    pub(crate) fn sync(&mut self) -> Result<(), TreeError> {
+    fn sync(&mut self) -> Result<(), TreeError> {
         let synced = self.log.sync();
         synced.map_err(|error| wrong(&self.path, error))
     }
 
-    /// Adds a relay, which is durable after the next [`sync`](Self::sync). One with the same key replaces it.
-    pub(crate) fn add(&mut self, key: &[u8; KEY_BYTES], value: &[u8]) -> Result<(), TreeError> {
-        if self.root.is_some() {
-            return Err(TreeError::Closed);
+    fn start_claiming(&mut self) -> Result<(), TreeError> {
+        if std::mem::replace(&mut self.is_claiming, true) {
+            return Err(TreeError::AlreadyClaiming);
         }
-        let appended = self.log.append(&[key, &self.price.to_be_bytes(), value]);
-        appended.map_err(|error| wrong(&self.path, error))
+        Ok(())
     }
 
-    /// Closes the tree and returns its root; again the same one.
-    pub(crate) fn flush(&mut self) -> Result<Root, TreeError> {
+    fn flush(&mut self) -> Result<Root, TreeError> {
         if let Some(root) = self.root {
             return Ok(root);
         }
@@ -118,27 +197,43 @@ impl LoggedTree {
         Ok(root)
     }
 
-    /// Proves the leaf with this number, which a challenge asks for.
-    pub(crate) fn prove(&mut self, number: u64) -> Result<LeafProof, TreeError> {
+    fn get_claim_root(&self) -> Option<Root> {
+        self.root
+    }
+
+    fn prove_number(&mut self, number: u64) -> Result<LeafProof, TreeError> {
         self.build()?;
         let built = self.built.as_ref().ok_or(TreeError::NotClosed)?;
         let (key, weight, value) = self.leaf(built, number)?;
-        Ok(LeafProof {
+        let proof = LeafProof {
             key,
             value,
             weight,
             proof: built.tree.prove(number).ok_or(TreeError::NoLeaf(number))?,
-        })
+        };
+        self.proof = Some(wire::LeafProof::from(proof.clone()).encode_to_vec());
+        Ok(proof)
     }
 
-    /// Removes the files of a tree.
-    pub(crate) fn delete(path: &Path) -> Result<(), TreeError> {
-        for path in [path, &leaves_path(path)] {
+    fn prove_closest(&mut self, path: &smst::Path) -> Result<LeafProof, TreeError> {
+        self.build()?;
+        let number = self.built.as_ref().and_then(|built| built.tree.closest(path));
+        self.prove_number(number.ok_or(TreeError::NoLeaf(0))?)
+    }
+
+    fn get_proof_bz(&self) -> Option<&[u8]> {
+        self.proof.as_deref()
+    }
+
+    fn delete(self: Box<Self>) -> Result<(), TreeError> {
+        for path in [&self.path, &leaves_path(&self.path)] {
             remove(path).map_err(|error| wrong(path, error))?;
         }
         Ok(())
     }
+}
 
+impl LoggedTree {
     /// Rebuilds the tree if only its root is known.
     fn build(&mut self) -> Result<(), TreeError> {
         let root = self.root.ok_or(TreeError::NotClosed)?;

@@ -84,8 +84,14 @@ pub(super) enum Fault {
     AnyKey,
     /// Relay: a leaf answers any number.
     AnyNumber,
-    /// Relay: a supplier that does not answer a challenge loses its bond.
+    /// Relay: an unanswered challenge costs the bond in sessions of older rules too.
     SilentBond,
+    /// Relay: an unanswered challenge never costs the bond.
+    SilentIsFree,
+    /// Relay: the secret of a claim need not match the commitment.
+    AnySecret,
+    /// Relay: any leaf counts as the closest one.
+    AnyClosest,
     /// Relay: a claim is paid in full, even above the share.
     PaysOverShare,
     /// Relay: a unit of each share stays reserved.

@@ -4,18 +4,21 @@ use std::iter::zip;
 
 use bytes::Bytes;
 use prost::Message as _;
+use sha2::{Digest as _, Sha256};
 use smst::Root;
 
 use super::Fault;
 use state::account::{Account, ChannelTag, Claim as Signature};
 use state::fold::{BlockCtx, Code, Message, Module, StateTx, key};
-use state::modules::relay::{CLAIM, NAME, claimed, is_good_leaf, outcome, session, session_id, staked};
+use state::modules::relay::{
+    CLAIM, NAME, Sampler, claimed, is_good_leaf, outcome, sample, session, session_id, staked, terms,
+};
 use state::modules::{Relays, RulesVersion};
 use state::wire::asset::Order;
 use state::wire::relay::relay_message::Kind;
 use state::wire::relay::{
-    Challenge, Claim, Claimed, OpenSession, Outcome, Proof, Relay, RelayMessage, Request, SessionHeader,
-    Signed,
+    Challenge, Claim, Claimed, OpenSession, Outcome, Proof, Relay, RelayMessage, Request, SampledClaim,
+    SessionHeader, Signed,
 };
 
 pub(super) struct FaultyRelays(pub(super) Fault);
@@ -32,6 +35,8 @@ impl Module for FaultyRelays {
             (Fault::NewRoot, Some(Kind::Claim(signed))) => replace_root(state, signed, block),
             (Fault::OneChallenge, Some(Kind::Challenge(signed))) => refuse_second(state, signed),
             (Fault::AnySession, Some(Kind::Proof(signed))) => accept_proof(state, signed, block),
+            (Fault::AnySecret, Some(Kind::Claim(signed))) => adopt_secret(state, signed),
+            (Fault::AnyClosest, Some(Kind::Proof(signed))) => adopt_path(state, signed),
             (Fault::FreeOffers, Some(Kind::Offer(_))) => {
                 let rules = RulesVersion::V1;
                 Some(Relays.apply(state, message, &BlockCtx { rules, ..*block }))
@@ -69,8 +74,13 @@ impl Module for FaultyRelays {
         let open: Vec<_> = open
             .filter(|supplier| outcome(state, key, *supplier).is_none())
             .collect();
+        let mut terms = terms(state, key);
+        if self.0 == Fault::SilentIsFree && terms.bond_covers_claim {
+            terms.bond_covers_claim = false;
+            state.write(&[b"terms/", key].concat(), &terms);
+        }
         Relays.due(state, key, block);
-        if let (Fault::SilentBond, Some(header)) = (self.0, header) {
+        if let (Fault::SilentBond, Some(header), false) = (self.0, header, terms.bond_covers_claim) {
             for supplier in open {
                 let ended = outcome(state, key, supplier).map(|settled| settled.outcome());
                 if ended == Some(Outcome::Silent) {
@@ -127,6 +137,26 @@ fn replace_root(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) 
     claimed.root = root;
     keep_claim(state, &header.id, supplier, &claimed);
     Some(Code::Ok)
+}
+
+/// Replaces the commitment with that of the claim's secret. The real rules then decide.
+fn adopt_secret(state: &mut StateTx<'_>, signed: &Signed) -> Option<Code> {
+    let claim = SampledClaim::decode(signed.body.clone()).ok()?;
+    let mut sample = sample(state, &claim.session, Account::from_bytes(&signed.account).ok()?)?;
+    sample.commitment = Sampler::from_secret(&claim.secret, 1)?.commitment();
+    state.write(&key(&[b"sample/", &claim.session, &signed.account]), &sample);
+    None
+}
+
+/// Replaces the paths of all challenges with that of the proof's last leaf. The real rules then decide.
+fn adopt_path(state: &mut StateTx<'_>, signed: &Signed) -> Option<Code> {
+    let proof = Proof::decode(signed.body.clone()).ok()?;
+    let mut sample = sample(state, &proof.session, Account::from_bytes(&signed.account).ok()?)?;
+    sample
+        .paths
+        .fill(Bytes::copy_from_slice(&Sha256::digest(&proof.leaves.last()?.key)));
+    state.write(&key(&[b"sample/", &proof.session, &signed.account]), &sample);
+    None
 }
 
 fn refuse_second(state: &StateTx<'_>, signed: &Signed) -> Option<Code> {
@@ -189,7 +219,7 @@ fn raise_bond(state: &mut StateTx<'_>, signed: &Signed) -> Option<()> {
     let (header, supplier, _) = read_claim(state, signed)?;
     let mut claimed = claimed(state, &header.id, supplier)?;
     let mut staked = staked(state, supplier, &header.asset);
-    let missing = header.bond - claimed.bond;
+    let missing = header.bond.checked_sub(claimed.bond)?;
     if staked.free() >= missing {
         staked.reserved += missing;
         claimed.bond = header.bond;

@@ -3,7 +3,8 @@
 //! An honest supplier crashes now and then, but is back before a window is over: it is paid for each request that is on its disk,
 //! and never loses a bond. An honest application pays for nothing that it has not signed, unless all numbers that it asks for
 //! happen to be real leaves. Honest suppliers buy too, and accounts without any money offer the same service. In some episodes
-//! suppliers sleep for longer and lose records: then only their bonds are safe.
+//! suppliers sleep for longer and lose records: then they lose exactly the bonds of the claims that they could not prove. A
+//! quarter of the channels has version 2 of the rules, under which even those bonds are safe.
 //!
 //! | file | holds |
 //! |---|---|
@@ -32,10 +33,12 @@ use state::modules::relay::testing::{
     APPLICATIONS, PRICE, SERVICE, STAKED, SUPPLIERS, Tree, market, offer, owner, set_service, short_windows,
 };
 use state::modules::relay::{self, claimed, offers, sessions_of, staked};
-use state::modules::{Rules, asset};
+use state::modules::{Rules, RulesVersion, asset};
 use state::testing::{Chain, EURO, key};
 use state::wire::relay::relay_message::Kind;
-use state::wire::relay::{Outcome, RelayEvent, RelayMessage, SessionHeader, Settled, Staked, relay_event};
+use state::wire::relay::{
+    Claimed, Outcome, RelayEvent, RelayMessage, SessionHeader, Settled, Staked, relay_event,
+};
 use supplier::Supplier;
 
 /// Nobody asks for a new session after this beat. An order that was refused can come again later, and open one then.
@@ -48,6 +51,12 @@ const UNSERVED_MAX: usize = 20;
 const RESERVED_MAX: u64 = 10;
 
 static MARKET: LazyLock<Chain> = LazyLock::new(|| market(Rules::default(), short_windows));
+static MARKET_OF_VERSION_2: LazyLock<Chain> = LazyLock::new(|| {
+    market(Rules::default(), |setup| {
+        short_windows(setup);
+        RulesVersion::V2.name_in(setup);
+    })
+});
 
 /// A supplier's part in a session.
 type Part = (Bytes, Account);
@@ -62,6 +71,8 @@ struct Episode {
     trees: Trees,
     /// Suppliers may sleep through windows and lose records of their disks.
     is_careless: bool,
+    /// The bonds that each supplier must have lost.
+    forfeited: BTreeMap<Account, u64>,
 }
 
 pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String> {
@@ -69,7 +80,12 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
 }
 
 pub(super) fn play(seed: u64, fault: Fault, is_traced: bool) -> World {
-    let mut world = World::on(MARKET.clone(), seed, fault, is_traced);
+    let chain = if seed % 4 == 3 {
+        &MARKET_OF_VERSION_2
+    } else {
+        &MARKET
+    };
+    let mut world = World::on(Chain::clone(chain), seed, fault, is_traced);
     let bond = *[5, 20, 60].choose(&mut world.random).expect("a bond");
     let message = set_service(&world.chain, &owner(), PRICE, bond);
     world.order(&message);
@@ -82,6 +98,7 @@ pub(super) fn play(seed: u64, fault: Fault, is_traced: bool) -> World {
         suppliers,
         trees: Trees::new(),
         is_careless: world.random.random_bool(0.15),
+        forfeited: BTreeMap::new(),
         fault,
         world,
     };
@@ -102,7 +119,7 @@ pub(super) fn describe(data: Bytes) -> String {
         Some(Kind::Claim(signed)) => ("Claim", &signed.account),
         Some(Kind::Challenge(signed)) => ("Challenge", &signed.account),
         Some(Kind::Proof(signed)) => ("Proof", &signed.account),
-        None => return "unreadable, for relay".to_owned(),
+        None => return "Commit or unreadable, for relay".to_owned(),
     };
     format!("{what} by {}", hex::encode(&account[..account.len().min(2)]))
 }
@@ -225,7 +242,7 @@ impl Episode {
         let mut events = self.world.chain.events.iter();
         let has_failed = events.any(|event| event.kind == "HookFailed");
         self.world.check(!has_failed, "no duty fails");
-        let mut headers = BTreeMap::new();
+        let (mut headers, mut claims) = (BTreeMap::new(), BTreeMap::new());
         let mut settled: Vec<(Part, Settled)> = Vec::new();
         for event in &self.world.chain.events {
             if event.module != relay::NAME {
@@ -235,6 +252,9 @@ impl Episode {
             match event.kind {
                 Some(relay_event::Kind::Opened(header)) => {
                     headers.insert(event.session, header);
+                }
+                Some(relay_event::Kind::Claimed(claimed)) => {
+                    claims.insert((event.session, event.supplier), claimed);
                 }
                 Some(relay_event::Kind::Settled(how)) => {
                     let supplier = Account::from_bytes(&event.supplier).expect("an account");
@@ -250,10 +270,25 @@ impl Episode {
             let header = &headers[&part.0];
             self.world
                 .check(how.paid <= header.share, "nobody gets more than the share");
+            if let Some(claimed) = claims.get(&(part.0.clone(), part.1.to_bytes())) {
+                self.check_bond(header, part.1, claimed, how);
+            }
             self.check_supplier(header, &part, how);
             self.check_application(header, &part, how);
         }
         self.check_end();
+    }
+
+    fn check_bond(&mut self, header: &SessionHeader, supplier: Account, claimed: &Claimed, how: Settled) {
+        let covers_claim = self.world.chain.rules() >= RulesVersion::V3;
+        let payout = Root::from_bytes(&claimed.root).map_or(0, |root| root.sum().min(header.share));
+        self.world.check(
+            !covers_claim || claimed.bond > payout,
+            "a claim risks more than it can gain",
+        );
+        if how.outcome() == Outcome::Forged || (covers_claim && how.outcome() == Outcome::Silent) {
+            *self.forfeited.entry(supplier).or_default() += claimed.bond;
+        }
     }
 
     fn check_supplier(&mut self, header: &SessionHeader, part: &Part, how: Settled) {
@@ -310,7 +345,16 @@ impl Episode {
                 .read(|state| staked(state, supplier.key.account(), EURO));
             self.world
                 .check(staked.reserved == 0, "all bonds are free in the end");
-            let has_bonds = !supplier.is_honest || staked.total == STAKED;
+            let forfeited = self
+                .forfeited
+                .get(&supplier.key.account())
+                .copied()
+                .unwrap_or_default();
+            self.world.check(
+                staked.total + forfeited == STAKED,
+                "exactly the unproven claims cost their bonds",
+            );
+            let has_bonds = !supplier.is_honest || self.is_careless || forfeited == 0;
             self.world.check(has_bonds, "an honest supplier loses no bond");
         }
         for application in &self.applications {

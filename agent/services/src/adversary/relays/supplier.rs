@@ -11,7 +11,7 @@ use state::account::{Account, AccountKey, ChannelTag};
 use state::fold::StateTx;
 use state::modules::RulesVersion;
 use state::modules::relay::testing::{PRICE, Tree, claim, open_session_of, proof};
-use state::modules::relay::{LEAF_BYTES_MAX, bond, claimed, is_good_leaf, outcome, session, staked};
+use state::modules::relay::{LEAF_BYTES_MAX, claimed, is_good_leaf, outcome, session, staked, terms};
 use state::testing::EURO;
 use state::wire::relay::{LeafProof, SessionHeader};
 
@@ -98,7 +98,7 @@ impl Supplier {
     fn has_bond(&self, world: &World, header: &SessionHeader, count: u64) -> bool {
         world.chain.read(|state| {
             let free = staked(state, self.key.account(), EURO).free();
-            free >= self.bonds(state, &header.id) + bond_of(header, count)
+            free >= self.bonds(state, &header.id) + bond_of(state, header, count)
         })
     }
 
@@ -113,7 +113,9 @@ impl Supplier {
                 && outcome(state, id, account).is_none()
         };
         let unclaimed = self.files.values().filter(is_unclaimed);
-        unclaimed.map(|file| bond_of(&file.header, file.len())).sum()
+        unclaimed
+            .map(|file| bond_of(state, &file.header, file.len()))
+            .sum()
     }
 
     /// It buys too, with the same stake: a session reserves some of what it does not need as a supplier.
@@ -180,8 +182,8 @@ impl Supplier {
     }
 }
 
-fn bond_of(header: &SessionHeader, count: u64) -> u64 {
-    bond(header, count * header.price, RulesVersion::NEWEST)
+fn bond_of(state: &StateTx<'_>, header: &SessionHeader, count: u64) -> u64 {
+    terms(state, &header.id).bond(header, count * header.price, RulesVersion::NEWEST)
 }
 
 impl File {

@@ -1,17 +1,20 @@
 //! What a supplier claims for a session, what others ask it to show, and what it shows.
 
-use std::iter::zip;
-
+use bytes::Bytes;
 use smst::Root;
 
 use super::settling::{settle, settle_due};
-use super::{CHALLENGE, CLAIM, NAME, PROOF, leaf, said, session, stakes, tell};
+use super::{
+    CHALLENGE, CLAIM, ClaimedTree, NAME, PROOF, leaf, said, said_extended, sample, sampling, session, stakes,
+    tell, terms,
+};
 use crate::account::{self, Account, ChannelTag, Purpose};
 use crate::fold::{BlockCtx, Code, StateTx, key};
 use crate::modules::RulesVersion;
 use crate::wire::relay::relay_event::Kind;
 use crate::wire::relay::{
-    Challenge, Challenged, Claim, Claimed, LeafProof, Outcome, Proof, SessionHeader, Signed,
+    Challenge, Challenged, Claim, Claimed, LeafProof, Outcome, Proof, SampledChallenge, SampledClaim,
+    SessionHeader, SessionTerms, Signed,
 };
 
 /// How many leaves a challenge asks for. A claim half as high again as the truth passes in 4 % of cases.
@@ -24,7 +27,7 @@ const CHALLENGES_MAX: usize = 4;
 /// A claim's bond is at most so many times what it claims. Otherwise sessions of one request each would block a supplier's stake.
 const BOND_FACTOR: u64 = 10;
 
-/// What a supplier needs as a free stake to claim this sum.
+/// The part of the service's bond that applies to a claim of this sum. [`SessionTerms::bond`] is the whole bond.
 pub fn bond(header: &SessionHeader, sum: u64, rules: RulesVersion) -> u64 {
     match rules {
         RulesVersion::V1 => header.bond,
@@ -58,8 +61,17 @@ pub fn random_challenge(state: &StateTx<'_>, session: &[u8], supplier: Account) 
     (count > 0).then(|| (0..NUMBERS).map(|_| rand::random_range(0..count)).collect())
 }
 
+/// A random path for a challenge in a session with these terms: empty unless it is sampled. For agents: the fold must not call it.
+pub fn random_path(terms: &SessionTerms) -> Bytes {
+    if terms.is_sampled() {
+        Bytes::copy_from_slice(&rand::random::<smst::Path>())
+    } else {
+        Bytes::new()
+    }
+}
+
 pub(super) fn claim(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) -> Result<(), Code> {
-    let (supplier, claim): (Account, Claim) = said(&signed.account, &signed.body, block.rules)?;
+    let (supplier, claim) = said_extended::<Claim, SampledClaim>(&signed.account, &signed.body, block.rules)?;
     let root = Root::from_bytes(&claim.root).ok_or(Code::Bad)?;
     let header = session(state, &claim.session).ok_or(Code::Unknown)?;
     if !header.suppliers.contains(&signed.account) {
@@ -69,10 +81,12 @@ pub(super) fn claim(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'
     if let Some(stands) = claimed(state, &header.id, supplier) {
         return Err(again(stands.root == claim.root));
     }
-    if root.count() == 0 || root.count().checked_mul(header.price) != Some(root.sum()) {
+    let terms = terms(state, &header.id);
+    if root.count() == 0 || root.count().checked_mul(terms.weight(&header)) != Some(root.sum()) {
         return Err(Code::Bad);
     }
-    let bond = bond(&header, root.sum(), block.rules);
+    sampling::reveal(state, &header.id, supplier, claim.secret)?;
+    let bond = terms.bond(&header, root.sum(), block.rules);
     stakes::reserve(state, supplier, &header.asset, bond)?;
     let claimed = Claimed {
         root: claim.root,
@@ -85,7 +99,8 @@ pub(super) fn claim(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'
 }
 
 pub(super) fn challenge(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) -> Result<(), Code> {
-    let (_, challenge): (Account, Challenge) = said(&signed.account, &signed.body, block.rules)?;
+    let (_, challenge) =
+        said_extended::<Challenge, SampledChallenge>(&signed.account, &signed.body, block.rules)?;
     let supplier = Account::from_bytes(&challenge.supplier).map_err(|_| Code::Bad)?;
     if challenge.numbers.len() != NUMBERS {
         return Err(Code::Bad);
@@ -104,6 +119,7 @@ pub(super) fn challenge(state: &mut StateTx<'_>, signed: &Signed, block: &BlockC
     if claimed.challenges.len() >= CHALLENGES_MAX || challenge.numbers.iter().any(|number| *number >= count) {
         return Err(Code::Bad);
     }
+    sampling::add_path(state, &header.id, supplier, challenge.path)?;
     let challenged = Challenged {
         challenger: signed.account.clone(),
         numbers: challenge.numbers,
@@ -119,9 +135,9 @@ pub(super) fn prove(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'
     let (supplier, proof) = read_proof(signed, block.rules)?;
     let header = session(state, &proof.session).ok_or(Code::Unknown)?;
     let mut claimed = claimed(state, &header.id, supplier).ok_or(Code::Unknown)?;
-    let mut all = claimed.challenges.iter_mut();
-    let challenged = all
-        .find(|challenged| challenged.challenger == proof.challenger)
+    let mut all = claimed.challenges.iter_mut().enumerate();
+    let (index, challenged) = all
+        .find(|(_, challenged)| challenged.challenger == proof.challenger)
         .ok_or(Code::Unknown)?;
     if challenged.is_answered {
         return Err(Code::Same);
@@ -129,11 +145,24 @@ pub(super) fn prove(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'
     if block.beat > header.proof_end {
         return Err(Code::Late);
     }
-    // Before the leaves are judged: nobody else can lose the supplier's bond.
+    let terms = terms(state, &header.id);
+    if proof.leaves.len() != NUMBERS + usize::from(terms.is_sampled()) {
+        return Err(Code::Bad);
+    }
+    // Checked before the leaves, so that no other account can forfeit the supplier's bond.
     check_signature(signed, PROOF, block)?;
-    let root = &claimed.root;
-    let mut shown = zip(challenged.numbers.iter().copied(), &proof.leaves);
-    if !shown.all(|shown| leaf::is_good(&header, supplier, root, shown, block)) {
+    let sample = sample(state, &header.id, supplier).unwrap_or_default();
+    let tree = ClaimedTree {
+        header: &header,
+        terms,
+        supplier,
+        root: &claimed.root,
+        secret: &sample.secret,
+    };
+    let path = sample.paths.get(index).map_or(&[][..], |path| path);
+    let is_signed =
+        |leaf| leaf::signature(&block.channel, &header, leaf).is_some_and(|claim| block.is_good(&claim));
+    if !tree.has_leaves(&challenged.numbers, path, &proof.leaves) || !proof.leaves.iter().all(is_signed) {
         return settle(state, &header, supplier, Outcome::Forged, block);
     }
     challenged.is_answered = true;
@@ -149,7 +178,9 @@ fn read_proof(signed: &Signed, rules: RulesVersion) -> Result<(Account, Proof), 
     }
     let (supplier, proof): (Account, Proof) = said(&signed.account, &signed.body, rules)?;
     let is_short = |leaf: &LeafProof| leaf.value.len() <= LEAF_BYTES_MAX;
-    let is_well_formed = proof.leaves.len() == NUMBERS && proof.leaves.iter().all(is_short);
+    let leaves_max = NUMBERS + usize::from(rules >= RulesVersion::V3);
+    let is_well_formed =
+        (NUMBERS..=leaves_max).contains(&proof.leaves.len()) && proof.leaves.iter().all(is_short);
     is_well_formed.then_some((supplier, proof)).ok_or(Code::Bad)
 }
 
@@ -159,7 +190,7 @@ pub(super) fn leaf_signatures(
     signed: &Signed,
     channel: &ChannelTag,
 ) -> Option<Vec<account::Claim>> {
-    let (supplier, proof) = read_proof(signed, RulesVersion::V1).ok()?;
+    let (supplier, proof) = read_proof(signed, RulesVersion::NEWEST).ok()?;
     let header = session(state, &proof.session)?;
     let claimed = claimed(state, &header.id, supplier)?;
     let is_asked =
@@ -184,12 +215,12 @@ fn check_window(beat: u64, first: u64, last: u64) -> Result<(), Code> {
     Ok(())
 }
 
-/// Claims and challenges never change: whoever says the same again is told so, and whoever says something else is refused.
-fn again(is_same: bool) -> Code {
+/// Commitments, claims and challenges never change: a repetition is `Same`, and a different one is denied.
+pub(super) fn again(is_same: bool) -> Code {
     if is_same { Code::Same } else { Code::Denied }
 }
 
-fn check_signature(signed: &Signed, purpose: Purpose, block: &BlockCtx<'_>) -> Result<(), Code> {
+pub(super) fn check_signature(signed: &Signed, purpose: Purpose, block: &BlockCtx<'_>) -> Result<(), Code> {
     let account = Account::from_bytes(&signed.account).map_err(|_| Code::Bad)?;
     let is_signed = block.is_signed(purpose, account, &signed.body, &signed.signature);
     is_signed.then_some(()).ok_or(Code::BadSignature)

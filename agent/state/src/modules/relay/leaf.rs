@@ -4,15 +4,76 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use smst::{InclusionProof, Root};
 
-use super::REQUEST;
+use super::{REQUEST, Sampler};
 use crate::account::{Account, ChannelTag, Claim};
-use crate::fold::BlockCtx;
-use crate::wire::relay::{LeafProof, Relay, Request, SessionHeader};
+use crate::wire::relay::{LeafProof, Relay, Request, SessionHeader, SessionTerms};
 
-/// Whether a leaf is the one with this number in a supplier's tree, and stands for a request that the application has signed for
-/// this session and supplier.
-///
-/// An agent asks before it sends a proof: one leaf that is not good costs the bond.
+/// A supplier's claim, with everything that its leaves are verified against.
+#[derive(Clone, Copy)]
+pub struct ClaimedTree<'a> {
+    pub header: &'a SessionHeader,
+    pub terms: SessionTerms,
+    pub supplier: Account,
+    pub root: &'a [u8],
+    /// The revealed secret of a sampled session.
+    pub secret: &'a [u8],
+}
+
+impl ClaimedTree<'_> {
+    /// Whether the channel accepts `leaves` as the answer to a challenge for `numbers` and, in a sampled session, for `path`.
+    pub fn is_answered_by(
+        &self,
+        channel: &ChannelTag,
+        numbers: &[u64],
+        path: &[u8],
+        leaves: &[LeafProof],
+    ) -> bool {
+        let is_signed = |leaf| signature(channel, self.header, leaf).is_some_and(|claim| claim.verify());
+        self.has_leaves(numbers, path, leaves) && leaves.iter().all(is_signed)
+    }
+
+    /// The same without the application's signatures, which the fold verifies in batches.
+    pub(super) fn has_leaves(&self, numbers: &[u64], path: &[u8], leaves: &[LeafProof]) -> bool {
+        let (Some(root), Some((numbered, rest))) = (
+            Root::from_bytes(self.root),
+            leaves.split_at_checked(numbers.len()),
+        ) else {
+            return false;
+        };
+        let has_closest = match (self.terms.is_sampled(), rest) {
+            (false, []) => true,
+            (true, [leaf]) => smst::Path::try_from(path)
+                .is_ok_and(|path| smst::LeafProof::from(leaf).is_closest(&root, &path)),
+            _ => false,
+        };
+        let has_number =
+            |(leaf, number): (&LeafProof, &u64)| smst::LeafProof::from(leaf).is_good(&root, *number);
+        has_closest
+            && numbered.iter().zip(numbers).all(has_number)
+            && leaves.iter().all(|leaf| self.is_payable(leaf))
+    }
+
+    /// Whether a leaf holds a request of this session and supplier that counts.
+    fn is_payable(&self, leaf: &LeafProof) -> bool {
+        let Ok(relay) = Relay::decode(leaf.value.clone()) else {
+            return false;
+        };
+        let Ok(request) = Request::decode(relay.request.clone()) else {
+            return false;
+        };
+        // The key depends on the request alone, so a request has one position in the tree.
+        let is_own_key = *leaf.key == *Sha256::digest(&relay.request);
+        let sampler = Sampler::from_secret(self.secret, self.terms.difficulty);
+        request.session == self.header.id
+            && request.supplier == self.supplier.0[..]
+            && is_own_key
+            && leaf.weight == self.terms.weight(self.header)
+            && (!self.terms.is_sampled() || sampler.is_some_and(|sampler| sampler.counts(&relay)))
+    }
+}
+
+/// Whether a leaf has this number in a supplier's tree, and holds a request that the application has signed for this session and
+/// supplier. For sessions in which every relay counts; [`ClaimedTree`] verifies sampled ones too.
 pub fn is_good_leaf(
     channel: &ChannelTag,
     header: &SessionHeader,
@@ -23,18 +84,6 @@ pub fn is_good_leaf(
 ) -> bool {
     let signature = signature(channel, header, leaf);
     is_in_place(header, supplier, root, number, leaf) && signature.is_some_and(|claim| claim.verify())
-}
-
-/// The same for a proof in a block, whose signatures were checked together.
-pub(super) fn is_good(
-    header: &SessionHeader,
-    supplier: Account,
-    root: &[u8],
-    (number, leaf): (u64, &LeafProof),
-    block: &BlockCtx<'_>,
-) -> bool {
-    let signature = signature(&block.channel, header, leaf);
-    is_in_place(header, supplier, root, number, leaf) && signature.is_some_and(|claim| block.is_good(&claim))
 }
 
 /// The application's signature on the request in a leaf.
@@ -50,7 +99,7 @@ pub(super) fn signature(channel: &ChannelTag, header: &SessionHeader, leaf: &Lea
     )
 }
 
-/// Everything but that signature.
+/// [`is_good_leaf`] without the application's signature.
 pub fn is_in_place(
     header: &SessionHeader,
     supplier: Account,
@@ -58,19 +107,14 @@ pub fn is_in_place(
     number: u64,
     leaf: &LeafProof,
 ) -> bool {
-    let (Some(root), Ok(relay)) = (Root::from_bytes(root), Relay::decode(leaf.value.clone())) else {
-        return false;
+    let tree = ClaimedTree {
+        header,
+        terms: SessionTerms::default(),
+        supplier,
+        root,
+        secret: &[],
     };
-    let Ok(request) = Request::decode(relay.request.clone()) else {
-        return false;
-    };
-    // One key for each request, whatever else the value holds: so it has one place in the tree.
-    let is_own_key = *leaf.key == *Sha256::digest(&relay.request);
-    request.session == header.id
-        && request.supplier == supplier.0[..]
-        && is_own_key
-        && leaf.weight == header.price
-        && smst::LeafProof::from(leaf).is_good(&root, number)
+    tree.has_leaves(&[number], &[], std::slice::from_ref(leaf))
 }
 
 impl From<&LeafProof> for smst::LeafProof {

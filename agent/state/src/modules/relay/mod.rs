@@ -2,11 +2,12 @@
 //!
 //! An application opens a session with suppliers of a service and reserves a share of its stake for each of them. A supplier
 //! claims the root of a tree that has a leaf for each request it has served. The application pays, or asks for leaves by their
-//! numbers: whoever cannot show them is not paid, and whoever shows a wrong one also loses the bond of its claim.
+//! numbers. A supplier that cannot show them loses the claim and its bond; before version 3, only a wrong leaf costs the bond.
+//! In a sampled session the tree has only the requests that meet a difficulty, and each pays that many times the price.
 //!
 //! ```text
 //! OpenSession ──session, grace──> Claim ──> paid after the challenge window
-//!                                   └── Challenge ──> Proof: paid ── wrong: bond lost ── none: not paid
+//!                                   └── Challenge ──> Proof: paid ── wrong: bond lost ── none: bond lost
 //! ```
 //!
 //! | key | record |
@@ -16,6 +17,10 @@
 //! | `stake/{account}/{asset}` | `Staked`: while there is any |
 //! | `session/{id}` | `SessionHeader`: until all of it is settled |
 //! | `of/{account}{role}{id}` | the same, by everyone who takes part: applications have role 0, and suppliers 1 |
+//! | `difficulty/{name}` | the difficulty of a service, while it is above 1 |
+//! | `terms/{id}` | `SessionTerms` of a session opened under version 3: until all of it is settled |
+//! | `uncommitted/{supplier}{id}` | a sampled session: until the supplier commits, or its part is settled |
+//! | `sample/{id}{supplier}` | `Sample`: from the commitment until the part is settled |
 //! | `claim/{id}{supplier}` | `Claimed`: until it is settled |
 //! | `settled/{id}{supplier}` | `Settled`: a day longer than the session's last window, for agents that were away |
 //! | `until/{beat}{id}` | the ends of these days, in the order of the beats |
@@ -25,6 +30,8 @@
 //! | `services` | what services cost, and who offers them |
 //! | `stakes` | money that shares and bonds are reserved from |
 //! | `sessions` | from the opening of a session until it is forgotten |
+//! | `terms` | the difficulty of a session, and the bond of its claims |
+//! | `sampling` | which relays of a sampled session count |
 //! | `claims` | claims, challenges and proofs |
 //! | `leaf` | whether a leaf stands for a request that was served |
 //! | `settling` | payment, and what is lost |
@@ -37,10 +44,12 @@ mod claims;
 #[cfg(any(test, feature = "testing"))]
 mod forged;
 mod leaf;
+mod sampling;
 mod services;
 mod sessions;
 mod settling;
 mod stakes;
+mod terms;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -53,17 +62,19 @@ use crate::account::{Account, ChannelTag, Claim, Purpose};
 use crate::fold::{BlockCtx, Code, Message, Module, StateTx};
 use crate::wire::asset::Order;
 use crate::wire::relay::relay_message::Kind;
-use crate::wire::relay::{RelayEvent, RelayMessage, relay_event};
+use crate::wire::relay::{CommitMessage, RelayEvent, RelayMessage, Signed, relay_event};
 
 pub use allowance::SigningAllowance;
-pub use claims::{LEAF_BYTES_MAX, NUMBERS, PROOF_BYTES_MAX, bond, claimed, random_challenge};
-pub use leaf::is_good_leaf;
+pub use claims::{LEAF_BYTES_MAX, NUMBERS, PROOF_BYTES_MAX, bond, claimed, random_challenge, random_path};
 #[doc(hidden)] // for tests of other crates
 pub use leaf::is_in_place;
-pub use services::{offer_of, offers, offers_from, service, services};
+pub use leaf::{ClaimedTree, is_good_leaf};
+pub use sampling::{Sampler, sample, uncommitted};
+pub use services::{DIFFICULTY_MAX, difficulty, offer_of, offers, offers_from, service, services};
 pub use sessions::{CHALLENGERS_MAX, SUPPLIERS_MAX, session, session_id, sessions_of};
 pub use settling::outcome;
 pub use stakes::staked;
+pub use terms::{SAMPLE_LEAVES_MIN, terms};
 
 pub const NAME: &str = "relay";
 
@@ -81,6 +92,8 @@ pub const STAKE: Purpose = purpose("stake");
 pub const UNSTAKE: Purpose = purpose("unstake");
 /// What an application's order to open a session is signed for.
 pub const OPEN_SESSION: Purpose = purpose("open_session");
+/// The purpose of a supplier's signature on its commitment.
+pub const COMMIT: Purpose = purpose("commit");
 /// What a supplier signs a claim for.
 pub const CLAIM: Purpose = purpose("claim");
 /// What an application, or another challenger, signs a challenge for.
@@ -110,7 +123,9 @@ impl Module for Relays {
             Some(Kind::Claim(signed)) => claims::claim(state, &signed, block),
             Some(Kind::Challenge(signed)) => claims::challenge(state, &signed, block),
             Some(Kind::Proof(signed)) => claims::prove(state, &signed, block),
-            None => Err(Code::Bad),
+            None => {
+                read_commit(message, block.rules).and_then(|signed| sampling::commit(state, &signed, block))
+            }
         };
         judged.err().unwrap_or(Code::Ok)
     }
@@ -143,6 +158,12 @@ impl Module for Relays {
 
 fn read(message: &Message, rules: RulesVersion) -> Option<Kind> {
     rules.read::<RelayMessage>(&message.data)?.kind
+}
+
+fn read_commit(message: &Message, rules: RulesVersion) -> Result<Signed, Code> {
+    let read = rules.read::<CommitMessage>(&message.data);
+    let commit = read.and_then(|read| read.commit);
+    commit.filter(|_| rules >= RulesVersion::V3).ok_or(Code::Bad)
 }
 
 /// The order in a message, with the purpose of its signature.
@@ -187,6 +208,21 @@ fn said<M: prost::Message + Default>(
     let account = Account::from_bytes(account).map_err(|_| Code::Bad)?;
     let body = rules.read(body).ok_or(Code::Bad)?;
     Ok((account, body))
+}
+
+/// Like [`said`], for a message `New` that extends `Old` from version 3 on. Older rules decode it as `Old`, so the added field
+/// is unset or rejected, as any unknown field is.
+fn said_extended<Old: prost::Message + Default, New: prost::Message + Default>(
+    account: &Bytes,
+    body: &Bytes,
+    rules: RulesVersion,
+) -> Result<(Account, New), Code> {
+    if rules >= RulesVersion::V3 {
+        return said(account, body, rules);
+    }
+    let (account, old): (Account, Old) = said(account, body, rules)?;
+    let new = New::decode(&old.encode_to_vec()[..]).map_err(|_| Code::Bad)?;
+    Ok((account, new))
 }
 
 /// Tells what became of a session, or of a supplier's part in it.

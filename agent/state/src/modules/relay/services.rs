@@ -2,14 +2,16 @@
 
 use bytes::Bytes;
 
-use super::{NAME, OFFER, SET_SERVICE, said, staked};
+use super::{NAME, OFFER, SET_SERVICE, said, said_extended, staked};
 use crate::account::Account;
 use crate::fold::{BlockCtx, Code, Message, StateTx, key};
 use crate::modules::quota::Quota;
 use crate::modules::{RulesVersion, asset};
 use crate::wire::asset::Order;
-use crate::wire::relay::{Offer, Service, SetService};
+use crate::wire::relay::{Offer, SampledService, Service, SetService};
 
+/// The highest difficulty of a service. It limits the variance that an owner can impose on suppliers.
+pub const DIFFICULTY_MAX: u64 = 10_000;
 const NAME_BYTES_MAX: usize = 32;
 const ADDRESS_BYTES_MAX: usize = 256;
 /// Most offers that are read to find those with a stake.
@@ -26,8 +28,8 @@ pub(super) fn set(
     message: &Message,
     block: &BlockCtx<'_>,
 ) -> Result<(), Code> {
-    let (owner, set): (Account, SetService) = said(&order.account, &order.body, block.rules)?;
-    if !is_name(&set.service) || set.price == 0 || set.bond == 0 {
+    let (owner, set) = said_extended::<SetService, SampledService>(&order.account, &order.body, block.rules)?;
+    if !is_name(&set.service) || set.price == 0 || set.bond == 0 || set.difficulty > DIFFICULTY_MAX {
         return Err(Code::Bad);
     }
     asset::known(block, &set.asset)?;
@@ -44,6 +46,11 @@ pub(super) fn set(
         bond: set.bond,
     };
     state.write(&service_key(&set.service), &service);
+    if set.difficulty > 1 {
+        state.write(&difficulty_key(&set.service), &set.difficulty);
+    } else if difficulty(state, &set.service) > 1 {
+        state.remove(&difficulty_key(&set.service));
+    }
     asset::check_order(order, SET_SERVICE, block)
 }
 
@@ -81,6 +88,15 @@ fn is_address(address: &str) -> bool {
 
 fn service_key(name: &str) -> Vec<u8> {
     key(&[b"service/", name.as_bytes()])
+}
+
+fn difficulty_key(name: &str) -> Vec<u8> {
+    key(&[b"difficulty/", name.as_bytes()])
+}
+
+/// The difficulty of a service: on average one relay in this many counts, if the application accepts sampling.
+pub fn difficulty(state: &StateTx<'_>, name: &str) -> u64 {
+    state.read_of(NAME, &difficulty_key(name)).unwrap_or(1)
 }
 
 fn offer_key(service: &str, supplier: &[u8]) -> Vec<u8> {

@@ -7,14 +7,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
+use super::sampling::uncommitted_key;
 use super::services::is_offered;
-use super::{NAME, OPEN_SESSION, outcome, said, service, staked, stakes, tell};
+use super::terms::terms_key;
+use super::{NAME, OPEN_SESSION, difficulty, outcome, said_extended, service, staked, stakes, tell, terms};
 use crate::account::Account;
 use crate::fold::{BlockCtx, Code, StateTx, key};
 use crate::modules::{RulesVersion, asset, setup};
 use crate::wire::asset::Order;
 use crate::wire::relay::relay_event::Kind;
-use crate::wire::relay::{OpenSession, Service, SessionHeader, SessionOrder, Settled};
+use crate::wire::relay::{
+    OpenSession, SampledSessionOrder, Service, SessionHeader, SessionOrder, SessionTerms, Settled,
+};
 
 /// Most suppliers of a session.
 pub const SUPPLIERS_MAX: usize = 16;
@@ -47,29 +51,26 @@ pub(super) fn open(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>)
         return Err(Code::Poor);
     }
     stakes::reserve(state, application, &service.asset, share * suppliers)?;
+    let difficulty_max = open.difficulty_max;
     let header = header(application, open, service, share, block);
     keep(state, &header);
+    if block.rules >= RulesVersion::V3 {
+        keep_terms(state, &header, difficulty_max);
+    }
     tell(state, &header.id, None, Kind::Opened(header.clone()));
     asset::check_order(order, OPEN_SESSION, block)
 }
 
 /// Version 1 reserves all that is free.
-fn read(order: &Order, rules: RulesVersion) -> Result<(Account, SessionOrder), Code> {
-    if rules > RulesVersion::V1 {
-        return said(&order.account, &order.body, rules);
+fn read(order: &Order, rules: RulesVersion) -> Result<(Account, SampledSessionOrder), Code> {
+    if rules == RulesVersion::V1 {
+        said_extended::<OpenSession, _>(&order.account, &order.body, rules)
+    } else {
+        said_extended::<SessionOrder, _>(&order.account, &order.body, rules)
     }
-    let (application, open): (Account, OpenSession) = said(&order.account, &order.body, rules)?;
-    let open = SessionOrder {
-        number: open.number,
-        service: open.service,
-        suppliers: open.suppliers,
-        challengers: open.challengers,
-        amount: 0,
-    };
-    Ok((application, open))
 }
 
-fn is_well_formed(open: &SessionOrder) -> bool {
+fn is_well_formed(open: &SampledSessionOrder) -> bool {
     let (suppliers, challengers) = (&open.suppliers, &open.challengers);
     let is_account = |bytes: &Bytes| Account::from_bytes(bytes).is_ok();
     let are_different = suppliers.iter().collect::<BTreeSet<_>>().len() == suppliers.len();
@@ -82,7 +83,7 @@ fn is_well_formed(open: &SessionOrder) -> bool {
 /// What holds from now on, whatever becomes of the service and of the setup.
 fn header(
     application: Account,
-    open: SessionOrder,
+    open: SampledSessionOrder,
     service: Service,
     share: u64,
     block: &BlockCtx<'_>,
@@ -148,6 +149,16 @@ fn keep(state: &mut StateTx<'_>, header: &SessionHeader) {
     }
 }
 
+fn keep_terms(state: &mut StateTx<'_>, header: &SessionHeader, difficulty_max: u64) {
+    let terms = SessionTerms::new(header, difficulty(state, &header.service), difficulty_max);
+    state.write(&terms_key(&header.id), &terms);
+    if terms.is_sampled() {
+        for supplier in &header.suppliers {
+            state.write(&uncommitted_key(supplier, &header.id), &0u64);
+        }
+    }
+}
+
 /// A session by its id, until all of it is settled.
 pub fn session(state: &StateTx<'_>, id: &[u8]) -> Option<SessionHeader> {
     state.read_of(NAME, &session_key(id))
@@ -176,6 +187,10 @@ pub(super) fn end_if_settled(state: &mut StateTx<'_>, header: &SessionHeader, bl
         return;
     }
     state.remove(&session_key(&header.id));
+    // Removing a missing key would change the digests of older rules.
+    if terms(state, &header.id) != SessionTerms::default() {
+        state.remove(&terms_key(&header.id));
+    }
     for key in part_keys(header) {
         state.remove(&key);
     }

@@ -1,7 +1,8 @@
 //! The end of a supplier's part in a session: it is paid, or not.
 
 use super::claims::reserved;
-use super::{NAME, claimed, sessions, stakes, tell};
+use super::sampling::{sample_key, uncommitted_key};
+use super::{NAME, claimed, sessions, stakes, tell, terms};
 use crate::account::Account;
 use crate::fold::{BlockCtx, Code, StateTx, key};
 use crate::modules::asset;
@@ -65,11 +66,16 @@ pub(super) fn settle(
         stakes::remove(state, application, asset, paid)?;
         asset::give(state, supplier, asset, paid)?;
     }
-    if ended == Outcome::Forged {
+    let terms = terms(state, &header.id);
+    if ended == Outcome::Forged || (ended == Outcome::Silent && terms.bond_covers_claim) {
         stakes::remove(state, supplier, asset, bond)?;
         stakes::add(state, application, asset, bond)?;
     }
     state.remove(&super::claims::claim_key(&header.id, supplier));
+    if terms.is_sampled() {
+        state.remove(&sample_key(&header.id, supplier));
+        state.remove(&uncommitted_key(&supplier.0, &header.id));
+    }
     let settled = Settled {
         outcome: ended.into(),
         paid,

@@ -8,7 +8,9 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use smst::{Leaf, SumTree};
 
-use super::{CHALLENGE, CLAIM, NAME, OFFER, OPEN_SESSION, PROOF, REQUEST, SET_SERVICE, STAKE, UNSTAKE};
+use super::{
+    CHALLENGE, CLAIM, COMMIT, NAME, OFFER, OPEN_SESSION, PROOF, REQUEST, SET_SERVICE, STAKE, Sampler, UNSTAKE,
+};
 use crate::account::{Account, AccountKey, ChannelTag, Purpose};
 use crate::fold::Code;
 use crate::modules::{Rules, asset};
@@ -16,8 +18,9 @@ use crate::testing::{Chain, EURO, envelope, key};
 use crate::wire::asset::Order;
 use crate::wire::relay::relay_message::Kind;
 use crate::wire::relay::{
-    Challenge, Claim, LeafProof, Offer, OpenSession, Proof, Relay, RelayMessage, Request, SessionHeader,
-    SessionOrder, SetService, Signed, Stake, Unstake,
+    Commit, CommitMessage, LeafProof, Offer, OpenSession, Proof, Relay, RelayMessage, Request,
+    SampledChallenge, SampledClaim, SampledService, SampledSessionOrder, SessionHeader, SessionOrder, Signed,
+    Stake, Unstake,
 };
 use crate::wire::setup::{Setup, Windows};
 
@@ -107,7 +110,12 @@ fn signed(tag: &ChannelTag, key: &AccountKey, purpose: Purpose, body: &impl pros
 }
 
 pub fn set_service(chain: &Chain, key: &AccountKey, price: u64, bond: u64) -> Bytes {
-    let set = SetService {
+    set_sampled_service(chain, key, price, bond, 0)
+}
+
+pub fn set_sampled_service(chain: &Chain, key: &AccountKey, price: u64, bond: u64, difficulty: u64) -> Bytes {
+    let set = SampledService {
+        difficulty,
         number: next_order(chain, key),
         service: SERVICE.to_owned(),
         asset: EURO.to_owned(),
@@ -172,21 +180,66 @@ pub fn open_session_of(chain: &Chain, key: &AccountKey, suppliers: &[Account], a
     say(Kind::OpenSession(order(chain, key, OPEN_SESSION, &open)))
 }
 
+/// Reserves `amount`, and accepts a difficulty up to `difficulty_max`.
+pub fn open_sampled_session(
+    chain: &Chain,
+    key: &AccountKey,
+    suppliers: &[Account],
+    amount: u64,
+    difficulty_max: u64,
+) -> Bytes {
+    let open = SampledSessionOrder {
+        number: next_order(chain, key),
+        service: SERVICE.to_owned(),
+        suppliers: suppliers.iter().map(|account| account.to_bytes()).collect(),
+        challengers: vec![friend().account().to_bytes()],
+        amount,
+        difficulty_max,
+    };
+    say(Kind::OpenSession(order(chain, key, OPEN_SESSION, &open)))
+}
+
+pub fn commit(tag: &ChannelTag, key: &AccountKey, session: &Bytes, sampler: &Sampler) -> Bytes {
+    let commit = Commit {
+        session: session.clone(),
+        commitment: sampler.commitment(),
+    };
+    let commit = Some(signed(tag, key, COMMIT, &commit));
+    envelope("north", NAME, &CommitMessage { commit })
+}
+
 pub fn claim(tag: &ChannelTag, key: &AccountKey, session: &Bytes, root: &Bytes) -> Bytes {
-    let claim = Claim {
+    sampled_claim(tag, key, session, root, Bytes::new())
+}
+
+pub fn sampled_claim(
+    tag: &ChannelTag,
+    key: &AccountKey,
+    session: &Bytes,
+    root: &Bytes,
+    secret: Bytes,
+) -> Bytes {
+    let claim = SampledClaim {
+        secret,
         session: session.clone(),
         root: root.clone(),
     };
     say(Kind::Claim(signed(tag, key, CLAIM, &claim)))
 }
 
-pub fn challenge(
+pub fn challenge(tag: &ChannelTag, key: &AccountKey, part: (&Bytes, Account), numbers: &[u64]) -> Bytes {
+    sampled_challenge(tag, key, part, numbers, &[])
+}
+
+pub fn sampled_challenge(
     tag: &ChannelTag,
     key: &AccountKey,
     (session, supplier): (&Bytes, Account),
     numbers: &[u64],
+    path: &[u8],
 ) -> Bytes {
-    let challenge = Challenge {
+    let challenge = SampledChallenge {
+        path: Bytes::copy_from_slice(path),
         session: session.clone(),
         supplier: supplier.to_bytes(),
         numbers: numbers.to_vec(),
@@ -234,6 +287,11 @@ pub fn served(tag: &ChannelTag, key: &AccountKey, request: &Request, price: u64)
     }
 }
 
+/// Whether the relay in a leaf meets the difficulty.
+pub fn counts(sampler: &Sampler, leaf: &LeafProof) -> bool {
+    sampler.counts(&Relay::decode(leaf.value.clone()).unwrap())
+}
+
 /// What a supplier claims, and the leaves that it can show, by their numbers.
 #[derive(Clone, Debug)]
 pub struct Tree {
@@ -260,6 +318,13 @@ impl Tree {
             root: Bytes::copy_from_slice(&tree.root().0),
             leaves: leaves.iter().map(place).collect(),
         }
+    }
+
+    /// The leaf that is closest to `path`. None if the path leads into a subtree that does not exist.
+    pub fn closest(&self, path: &smst::Path) -> Option<LeafProof> {
+        let root = smst::Root::from_bytes(&self.root)?;
+        let is_closest = |leaf: &&LeafProof| smst::LeafProof::from(*leaf).is_closest(&root, path);
+        self.leaves.values().find(is_closest).cloned()
     }
 
     /// Those with these numbers, as far as it can show them.

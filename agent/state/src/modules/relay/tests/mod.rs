@@ -3,11 +3,13 @@
 //! | file | holds |
 //! |---|---|
 //! | `outcomes` | how sessions end: paid, lost, forged |
+//! | `sampling` | difficulties, commitments and closest leaves |
 //! | `windows` | both ends of each window, and what does not move them |
 //! | `checks` | who may send what, and what is refused |
 
 mod checks;
 mod outcomes;
+mod sampling;
 mod windows;
 
 use bytes::Bytes;

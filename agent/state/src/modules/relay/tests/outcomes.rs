@@ -9,7 +9,7 @@ use crate::modules::relay::testing::{
     short_windows,
 };
 use crate::modules::relay::{NUMBERS, is_good_leaf, session_id};
-use crate::modules::{Rules, RulesVersion};
+use crate::modules::{Rules, RulesVersion, setup};
 use crate::wire::relay::{LeafProof, Outcome, Request};
 
 #[test]
@@ -76,17 +76,76 @@ fn a_claim_whose_leaves_were_shown_early_can_still_be_challenged_by_others() {
 }
 
 #[test]
-fn a_supplier_that_is_silent_loses_the_claim_and_keeps_its_bond() {
-    let mut market = Market::open();
-    let tree = Tree::of(&market.served(5));
-    market.chain.wait_until(8);
-    assert_eq!(market.claim(&tree), Code::Ok);
-    market.chain.wait_until(14);
-    assert_eq!(market.challenge(&application(), &FIRST), Code::Ok);
-    market.chain.wait_until(27);
-    assert_eq!(market.outcome(), Some((Outcome::Silent, 0)));
-    assert_eq!(market.staked(&supplier()), (100, 0));
-    assert_eq!(market.staked(&application()), (100, 0));
+fn silence_costs_the_bond_only_in_sessions_opened_under_version_3() {
+    use RulesVersion::{V1, V2, V3};
+    for (opened, settled, bond, lost) in [
+        (V1, V1, BOND, 0),
+        (V2, V2, BOND, 0),
+        (V1, V3, BOND, 0),
+        (V2, V3, BOND, 0),
+        (V3, V3, 48, 48),
+    ] {
+        let mut market = upgraded(opened, settled);
+        let tree = Tree::forged(&[], &[], 15, PRICE);
+        market.chain.wait_until(8);
+        assert_eq!(market.claim(&tree), Code::Ok);
+        assert_eq!(market.staked(&supplier()), (100, bond));
+        market.chain.wait_until(14);
+        assert_eq!(market.challenge(&application(), &FIRST), Code::Ok);
+        market.chain.wait_until(27);
+        assert_eq!(market.outcome(), Some((Outcome::Silent, 0)));
+        assert_eq!(market.staked(&supplier()), (100 - lost, 0));
+        assert_eq!(market.staked(&application()), (100 + lost, 0));
+    }
+}
+
+/// A session that was opened under `opened`, on a channel that now has the rules `current`.
+fn upgraded(opened: RulesVersion, current: RulesVersion) -> Market {
+    let mut market = Market::on(market(Rules::default(), |setup| {
+        short_windows(setup);
+        opened.name_in(setup);
+    }));
+    let mut next = market.chain.read(setup::current);
+    next.sequence += 1;
+    next.from_block = market.chain.height + 1;
+    current.name_in(&mut next);
+    let message = market.chain.signed_setup(&next);
+    assert_eq!(market.chain.send(vec![message]), [Code::Ok]);
+    market.chain.send(Vec::new());
+    assert_eq!(RulesVersion::of(&market.chain.read(setup::current)), current);
+    market
+}
+
+#[test]
+fn sessions_of_released_rules_are_paid_after_the_upgrade() {
+    for opened in [RulesVersion::V1, RulesVersion::V2] {
+        let mut market = upgraded(opened, RulesVersion::V3);
+        let tree = Tree::of(&market.served(15));
+        market.chain.wait_until(8);
+        assert_eq!(market.claim(&tree), Code::Ok);
+        market.chain.wait_until(14);
+        assert_eq!(market.challenge(&application(), &FIRST), Code::Ok);
+        assert_eq!(market.prove(&application(), tree.show(&FIRST)), Code::Ok);
+        market.chain.wait_until(21);
+        assert_eq!(market.outcome(), Some((Outcome::Paid, 45)));
+        assert_eq!(market.staked(&supplier()), (100, 0));
+    }
+}
+
+#[test]
+fn the_bond_exceeds_the_payout_of_any_claim() {
+    for count in [1, 6, 7, 16, 17, 1_000_000] {
+        let mut market = Market::open();
+        market.chain.wait_until(8);
+        assert_eq!(market.claim(&Tree::forged(&[], &[], count, PRICE)), Code::Ok);
+        let (_, bond) = market.staked(&supplier());
+        market.chain.wait_until(21);
+        let (_, paid) = market.outcome().unwrap();
+        assert!(
+            paid > 0 && bond > paid,
+            "{count} leaves: bond {bond}, paid {paid}"
+        );
+    }
 }
 
 /// A request that the supplier has signed itself, two that were for others, and one under another key.

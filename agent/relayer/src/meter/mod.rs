@@ -2,6 +2,9 @@
 //!
 //! A request is served if the session's share covers one more, and each number only once. Pending requests count; a
 //! failed one releases its `Reservation`, so it can be sent again. After a restart the numbers are read from the log.
+//! [`skipped`] accounts for the relays of sampled sessions that are not in the log.
+
+mod skipped;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,13 +12,15 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use services::Account;
-use services::modules::relay::bond;
-use services::wire::relay::SessionHeader;
+use services::modules::relay::Sampler;
+use services::wire::relay::{SessionHeader, SessionTerms};
 
 use crate::channel::Channel;
 use crate::error::RelayError;
 use crate::piece::Piece;
 use crate::relay::Hash;
+
+pub(crate) use skipped::Skipped;
 
 pub type SessionId = Hash;
 
@@ -30,13 +35,20 @@ struct Shared {
     /// Asset and bond of each session that is served and not claimed yet. The free stake has to cover all of them. A bond grows with
     /// what the session pays, so that sessions with few requests block little.
     bonds: Mutex<BTreeMap<SessionId, (String, u64)>>,
+    /// Relays that were skipped before the last start.
+    restored: Mutex<BTreeMap<SessionId, Skipped>>,
 }
 
 /// A session that accepts requests.
 pub(crate) struct MeteredSession {
     pub(crate) id: SessionId,
     pub(crate) header: SessionHeader,
+    pub(crate) terms: SessionTerms,
     pub(crate) application: Account,
+    /// Cached by the miner, which has the key.
+    pub(crate) sampler: OnceLock<Sampler>,
+    /// Relays that were skipped before the last start. Their numbers are not in `counts`.
+    restored: Option<Skipped>,
     /// In which its answers are paid. Like the price, it does not change with a later offer.
     piece: OnceLock<Option<Piece>>,
     /// What the free stake is known to cover.
@@ -51,10 +63,22 @@ struct Counts {
     numbers: BTreeSet<u64>,
     /// How many of them are on disk.
     written: u64,
+    /// How many of them did not meet the difficulty, and the highest of their numbers.
+    skipped: u64,
+    highest_skipped: u64,
+}
+
+impl Counts {
+    /// Relays that are leaves or may become leaves. This does not depend on which pending requests meet the difficulty, so
+    /// refusals reveal nothing about them.
+    fn possible_leaves(&self) -> u64 {
+        (self.numbers.len() as u64).saturating_sub(self.skipped)
+    }
 }
 
 /// A pending request. Dropping it releases its number.
 pub(crate) struct Reservation {
+    meter: RelayMeter,
     session: Arc<MeteredSession>,
     number: u64,
     is_kept: bool,
@@ -67,6 +91,7 @@ impl RelayMeter {
             channel,
             sessions: RwLock::default(),
             bonds: Mutex::default(),
+            restored: Mutex::default(),
         }))
     }
 
@@ -93,6 +118,32 @@ impl RelayMeter {
         Ok(session)
     }
 
+    /// The session of a served relay, also after its grace time.
+    pub(crate) fn find(&self, id: &[u8]) -> Option<Arc<MeteredSession>> {
+        let id: SessionId = id.try_into().ok()?;
+        let known = self.0.sessions.read().get(&id).cloned();
+        known.or_else(|| self.look_up(id, self.0.channel.now().beat).ok())
+    }
+
+    fn new_session(
+        &self,
+        id: SessionId,
+        header: SessionHeader,
+        terms: SessionTerms,
+    ) -> Result<MeteredSession, RelayError> {
+        Ok(MeteredSession {
+            id,
+            application: Account::from_bytes(&header.application).map_err(|_| RelayError::Session)?,
+            header,
+            terms,
+            sampler: OnceLock::new(),
+            restored: self.0.restored.lock().get(&id).copied(),
+            piece: OnceLock::new(),
+            bond: AtomicU64::new(0),
+            counts: Mutex::default(),
+        })
+    }
+
     fn look_up(&self, id: SessionId, beat: u64) -> Result<Arc<MeteredSession>, RelayError> {
         let header = self.0.channel.session(&id)?.ok_or(RelayError::Session)?;
         if !header
@@ -105,7 +156,12 @@ impl RelayMeter {
         if beat > header.grace_end {
             return Err(RelayError::Late);
         }
-        let new = Arc::new(MeteredSession::new(id, header)?);
+        // Without its commitment, the supplier could not claim a sampled session.
+        let terms = self.0.channel.terms(&id)?;
+        if terms.is_sampled() && self.0.channel.sample(&id, self.0.supplier)?.is_none() {
+            return Err(RelayError::Session);
+        }
+        let new = Arc::new(self.new_session(id, header, terms)?);
         let mut sessions = self.0.sessions.write();
         self.forget_unused(&mut sessions, beat);
         Ok(Arc::clone(sessions.entry(id).or_insert(new)))
@@ -142,23 +198,49 @@ impl RelayMeter {
         number: u64,
     ) -> Result<Reservation, RelayError> {
         let mut counts = session.counts.lock();
-        if counts.numbers.contains(&number) {
+        if counts.numbers.contains(&number)
+            || session
+                .restored
+                .is_some_and(|restored| number <= restored.highest)
+        {
             return Err(RelayError::Repeated { number });
         }
         let header = &session.header;
-        let sum = (counts.numbers.len() as u64 + 1).saturating_mul(header.price);
-        if sum > header.share {
+        let requests = counts.numbers.len() as u64 + session.restored_count() + 1;
+        // A lucky sample uses up the share early, and further leaves would not be paid.
+        let stored = (counts.written + 1).saturating_mul(session.terms.weight(header));
+        if requests.saturating_mul(header.price).max(stored) > header.share {
             return Err(RelayError::OverShare(
                 "the session's money for this supplier is used up",
             ));
         }
-        self.secure_bond(session, bond(header, sum, self.0.channel.rules()))?;
+        self.secure_bond(session, self.bond(session, counts.possible_leaves() + 1))?;
         counts.numbers.insert(number);
         Ok(Reservation {
+            meter: self.clone(),
             session: Arc::clone(session),
             number,
             is_kept: false,
         })
+    }
+
+    /// The bond for a claim of this many leaves.
+    fn bond(&self, session: &MeteredSession, leaves: u64) -> u64 {
+        let MeteredSession { header, terms, .. } = session;
+        terms.bond(
+            header,
+            leaves.saturating_mul(terms.weight(header)),
+            self.0.channel.rules(),
+        )
+    }
+
+    /// Releases the part of a bond that was held for requests which have not become leaves.
+    fn shrink_bond(&self, session: &MeteredSession, counts: &Counts) {
+        let bond = self.bond(session, counts.possible_leaves());
+        session.bond.fetch_min(bond, Ordering::Relaxed);
+        if let Some((_, held)) = self.0.bonds.lock().get_mut(&session.id) {
+            *held = bond.min(*held);
+        }
     }
 
     fn secure_bond(&self, session: &MeteredSession, bond: u64) -> Result<(), RelayError> {
@@ -175,7 +257,7 @@ impl RelayMeter {
         let needed = others.fold(bond, |sum, (_, (_, bond))| sum.saturating_add(*bond));
         if needed > free {
             return Err(RelayError::OverShare(
-                "this supplier has too little free stake for the bond of one more session",
+                "this supplier has too little free stake for the bond of one more request",
             ));
         }
         bonds.insert(session.id, (header.asset.clone(), bond));
@@ -184,23 +266,36 @@ impl RelayMeter {
     }
 
     /// Resumes a session with the numbers of its stored requests.
-    pub(crate) fn resume(&self, id: SessionId, header: &SessionHeader, numbers: BTreeSet<u64>) {
-        let Ok(session) = MeteredSession::new(id, header.clone()) else {
+    pub(crate) fn resume(
+        &self,
+        id: SessionId,
+        header: &SessionHeader,
+        terms: SessionTerms,
+        numbers: BTreeSet<u64>,
+    ) {
+        let Ok(session) = self.new_session(id, header.clone(), terms) else {
             return; // it was one when its log was begun
         };
         let count = numbers.len() as u64;
         *session.counts.lock() = Counts {
             written: count,
             numbers,
+            ..Counts::default()
         };
-        let bond = self.hold_bond(id, header, count.saturating_mul(header.price));
+        let bond = self.hold_bond(id, header, terms, count.saturating_mul(terms.weight(header)));
         session.bond.store(bond, Ordering::Relaxed);
         self.0.sessions.write().insert(id, Arc::new(session));
     }
 
     /// Reserves the bond of an unclaimed session that pays this sum, and returns it.
-    pub(crate) fn hold_bond(&self, id: SessionId, header: &SessionHeader, sum: u64) -> u64 {
-        let bond = bond(header, sum, self.0.channel.rules());
+    pub(crate) fn hold_bond(
+        &self,
+        id: SessionId,
+        header: &SessionHeader,
+        terms: SessionTerms,
+        sum: u64,
+    ) -> u64 {
+        let bond = terms.bond(header, sum, self.0.channel.rules());
         self.0.bonds.lock().insert(id, (header.asset.clone(), bond));
         bond
     }
@@ -229,16 +324,17 @@ impl RelayMeter {
         let sessions = self.0.sessions.read();
         sessions.get(id).map_or(0, |session| {
             let counts = session.counts.lock();
-            (counts.numbers.len() as u64).saturating_sub(counts.written)
+            counts.possible_leaves().saturating_sub(counts.written)
         })
     }
 
-    /// Number of stored relays of an active session.
+    /// Number of stored and skipped relays of an active session.
     pub(crate) fn served(&self, id: &SessionId) -> u64 {
         let sessions = self.0.sessions.read();
-        sessions
-            .get(id)
-            .map_or(0, |session| session.counts.lock().written)
+        sessions.get(id).map_or(0, |session| {
+            let counts = session.counts.lock();
+            counts.written + counts.skipped + session.restored_count()
+        })
     }
 
     /// Stops accepting requests of a session. To be called in the background: freeing a million numbers takes some
@@ -250,15 +346,8 @@ impl RelayMeter {
 }
 
 impl MeteredSession {
-    fn new(id: SessionId, header: SessionHeader) -> Result<Self, RelayError> {
-        Ok(Self {
-            id,
-            application: Account::from_bytes(&header.application).map_err(|_| RelayError::Session)?,
-            header,
-            piece: OnceLock::new(),
-            bond: AtomicU64::new(0),
-            counts: Mutex::default(),
-        })
+    fn restored_count(&self) -> u64 {
+        self.restored.map_or(0, |restored| restored.count)
     }
 }
 
@@ -272,116 +361,12 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         if !self.is_kept {
-            self.session.counts.lock().numbers.remove(&self.number);
+            let mut counts = self.session.counts.lock();
+            counts.numbers.remove(&self.number);
+            self.meter.shrink_bond(&self.session, &counts);
         }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::{PRICE, TestChannel, application, supplier};
-
-    fn meter(share: u64) -> (Arc<TestChannel>, RelayMeter, Arc<MeteredSession>) {
-        let channel = TestChannel::new();
-        let header = channel.open(share);
-        let meter = RelayMeter::new(Arc::clone(&channel) as _, supplier().account());
-        let session = meter.session(&header.id).unwrap();
-        (channel, meter, session)
-    }
-
-    #[test]
-    fn a_number_is_served_once_and_free_again_if_nothing_came_of_it() {
-        let (_channel, meter, session) = meter(100);
-        let first = meter.count(&session, 7).unwrap();
-        let again = meter.count(&session, 7).err();
-        assert_eq!(again, Some(RelayError::Repeated { number: 7 }));
-        drop(first);
-        meter.count(&session, 7).unwrap().keep();
-        assert!(meter.count(&session, 7).is_err());
-    }
-
-    #[test]
-    fn relays_under_way_count_against_the_share() {
-        let (_channel, meter, session) = meter(20); // two requests
-        let first = meter.count(&session, 0).unwrap();
-        let second = meter.count(&session, 1).unwrap();
-        assert!(matches!(meter.count(&session, 2), Err(RelayError::OverShare(_))));
-        drop(first);
-        second.keep();
-        meter.count(&session, 2).unwrap().keep();
-        assert!(matches!(meter.count(&session, 3), Err(RelayError::OverShare(_))));
-        assert_eq!(meter.open(&session.id), 2);
-        meter.written(&session.id, 2);
-        assert_eq!(meter.open(&session.id), 0);
-    }
-
-    #[test]
-    fn all_sessions_together_need_their_bonds() {
-        let (channel, meter, first) = meter(100);
-        channel.set_stake(supplier().account(), 2 * first.header.bond - 1, 0);
-        meter.count(&first, 0).unwrap().keep();
-        let second = meter.session(&channel.open(100).id).unwrap();
-        assert!(matches!(meter.count(&second, 0), Err(RelayError::OverShare(_))));
-        meter.release_bond(&first.id);
-        meter.count(&second, 0).unwrap().keep();
-    }
-
-    #[test]
-    fn sessions_that_pay_little_leave_bonds_for_others() {
-        let (channel, meter, _) = meter(0);
-        channel.set_bond(100 * PRICE);
-        channel.set_stake(supplier().account(), 200 * PRICE, 0);
-        for _ in 0..10 {
-            let cheap = meter.session(&channel.open(1000 * PRICE).id).unwrap();
-            meter.count(&cheap, 0).unwrap().keep();
-        }
-        let good = meter.session(&channel.open(1000 * PRICE).id).unwrap();
-        for number in 0..20 {
-            meter.count(&good, number).unwrap().keep();
-        }
-        assert_eq!(meter.bonds("eur"), 200 * PRICE);
-        let further = meter.session(&channel.open(1000 * PRICE).id).unwrap();
-        assert!(matches!(meter.count(&further, 0), Err(RelayError::OverShare(_))));
-    }
-
-    #[test]
-    fn what_is_on_disk_counts_after_a_restart() {
-        let (channel, meter, session) = meter(20);
-        meter.resume(session.id, &session.header, BTreeSet::from([0, 5]));
-        let session = meter.session(&session.id).unwrap();
-        assert!(matches!(
-            meter.count(&session, 5),
-            Err(RelayError::Repeated { .. })
-        ));
-        assert!(matches!(meter.count(&session, 1), Err(RelayError::OverShare(_))));
-        assert_eq!(session.application, application().account());
-        channel.set_beat(session.header.grace_end);
-        meter.session(&session.id).unwrap();
-        channel.set_beat(session.header.grace_end + 1);
-        assert_eq!(meter.session(&session.id).err(), Some(RelayError::Late));
-    }
-
-    /// The bond of one that nobody claims would be missed until the next start.
-    #[test]
-    fn a_session_that_was_not_claimed_in_time_is_forgotten_with_its_bond() {
-        let (channel, meter, first) = meter(100);
-        channel.set_stake(supplier().account(), first.header.bond, 0);
-        meter.count(&first, 0).unwrap().keep(); // and the disk does not take it
-        channel.set_beat(first.header.claim_end);
-        let second = meter.session(&channel.open(100).id).unwrap();
-        assert!(matches!(meter.count(&second, 0), Err(RelayError::OverShare(_))));
-        channel.set_beat(first.header.claim_end + 1);
-        let third = meter.session(&channel.open(100).id).unwrap();
-        meter.count(&third, 0).unwrap().keep();
-    }
-
-    #[test]
-    fn sessions_that_were_never_used_are_forgotten() {
-        let (channel, meter, session) = meter(20);
-        channel.set_beat(session.header.grace_end + 1);
-        let next = channel.open(20);
-        meter.session(&next.id).unwrap();
-        assert_eq!(meter.0.sessions.read().len(), 1);
-    }
-}
+mod tests;

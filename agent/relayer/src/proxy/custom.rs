@@ -1,0 +1,204 @@
+//! Relay servers that a program registers, and that [`HttpProxy`](super::HttpProxy) runs beside its HTTP listeners.
+//!
+//! A service whose URL is `custom:NAME` or `custom:NAME:ARGUMENT` is served by the server that the factory `NAME` creates.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{Stream, TryStreamExt as _};
+use http::Response;
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::Frame;
+use parking_lot::Mutex;
+
+use super::BackEndSettings;
+use super::admission::{Admission, AdmittedRequest};
+use super::response::RequestContext;
+use crate::contracts::RelayServer;
+use crate::error::{OptionError, RelayError};
+use crate::relay::{PIECE, RelayRequest, RelayResponse};
+use crate::web::{Body, FlushCallback};
+
+/// An error of a custom server, or of the source of its answer.
+pub type ServerError = Box<dyn Error + Send + Sync>;
+
+type Factory = Arc<dyn Fn(ServerContext) -> Result<Arc<dyn RelayServer>, ServerError> + Send + Sync>;
+
+static FACTORIES: Mutex<BTreeMap<String, Factory>> = Mutex::new(BTreeMap::new());
+
+/// Why a relay server cannot be registered.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RegisterError {
+    #[error("cannot register the relay server {0:?}: the name is taken")]
+    Taken(String),
+    #[error("cannot register the relay server {0:?}: a name must not be empty or contain a colon")]
+    InvalidName(String),
+}
+
+/// Registers a kind of relay server. To be called before the agent runs. The factory is called once for each service and
+/// ordering channel whose settings name it.
+pub fn register_relay_server(
+    name: &str,
+    factory: impl Fn(ServerContext) -> Result<Arc<dyn RelayServer>, ServerError> + Send + Sync + 'static,
+) -> Result<(), RegisterError> {
+    if name.is_empty() || name.contains(':') {
+        return Err(RegisterError::InvalidName(name.to_owned()));
+    }
+    let mut factories = FACTORIES.lock();
+    let Entry::Vacant(entry) = factories.entry(name.to_owned()) else {
+        return Err(RegisterError::Taken(name.to_owned()));
+    };
+    entry.insert(Arc::new(factory));
+    Ok(())
+}
+
+impl BackEndSettings {
+    /// The name and the argument of the custom server that the URL names. None for other URLs.
+    pub fn custom_server(&self) -> Option<(&str, &str)> {
+        let rest = self.url.strip_prefix("custom:")?;
+        Some(rest.split_once(':').unwrap_or((rest, ""))).filter(|(name, _)| !name.is_empty())
+    }
+}
+
+/// Creates the custom server of a service. None if the service has an HTTP back end.
+pub(super) fn create(
+    admission: &Arc<Admission>,
+    service: &str,
+    settings: &BackEndSettings,
+) -> Option<Result<Arc<dyn RelayServer>, OptionError>> {
+    let (name, argument) = settings.custom_server()?;
+    let context = ServerContext {
+        admission: Arc::clone(admission),
+        service: service.to_owned(),
+        argument: argument.to_owned(),
+        idle_time: settings.patience.idle,
+    };
+    let factory = FACTORIES.lock().get(name).cloned();
+    let created = match factory {
+        Some(factory) => factory(context),
+        None => {
+            Err("this program has not registered it; check the name, or run the program that has it".into())
+        }
+    };
+    Some(created.map_err(|error| OptionError {
+        name: "url",
+        reason: format!("cannot create the relay server {name:?} for the service {service}: {error}"),
+    }))
+}
+
+/// A custom server's access to the relay miner, for one service. Cheap to clone.
+#[derive(Clone)]
+pub struct ServerContext {
+    admission: Arc<Admission>,
+    service: String,
+    argument: String,
+    idle_time: Duration,
+}
+
+impl ServerContext {
+    /// The name of the service on the channel.
+    pub fn service(&self) -> &str {
+        &self.service
+    }
+
+    /// The text after the server's name in the settings, such as a listen address.
+    pub fn argument(&self) -> &str {
+        &self.argument
+    }
+
+    /// How long a streamed answer may pause, and how long its rest waits for the next request.
+    pub fn idle_time(&self) -> Duration {
+        self.idle_time
+    }
+
+    /// Like [`Admission::admit`], but also refuses sessions of other services, which have other prices, and requests whose
+    /// payload was not hashed.
+    pub fn admit(&self, request: RelayRequest) -> Result<AdmittedRequest, RelayError> {
+        let admitted = self.admit_for_service(request);
+        let refusal = admitted.as_ref().err().and_then(RelayError::refusal);
+        if let Some(refused) = refusal.and_then(|(name, _)| self.admission.counts.refused.get(name)) {
+            refused.inc();
+        }
+        admitted
+    }
+
+    fn admit_for_service(&self, request: RelayRequest) -> Result<AdmittedRequest, RelayError> {
+        if request.payload_hash.is_none() {
+            return Err(RelayError::Signature(
+                "the server has not hashed the request's payload",
+            ));
+        }
+        self.admission.admit_for(Some(&self.service), request)
+    }
+}
+
+/// A part of a streamed answer.
+#[derive(Clone, Debug, PartialEq)]
+pub enum AnswerFrame {
+    Data(Bytes),
+    /// The signature over status 200 and the data of this piece.
+    End {
+        response: RelayResponse,
+        /// Whether the application can request another piece. The signature covers this flag.
+        has_more: bool,
+    },
+}
+
+/// The answer to one request: a piece if the supplier's offer has pieces, and otherwise the whole answer.
+///
+/// The request is paid once the first frame was sent, even if the answer is dropped later, unless its source fails.
+pub struct StreamedAnswer {
+    body: Body,
+    sent: FlushCallback,
+}
+
+impl AdmittedRequest {
+    /// Streams an answer, cut into the pieces of the supplier's offer. `idle_time` limits each pause of `source`, and the wait
+    /// for the request of the next piece.
+    pub fn stream(
+        self,
+        source: impl Stream<Item = Result<Bytes, ServerError>> + Send + 'static,
+        idle_time: Duration,
+    ) -> StreamedAnswer {
+        let sent = FlushCallback::default();
+        let source = StreamBody::new(source.map_ok(Frame::data)).boxed_unsync();
+        let response = Response::new((Bytes::new(), source));
+        let body = RequestContext::new(self, &sent)
+            .respond(response, idle_time)
+            .into_body();
+        StreamedAnswer { body, sent }
+    }
+
+    /// Streams the piece that follows the answer to request `before`. The payload of this request must be `next BEFORE` and a
+    /// line feed.
+    pub fn next_piece(self, before: u64) -> Result<StreamedAnswer, RelayError> {
+        let sent = FlushCallback::default();
+        let body = RequestContext::new(self, &sent).resume(before)?.into_body();
+        Ok(StreamedAnswer { body, sent })
+    }
+}
+
+impl StreamedAnswer {
+    /// The next frame, or None after [`AnswerFrame::End`]. Each call confirms that the previous frame was sent, so call it
+    /// until it returns None. After an error, drop the answer.
+    pub async fn next(&mut self) -> Result<Option<AnswerFrame>, ServerError> {
+        self.sent.flushed();
+        let Some(frame) = self.body.frame().await.transpose()? else {
+            return Ok(None);
+        };
+        Ok(match frame.into_data() {
+            Ok(data) => Some(AnswerFrame::Data(data)),
+            Err(end) => end.trailers_ref().and_then(|trailers| {
+                Some(AnswerFrame::End {
+                    response: RelayResponse::read(trailers)?,
+                    has_more: trailers.contains_key(&PIECE),
+                })
+            }),
+        })
+    }
+}
