@@ -7,20 +7,19 @@ from ordain_client import Client, Cursor
 
 
 def main(connection_file: str, text: str = "hello") -> None:
-    client = Client(connection_file)
-    transaction = client.sign(text)
-    print("submitting", transaction.tx_id)
-    client.submit(transaction)
-    print("submitted", transaction.tx_id)
+    with Client(connection_file) as client:
+        transaction = client.sign(text)
+        print("submitting", transaction.tx_id)
+        client.submit(transaction)
+        print("submitted", transaction.tx_id)
 
-    # Has the last transaction that was printed, so the next run begins behind it.
-    cursor = Cursor(Path(connection_file).with_suffix(".cursor"))
-    for committed in client.follow(cursor):
-        print(f"block {committed.block}: {committed.data.decode(errors='replace')}")
-        cursor.save(committed)
-        if committed.tx_id == transaction.tx_id:
-            break
-    client.close()
+        # Has the last transaction that was printed, so the next run begins behind it.
+        cursor = Cursor(Path(connection_file).with_suffix(".cursor"))
+        for committed in client.follow(cursor):
+            print(f"block {committed.block}: {committed.data.decode(errors='replace')}")
+            cursor.save(committed)
+            if committed.tx_id == transaction.tx_id:
+                break
 
 
 if __name__ == "__main__":

@@ -26,7 +26,7 @@ committed() {
 
 python=$(dirname "$(lib/build.sh python)")
 node=$(dirname "$(lib/build.sh node)")
-works "the blocks that Python believes" env PYTHONPATH="$python/packages" "$python/../../interop-python/bin/python" lib/trust.py
+works "the blocks that Python believes" "$python/python" lib/trust.py
 works "the blocks that Node.js believes" node lib/trust.js
 read -ra port <<<"$(node lib/free-ports.js 3)"
 works "a network" "$INTEROP_ORDAIN" network init "$network" \
@@ -34,10 +34,10 @@ works "a network" "$INTEROP_ORDAIN" network init "$network" \
 for number in 1 2 3; do start "$number"; done
 works "the join" timeout 30 bash -c "until '$INTEROP_ORDAIN' channel join -c '$network/connection.json'; do sleep 0.2; done"
 
-PYTHONPATH=$python/packages "$python/../../interop-python/bin/python" lib/clients.py "$network/connection.json" $count \
+"$python/python" lib/clients.py "$network/connection.json" $count \
     >"$network/python.log" 2>&1 &
 clients=($!)
-NODE_PATH=$node/node_modules:$PWD/node_modules node lib/clients.js "$network/connection.json" $count \
+NODE_PATH=$node/node_modules node lib/clients.js "$network/connection.json" $count \
     >"$network/node.log" 2>&1 &
 clients+=($!)
 

@@ -5,9 +5,9 @@ const { randomBytes } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { readConnectionFile } = require('./connection-file.js');
 const { Cursor } = require('./cursor.js');
-const { RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError } = require('./errors.js');
+const { ClosedError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError } = require('./errors.js');
 const { HeaderType, Message, Status, batchTimeout, encode, statusName } = require('./messages.js');
-const { CONNECT, IdleError, Orderer, SETTLE, SILENCE } = require('./orderer.js');
+const { CONNECT, IdleError, NotFoundError, Orderer, SETTLE, SILENCE } = require('./orderer.js');
 const { transactionId } = require('./signer.js');
 const { Trust, faultyMax } = require('./trust.js');
 
@@ -73,9 +73,14 @@ class Client {
     this.#patience = patience;
   }
 
-  /** Ends the connections. */
+  /** Closes the connections, which ends `follow`. Safe to call twice. */
   close() {
     for (const orderer of this.#orderers) orderer.close();
+  }
+
+  /** For `using client = new Client(file)`. */
+  [Symbol.dispose]() {
+    this.close();
   }
 
   /** How many blocks the channel has. Following from this number on delivers new transactions only. */
@@ -140,8 +145,8 @@ class Client {
   /**
    * The transactions from a block on, or behind a cursor, in order and each once; waits for new ones.
    *
-   * Goes on at another orderer when one fails. While none orders the channel, the blocks that there are come all the
-   * same. After an error, follow again from the cursor.
+   * Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel is
+   * not ordering. After an error, follow again from the cursor.
    * @param {number | Cursor} [start]
    * @returns {AsyncGenerator<Transaction, void>}
    */
@@ -211,7 +216,8 @@ class Client {
         }
         if (isLastLook) return false;
       } catch (error) {
-        // It may be in blocks that nobody shows at the moment.
+        if (error instanceof ClosedError) throw new UnknownOutcomeError(transaction.txId, error.message);
+        // It may be in blocks that no orderer currently serves.
         if (!(error instanceof UnavailableError)) throw error;
       }
       if (Date.now() >= deadline) throw new UnknownOutcomeError(transaction.txId, transaction.doubt);
@@ -243,15 +249,55 @@ class Client {
   #block(orderer, number) {
     const known = this.#recent.get(number);
     if (known) return known;
-    const block = orderer.block(this.#seek(number, number), STREAM).then(async (fetched) => {
-      await this.#check(undefined, fetched, number, orderer);
-      return fetched;
+    const block = this.#deliverOne(orderer, number).then(async ({ block, source }) => {
+      await this.#check(undefined, block, number, source);
+      return block;
     });
     this.#recent.set(number, block);
     block.catch(() => this.#recent.delete(number));
     const [oldest] = this.#recent.keys();
     if (this.#recent.size > RECENT_MAX && oldest !== undefined) this.#recent.delete(oldest);
     return block;
+  }
+
+  /**
+   * Yields blocks with their sources. Other orderers are asked for a block that `preferred` lacks.
+   * @param {Orderer} preferred
+   * @param {number} first
+   * @param {number} last
+   * @param {boolean} [isBestEffort]
+   * @returns {AsyncGenerator<{ block: Block, source: Orderer }, void>}
+   */
+  async *#deliver(preferred, first, last, isBestEffort = false) {
+    /** @type {Map<Orderer, Error>} */
+    const errors = new Map();
+    for (let source; (source = [preferred, ...this.#orderers].find((orderer) => !errors.has(orderer)));) {
+      try {
+        if (errors.size && this.#isAvoided(source)) {
+          throw new UnavailableError(`${source.address} has delivered an invalid block`);
+        }
+        for await (const block of source.deliver(this.#seek(first, last, isBestEffort), STREAM)) {
+          yield { block, source };
+          first += 1;
+          errors.clear();
+        }
+        return;
+      } catch (error) {
+        if (!(error instanceof RefusedError || error instanceof UnavailableError)) throw error;
+        if (!errors.size && !(error instanceof NotFoundError)) throw error;
+        errors.set(source, error);
+      }
+    }
+    const causes = [...errors.values()];
+    const Kind = causes.every((error) => error instanceof RefusedError) ? RefusedError : UnavailableError;
+    const reasons = causes.map((error) => error.message).join('; ');
+    throw new Kind(`no orderer delivers block ${first}, which may be pruned: ${reasons}`);
+  }
+
+  /** @param {Orderer} preferred @param {number} number */
+  async #deliverOne(preferred, number) {
+    for await (const delivered of this.#deliver(preferred, number, number)) return delivered;
+    throw new UnavailableError(`block ${number} was not delivered`);
   }
 
   /**
@@ -281,7 +327,7 @@ class Client {
   /** For how many milliseconds the channel may hold an envelope back before it cuts a block. */
   async #batchTimeout() {
     const { orderer, newest } = await this.#newest();
-    return batchTimeout(await orderer.block(this.#seek(newest.lastConfig, newest.lastConfig), STREAM));
+    return batchTimeout((await this.#deliverOne(orderer, newest.lastConfig)).block);
   }
 
   /** @param {number} number @returns {AsyncGenerator<Block, void>} */
@@ -295,18 +341,19 @@ class Client {
         if (number > newest.number + 1) {
           throw new UnavailableError(`the newest block is ${newest.number}, and block ${number} comes later`);
         }
-        if (isOrdering) heard = Date.now();
-        else if (Date.now() - heard >= this.#patience) {
+        if (isOrdering && number > newest.number) heard = Date.now();
+        else if (!isOrdering && Date.now() - heard >= this.#patience) {
           throw new UnavailableError(
             'no orderer orders the channel at the moment; all blocks that they have were read',
           );
         }
-        for await (const block of orderer.deliver(this.#seek(number, FOR_EVER, !isOrdering), STREAM)) {
-          await this.#check(previous, block, number, orderer);
+        for await (const { block, source } of this.#deliver(orderer, number, FOR_EVER, !isOrdering)) {
+          await this.#check(previous, block, number, source);
           yield block;
           [previous, number, heard] = [block, number + 1, Date.now()];
         }
       } catch (error) {
+        if (error instanceof ClosedError) return;
         if (error instanceof IdleError) continue;
         if (!(error instanceof UnavailableError) || Date.now() - heard >= this.#patience) throw error;
         await sleep(PAUSE);
@@ -396,7 +443,7 @@ function shared(work, interval) {
  * @param {unknown} error
  */
 function lacksChannel(error) {
-  return error instanceof RefusedError && error.message.endsWith('NOT_FOUND');
+  return error instanceof NotFoundError;
 }
 
 /** @param {Block | undefined} previous @param {Block} block @param {number} number */

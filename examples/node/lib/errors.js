@@ -22,6 +22,13 @@ class RefusedError extends ClientError {}
 /** The orderers have another chain than the one that was followed. Check that the cursor is of this channel. */
 class UntrustedError extends ClientError {}
 
+/** The client was closed. Create a new one. */
+class ClosedError extends ClientError {
+  constructor() {
+    super('the client is closed');
+  }
+}
+
 /** A submission may be in a block, or may still get there. Submitting the same signed transaction again is safe. */
 class UnknownOutcomeError extends ClientError {
   /** @param {string} txId @param {string} reason */
@@ -34,4 +41,12 @@ class UnknownOutcomeError extends ClientError {
   }
 }
 
-module.exports = { ClientError, FileError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError };
+module.exports = {
+  ClientError,
+  ClosedError,
+  FileError,
+  RefusedError,
+  UnavailableError,
+  UnknownOutcomeError,
+  UntrustedError,
+};

@@ -5,6 +5,7 @@ const { Client } = require('./client.js');
 const { Cursor } = require('./cursor.js');
 const {
   ClientError,
+  ClosedError,
   FileError,
   RefusedError,
   UnavailableError,
@@ -18,6 +19,7 @@ const {
 module.exports = {
   Client,
   ClientError,
+  ClosedError,
   Cursor,
   FileError,
   RefusedError,

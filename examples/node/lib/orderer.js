@@ -5,7 +5,7 @@ const { connect, isIP } = require('node:net');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { checkServerIdentity } = require('node:tls');
 const grpc = require('@grpc/grpc-js');
-const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
+const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { Block, Message, Status, statusName } = require('./messages.js');
 
 // All times are in milliseconds.
@@ -33,6 +33,9 @@ const OUTCOME_UNKNOWN = 'outcome unknown';
 /** No further block came in the given time. */
 class IdleError extends UnavailableError {}
 
+/** The orderer does not have the channel, or the block. */
+class NotFoundError extends RefusedError {}
+
 /**
  * What became of an envelope. It may still be ordered for `pending` milliseconds.
  * @typedef {{ status: number, reason: string, pending: number }} Answer
@@ -53,6 +56,7 @@ class Orderer {
   /** @type {Set<grpc.ClientDuplexStream<Buffer, Buffer>>} */
   #streams = new Set();
   #isWatched = false;
+  #isClosed = false;
 
   /**
    * @param {string} address
@@ -79,8 +83,10 @@ class Orderer {
     this.#idle = this.#connect();
   }
 
-  /** Ends the connections. */
+  /** Closes the connections and cancels their calls. */
   close() {
+    this.#isClosed = true;
+    for (const stream of this.#streams) stream.cancel();
     this.#client.close();
     this.#idle.close();
   }
@@ -91,6 +97,7 @@ class Orderer {
    * @returns {Promise<Answer>}
    */
   async submit(envelope) {
+    if (this.#isClosed) throw new ClosedError();
     if (!(await this.#isConnected())) {
       return { status: Status.SERVICE_UNAVAILABLE, reason: `cannot connect to ${this.address}`, pending: 0 };
     }
@@ -135,10 +142,12 @@ class Orderer {
         if (status === Status.SERVICE_UNAVAILABLE) {
           throw new UnavailableError(`${this.address} does not order the channel at the moment`);
         }
-        if (status) throw new RefusedError(`${this.address} delivers no blocks: ${statusName(status)}`);
+        const Refusal = status === Status.NOT_FOUND ? NotFoundError : RefusedError;
+        if (status) throw new Refusal(`${this.address} delivers no blocks: ${statusName(status)}`);
         yield new Block(message.bytes(2));
       }
     } catch (error) {
+      if (this.#isClosed) throw new ClosedError();
       if (error instanceof RangeError) throw new UntrustedError(`${this.address} sent no block: ${error.message}`);
       if (!isServiceError(error)) throw error;
       const Kind = error.code === grpc.status.DEADLINE_EXCEEDED ? IdleError : UnavailableError;
@@ -165,6 +174,7 @@ class Orderer {
    * @returns {AsyncGenerator<Buffer, void>}
    */
   async *#call(method, request, timeMax, metadata = new grpc.Metadata()) {
+    if (this.#isClosed) throw new ClosedError();
     const options = { deadline: Date.now() + timeMax };
     const path = `/orderer.AtomicBroadcast/${method}`;
     const stream = this.#client.makeBidiStreamRequest(path, unchanged, unchanged, metadata, options);
@@ -188,13 +198,13 @@ class Orderer {
   async #isConnected() {
     const deadline = Date.now() + CONNECT;
     const areReady = await Promise.all([this.#client, this.#idle].map((client) => isReady(client, deadline)));
-    if (!areReady.every(Boolean)) return false;
+    if (this.#isClosed || !areReady.every(Boolean)) return false;
     if (!this.#isWatched) {
       this.#isWatched = true;
       const channel = this.#idle.getChannel();
       channel.watchConnectivityState(grpc.connectivityState.READY, Infinity, () => {
         this.#isWatched = false;
-        if (channel.getConnectivityState(false) !== grpc.connectivityState.SHUTDOWN) this.#reconnect();
+        if (!this.#isClosed) this.#reconnect();
       });
     }
     return true;
@@ -240,11 +250,11 @@ class Orderer {
  * @param {number} deadline
  */
 async function isReady(client, deadline) {
-  const { READY, TRANSIENT_FAILURE } = grpc.connectivityState;
+  const { READY, SHUTDOWN, TRANSIENT_FAILURE } = grpc.connectivityState;
   const channel = client.getChannel();
   for (;;) {
     const state = channel.getConnectivityState(true);
-    if (state === READY) return true;
+    if (state === READY || state === SHUTDOWN) return state === READY;
     /** @type {Error | undefined} */
     const late = await new Promise((resolve) => channel.watchConnectivityState(state, deadline, resolve));
     if (late || channel.getConnectivityState(false) === TRANSIENT_FAILURE) return false;
@@ -259,4 +269,4 @@ function isServiceError(error) {
   return error instanceof Error && 'code' in error && 'details' in error;
 }
 
-module.exports = { CONNECT, IdleError, Orderer, SETTLE, SILENCE };
+module.exports = { CONNECT, IdleError, NotFoundError, Orderer, SETTLE, SILENCE };

@@ -6,19 +6,46 @@ const { readFileSync, readdirSync } = require('node:fs');
 const { join } = require('node:path');
 const { encode, sha256 } = require('./messages.js');
 
-const P256_ORDER = BigInt('0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551');
+/** The group orders of the ECDSA curves that orderers accept. */
+const CURVE_ORDERS = new Map([
+  ['secp224r1', 2n ** 224n - 0xe95d1f470fc1ec22d6baa3a3d5c3n],
+  ['prime256v1', 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n],
+  ['secp384r1', 2n ** 384n - 0x389cb27e0bc8d220a7e5f24db74f58851313e695333ad68dn],
+  ['secp521r1', 2n ** 521n - 0x5ae79787c40d069948033feb708f65a2fc44a36477663b851449048e16ec79bf7n],
+]);
 
 /**
- * Who signs: MSP id and certificate as in headers, and the key.
- * @typedef {{ creator: Buffer, key: import('node:crypto').KeyObject }} Identity
+ * A signer: MSP id and certificate as in headers, the key, and for ECDSA the order of its curve.
+ * @typedef {{ creator: Buffer, key: import('node:crypto').KeyObject, order?: bigint }} Identity
  */
 
 /**
- * Parses the files of a folder in order of name, and skips those that cannot be read or parsed.
- * @template T
+ * Reads an MSP folder: the first certificate that has a key in the keystore, and that key.
+ * @param {string} mspId
  * @param {string} folder
- * @param {(content: Buffer) => T} parse
- * @returns {T[]}
+ * @returns {Identity}
+ */
+function readIdentity(mspId, folder) {
+  const certificates = parseFiles(join(folder, 'signcerts'), (pem) => ({ pem, certificate: new X509Certificate(pem) }));
+  if (!certificates.length) throw new Error(`${join(folder, 'signcerts')} has no PEM certificate`);
+  const keys = parseFiles(join(folder, 'keystore'), (pem) => createPrivateKey({ key: pem, passphrase: '' }));
+  for (const { pem, certificate } of certificates) {
+    const key = keys.find((candidate) => certificate.checkPrivateKey(candidate));
+    if (!key) continue;
+    const order = CURVE_ORDERS.get(key.asymmetricKeyDetails?.namedCurve ?? '');
+    if (!order && key.asymmetricKeyType !== 'ed25519') {
+      throw new Error(`unsupported key type in ${folder}: orderers accept Ed25519, P-224, P-256, P-384 and P-521`);
+    }
+    return { creator: encode({ 1: mspId, 2: pem }), key, order };
+  }
+  throw new Error(`${join(folder, 'keystore')} has no readable, unencrypted key that matches the certificate`);
+}
+
+/**
+ * Parses the files of a folder, and skips those that are unreadable or have other content.
+ * @template Parsed
+ * @param {string} folder
+ * @param {(content: Buffer) => Parsed} parse
  */
 function parseFiles(folder, parse) {
   const names = readdirSync(folder).sort();
@@ -29,22 +56,6 @@ function parseFiles(folder, parse) {
       return [];
     }
   });
-}
-
-/**
- * Reads an MSP folder: its certificate, and the key that belongs to it.
- * @param {string} mspId
- * @param {string} folder
- * @returns {Identity}
- */
-function readIdentity(mspId, folder) {
-  const [first] = parseFiles(join(folder, 'signcerts'), (pem) => ({ pem, certificate: new X509Certificate(pem) }));
-  if (!first) throw new Error(`${join(folder, 'signcerts')} has no certificate`);
-  const { pem, certificate } = first;
-  const keys = parseFiles(join(folder, 'keystore'), (file) => createPrivateKey(file));
-  const key = keys.find((candidate) => certificate.checkPrivateKey(candidate));
-  if (!key) throw new Error(`${join(folder, 'keystore')} has no key that belongs to the certificate`);
-  return { creator: encode({ 1: mspId, 2: pem }), key };
 }
 
 /**
@@ -103,13 +114,15 @@ class Signer {
 
   /** @param {Buffer} message */
   #sign(message) {
-    const { key } = this.#identity;
-    if (key.asymmetricKeyType === 'ed25519') return sign(null, message, key);
+    const { key, order } = this.#identity;
+    if (!order) return sign(null, message, key);
+    // Orderers accept only the lower half of the values of S, so this takes two attempts on average.
     for (;;) {
       const signature = sign('sha256', message, key);
-      // A signature ends with S. Of the two values that are valid, orderers accept the smaller one.
-      const s = BigInt(`0x${signature.toString('hex', (signature[3] ?? 0) + 6)}`);
-      if (s <= P256_ORDER / 2n) return signature;
+      // DER: a sequence, whose length takes an extra byte from 128 on, of the integers R and S.
+      const rStart = signature.readUInt8(1) < 0x80 ? 4 : 5;
+      const s = BigInt(`0x${signature.toString('hex', rStart + signature.readUInt8(rStart - 1) + 2)}`);
+      if (s <= order / 2n) return signature;
     }
   }
 }

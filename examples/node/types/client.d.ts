@@ -59,7 +59,7 @@ export class Client {
     constructor(connectionFile: string, { patience }?: {
         patience?: number;
     });
-    /** Ends the connections. */
+    /** Closes the connections, which ends `follow`. Safe to call twice. */
     close(): void;
     /** How many blocks the channel has. Following from this number on delivers new transactions only. */
     height(): Promise<number>;
@@ -79,12 +79,14 @@ export class Client {
     /**
      * The transactions from a block on, or behind a cursor, in order and each once; waits for new ones.
      *
-     * Goes on at another orderer when one fails. While none orders the channel, the blocks that there are come all the
-     * same. After an error, follow again from the cursor.
+     * Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel is
+     * not ordering. After an error, follow again from the cursor.
      * @param {number | Cursor} [start]
      * @returns {AsyncGenerator<Transaction, void>}
      */
     follow(start?: number | Cursor): AsyncGenerator<Transaction, void>;
+    /** For `using client = new Client(file)`. */
+    [Symbol.dispose](): void;
     #private;
 }
 import { Cursor } from "./cursor.js";

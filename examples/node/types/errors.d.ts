@@ -3,6 +3,10 @@ export class ClientError extends Error {
     /** @param {string} message @param {ErrorOptions} [options] */
     constructor(message: string, options?: ErrorOptions);
 }
+/** The client was closed. Create a new one. */
+export class ClosedError extends ClientError {
+    constructor();
+}
 /** The connection file, a file that it names, or the cursor is unusable. Correct the file. */
 export class FileError extends ClientError {
 }

@@ -11,6 +11,9 @@ export const CONNECT: 5000;
 /** No further block came in the given time. */
 export class IdleError extends UnavailableError {
 }
+/** The orderer does not have the channel, or the block. */
+export class NotFoundError extends RefusedError {
+}
 /** One orderer of the connection file. */
 export class Orderer {
     /**
@@ -21,7 +24,7 @@ export class Orderer {
     address: string;
     port: number;
     host: string;
-    /** Ends the connections. */
+    /** Closes the connections and cancels their calls. */
     close(): void;
     /**
      * Sends an envelope, and waits until it is in a durable block.
@@ -49,4 +52,5 @@ export const SETTLE: 65000;
 /** Longest time without an answer. */
 export const SILENCE: 10000;
 import { UnavailableError } from "./errors.js";
+import { RefusedError } from "./errors.js";
 import { Block } from "./messages.js";

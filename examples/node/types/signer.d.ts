@@ -1,9 +1,10 @@
 /**
- * Who signs: MSP id and certificate as in headers, and the key.
+ * A signer: MSP id and certificate as in headers, the key, and for ECDSA the order of its curve.
  */
 export type Identity = {
     creator: Buffer;
     key: import("node:crypto").KeyObject;
+    order?: bigint;
 };
 /** Signs envelopes of one identity for one channel. */
 export class Signer {
@@ -29,7 +30,11 @@ export class Signer {
     #private;
 }
 /**
- * Reads an MSP folder: its certificate, and the key that belongs to it.
+ * A signer: MSP id and certificate as in headers, the key, and for ECDSA the order of its curve.
+ * @typedef {{ creator: Buffer, key: import('node:crypto').KeyObject, order?: bigint }} Identity
+ */
+/**
+ * Reads an MSP folder: the first certificate that has a key in the keystore, and that key.
  * @param {string} mspId
  * @param {string} folder
  * @returns {Identity}

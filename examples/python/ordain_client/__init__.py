@@ -1,23 +1,32 @@
 """For applications on a channel: submit transactions, and follow what was committed.
 
-client = Client("connection.json")
-transaction = client.sign("hello")
-print(transaction.tx_id)
-client.submit(transaction)
+with Client("connection.json") as client:
+    transaction = client.sign("hello")
+    print(transaction.tx_id)
+    client.submit(transaction)
 
-cursor = Cursor("seen.cursor")
-for committed in client.follow(cursor):
-    print(committed.msp_id, committed.data)
-    cursor.save(committed)
+    cursor = Cursor("seen.cursor")
+    for committed in client.follow(cursor):
+        print(committed.msp_id, committed.data)
+        cursor.save(committed)
 """
 
 from .client import Client, SignedTransaction, Transaction
 from .cursor import Cursor
-from .errors import ClientError, FileError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError
+from .errors import (
+    ClientError,
+    ClosedError,
+    FileError,
+    RefusedError,
+    UnavailableError,
+    UnknownOutcomeError,
+    UntrustedError,
+)
 
 __all__ = [
     "Client",
     "ClientError",
+    "ClosedError",
     "Cursor",
     "FileError",
     "RefusedError",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import math
 import secrets
 import threading
@@ -9,12 +10,13 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TypeVar
 
 from .connection_file import ConnectionFile
 from .cursor import Cursor, Place
-from .errors import ClientError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError
+from .errors import ClientError, ClosedError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError
 from .messages import Block, HeaderType, Message, Status, batch_timeout, encode, status_name
-from .orderer import CONNECT, SETTLE, SILENCE, Answer, IdleError, Orderer, only_block
+from .orderer import CONNECT, SETTLE, SILENCE, Answer, IdleError, NotFoundError, Orderer, only_block
 from .signer import transaction_id
 from .trust import Trust, faulty_max
 
@@ -23,6 +25,8 @@ PAUSE = 0.2
 FOR_EVER = 2**64 - 1
 STREAM = 60.0
 """Seconds after which blocks are asked for anew, from the orderer that has most: the present one may have stalled."""
+
+AnyClient = TypeVar("AnyClient", bound="Client")
 
 
 @dataclass
@@ -60,7 +64,7 @@ class Transaction:
 
 
 class Client:
-    """The client of a channel. It can be used from many threads."""
+    """The client of a channel. It is thread-safe, and a context manager that closes it."""
 
     def __init__(self, connection_file: str | Path, *, patience: float = 180.0) -> None:
         """Reads a connection file. `patience` is the longest time in seconds without success, for any call."""
@@ -75,9 +79,18 @@ class Client:
         self._lock = threading.Lock()
         self._newest_at = -math.inf
         self._newest: tuple[Orderer, Block] | ClientError = UnavailableError()
+        # gRPC can deadlock if a channel is still open when the interpreter shuts down.
+        atexit.register(self.close)
+
+    def __enter__(self: AnyClient) -> AnyClient:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
     def close(self) -> None:
-        """Ends the connections."""
+        """Closes the connections, which ends `follow`. Safe to call twice, and called automatically at exit."""
+        atexit.unregister(self.close)
         for orderer in self._orderers:
             orderer.close()
 
@@ -125,8 +138,8 @@ class Client:
     def follow(self, start: int | Cursor = 0) -> Iterator[Transaction]:
         """Yields the transactions from a block on, or behind a cursor, in order and each once; waits for new ones.
 
-        Goes on at another orderer when one fails. While none orders the channel, the blocks that there are come all the
-        same. After an error, follow again from the cursor.
+        Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel
+        is not ordering. After an error, follow again from the cursor.
         """
         place = start.place if isinstance(start, Cursor) else None
         first = start if isinstance(start, int) else place.block if place else 0
@@ -172,7 +185,9 @@ class Client:
                 if is_last_look:
                     return False
             except UnavailableError:
-                pass  # it may be in blocks that nobody shows at the moment
+                pass  # it may be in blocks that no orderer currently serves
+            except ClosedError as error:
+                raise UnknownOutcomeError(transaction.tx_id, str(error)) from error
             if time.monotonic() >= deadline:
                 raise UnknownOutcomeError(transaction.tx_id, transaction.doubt)
             time.sleep(PAUSE)
@@ -183,12 +198,32 @@ class Client:
         orderer, newest = self._choose_once()
         first = transaction.first_block or 0
         if first <= newest.number:
-            for block in orderer.deliver(self._seek(first, newest.number), STREAM):
-                self._check(None, block, first, orderer)
+            for block, source in self._deliver(orderer, first, newest.number):
+                self._check(None, block, first, source)
                 if _contains(block, transaction.envelope):
                     return True
                 transaction.first_block = first = block.number + 1
         return False
+
+    def _deliver(
+        self, preferred: Orderer, first: int, last: int, *, best_effort: bool = False
+    ) -> Iterator[tuple[Block, Orderer]]:
+        """Yields blocks with their sources. Other orderers are asked for a block that `preferred` lacks."""
+        errors: dict[Orderer, ClientError] = {}
+        while (source := next((one for one in [preferred, *self._orderers] if one not in errors), None)) is not None:
+            try:
+                if errors and self._is_avoided(source):
+                    raise UnavailableError(f"{source.address} has delivered an invalid block")
+                for block in source.deliver(self._seek(first, last, best_effort=best_effort), STREAM):
+                    yield block, source
+                    first, errors = first + 1, {}
+                return
+            except (RefusedError, UnavailableError) as error:
+                if not errors and not isinstance(error, NotFoundError):
+                    raise
+                errors[source] = error
+        kind = RefusedError if all(isinstance(error, RefusedError) for error in errors.values()) else UnavailableError
+        raise kind(f"no orderer delivers block {first}, which may be pruned: {'; '.join(map(str, errors.values()))}")
 
     def _check(self, previous: Block | None, block: Block, number: int, source: Orderer) -> None:
         """Verifies the block that follows `previous`. After a fault on a BFT channel, other orderers are tried."""
@@ -212,7 +247,7 @@ class Client:
     def _batch_timeout(self) -> float:
         """For how many seconds the channel may hold an envelope back before it cuts a block."""
         orderer, newest = self._choose_once()
-        config = only_block(orderer.deliver(self._seek(newest.last_config, newest.last_config), STREAM))
+        config = only_block(block for block, _ in self._deliver(orderer, newest.last_config, newest.last_config))
         return batch_timeout(config)
 
     def _follow_blocks(self, number: int) -> Iterator[Block]:
@@ -223,16 +258,18 @@ class Client:
                 orderer, newest, is_ordering = self._choose_reader()
                 if number > newest.number + 1:
                     raise UnavailableError(f"the newest block is {newest.number}, and block {number} comes later")
-                if is_ordering:
+                if is_ordering and number > newest.number:
                     heard = time.monotonic()
-                elif time.monotonic() - heard >= self._patience:
+                elif not is_ordering and time.monotonic() - heard >= self._patience:
                     raise UnavailableError(
                         "no orderer orders the channel at the moment; all blocks that they have were read"
                     )
-                for block in orderer.deliver(self._seek(number, FOR_EVER, best_effort=not is_ordering), STREAM):
-                    self._check(previous, block, number, orderer)
+                for block, source in self._deliver(orderer, number, FOR_EVER, best_effort=not is_ordering):
+                    self._check(previous, block, number, source)
                     yield block
                     previous, number, heard = block, number + 1, time.monotonic()
+            except ClosedError:
+                return
             except IdleError:
                 continue
             except UnavailableError:
@@ -299,7 +336,7 @@ class Client:
 
 def _lacks_channel(error: ClientError) -> bool:
     """An orderer that forbids reading still counts as a member: all correct ones do so during a migration."""
-    return isinstance(error, RefusedError) and str(error).endswith(Status.NOT_FOUND.name)
+    return isinstance(error, NotFoundError)
 
 
 def _contains(block: Block, envelope: bytes) -> bool:

@@ -21,6 +21,13 @@ class UntrustedError(ClientError):
     """The orderers have another chain than the one that was followed. Check that the cursor is of this channel."""
 
 
+class ClosedError(ClientError):
+    """The client was closed. Create a new one."""
+
+    def __init__(self, message: str = "the client is closed") -> None:
+        super().__init__(message)
+
+
 class UnknownOutcomeError(ClientError):
     """A submission may be in a block, or may still get there. Submitting the same signed transaction again is safe."""
 

@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 import grpc
 
-from .errors import RefusedError, UnavailableError, UntrustedError
+from .errors import ClosedError, RefusedError, UnavailableError, UntrustedError
 from .messages import Block, Message, Status, status_name
 
 CONNECT = 5.0
@@ -43,6 +43,10 @@ class IdleError(UnavailableError):
     """No further block came in the given time."""
 
 
+class NotFoundError(RefusedError):
+    """The orderer does not have the channel, or the block."""
+
+
 @dataclass(frozen=True)
 class Answer:
     """What became of an envelope."""
@@ -58,6 +62,7 @@ class Orderer:
 
     def __init__(self, address: str, credentials: grpc.ChannelCredentials | None, server_name: str | None) -> None:
         self.address = address
+        self._is_closed = False
         # Blocks may be larger than the 4 MB that gRPC accepts by default.
         options: list[tuple[str, str | int]] = [("grpc.max_receive_message_length", -1)]
         if server_name:
@@ -70,11 +75,14 @@ class Orderer:
         self._deliver: Call = self._connection.stream_stream("/orderer.AtomicBroadcast/Deliver")
 
     def close(self) -> None:
-        """Ends the connection."""
+        """Closes the connection and cancels its calls."""
+        self._is_closed = True
         self._connection.close()
 
     def submit(self, envelope: bytes) -> Answer:
         """Sends an envelope, and waits until it is in a durable block."""
+        if self._is_closed:
+            raise ClosedError
         if not self._is_connected():
             return Answer(Status.SERVICE_UNAVAILABLE, f"cannot connect to {self.address}")
         committed = (("x-acknowledge", "committed"),)
@@ -89,7 +97,10 @@ class Orderer:
 
     def deliver(self, request: bytes, time_max: float) -> Iterator[Block]:
         """Asks for blocks; they come as the answer is read."""
-        return self._blocks(self._deliver(iter([request]), timeout=time_max))
+        try:
+            return self._blocks(self._deliver(iter([request]), timeout=time_max))
+        except ValueError as error:  # gRPC's error for a closed channel
+            raise ClosedError from error
 
     def _blocks(self, answers: Iterator[bytes]) -> Iterator[Block]:
         try:
@@ -101,7 +112,8 @@ class Orderer:
                 if status == Status.SERVICE_UNAVAILABLE:
                     raise UnavailableError(f"{self.address} does not order the channel at the moment")
                 if status:
-                    raise RefusedError(f"{self.address} delivers no blocks: {status_name(status)}")
+                    kind = NotFoundError if status == Status.NOT_FOUND else RefusedError
+                    raise kind(f"{self.address} delivers no blocks: {status_name(status)}")
                 yield Block.read(message.bytes(2))
         except grpc.RpcError as error:
             is_idle = isinstance(error, grpc.Call) and error.code() is grpc.StatusCode.DEADLINE_EXCEEDED

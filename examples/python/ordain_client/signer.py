@@ -17,10 +17,16 @@ from cryptography.x509 import load_pem_x509_certificate
 
 from .messages import HeaderType, encode
 
-P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
+CURVE_ORDERS = {
+    "secp224r1": 2**224 - 0xE95D1F470FC1EC22D6BAA3A3D5C3,
+    "secp256r1": 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551,
+    "secp384r1": 2**384 - 0x389CB27E0BC8D220A7E5F24DB74F58851313E695333AD68D,
+    "secp521r1": 2**521 - 0x5AE79787C40D069948033FEB708F65A2FC44A36477663B851449048E16EC79BF7,
+}
+"""The group orders of the ECDSA curves that orderers accept."""
 
 PrivateKey = ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
-_T = TypeVar("_T")
+Parsed = TypeVar("Parsed")
 
 
 @dataclass(frozen=True)
@@ -37,30 +43,37 @@ class Identity:
             return self.key.sign(message)
         r, s = utils.decode_dss_signature(self.key.sign(message, ec.ECDSA(hashes.SHA256())))
         # Of the two values of S that are valid, orderers accept the smaller one.
-        return utils.encode_dss_signature(r, min(s, P256_ORDER - s))
-
-
-def _parse_files(folder: Path, parse: Callable[[bytes], _T]) -> Iterator[tuple[Path, _T]]:
-    """Parses the files of a folder in order of name, and skips those that cannot be read or parsed."""
-    for path in sorted(folder.iterdir()):
-        try:
-            parsed = parse(path.read_bytes())
-        except (OSError, TypeError, ValueError, UnsupportedAlgorithm):
-            continue
-        yield path, parsed
+        return utils.encode_dss_signature(r, min(s, CURVE_ORDERS[self.key.curve.name] - s))
 
 
 def read_identity(msp_id: str, folder: Path) -> Identity:
-    """Reads an MSP folder: its certificate, and the key that belongs to it."""
-    first = next(_parse_files(folder / "signcerts", load_pem_x509_certificate), None)
-    if first is None:
-        raise ValueError(f"{folder / 'signcerts'} has no certificate")
-    certificate, parsed = first
-    pem, public_key = certificate.read_bytes(), parsed.public_key()
-    for _, key in _parse_files(folder / "keystore", lambda content: load_pem_private_key(content, password=None)):
-        if isinstance(key, PrivateKey) and key.public_key() == public_key:
-            return Identity(encode({1: msp_id, 2: pem}), key)
-    raise ValueError(f"{folder / 'keystore'} has no P-256 or Ed25519 key that belongs to {certificate}")
+    """Reads an MSP folder: the first certificate that has a key in the keystore, and that key."""
+    certificates = list(_parse_files(folder / "signcerts", lambda pem: (pem, load_pem_x509_certificate(pem))))
+    if not certificates:
+        raise ValueError(f"{folder / 'signcerts'} has no PEM certificate")
+    keys = list(_parse_files(folder / "keystore", lambda pem: load_pem_private_key(pem, password=None)))
+    for pem, certificate in certificates:
+        for key in keys:
+            if key.public_key() == certificate.public_key():
+                return Identity(encode({1: msp_id, 2: pem}), _supported(key, folder))
+    raise ValueError(f"{folder / 'keystore'} has no readable, unencrypted key that matches the certificate")
+
+
+def _parse_files(folder: Path, parse: Callable[[bytes], Parsed]) -> Iterator[Parsed]:
+    """Parses the files of a folder, and skips those that are unreadable or have other content."""
+    for path in sorted(folder.iterdir()):
+        try:
+            yield parse(path.read_bytes())
+        except (OSError, TypeError, ValueError, UnsupportedAlgorithm):
+            continue
+
+
+def _supported(key: object, folder: Path) -> PrivateKey:
+    if isinstance(key, ed25519.Ed25519PrivateKey):
+        return key
+    if isinstance(key, ec.EllipticCurvePrivateKey) and key.curve.name in CURVE_ORDERS:
+        return key
+    raise ValueError(f"unsupported key type in {folder}: orderers accept Ed25519, P-224, P-256, P-384 and P-521")
 
 
 class Signer:

@@ -1,17 +1,23 @@
 #!/usr/bin/env bash
-# build-python.sh TOOLS RESULT : examples/python/hello.py with its package as pip installs it, to be run by the interpreter
-# of lib/python.sh.
+# build-python.sh TOOLS RESULT : examples/python/hello.py in an empty folder, into which pip installs the package's wheel and its
+# dependencies. RESULT/python is an interpreter that sees only these packages.
 set -euo pipefail
 
 tools=$1 result=$2
+pip=("$PYTHON" -m pip --quiet --disable-pip-version-check)
 # pip builds it in place, and leaves files there.
 cp -r ../../examples/python "$tools/source"
-"$PYTHON" -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --target "$result/packages" \
-    "$tools/source"
+"${pip[@]}" wheel --no-deps --no-build-isolation --wheel-dir "$tools" "$tools/source"
+"${pip[@]}" install --no-warn-conflicts --target "$result/packages" "$tools"/ordain_client-*.whl || exit 3
 cp ../../examples/python/hello.py "$result"
+cat >"$result/python" <<'END'
+#!/bin/sh
+here=$(dirname "$0")
+PYTHONPATH="$here/packages" exec "$here/../../interop-python/bin/python" -S "$@"
+END
 cat >"$result/hello" <<'END'
 #!/bin/sh
 here=$(dirname "$0")
-PYTHONPATH="$here/packages" exec "$here/../../interop-python/bin/python" "$here/hello.py" "$@"
+exec "$here/python" "$here/hello.py" "$@"
 END
-chmod +x "$result/hello"
+chmod +x "$result/python" "$result/hello"

@@ -1,0 +1,48 @@
+// installed.mjs FOLDER : uses the installed package with the files that installed-clients.sh prepared in FOLDER.
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { Client, ClosedError } from 'ordain-client';
+
+/** @param {string} name */
+const open = (name) => new Client(join(process.argv[2], `${name}.json`));
+
+test('follow fails over past a pruned node', async () => {
+  const blocks = [];
+  for await (const { block } of open('connection').follow(2)) {
+    if (blocks.push(block) === 4) break;
+  }
+  assert.deepEqual(blocks, [2, 3, 4, 5]);
+});
+
+test('block pruned on all nodes is named', () =>
+  assert.rejects(open('pruned').follow(2).next(), { name: 'RefusedError', message: /block 2, .* pruned/ }));
+
+test('every accepted curve signs', async () => {
+  for (const curve of ['P-224', 'P-256', 'P-384', 'P-521']) {
+    const client = open(curve);
+    // Half of all signatures have an S that orderers reject.
+    const ids = await Promise.all(Array.from({ length: 8 }, () => client.submit(curve)));
+    assert.equal(new Set(ids).size, 8);
+    client[Symbol.dispose]();
+  }
+});
+
+test('other key types are rejected', () => {
+  for (const kind of ['RSA', 'secp256k1']) {
+    assert.throws(() => open(kind), { name: 'FileError', message: /unsupported key type/ });
+  }
+});
+
+test('close ends follow and later calls fail', async () => {
+  const client = open('connection');
+  const transactions = client.follow(await client.height());
+  const first = transactions.next();
+  await client.submit('first');
+  await first;
+  const waiting = transactions.next();
+  client.close();
+  assert.equal((await waiting).done, true);
+  client.close();
+  await assert.rejects(client.submit('late'), ClosedError);
+});
