@@ -1,4 +1,4 @@
-//! What all requests share.
+//! The state of one channel, shared by all requests.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +13,6 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use transaction_index::TransactionIndex;
 
-use crate::guard::Guard;
 use crate::live::{LiveState, Rate};
 use crate::refusal::Refusal;
 use crate::source::Source;
@@ -27,7 +26,6 @@ const FIRST_BLOCK_TIME_MAX: Duration = Duration::from_secs(6);
 #[derive(Debug)]
 pub(crate) struct App {
     pub(crate) source: Source,
-    pub(crate) guard: Guard,
     /// The operations and admin listeners that are known.
     pub(crate) nodes: Vec<NodeAccess>,
     pub(crate) orderer_tls: Option<ClientTls>,
@@ -45,15 +43,9 @@ pub(crate) struct App {
 pub(crate) type ConfigAt = (u64, Arc<Bundle>);
 
 impl App {
-    pub(crate) fn new(
-        source: Source,
-        guard: Guard,
-        nodes: Vec<NodeAccess>,
-        orderer_tls: Option<ClientTls>,
-    ) -> Self {
+    pub(crate) fn new(source: Source, nodes: Vec<NodeAccess>, orderer_tls: Option<ClientTls>) -> Self {
         Self {
             source,
-            guard,
             nodes,
             orderer_tls,
             live: watch::Sender::new(LiveState::default()),
@@ -67,8 +59,8 @@ impl App {
     /// The state of the newest block, once a node has answered.
     pub(crate) async fn live(&self) -> Result<LiveState, Refusal> {
         let mut live = self.live.subscribe();
-        let is_known = |live: &LiveState| live.height > 0 || live.trouble.is_some();
-        // The sender lives as long as this, and no answer in time is no trouble yet: below it is asked once more.
+        let is_known = |live: &LiveState| live.height > 0 || live.error.is_some();
+        // A timeout is not an error yet: the nodes are asked again below.
         let _ = timeout(FIRST_BLOCK_TIME_MAX, live.wait_for(is_known)).await;
         let mut live = live.borrow().clone();
         if live.height == 0 {
@@ -77,7 +69,7 @@ impl App {
         Ok(live)
     }
 
-    /// The config in force after `block`.
+    /// The active config after `block`.
     pub(crate) async fn config_after(&self, sealed: &SealedBlock) -> Result<ConfigAt, Refusal> {
         let decoded = sealed.decode().map_err(Refusal::unreadable)?;
         // Genesis blocks need not name themselves.
@@ -88,13 +80,13 @@ impl App {
         if named > sealed.number().0 {
             let number = sealed.number();
             return Err(Refusal::unreadable(format!(
-                "block {number} names a later one as its config"
+                "block {number} names a later block as its config"
             )));
         }
         self.config_in(named).await
     }
 
-    /// The config in force before block `number`; none before block 0. Also returns the block before.
+    /// The active config before block `number`; none before block 0. Also returns the block before.
     pub(crate) async fn config_before(
         &self,
         number: u64,
@@ -130,6 +122,19 @@ impl App {
             configs.pop_front();
         }
         Ok(found)
+    }
+
+    /// Discards everything that was derived from the chain.
+    pub(crate) fn reset(&self) {
+        self.source.reset();
+        self.configs.lock().clear();
+        *self.index.write() = None;
+        self.live.send_modify(|live| {
+            *live = LiveState {
+                resets: live.resets + 1,
+                ..LiveState::default()
+            };
+        });
     }
 
     /// The index, once it is open.

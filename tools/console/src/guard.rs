@@ -17,7 +17,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::refusal::Refusal;
 
-const NEW_LINK: &str = "open the link that `ordain console` printed at its last start";
+const NEW_LINK: &str = "open the link that `ordain console` printed when it last started";
 
 #[derive(Debug)]
 pub(crate) struct Guard {
@@ -51,15 +51,15 @@ impl Guard {
         Sha256::digest(token)[..] == self.token
     }
 
-    /// The cookie in exchange for the token of the link.
-    pub(crate) fn cookie_for(&self, token: &str) -> Result<String, Refusal> {
+    /// Exchanges the token of the link for a cookie that is valid below `path`.
+    pub(crate) fn cookie_for(&self, token: &str, path: &str) -> Result<String, Refusal> {
         if !self.knows(token) {
-            let error = "this link is not valid any more";
+            let error = "this link is no longer valid";
             return Err(Refusal::new(StatusCode::UNAUTHORIZED, error, NEW_LINK));
         }
         let secure = if self.is_tls { "; Secure" } else { "" };
         Ok(format!(
-            "{}={token}; Path=/; HttpOnly; SameSite=Strict{secure}",
+            "{}={token}; Path={path}; HttpOnly; SameSite=Strict{secure}",
             self.cookie
         ))
     }
@@ -79,8 +79,8 @@ impl Guard {
         }
         Err(Refusal::new(
             StatusCode::MISDIRECTED_REQUEST,
-            "the console does not answer under this name",
-            "start it with --name and the name that browsers use",
+            "the console is not served under this host name",
+            "start it with --name and the host name that browsers use",
         ))
     }
 
@@ -91,8 +91,8 @@ impl Guard {
         if !is_own || !["same-origin", "none"].contains(&site) {
             return Err(Refusal::new(
                 StatusCode::FORBIDDEN,
-                "another page has asked for the console's data",
-                "open the console itself; behind a proxy, start it with --name and the name that browsers use",
+                "cross-origin requests are not allowed",
+                "open the console directly; behind a proxy, start it with --name and the host name that browsers use",
             ));
         }
         let cookies = headers
@@ -105,7 +105,7 @@ impl Guard {
             pair.is_some_and(|(name, value)| name == self.cookie && self.knows(value))
         });
         if !has_cookie {
-            let error = "this browser has not opened the console's link yet";
+            let error = "this browser is not signed in";
             return Err(Refusal::new(StatusCode::UNAUTHORIZED, error, NEW_LINK));
         }
         Ok(())
@@ -207,10 +207,10 @@ mod tests {
 
     #[test]
     fn only_the_token_of_this_start_is_exchanged() {
-        let cookie = guard().cookie_for("secret").unwrap();
+        let cookie = guard().cookie_for("secret", "/").unwrap();
         assert!(cookie.contains("HttpOnly; SameSite=Strict"), "{cookie}");
         assert_eq!(
-            guard().cookie_for("Secret").unwrap_err().status,
+            guard().cookie_for("Secret", "/").unwrap_err().status,
             StatusCode::UNAUTHORIZED
         );
     }

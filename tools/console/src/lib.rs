@@ -1,4 +1,4 @@
-//! A page that shows what a channel holds, on Ordain or on Fabric, and the JSON API under it.
+//! A web console for the channels of Ordain or Fabric, and its JSON API.
 //!
 //! ```text
 //! browser ──> guard ──> routes ──> view ──> Source ──Deliver──> orderers or peers
@@ -9,22 +9,24 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `source` | blocks of the first node that has them, the last ones in memory |
-//! | `live` | following the newest block, and filling the index |
-//! | `app` | what all requests share |
-//! | `view` | what the API answers, as JSON |
+//! | `source` | fetches blocks from the first node that has them, and caches them |
+//! | `live`, `events` | follow the newest block, fill the index, and notify browsers |
+//! | `app`, `channels` | the state of one channel, and the open channels |
+//! | `view` | the JSON responses |
 //! | `routes` | the API |
-//! | `guard` | who may ask: token, cookie, `Host` and `Origin` |
-//! | `page` | the built page, which is in the program |
+//! | `guard` | access control: token, cookie, `Host` and `Origin` |
+//! | `page` | the embedded web page |
 //!
-//! It changes nothing on a channel or a node. Everything that comes from a channel is text for the page, and limited in size.
-//! For users, with all routes: `docs/operating/console.md`.
+//! The console is read-only. It treats all data from a channel as untrusted text of limited size.
+//! The user guide, with all routes, is `docs/operating/console.md`.
 
 // A module with parts is NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 #![warn(missing_docs)]
 
 mod app;
+mod channels;
+mod events;
 mod guard;
 mod live;
 mod page;
@@ -52,6 +54,7 @@ use settings::{Listen, ServerTls};
 use tokio_util::sync::CancellationToken;
 
 use app::App;
+use channels::Channels;
 use guard::Guard;
 use source::Source;
 
@@ -108,9 +111,9 @@ pub enum Error {
 /// A console with an open listener.
 #[derive(Debug)]
 pub struct Console {
-    app: Arc<App>,
+    channels: Arc<Channels>,
+    guard: Arc<Guard>,
     incoming: Incoming,
-    cache: PathBuf,
     link: String,
 }
 
@@ -150,9 +153,13 @@ impl Console {
         let address = HostPort(host.unwrap_or("localhost"), port);
         let link = format!("{scheme}://{address}/?token={token}");
         Ok(Self {
-            app: Arc::new(App::new(source, guard, nodes, orderer_tls)),
+            channels: Arc::new(Channels::new(
+                App::new(source, nodes, orderer_tls),
+                connection,
+                cache,
+            )),
+            guard: Arc::new(guard),
             incoming,
-            cache,
             link,
         })
     }
@@ -169,8 +176,8 @@ impl Console {
 
     /// Serves until the runtime ends.
     pub async fn run(self) {
-        let router = routes::router(Arc::clone(&self.app));
-        let following = live::run(self.app, self.cache);
+        let following = live::run(Arc::clone(&self.channels.default), self.channels.cache.clone());
+        let router = routes::router(self.channels, self.guard);
         let serving = http1::serve(self.incoming, router, CancellationToken::new());
         tokio::select! {
             () = serving => {}

@@ -1,6 +1,6 @@
 //! Follows the newest block for the page's events, and fills the index beside it.
 //!
-//! Both begin again with the node that has the most blocks when a stream breaks or is silent for some seconds.
+//! Both restart with the node that has the most blocks when a stream breaks or is silent for some seconds.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -36,8 +36,10 @@ pub(crate) struct LiveState {
     /// The node does not order the channel, nor does another one.
     pub(crate) is_stale: bool,
     /// Error of the source while there are no blocks.
-    pub(crate) trouble: Option<String>,
+    pub(crate) error: Option<String>,
     pub(crate) index: IndexProgress,
+    /// How often the chain was replaced since the start.
+    pub(crate) resets: u64,
 }
 
 /// Blocks `from` to `to`, without `to`, are in the index.
@@ -82,11 +84,11 @@ impl Rate {
             self.blocks.pop_front();
         }
         let seconds = now.duration_since(self.since).min(RATE_TIME).as_secs_f64();
-        let envelopes: f64 = self
+        // An empty `sum` of floats is -0.0.
+        let envelopes = self
             .blocks
             .iter()
-            .map(|(_, envelopes)| f64::from(*envelopes))
-            .sum();
+            .fold(0.0, |sum, (_, envelopes)| sum + f64::from(*envelopes));
         (seconds >= 1.0).then(|| (envelopes / seconds, self.blocks.len()))
     }
 }
@@ -102,20 +104,36 @@ async fn follow(app: &App) {
         let newest = match app.source.choose(height == 0).await {
             Ok(newest) => newest,
             Err(error) => {
-                app.live
-                    .send_modify(|live| live.trouble = Some(error.to_string()));
+                app.live.send_modify(|live| live.error = Some(error.to_string()));
                 sleep(PAUSE).await;
                 continue;
             }
         };
+        if is_replaced(app, newest).await {
+            app.reset();
+            continue;
+        }
         app.live.send_modify(|live| {
             live.is_stale = !newest.is_fresh;
-            live.trouble = None;
+            live.error = None;
         });
         if !receive(app, height, newest).await {
             sleep(PAUSE).await;
         }
     }
+}
+
+/// Whether the best node lacks the newest known block, or has a different one.
+async fn is_replaced(app: &App, node: NodeHeight) -> bool {
+    let Some(known) = app.live.borrow().newest.clone() else {
+        return false;
+    };
+    if node.height <= known.number {
+        // A node that does not order the channel may just be lagging.
+        return node.is_fresh;
+    }
+    let head = app.source.fetch_head(known.number).await;
+    head.is_ok_and(|head| hex::encode(head.hash()) != known.hash)
 }
 
 /// Receives new blocks until the stream ends. Returns whether there was any, or silence.
@@ -151,11 +169,16 @@ async fn receive(app: &App, height: u64, newest: NodeHeight) -> bool {
 
 fn enter(app: &App, block: &SealedBlock) {
     let (summary, _) = BlockSummary::read(block);
-    // The first one is not new.
+    let newest = Arc::new(BlockLine::from(&summary));
+    let is_parent = |known: &BlockLine| known.number + 1 == newest.number;
+    let known = app.live.borrow().newest.clone();
+    if known.is_some_and(|known| is_parent(&known) && known.hash != newest.previous_hash) {
+        app.reset();
+    }
+    // The first block is not new.
     if app.live.borrow().height > 0 {
         app.rate.lock().add(Instant::now(), summary.envelopes);
     }
-    let newest = Arc::new(BlockLine::from(&summary));
     app.live.send_modify(|live| {
         live.height = block.height().0;
         live.index.height = live.height;
@@ -165,8 +188,16 @@ fn enter(app: &App, block: &SealedBlock) {
 
 async fn index(app: &App, cache: &Path) {
     loop {
-        match fill_index(app, cache).await {
-            Ok(()) | Err(FillError::Silent | FillError::Emptied) => {}
+        let mut live = app.live.subscribe();
+        let resets = live.borrow().resets;
+        let outcome = tokio::select! {
+            biased;
+            _ = live.wait_for(|live| live.resets != resets) => continue,
+            outcome = fill_index(app, cache) => outcome,
+        };
+        match outcome {
+            Ok(()) | Err(FillError::Silent) => {}
+            Err(FillError::Emptied) => app.live.send_modify(|live| live.index.to = live.index.from),
             Err(error) => {
                 let problem = Some(error.to_string());
                 app.live.send_modify(|live| live.index.problem = problem);
@@ -189,12 +220,11 @@ async fn fill_index(app: &App, cache: &Path) -> Result<(), FillError> {
         None => Arc::new(open_for(&reader, cache).await?),
     };
     *app.index.write() = Some(Arc::clone(&index));
-    report(app, &index)?;
-    fill(&index, &reader, None, |_| drop(report(app, &index))).await
+    fill(&index, &reader, None, |to| drop(report(app, &index, to))).await
 }
 
-fn report(app: &App, index: &TransactionIndex) -> Result<(), FillError> {
-    let (from, to) = index.range()?.unwrap_or_default();
+fn report(app: &App, index: &TransactionIndex, to: u64) -> Result<(), FillError> {
+    let from = index.range()?.map_or(to, |(from, _)| from);
     app.live.send_modify(|live| {
         live.index = IndexProgress {
             from,
@@ -224,5 +254,6 @@ mod tests {
         assert_eq!(rate.per_second(at(10)), Some((10.0, 2)));
         assert_eq!(rate.per_second(at(62)), Some((50.0 / 60.0, 1)));
         assert_eq!(rate.per_second(at(200)), Some((0.0, 0)));
+        assert!(rate.per_second(at(200)).unwrap().0.is_sign_positive());
     }
 }

@@ -1,24 +1,52 @@
-//! The built page, which is in the program.
+//! The embedded web page.
 
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use axum::http::{StatusCode, Uri};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 
 /// Path below `web/dist`, and content.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 const START: &str = "index.html";
 
-/// The file of this path. All views have the same one, since the page itself reads the address.
-pub(crate) fn file(uri: &Uri) -> Response {
+/// The file at this path. All views share one file, since the page does its own routing.
+pub(crate) fn file(uri: &Uri, request: &HeaderMap) -> Response {
     let path = uri.path().trim_start_matches('/');
     let find = |wanted: &str| FILES.iter().find(|(path, _)| *path == wanted);
-    let is_file = path.rsplit('/').next().is_some_and(|name| name.contains('.'));
-    let found = find(path).or_else(|| find(START).filter(|_| !is_file));
-    let Some((path, content)) = found else {
+    // Channel names may contain dots.
+    let is_view = path.starts_with("channels/") || !path.contains('.');
+    let Some((path, content)) = find(if is_view { START } else { path }) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     let headers = [(CONTENT_TYPE, content_type(path)), (CACHE_CONTROL, "no-cache")];
-    (headers, *content).into_response()
+    if *path != START {
+        return (headers, *content).into_response();
+    }
+    let page = String::from_utf8_lossy(content).replace("=\"./", &format!("=\"{}", root(uri, request)));
+    (headers, page).into_response()
+}
+
+/// The URL of the console's root as seen from `uri`, with a trailing slash. It is relative unless a proxy names its prefix.
+pub(crate) fn root(uri: &Uri, request: &HeaderMap) -> String {
+    forwarded_prefix(request).map_or_else(
+        || {
+            format!(
+                "./{}",
+                "../".repeat(uri.path().matches('/').count().saturating_sub(1))
+            )
+        },
+        |prefix| format!("{prefix}/"),
+    )
+}
+
+/// `X-Forwarded-Prefix` without a trailing slash, if it is a plain path: it ends up in HTML, a redirect and a cookie.
+pub(crate) fn forwarded_prefix(request: &HeaderMap) -> Option<&str> {
+    let prefix = request
+        .get("x-forwarded-prefix")?
+        .to_str()
+        .ok()?
+        .trim_end_matches('/');
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%".contains(&byte);
+    (prefix.starts_with('/') && !prefix.starts_with("//") && prefix.bytes().all(is_plain)).then_some(prefix)
 }
 
 fn content_type(path: &str) -> &'static str {

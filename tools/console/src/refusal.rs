@@ -1,4 +1,4 @@
-//! Errors of the API: what is wrong, and what to do.
+//! API errors, each with a cause and a next step.
 
 use axum::Json;
 use axum::http::StatusCode;
@@ -37,7 +37,7 @@ impl Refusal {
         Self::new(
             StatusCode::BAD_GATEWAY,
             error.to_string(),
-            "compare the block with that of another node: ordain deliver verifies a whole chain",
+            "compare the block with another node's copy; `ordain deliver` verifies the whole chain",
         )
     }
 }

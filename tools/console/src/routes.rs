@@ -1,8 +1,6 @@
-//! The API and the page. Everything is a GET without effects, but for the update that is explained.
+//! The API and the page. No route changes a channel or a node.
 
-use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::rejection::{BytesRejection, PathRejection, QueryRejection};
 use axum::extract::{DefaultBodyLimit, Path, Query, Request, State};
@@ -10,31 +8,30 @@ use axum::http::header::{
     CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY,
     SET_COOKIE, X_CONTENT_TYPE_OPTIONS,
 };
-use axum::http::{HeaderName, HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use axum::middleware::{self, Next};
-use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use bytes::Bytes;
-use futures::{StreamExt as _, stream};
+use protos::envelope::Opened;
 use sdk::deliver::DeliverService;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
 use transaction_index::Filter;
 
 use crate::app::App;
-use crate::live::{IndexProgress, LiveState};
+use crate::channels::{ChannelList, Channels};
+use crate::events::events;
+use crate::guard::Guard;
+use crate::live::IndexProgress;
 use crate::page;
 use crate::refusal::Refusal;
-use crate::view::{block, blocks, changes, cluster, config, envelope, explain};
+use crate::view::{block, blocks, changes, cluster, config, envelope, explain, search};
 
 /// Blocks in an answer, unless the request says so.
 const COUNT: usize = 50;
 /// Largest config update.
 const UPDATE_BYTES_MAX: usize = 10 << 20;
-/// Between two events. What happens meanwhile is summed up.
-const EVENT_INTERVAL: Duration = Duration::from_millis(100);
 /// Only files of the page itself, and no code in HTML, whatever a channel's text says.
 const CONTENT_POLICY: &str =
     "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
@@ -42,10 +39,12 @@ const CONTENT_POLICY: &str =
 static RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 
 type Answer<T> = Result<Json<T>, Refusal>;
+/// The channel that the request names.
+type Channel = Extension<Arc<App>>;
 type Numbers<T> = Result<Path<T>, PathRejection>;
 type Parameters<T> = Result<Query<T>, QueryRejection>;
 
-pub(crate) fn router(app: Arc<App>) -> Router {
+pub(crate) fn router(channels: Arc<Channels>, guard: Arc<Guard>) -> Router {
     let api = Router::new()
         .route("/overview", get(overview))
         .route("/blocks", get(block_list))
@@ -54,35 +53,41 @@ pub(crate) fn router(app: Arc<App>) -> Router {
         .route("/blocks/{number}/envelopes", get(envelope_list))
         .route("/blocks/{number}/envelopes/{index}", get(one_envelope))
         .route("/blocks/{number}/envelopes/{index}/bytes", get(envelope_bytes))
+        .route("/blocks/{number}/envelopes/{index}/payload", get(payload_bytes))
+        .route("/search", get(search_payloads))
+        .route("/activity", get(activity))
         .route("/find", get(find))
         .route("/config", get(channel_config))
         .route("/config/changes", get(config_changes))
         .route("/config/explain", post(explain_update))
         .route("/cluster", get(cluster_state))
-        .route("/events", get(async |State(app): State<Arc<App>>| events(&app)))
-        .fallback(async || {
-            Refusal::not_found("there is no such path", "docs/operating/console.md lists them")
-        })
+        .route("/events", get(async |Extension(app): Channel| events(&app)))
+        .route_layer(middleware::from_fn_with_state(
+            Arc::clone(&channels),
+            select_channel,
+        ))
+        .route("/channels", get(channel_list))
+        .fallback(async || Refusal::not_found("no such API route", "see docs/operating/console.md"))
         .layer(DefaultBodyLimit::max(UPDATE_BYTES_MAX))
         .layer(middleware::from_fn_with_state(
-            Arc::clone(&app),
+            Arc::clone(&guard),
             check_data_request,
         ));
     Router::new()
         .nest("/api", api)
-        .fallback(async |uri: Uri| page::file(&uri))
-        .layer(middleware::from_fn_with_state(Arc::clone(&app), check_host))
-        .with_state(app)
+        .fallback(async |uri: Uri, headers: HeaderMap| page::file(&uri, &headers))
+        .layer(middleware::from_fn_with_state(guard, check_host))
+        .with_state(channels)
 }
 
 /// Checks the host, exchanges the token of the link for a cookie, and adds the headers that all answers have.
-async fn check_host(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    let checked = app.guard.check_host(request.headers());
+async fn check_host(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+    let checked = guard.check_host(request.headers());
     let token = token(&request).map(str::to_owned);
     let mut response = match (checked, token) {
         (Err(refusal), _) => refusal.into_response(),
         (Ok(()), Some(token)) => {
-            let answer = log_in(&app, &token, request.uri().path());
+            let answer = log_in(&guard, &token, &request);
             answer.unwrap_or_else(IntoResponse::into_response)
         }
         (Ok(()), None) => next.run(request).await,
@@ -104,21 +109,26 @@ fn token(request: &Request) -> Option<&str> {
     pairs.find_map(|pair| pair.strip_prefix("token="))
 }
 
-/// Leads to the same path without the token.
-fn log_in(app: &App, token: &str, path: &str) -> Result<Response, Refusal> {
-    let cookie = app.guard.cookie_for(token)?;
-    // Two slashes would lead to another host.
-    let path = format!("/{}", path.trim_start_matches(['/', '\\']));
+/// Redirects to the same URL without the token.
+fn log_in(guard: &Guard, token: &str, request: &Request) -> Result<Response, Refusal> {
+    let (uri, headers) = (request.uri(), request.headers());
+    let cookie = guard.cookie_for(token, page::forwarded_prefix(headers).unwrap_or("/"))?;
+    let mut location = page::root(uri, headers) + uri.path().trim_start_matches('/');
+    let pairs = uri.query().unwrap_or_default().split('&');
+    let query: Vec<&str> = pairs.filter(|pair| !pair.starts_with("token=")).collect();
+    if !query.is_empty() {
+        location = format!("{location}?{}", query.join("&"));
+    }
     let headers = [
         (SET_COOKIE, cookie),
-        (LOCATION, path),
+        (LOCATION, location),
         (CACHE_CONTROL, "no-store".to_owned()),
     ];
     Ok((StatusCode::SEE_OTHER, headers).into_response())
 }
 
-async fn check_data_request(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    if let Err(refusal) = app.guard.check_data_request(request.headers()) {
+async fn check_data_request(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+    if let Err(refusal) = guard.check_data_request(request.headers()) {
         return refusal.into_response();
     }
     let mut response = next.run(request).await;
@@ -128,9 +138,29 @@ async fn check_data_request(State(app): State<Arc<App>>, request: Request, next:
     response
 }
 
+#[derive(Deserialize)]
+struct ChannelParameter {
+    channel: Option<String>,
+}
+
+async fn select_channel(
+    State(channels): State<Arc<Channels>>,
+    query: Parameters<ChannelParameter>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Refusal> {
+    let app = channels.get(parameters(query)?.channel.as_deref()).await?;
+    request.extensions_mut().insert(app);
+    Ok(next.run(request).await)
+}
+
+async fn channel_list(State(channels): State<Arc<Channels>>) -> Json<ChannelList> {
+    Json(channels.list().await)
+}
+
 fn numbers<T>(path: Numbers<T>) -> Result<T, Refusal> {
     let invalid =
-        |error: PathRejection| Refusal::invalid(error.body_text(), "blocks and envelopes have numbers");
+        |error: PathRejection| Refusal::invalid(error.body_text(), "address blocks and envelopes by number");
     path.map(|Path(numbers)| numbers).map_err(invalid)
 }
 
@@ -151,7 +181,7 @@ struct Overview {
     stale: bool,
 }
 
-async fn overview(State(app): State<Arc<App>>) -> Answer<Overview> {
+async fn overview(Extension(app): Channel) -> Answer<Overview> {
     let live = app.live().await?;
     Ok(Json(Overview {
         channel: app.source.channel().to_string(),
@@ -178,10 +208,7 @@ struct ListParameters {
     chaincode: Option<String>,
 }
 
-async fn block_list(
-    State(app): State<Arc<App>>,
-    query: Parameters<ListParameters>,
-) -> Answer<blocks::BlockPage> {
+async fn block_list(Extension(app): Channel, query: Parameters<ListParameters>) -> Answer<blocks::BlockPage> {
     let query = parameters(query)?;
     // Forms send empty texts for what is not chosen.
     let chosen = |text: Option<String>| text.filter(|text| !text.is_empty());
@@ -194,7 +221,7 @@ async fn block_list(
     Ok(Json(blocks::blocks(&app, query.before, count, filter).await?))
 }
 
-async fn one_block(State(app): State<Arc<App>>, path: Numbers<u64>) -> Answer<block::BlockView> {
+async fn one_block(Extension(app): Channel, path: Numbers<u64>) -> Answer<block::BlockView> {
     Ok(Json(block::block(&app, numbers(path)?).await?))
 }
 
@@ -205,7 +232,7 @@ struct EnvelopeParameters {
 }
 
 async fn envelope_list(
-    State(app): State<Arc<App>>,
+    Extension(app): Channel,
     path: Numbers<u64>,
     query: Parameters<EnvelopeParameters>,
 ) -> Answer<block::EnvelopePage> {
@@ -220,28 +247,47 @@ async fn envelope_list(
 }
 
 async fn one_envelope(
-    State(app): State<Arc<App>>,
+    Extension(app): Channel,
     path: Numbers<(u64, usize)>,
 ) -> Answer<envelope::EnvelopeView> {
     let (number, index) = numbers(path)?;
     Ok(Json(envelope::envelope(&app, number, index).await?))
 }
 
-async fn block_bytes(State(app): State<Arc<App>>, path: Numbers<u64>) -> Result<Response, Refusal> {
+async fn block_bytes(Extension(app): Channel, path: Numbers<u64>) -> Result<Response, Refusal> {
     let number = numbers(path)?;
     let block = app.source.block(number).await?;
     let name = format!("{}-{number}.block", app.source.channel());
     Ok(download(&name, block.bytes().clone()))
 }
 
-async fn envelope_bytes(
-    State(app): State<Arc<App>>,
-    path: Numbers<(u64, usize)>,
-) -> Result<Response, Refusal> {
+async fn envelope_bytes(Extension(app): Channel, path: Numbers<(u64, usize)>) -> Result<Response, Refusal> {
     let (number, index) = numbers(path)?;
     let (_, entry) = envelope::entry(&app, number, index).await?;
     let name = format!("{}-{number}-{index}.envelope", app.source.channel());
     Ok(download(&name, entry))
+}
+
+/// The data of an envelope as signed; the whole entry if it is not an envelope.
+async fn payload_bytes(Extension(app): Channel, path: Numbers<(u64, usize)>) -> Result<Response, Refusal> {
+    let (number, index) = numbers(path)?;
+    let (_, entry) = envelope::entry(&app, number, index).await?;
+    let name = format!("{}-{number}-{index}.payload", app.source.channel());
+    Ok(download(
+        &name,
+        Opened::open(entry.clone()).map_or(entry, |opened| opened.data),
+    ))
+}
+
+async fn search_payloads(
+    Extension(app): Channel,
+    query: Parameters<search::SearchQuery>,
+) -> Answer<search::SearchPage> {
+    Ok(Json(search::search(&app, parameters(query)?).await?))
+}
+
+async fn activity(Extension(app): Channel) -> Answer<blocks::Activity> {
+    Ok(Json(blocks::activity(&app).await?))
 }
 
 /// Names have only letters, digits, dots and dashes.
@@ -258,11 +304,11 @@ struct FindParameters {
     text: String,
 }
 
-async fn find(State(app): State<Arc<App>>, query: Parameters<FindParameters>) -> Answer<blocks::SearchHit> {
+async fn find(Extension(app): Channel, query: Parameters<FindParameters>) -> Answer<blocks::SearchHit> {
     Ok(Json(blocks::find(&app, &parameters(query)?.text).await?))
 }
 
-async fn channel_config(State(app): State<Arc<App>>) -> Answer<config::ConfigView> {
+async fn channel_config(Extension(app): Channel) -> Answer<config::ConfigView> {
     Ok(Json(config::config(&app).await?))
 }
 
@@ -272,7 +318,7 @@ struct ChangesParameters {
 }
 
 async fn config_changes(
-    State(app): State<Arc<App>>,
+    Extension(app): Channel,
     query: Parameters<ChangesParameters>,
 ) -> Answer<changes::ConfigChanges> {
     Ok(Json(
@@ -281,7 +327,7 @@ async fn config_changes(
 }
 
 async fn explain_update(
-    State(app): State<Arc<App>>,
+    Extension(app): Channel,
     update: Result<Bytes, BytesRejection>,
 ) -> Answer<explain::Explanation> {
     let update = update.map_err(|error| {
@@ -291,69 +337,6 @@ async fn explain_update(
     Ok(Json(explain::explain(&app, update).await?))
 }
 
-async fn cluster_state(State(app): State<Arc<App>>) -> Json<cluster::ClusterView> {
+async fn cluster_state(Extension(app): Channel) -> Json<cluster::ClusterView> {
     Json(cluster::cluster(&app).await)
-}
-
-/// The newest block and the progress of the index, whenever one of them changes.
-fn events(app: &App) -> impl IntoResponse + use<> {
-    let sent = EventCursor {
-        live: app.live.subscribe(),
-        has_begun: false,
-        block: None,
-        index: IndexProgress::default(),
-    };
-    let events = stream::unfold(sent, async |mut sent: EventCursor| {
-        let events = sent.next().await?;
-        Some((stream::iter(events.into_iter().map(Ok::<_, Infallible>)), sent))
-    });
-    // Proxies would gather events otherwise.
-    let unbuffered = [("x-accel-buffering", "no")];
-    (
-        unbuffered,
-        Sse::new(events.flatten()).keep_alive(KeepAlive::default()),
-    )
-}
-
-/// State last sent to a browser.
-struct EventCursor {
-    live: watch::Receiver<LiveState>,
-    has_begun: bool,
-    block: Option<u64>,
-    index: IndexProgress,
-}
-
-impl EventCursor {
-    /// Waits until there is something new; none when the console ends.
-    async fn next(&mut self) -> Option<Vec<Event>> {
-        loop {
-            if self.has_begun {
-                tokio::time::sleep(EVENT_INTERVAL).await;
-                self.live.changed().await.ok()?;
-            }
-            self.has_begun = true;
-            let events = self.events();
-            if !events.is_empty() {
-                return Some(events);
-            }
-        }
-    }
-
-    fn events(&mut self) -> Vec<Event> {
-        let live = self.live.borrow_and_update().clone();
-        let mut events = Vec::new();
-        if let Some(block) = live.newest.filter(|block| self.block != Some(block.number)) {
-            self.block = Some(block.number);
-            events.extend(event("block", &*block));
-        }
-        if live.index != self.index {
-            events.extend(event("index", &live.index));
-            self.index = live.index;
-        }
-        events
-    }
-}
-
-fn event(name: &str, content: &impl Serialize) -> Option<Event> {
-    Event::default().event(name).json_data(content).ok()
 }

@@ -12,10 +12,10 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use protos::wire::common::Status;
 use protos::{BlockNumber, ChannelId, SealedBlock};
-use sdk::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
+use sdk::deliver::{BlockReader, DeliverError, DeliverService, DeliverStream, Position, Resume, Seek};
 use sdk::envelope::EnvelopeSigner;
 use sdk::{Client, Connection, ConnectionFile, Options, Target};
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::refusal::Refusal;
@@ -45,7 +45,8 @@ pub(crate) struct Source {
     cache: Mutex<BlockCache>,
     fetches: Semaphore,
     /// Verifies blocks of BFT channels. None for peers.
-    client: Option<Client>,
+    client: Mutex<Option<Client>>,
+    file: ConnectionFile,
 }
 
 #[derive(Debug)]
@@ -65,7 +66,7 @@ pub(crate) struct NodeHeight {
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum SourceError {
-    #[error("block {number} is not on {nodes}")]
+    #[error("block {number} was not found on {nodes}")]
     Missing {
         number: String,
         /// All that were asked, and why some did not answer.
@@ -77,11 +78,11 @@ pub(crate) enum SourceError {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConfirmError {
-    #[error("it is not part of the chain that a quorum has signed, so the node that delivered it is faulty")]
+    #[error("this block is not in the chain that a quorum signed, so the node that delivered it is faulty")]
     Forged,
     #[error("not verified: {0}")]
     Client(#[from] sdk::Error),
-    #[error("not verified: no node has proven it within {} s", ANSWER_TIME_MAX.as_secs())]
+    #[error("not verified: no node delivered a proof within {} s", ANSWER_TIME_MAX.as_secs())]
     Timeout,
 }
 
@@ -90,12 +91,12 @@ impl From<SourceError> for Refusal {
         match &error {
             SourceError::Missing { .. } => Self::not_found(
                 error.to_string(),
-                "if it did exist, other nodes of the channel, peers, an archive or a backup (ordain backup) may have it",
+                "if it was pruned, try another node, a peer, an archive or a backup (`ordain backup`)",
             ),
             SourceError::Unavailable(_) => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 error.to_string(),
-                "is a node running, and may this identity read the channel? ordain doctor finds out",
+                "check that a node is running and that this identity may read the channel; `ordain doctor` checks both",
             ),
         }
     }
@@ -107,15 +108,9 @@ impl Source {
             target,
             connection: OnceCell::new(),
         };
-        // An unreadable genesis block is replaced by the one that the nodes agree on.
-        let without_genesis = ConnectionFile {
-            genesis: None,
-            ..file.clone()
-        };
-        let client = |file| Client::new(file, Options::default()).ok();
-        let client = client(file).or_else(|| client(&without_genesis));
         Ok(Self {
-            client: client.filter(|_| service == DeliverService::Orderer),
+            client: Mutex::new(verifying_client(file, service)),
+            file: file.clone(),
             nodes: file.targets()?.into_iter().map(node).collect(),
             signer: file.signer()?,
             service,
@@ -123,6 +118,12 @@ impl Source {
             cache: Mutex::default(),
             fetches: Semaphore::new(FETCHES_MAX),
         })
+    }
+
+    /// Forgets the cached blocks and verified configs.
+    pub(crate) fn reset(&self) {
+        *self.cache.lock() = BlockCache::default();
+        *self.client.lock() = verifying_client(&self.file, self.service);
     }
 
     pub(crate) fn channel(&self) -> &ChannelId {
@@ -152,7 +153,7 @@ impl Source {
         let connection = match timeout(CONNECT_TIME_MAX, connecting).await {
             Ok(Ok(connection)) => connection.clone(),
             Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err(format!("no answer from {} in time", node.target.address)),
+            Err(_) => return Err(format!("timed out connecting to {}", node.target.address)),
         };
         Ok(BlockReader::new(connection, self.signer.clone(), self.service))
     }
@@ -175,7 +176,7 @@ impl Source {
 
     /// Checks that no single node has forged `block`, together with the config that it is verified by, if the channel is of type BFT.
     pub(crate) async fn confirm(&self, block: &SealedBlock) -> Result<(), ConfirmError> {
-        let Some(client) = &self.client else {
+        let Some(client) = self.client.lock().clone() else {
             return Ok(());
         };
         let _permit = self.fetches.acquire().await;
@@ -197,12 +198,27 @@ impl Source {
         if let Some(block) = self.cached(number) {
             return Ok(block);
         }
+        self.fetch_head(number).await
+    }
+
+    /// The same, bypassing the cache.
+    pub(crate) async fn fetch_head(&self, number: u64) -> Result<SealedBlock, SourceError> {
         let _permit = self.fetches.acquire().await;
         let seek = Seek {
             headers_only: true,
             ..Seek::one(Position::Number(BlockNumber(number)))
         };
         self.fetch(seek).await
+    }
+
+    /// Prepares to read consecutive blocks up to `last`, bypassing the cache.
+    pub(crate) async fn range(&self, last: u64) -> BlockRange<'_> {
+        BlockRange {
+            source: self,
+            last,
+            stream: None,
+            _permit: self.fetches.acquire().await.ok(),
+        }
     }
 
     fn cached(&self, number: u64) -> Option<SealedBlock> {
@@ -268,7 +284,7 @@ impl Source {
     pub(crate) async fn survey(&self) -> Vec<Result<NodeHeight, String>> {
         let ask = |place| async move {
             let answer = timeout(SURVEY_TIME_MAX, self.newest_of(place)).await;
-            answer.unwrap_or_else(|_| Err(format!("no answer within {} s", SURVEY_TIME_MAX.as_secs())))
+            answer.unwrap_or_else(|_| Err(format!("no response within {} s", SURVEY_TIME_MAX.as_secs())))
         };
         join_all((0..self.nodes.len()).map(ask)).await
     }
@@ -298,7 +314,49 @@ impl Source {
     }
 }
 
-/// Blocks, the last used ones at the end.
+fn verifying_client(file: &ConnectionFile, service: DeliverService) -> Option<Client> {
+    // An unreadable genesis block is replaced by the one that the nodes agree on.
+    let without_genesis = ConnectionFile {
+        genesis: None,
+        ..file.clone()
+    };
+    let client = |file| Client::new(file, Options::default()).ok();
+    let client = client(file).or_else(|| client(&without_genesis));
+    client.filter(|_| service == DeliverService::Orderer)
+}
+
+/// Consecutive blocks, streamed from the preferred node.
+pub(crate) struct BlockRange<'a> {
+    source: &'a Source,
+    last: u64,
+    stream: Option<DeliverStream>,
+    _permit: Option<SemaphorePermit<'a>>,
+}
+
+impl BlockRange<'_> {
+    /// Block `number`, which must follow that of the previous call. If the stream fails, it is requested from all nodes.
+    pub(crate) async fn get(&mut self, number: u64) -> Result<SealedBlock, SourceError> {
+        let position = |number| Position::Number(BlockNumber(number));
+        if self.stream.is_none() {
+            let seek = Seek {
+                stop: Some(position(self.last)),
+                best_effort: true,
+                ..Seek::one(position(number))
+            };
+            let reader = self.source.reader(self.source.preferred()).await;
+            self.stream = reader.ok().map(|reader| reader.stream(seek, Resume::NEVER));
+        }
+        if let Some(stream) = &mut self.stream
+            && let Ok(Ok(Some(block))) = timeout(ANSWER_TIME_MAX, stream.next()).await
+        {
+            return Ok(block);
+        }
+        self.stream = None;
+        self.source.fetch(Seek::one(position(number))).await
+    }
+}
+
+/// Blocks, the most recently used last.
 #[derive(Debug, Default)]
 struct BlockCache {
     blocks: VecDeque<SealedBlock>,

@@ -15,6 +15,7 @@ use client::crypto::{self, KeyType, OrgKind, OrgSpec};
 use fakeorderer::{CHANNEL, FakeOrderer, Faults};
 use futures::StreamExt as _;
 use protos::{BlockNumber, SealedBlock};
+use sdk::envelope::EnvelopeSigner;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tower::ServiceExt as _;
@@ -61,6 +62,32 @@ fn options(folder: &TempDir, channel: &str, address: &str) -> Options {
     }
 }
 
+pub(crate) fn signer() -> EnvelopeSigner {
+    let folder = tempfile::tempdir().unwrap();
+    options(&folder, CHANNEL, "127.0.0.1:1")
+        .connection
+        .signer()
+        .unwrap()
+}
+
+/// A genesis block without a config, and then one block for each list of payloads.
+fn chain(blocks: &[&[&[u8]]]) -> Vec<SealedBlock> {
+    let signer = signer();
+    let mut chain = vec![SealedBlock::seal(&protos::block::next(BlockNumber(0), &[0; 32], vec![])).unwrap()];
+    for (number, payloads) in (1..).zip(blocks) {
+        let entries = payloads
+            .iter()
+            .map(|data| signer.transaction(Bytes::copy_from_slice(data)).bytes);
+        let block = protos::block::next(
+            BlockNumber(number),
+            chain.last().unwrap().hash(),
+            entries.collect(),
+        );
+        chain.push(SealedBlock::seal(&block).unwrap());
+    }
+    chain
+}
+
 /// A browser that has opened the link.
 struct Browser {
     router: Router,
@@ -79,15 +106,18 @@ impl Browser {
         let console = Console::open(options(&folder, channel, &address.to_string()))
             .await
             .unwrap();
-        let router = routes::router(Arc::clone(&console.app));
-        tokio::spawn(live::run(console.app, console.cache));
+        tokio::spawn(live::run(
+            Arc::clone(&console.channels.default),
+            console.channels.cache.clone(),
+        ));
+        let router = routes::router(console.channels, console.guard);
         let query = console.link.split_once('?').unwrap().1;
         let request = request(&format!("/blocks/1?{query}"), "");
         let response = router.clone().oneshot(request).await.unwrap();
         assert_eq!(response.status(), StatusCode::SEE_OTHER);
         assert_eq!(
             response.headers()["location"],
-            "/blocks/1",
+            "./../blocks/1",
             "the token leaves the address"
         );
         let cookie = response.headers()["set-cookie"].to_str().unwrap();
@@ -117,6 +147,24 @@ impl Browser {
         let (status, value) = self.json(path).await;
         assert_eq!(status, StatusCode::OK, "{path}: {value}");
         value
+    }
+
+    /// Continues a search to the end of its range. Returns all hits and the number of missing blocks.
+    async fn search(&self, query: &str, from: u64) -> (Vec<Value>, u64) {
+        let (mut hits, mut missing) = (Vec::new(), 0);
+        let mut next = json!({ "from": from, "envelope": 0 });
+        while !next.is_null() {
+            let page = self
+                .get(&format!(
+                    "/api/search?{query}&from={}&envelope={}",
+                    next["from"], next["envelope"]
+                ))
+                .await;
+            hits.extend_from_slice(list(&page["hits"]));
+            missing += page["missing"].as_u64().unwrap();
+            next = page["next"].clone();
+        }
+        (hits, missing)
     }
 
     /// Waits until the overview is like this.
@@ -189,6 +237,10 @@ async fn blocks_and_transactions_are_found_and_filtered() {
     browser.wait_for(is_indexed).await;
     let hash = hex::encode(blocks[2].hash());
     assert_eq!(browser.get(&format!("/api/find?text={hash}")).await["block"], 2);
+    assert_eq!(
+        browser.get(&format!("/api/find?text={}", &hash[..12])).await["block"],
+        2
+    );
     assert_eq!(browser.get("/api/find?text=3").await["block"], 3);
     let envelopes = browser.get("/api/blocks/1/envelopes").await;
     let with_id = list(&envelopes["items"])
@@ -236,6 +288,8 @@ async fn the_config_and_its_changes_are_told_in_words() {
     assert_eq!(json!([newest["block"], first["block"]]), json!([3, 0]));
     assert!(!list(&newest["changes"]).is_empty());
     assert!(newest["by"][0].as_str().unwrap().contains("MSP"), "{changes}");
+    assert_eq!(browser.get("/api/blocks/3").await["configChange"], *newest);
+    assert_eq!(browser.get("/api/blocks/2").await["configChange"], Value::Null);
     let older = browser.get("/api/config/changes?before=3").await;
     assert_eq!(list(&older["changes"]).len(), 1);
 }
@@ -376,4 +430,125 @@ async fn a_console_for_other_machines_needs_tls() {
     };
     let refused = Console::open(options).await.unwrap_err();
     assert!(matches!(refused, Error::NeedsTls { .. }), "{refused}");
+}
+
+#[tokio::test]
+async fn rows_have_a_preview_and_payloads_download_as_signed() {
+    let browser = Browser::open(CHANNEL, chain(&[&[b"{\"price\": 1.10}\n"]]), Faults::default()).await;
+    let rows = browser.get("/api/blocks/1/envelopes").await;
+    assert_eq!(rows["items"][0]["preview"], "{\"price\": 1.10}\\n");
+    let payload = browser.ask("/api/blocks/1/envelopes/0/payload").await;
+    assert_eq!(body(payload).await, "{\"price\": 1.10}\n");
+}
+
+#[tokio::test]
+async fn search_returns_each_match_in_the_range_once() {
+    let many = [&b"Pears"[..]; 150];
+    let blocks = chain(&[
+        &[b"pears"],
+        &many,
+        &[b"apples", b"\xff\x00 ripe pears"],
+        &[b"pears"],
+    ]);
+    let browser = Browser::open(CHANNEL, blocks, Faults::default()).await;
+    let (hits, missing) = browser.search("text=PEARS&to=3", 2).await;
+    let found: Vec<Value> = hits
+        .iter()
+        .map(|hit| json!([hit["block"], hit["index"]]))
+        .collect();
+    let expected: Vec<Value> = (0..150)
+        .map(|index| json!([2, index]))
+        .chain([json!([3, 1])])
+        .collect();
+    assert_eq!((found, missing), (expected, 0));
+    assert_eq!(
+        browser.search("text=0xff00", 0).await.0[0]["excerpt"],
+        "0xff00 at byte 0"
+    );
+    for invalid in ["text=", "text=a&from=9", "text=a&from=2&to=1"] {
+        assert_eq!(
+            browser.json(&format!("/api/search?{invalid}")).await.0,
+            StatusCode::BAD_REQUEST
+        );
+    }
+}
+
+#[tokio::test]
+async fn search_counts_pruned_blocks_and_continues() {
+    let pruned = Faults {
+        pruned_below: Some(4),
+        ..Faults::default()
+    };
+    let browser = Browser::open(CHANNEL, chain(&[&[&b"pears"[..]][..]; 5]), pruned).await;
+    let (hits, missing) = browser.search("text=pears", 0).await;
+    assert_eq!((hits.len(), missing), (3, 2));
+}
+
+#[tokio::test]
+async fn channel_parameter_selects_another_channel() {
+    let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain(&[])).await;
+    orderer.set_blocks("second", &chain(&[&[b"other"]]));
+    let browser = Browser::open_at(CHANNEL, address).await;
+    let overview = browser.get("/api/overview?channel=second").await;
+    assert_eq!(
+        json!([overview["channel"], overview["height"]]),
+        json!(["second", 2])
+    );
+    assert_eq!(browser.get("/api/overview").await["height"], 1);
+    let listed = browser.get("/api/channels").await;
+    assert_eq!(
+        listed,
+        json!({ "default": CHANNEL, "channels": ["second", CHANNEL] })
+    );
+    assert_eq!(
+        browser.json("/api/overview?channel=No%20Name").await.0,
+        StatusCode::BAD_REQUEST
+    );
+}
+
+#[tokio::test]
+async fn replaced_chain_discards_cached_blocks_and_the_index() {
+    let (old, new) = (chain(&[&[b"old"]]), chain(&[&[b"new"], &[b"newer"]]));
+    let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, old.clone()).await;
+    let browser = Browser::open_at(CHANNEL, address).await;
+    let preview = async || browser.get("/api/blocks/1/envelopes").await["items"][0]["preview"].clone();
+    browser.wait_for(|overview| overview["index"]["to"] == 2).await;
+    assert_eq!(preview().await, "old");
+    orderer.set_blocks(CHANNEL, &new);
+    browser
+        .wait_for(|overview| overview["height"] == 3 && overview["index"]["to"] == 3)
+        .await;
+    assert_eq!(preview().await, "new");
+    for (block, status) in [(&old[1], StatusCode::NOT_FOUND), (&new[1], StatusCode::OK)] {
+        assert_eq!(
+            browser
+                .json(&format!("/api/find?text={}", hex::encode(block.hash())))
+                .await
+                .0,
+            status
+        );
+    }
+    assert_eq!(list(&browser.get("/api/activity").await["blocks"]).len(), 3);
+}
+
+#[tokio::test]
+async fn page_files_stay_below_a_path_prefix() {
+    let browser = Browser::open(CHANNEL, chain(&[]), Faults::default()).await;
+    for (path, prefix, script) in [
+        ("/", None, "./console.js"),
+        ("/channels/a.b/blocks/1", None, "./../../../console.js"),
+        ("/blocks/1", Some("/ledger/"), "/ledger/console.js"),
+        ("/", Some("//other.test"), "./console.js"),
+        ("/", Some("/\"><b>"), "./console.js"),
+    ] {
+        let mut request = request(path, "");
+        if let Some(prefix) = prefix {
+            request
+                .headers_mut()
+                .insert("x-forwarded-prefix", prefix.parse().unwrap());
+        }
+        let page = body(browser.router.clone().oneshot(request).await.unwrap()).await;
+        let page = String::from_utf8_lossy(&page);
+        assert!(page.contains(&format!("src=\"{script}\"")), "{page}");
+    }
 }

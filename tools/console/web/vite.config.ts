@@ -1,6 +1,8 @@
 import { defineConfig } from 'vite';
 
 export default defineConfig({
+  // The server adapts these relative URLs to the path of each view.
+  base: './',
   resolve: {
     // react-window is written for React.
     alias: { 'react/jsx-runtime': 'preact/jsx-runtime', react: 'preact/compat' },

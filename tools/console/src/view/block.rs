@@ -1,4 +1,4 @@
-//! A block, and whether its link, its data and its signatures hold.
+//! A block, with the checks of its link, data and signatures.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,7 @@ use protos::wire::common::{Block, IdentifierHeader, MetadataSignature, Signature
 use serde::Serialize;
 use transaction_index::BlockSummary;
 
+use super::changes::{ConfigChange, change};
 use super::envelope::{EnvelopeLine, Verdicts};
 use super::{Check, Signer, name, subject, time, visible};
 use crate::app::{App, ConfigAt};
@@ -30,8 +31,8 @@ pub(crate) struct BlockLine {
     time: Option<String>,
     bytes: u64,
     envelopes: u32,
-    hash: String,
-    previous_hash: String,
+    pub(crate) hash: String,
+    pub(crate) previous_hash: String,
     data_hash: String,
     types: BTreeMap<String, u32>,
     is_config: bool,
@@ -54,6 +55,7 @@ impl From<&BlockSummary> for BlockLine {
 }
 
 #[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct BlockView {
     #[serde(flatten)]
     line: BlockLine,
@@ -61,6 +63,8 @@ pub(crate) struct BlockView {
     pub(crate) data: Check,
     signatures: Vec<BlockSignature>,
     pub(crate) signed: Check,
+    /// The changes of a config block.
+    config_change: Option<ConfigChange>,
     /// First page of envelopes.
     pub(crate) items: Vec<EnvelopeLine>,
     more: bool,
@@ -93,29 +97,43 @@ pub(crate) async fn block(app: &App, number: u64) -> Result<BlockView, Refusal> 
         Ok(None) => first_block(),
         Ok(Some((previous, config))) => (
             match verify_link(previous.header(), &block) {
-                Ok(()) => Check::holds(format!("It names the hash of block {}.", number - 1)),
+                Ok(()) => Check::passes(format!("Previous hash matches block {}.", number - 1)),
                 Err(error) => Check::fails(sentence(error)),
             },
             check_signatures(app, &sealed, &block, config).await,
         ),
         Err(refusal) => {
             let text = format!(
-                "Not checked, since the block before it cannot be read: {}",
+                "Not verified because the previous block is unavailable: {}",
                 refusal.error
             );
             (Check::fails(text.clone()), Check::fails(text))
         }
+    };
+    let config_change = if summary.is_config {
+        Some(change(
+            &sealed,
+            config,
+            app.config_in(number)
+                .await
+                .map(|(_, after)| after)
+                .as_deref()
+                .ok(),
+        ))
+    } else {
+        None
     };
     let EnvelopePage { items, more } = page(app, &block, 0);
     Ok(BlockView {
         line: BlockLine::from(&summary),
         link,
         data: match verify_content(&block) {
-            Ok(()) => Check::holds("Its data have the hash that its header names."),
+            Ok(()) => Check::passes("Data hash matches."),
             Err(error) => Check::fails(sentence(error)),
         },
         signatures: signatures(&block, config),
         signed,
+        config_change,
         items,
         more,
     })
@@ -123,10 +141,8 @@ pub(crate) async fn block(app: &App, number: u64) -> Result<BlockView, Refusal> 
 
 fn first_block() -> (Check, Check) {
     (
-        Check::holds("It is the first block."),
-        Check::holds(
-            "The first block of a channel is not signed. Compare its hash with the genesis block that you were given.",
-        ),
+        Check::passes("This is the genesis block."),
+        Check::passes("A genesis block is not signed. Compare its hash with that of your own copy."),
     )
 }
 
@@ -135,7 +151,7 @@ async fn check_signatures(app: &App, sealed: &SealedBlock, block: &Block, (at, c
         return Check::fails(sentence(error));
     }
     match app.source.confirm(sealed).await {
-        Ok(()) => Check::holds(format!("Signed by those who may, by the config of block {at}.")),
+        Ok(()) => Check::passes(format!("Signatures satisfy the policy of config block {at}.")),
         Err(error) => Check::fails(sentence(error)),
     }
 }

@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use futures::stream;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
-use transaction_index::{BlockSummary, Filter, IndexError, Selection, TransactionIndex};
+use transaction_index::{BlockSummary, Filter, IdPrefix, IndexError, Lookup, Selection, TransactionIndex};
 
 use super::block::BlockLine;
 use crate::app::App;
@@ -21,6 +21,8 @@ const SEARCHED_MAX: u64 = 20_000;
 const FETCHED_BYTES_MAX: u64 = 32 << 20;
 /// Blocks that are fetched at once.
 const CONCURRENT_MAX: usize = 3;
+/// Blocks in the charts.
+const ACTIVITY_BLOCKS: usize = 500;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct BlockPage {
@@ -49,7 +51,9 @@ pub(crate) async fn blocks(
     let index = app.index();
     let is_indexed = live.index.to >= before && live.index.from < before;
     let selection = match index {
-        Some(index) if is_indexed || !filter.is_empty() => select(index, before, count, filter).await?,
+        Some(index) if is_indexed || !filter.is_empty() => {
+            select(index, before.min(live.index.to), count, filter).await?
+        }
         _ if filter.is_empty() => fetch(app, before, count).await?,
         _ => Selection::default(),
     };
@@ -57,6 +61,37 @@ pub(crate) async fn blocks(
         blocks: selection.blocks.iter().map(BlockLine::from).collect(),
         next: selection.next.filter(|next| *next > 0),
         searched: selection.searched,
+    })
+}
+
+/// The newest indexed blocks, oldest first, for charts.
+#[derive(Debug, Serialize)]
+pub(crate) struct Activity {
+    blocks: Vec<BlockActivity>,
+}
+
+#[derive(Debug, Serialize)]
+struct BlockActivity {
+    number: u64,
+    time: Option<String>,
+    bytes: u64,
+    envelopes: u32,
+}
+
+pub(crate) async fn activity(app: &App) -> Result<Activity, Refusal> {
+    let indexed = app.live().await?.index.to;
+    let selection = match app.index() {
+        Some(index) => select(index, indexed, ACTIVITY_BLOCKS, Filter::default()).await?,
+        None => Selection::default(),
+    };
+    let blocks = selection.blocks.iter().rev().map(|block| BlockActivity {
+        number: block.number,
+        time: super::time(block.time_ms),
+        bytes: block.bytes,
+        envelopes: block.envelopes,
+    });
+    Ok(Activity {
+        blocks: blocks.collect(),
     })
 }
 
@@ -104,61 +139,57 @@ async fn fetch(app: &App, before: u64, count: usize) -> Result<Selection, Refusa
     Ok(selection)
 }
 
-/// Of hashes and transaction ids. Some have leading zeros and read like a number.
-const ID_DIGITS: usize = 64;
-
+/// Finds a block by number, or a block or transaction by a prefix of its id. An existing block number takes precedence.
 pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
     let text = text.trim().trim_start_matches('#');
-    let is_id = text.len() == ID_DIGITS;
-    if let (Ok(number), false) = (text.parse::<u64>(), is_id) {
-        return find_number(app, number).await;
+    let live = app.live().await?;
+    let number = text.parse::<u64>().ok();
+    let prefix = text.parse::<IdPrefix>();
+    // Ids may start with zeros, block numbers do not.
+    let number = number.filter(|_| !text.starts_with('0') || prefix.is_err());
+    if let Some(block) = number.filter(|number| *number < live.height) {
+        return Ok(SearchHit {
+            block,
+            envelope: None,
+        });
     }
-    let digits = text.trim_start_matches("0x");
-    let id: Option<[u8; 32]> = hex::decode(digits).ok().and_then(|id| id.try_into().ok());
-    let id = id.ok_or_else(|| {
-        let next = "give a block's number, its hash, or the id of a transaction: 64 digits from 0 to f";
-        Refusal::invalid("this is neither a number nor a hash", next)
-    })?;
-    let place = match app.index() {
-        Some(index) => index.find(&id).map_err(|error| unusable(&error))?,
-        None => None,
+    let lookup = match (&prefix, app.index()) {
+        (Ok(prefix), Some(index)) => index
+            .find_prefix(prefix, live.index.to)
+            .map_err(|error| unusable(&error))?,
+        _ => Lookup::Missing,
     };
-    place
-        .map(|place| SearchHit {
-            block: place.block,
-            envelope: place.envelope,
-        })
-        .ok_or_else(|| {
-            let progress = app.live.borrow().index.clone();
-            let error = format!(
-                "it is in none of the blocks from {} to {} that were searched",
-                progress.from,
-                progress.to.saturating_sub(1)
-            );
-            let next = if progress.to < progress.height {
-                format!(
-                    "the index still grows, up to block {}: try again later",
-                    progress.height - 1
-                )
-            } else {
-                "all blocks were searched: check the id, and whether it is of this channel".to_owned()
-            };
-            Refusal::not_found(error, next)
-        })
-}
-
-async fn find_number(app: &App, number: u64) -> Result<SearchHit, Refusal> {
-    let height = app.live().await?.height;
-    if number >= height {
-        let newest = height.saturating_sub(1);
-        let next = format!("the newest block is {newest}");
-        return Err(Refusal::not_found(
-            format!("there is no block {number} yet"),
-            next,
-        ));
-    }
-    Ok(SearchHit {
-        block: number,
-        envelope: None,
+    let newest = live.height.saturating_sub(1);
+    Err(match (lookup, number, prefix) {
+        (Lookup::Unique(found), ..) => {
+            return Ok(SearchHit {
+                block: found.block,
+                envelope: found.envelope,
+            });
+        }
+        (Lookup::Ambiguous, ..) => Refusal::new(
+            StatusCode::CONFLICT,
+            format!("several ids start with {text}"),
+            "enter more digits",
+        ),
+        (_, Some(number), _) => Refusal::not_found(
+            format!("block {number} does not exist yet"),
+            format!("the newest block is {newest}"),
+        ),
+        (.., Err(error)) => Refusal::invalid(
+            format!("this is neither a block number nor an id: {error}"),
+            "enter a block number, or the start of a block hash or transaction id; for payloads use the Search page",
+        ),
+        (.., Ok(_)) if live.index.to < live.height => Refusal::not_found(
+            "no indexed block or transaction has this id",
+            format!(
+                "the index has reached block {} of {newest}; try again later",
+                live.index.to.saturating_sub(1)
+            ),
+        ),
+        (.., Ok(_)) => Refusal::not_found(
+            format!("this id is not in blocks {} to {newest}", live.index.from),
+            "check the id and the channel",
+        ),
     })
 }

@@ -1,4 +1,4 @@
-//! What each config block has changed, the newest first.
+//! The changes of each config block, newest first.
 
 use client::config_change::{Change, ChangeKind, Detail, changes};
 use configtx::Bundle;
@@ -58,7 +58,7 @@ pub(crate) async fn config_changes(app: &App, before: Option<u64>) -> Result<Con
         found.push(change(
             &block,
             before.as_ref().map(|(_, config)| &**config),
-            &config,
+            Some(&config),
         ));
         let Some(before) = before else {
             return Ok(ConfigChanges {
@@ -76,7 +76,8 @@ pub(crate) async fn config_changes(app: &App, before: Option<u64>) -> Result<Con
     }
 }
 
-fn change(sealed: &SealedBlock, before: Option<&Bundle>, after: &Bundle) -> ConfigChange {
+/// Compares the configs before and after a config block. Either is none if it cannot be read.
+pub(super) fn change(sealed: &SealedBlock, before: Option<&Bundle>, after: Option<&Bundle>) -> ConfigChange {
     let block = sealed.decode().unwrap_or_default();
     let entry = block.data.as_ref().and_then(|data| data.data.first());
     let update = ConfigBlock::read(&block).ok().and_then(|read| read.last_update);
@@ -84,9 +85,12 @@ fn change(sealed: &SealedBlock, before: Option<&Bundle>, after: &Bundle) -> Conf
         block: sealed.number().0,
         time: entry.and_then(|entry| time(EnvelopeHead::read(entry).time_ms)),
         by: update.map(|update| signers(&update)).unwrap_or_default(),
-        changes: match before {
-            None => vec!["The channel was created.".to_owned()],
-            Some(before) => {
+        changes: match before.zip(after) {
+            None if sealed.number().0 == 0 => vec!["The channel was created.".to_owned()],
+            None => vec![
+                "The changes are unknown because this config or the previous one cannot be read.".to_owned(),
+            ],
+            Some((before, after)) => {
                 let root = |config: &Bundle| config.config().channel_group.clone().unwrap_or_default();
                 lines(&changes(&root(before), &root(after)))
             }
@@ -113,7 +117,7 @@ fn signers(update: &Envelope) -> Vec<String> {
 }
 
 fn signer_text(signer: &Signer) -> String {
-    let subject = signer.subject.as_deref().unwrap_or("somebody");
+    let subject = signer.subject.as_deref().unwrap_or("an unknown signer");
     let msp_id = signer.msp_id.as_deref().unwrap_or("an unknown organisation");
     format!("{subject} of {msp_id}")
 }
@@ -128,7 +132,7 @@ pub(crate) fn lines(changes: &[Change]) -> Vec<String> {
     let left = shown.count();
     if left > 0 {
         lines.push(format!(
-            "{left} more changes: ordain config fetch has the whole config"
+            "{left} more changes are not shown; `ordain config fetch` prints the whole config"
         ));
     }
     lines
@@ -149,9 +153,9 @@ fn line(change: &Change) -> String {
 fn detail(Detail { name, old, new }: &Detail) -> String {
     match (old.as_deref(), new.as_deref()) {
         (Some(old), Some(new)) => format!("{name} {old} -> {new}"),
-        (Some(""), None) => format!("without {name}"),
-        (None, Some("")) => format!("with {name}"),
-        (Some(old), None) => format!("without {name} {old}"),
+        (Some(""), None) => format!("removed {name}"),
+        (None, Some("")) => format!("added {name}"),
+        (Some(old), None) => format!("removed {name} {old}"),
         (None, Some(new)) => format!("{name} {new}"),
         (None, None) => name.clone(),
     }

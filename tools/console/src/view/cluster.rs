@@ -1,7 +1,7 @@
-//! The nodes: who leads, who lags, and what `ordain doctor` finds, each with its next step.
+//! The nodes: their roles, heights, versions, disks and certificates, and the findings of `ordain doctor`.
 //!
-//! Heights and rates come from the blocks, so they are known of Fabric's nodes too. The rest needs listeners of the orderers; what
-//! is not known for lack of one is named.
+//! Heights and rates come from the blocks, so they are also known for Fabric's nodes. The rest needs the orderers' operations or
+//! admin listeners; missing listeners are reported.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -43,6 +43,25 @@ pub(crate) struct NodeView {
     pub(crate) lag: Option<u64>,
     /// Problem, or missing information.
     pub(crate) text: Option<String>,
+    version: Option<String>,
+    disks: Vec<DiskView>,
+    certificates: Vec<CertificateView>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct DiskView {
+    purpose: String,
+    free_bytes: u64,
+    total_bytes: u64,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct CertificateView {
+    purpose: String,
+    not_after: String,
+    days_left: i64,
 }
 
 #[derive(Debug, Serialize)]
@@ -157,20 +176,34 @@ fn node_views(
     let heights = answers.iter().flatten().map(|newest| newest.height);
     let highest = heights.max().unwrap_or_default();
     let nodes = addresses.iter().zip(answers).map(|(address, answer)| {
-        let told = status.nodes.iter().find(|node| node.node == *address);
-        let told = told.and_then(|node| of_channel(node, channel));
+        let node = status.nodes.iter().find(|node| node.node == *address);
+        let reported = node.and_then(|node| of_channel(node, channel));
+        let disks = node.iter().flat_map(|node| &node.disks).map(|disk| DiskView {
+            purpose: name(&disk.purpose),
+            free_bytes: disk.free_bytes,
+            total_bytes: disk.total_bytes,
+        });
+        let certificates = node
+            .iter()
+            .flat_map(|node| &node.certificates)
+            .map(|certificate| CertificateView {
+                purpose: name(&certificate.purpose),
+                not_after: name(&certificate.not_after),
+                days_left: certificate.days_left,
+            });
         let height = answer.as_ref().ok().map(|newest| newest.height);
         NodeView {
             address: address.clone(),
             answers: answer.is_ok(),
             height,
-            role: told.map(|status| role(&status.said.info)),
+            version: node.and_then(|node| node.version.as_deref()).map(name),
+            disks: disks.collect(),
+            certificates: certificates.collect(),
+            role: reported.map(|status| role(&status.said.info)),
             lag: height.map(|height| highest - height),
             text: match answer {
                 Err(error) => Some(name(error)),
-                Ok(newest) if !newest.is_fresh => {
-                    Some("It does not order the channel at the moment.".to_owned())
-                }
+                Ok(newest) if !newest.is_fresh => Some("Not currently ordering this channel.".to_owned()),
                 Ok(_) => None,
             },
         }
@@ -202,19 +235,19 @@ fn leader(status: &ClusterStatus, channel: &str) -> Option<String> {
 
 fn missing_listeners(nodes: &[NodeAccess], service: DeliverService) -> Vec<String> {
     if service == DeliverService::Peer {
-        let text = "Blocks are read from peers: for leaders, disks and certificates of the orderers, start the console with \
-                    a connection file that names them, without --peer.";
+        let text = "Blocks are read from peers. To see the orderers' roles, disks and certificates, start the console \
+                    with a connection file and without --peer.";
         return vec![text.to_owned()];
     }
     let missing = nodes.iter().filter_map(|node| match (&node.operations, &node.admin) {
         (Some(_), _) => None,
         (None, Some(_)) => Some(format!(
-            "{}: its operations listener is not named, so its disks, certificates and clock are not known. Add \"operations\" \
+            "{}: no operations listener is configured, so disks, certificates and clock are unknown. Add \"operations\" \
              to the connection file.",
             node.name
         )),
         (None, None) => Some(format!(
-            "{}: neither its operations nor its admin listener is named, so its role and its troubles are not known. Add \
+            "{}: neither an operations nor an admin listener is configured, so its role and health are unknown. Add \
              \"operations\" or \"admin\" to the connection file.",
             node.name
         )),

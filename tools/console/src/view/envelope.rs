@@ -1,29 +1,26 @@
-//! An envelope, its payload, and what a peer says of it.
+//! An envelope, its signature, and a peer's verdict on it.
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use client::json;
 use configtx::Bundle;
 use protos::envelope::Opened;
 use protos::wire::common::{Block, BlockMetadataIndex, HeaderType};
 use sdk::deliver::DeliverService;
 use serde::Serialize;
-use serde_json::Value;
 use transaction_index::EnvelopeHead;
 
+use super::agent::AgentMessage;
+use super::payload::{Payload, preview};
 use super::transaction::{self, FabricTransaction};
-use super::{Check, Signer, name, readable, time};
+use super::{Check, Signer, name, time};
 use crate::app::App;
 use crate::refusal::Refusal;
-
-/// Larger payloads are not shown.
-const SHOWN_BYTES_MAX: usize = 256 << 10;
 
 /// An envelope in a list.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct EnvelopeLine {
-    index: usize,
+    pub(crate) index: usize,
     bytes: usize,
     pub(crate) tx_id: Option<String>,
     #[serde(rename = "type")]
@@ -34,6 +31,10 @@ pub(crate) struct EnvelopeLine {
     time: Option<String>,
     chaincode: Option<String>,
     function: Option<String>,
+    /// Module and action of an agent's transaction, such as `asset transfer`.
+    action: Option<String>,
+    /// The start of the payload, or a summary if it is decoded.
+    preview: String,
     pub(crate) verdict: Verdict,
 }
 
@@ -50,7 +51,7 @@ pub(crate) enum Verdict {
 pub(crate) struct Verdicts(Bytes);
 
 impl Verdicts {
-    /// Orderers do not judge, so what their blocks have in that place is not looked at.
+    /// Orderers do not validate transactions, so this slot of their blocks is ignored.
     pub(crate) fn of(block: &Block, service: DeliverService) -> Self {
         let slots = block
             .metadata
@@ -81,8 +82,13 @@ impl EnvelopeLine {
         let head = opened
             .as_ref()
             .map_or_else(|| EnvelopeHead::read(entry), EnvelopeHead::of);
-        let is_transaction = is_transaction(opened.as_ref());
-        let data = opened.map(|opened| opened.data).filter(|_| is_transaction);
+        let agent = opened.as_ref().and_then(AgentMessage::read);
+        let data = opened.as_ref().map_or(entry, |opened| &opened.data);
+        let fabric = Some(data)
+            .filter(|_| agent.is_none() && has_type(opened.as_ref(), HeaderType::EndorserTransaction));
+        let is_config = has_type(opened.as_ref(), HeaderType::Config);
+        let summary = agent.as_ref().map(AgentMessage::summary);
+        let summary = summary.or_else(|| fabric.and_then(transaction::arguments_preview));
         Self {
             index,
             bytes: entry.len(),
@@ -92,34 +98,31 @@ impl EnvelopeLine {
             msp_id: head.msp_id.as_deref().map(name),
             time: time(head.time_ms),
             chaincode: head.chaincode.as_deref().map(name),
-            function: data.and_then(|data| transaction::function(&data)),
+            function: fabric.and_then(transaction::function),
+            action: agent.map(|agent| format!("{} {}", agent.module, agent.action)),
+            preview: summary.unwrap_or_else(|| if is_config { String::new() } else { preview(data) }),
             verdict: verdicts.get(index),
         }
     }
 }
 
-fn is_transaction(opened: Option<&Opened>) -> bool {
-    opened.is_some_and(|opened| opened.channel_header.r#type == HeaderType::EndorserTransaction as i32)
+fn has_type(opened: Option<&Opened>, kind: HeaderType) -> bool {
+    opened.is_some_and(|opened| opened.channel_header.r#type == kind as i32)
 }
 
 #[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct EnvelopeView {
     #[serde(flatten)]
     line: EnvelopeLine,
     block: u64,
+    /// The id in the header, if it is not the one computed from nonce and creator.
+    header_tx_id: Option<String>,
     /// None: the block before it is not known, or the envelope has no sender.
     pub(crate) signature: Option<Check>,
     pub(crate) transaction: Option<FabricTransaction>,
+    agent: Option<AgentMessage>,
     pub(crate) payload: Payload,
-}
-
-#[derive(Debug, PartialEq, Serialize)]
-#[serde(tag = "kind", rename_all = "lowercase")]
-pub(crate) enum Payload {
-    Json { value: Value },
-    Text { text: String },
-    Hex { text: String },
-    Large { bytes: usize },
 }
 
 pub(crate) async fn envelope(app: &App, number: u64, index: usize) -> Result<EnvelopeView, Refusal> {
@@ -127,13 +130,22 @@ pub(crate) async fn envelope(app: &App, number: u64, index: usize) -> Result<Env
     let before = app.config_before(number).await.ok().flatten();
     let opened = Opened::open(entry.clone()).ok();
     let signature = opened.as_ref().zip(before.as_ref());
-    let data = opened.as_ref().filter(|_| is_transaction(opened.as_ref()));
+    let agent = opened.as_ref().and_then(AgentMessage::read);
+    let data = opened
+        .as_ref()
+        .filter(|opened| agent.is_none() && has_type(Some(opened), HeaderType::EndorserTransaction));
+    let line = EnvelopeLine::of(index, &entry, &Verdicts::of(&block, app.source.service));
+    let header_tx_id = opened.as_ref().map(|opened| name(&opened.channel_header.tx_id));
     Ok(EnvelopeView {
-        line: EnvelopeLine::of(index, &entry, &Verdicts::of(&block, app.source.service)),
+        header_tx_id: header_tx_id.filter(|id| !id.is_empty() && Some(id) != line.tx_id.as_ref()),
+        line,
         block: number,
+        agent,
         signature: signature.and_then(|(opened, (_, (_, config)))| check_signature(opened, config)),
         transaction: data.and_then(|opened| FabricTransaction::read(&opened.data)),
-        payload: opened.as_ref().map_or_else(|| other(&entry), payload),
+        payload: opened
+            .as_ref()
+            .map_or_else(|| Payload::from_bytes(&entry), Payload::of),
     })
 }
 
@@ -152,7 +164,7 @@ pub(crate) async fn entry(app: &App, number: u64, index: usize) -> Result<(Block
         Refusal::new(
             StatusCode::NOT_FOUND,
             error,
-            format!("it has {count}, counted from 0"),
+            format!("it has {count} envelopes, numbered from 0"),
         )
     })?;
     Ok((block, entry))
@@ -170,71 +182,17 @@ fn check_signature(opened: &Opened, config: &Bundle) -> Option<Check> {
     };
     let (msp_id, subject) = (name(identity.msp_id()), name(identity.certificate().subject()));
     Some(if identity.verify(&opened.payload, &opened.signature) {
-        Check::holds(format!("Signed by {subject} of {msp_id}."))
+        Check::passes(format!("Signed by {subject} of {msp_id}."))
     } else {
         Check::fails(format!(
-            "This is no signature of {subject} of {msp_id}, whom it names."
+            "The signature does not match the named creator, {subject} of {msp_id}."
         ))
     })
-}
-
-fn payload(opened: &Opened) -> Payload {
-    let data = &opened.data;
-    if data.len() > SHOWN_BYTES_MAX {
-        return Payload::Large { bytes: data.len() };
-    }
-    let message = match HeaderType::try_from(opened.channel_header.r#type) {
-        Ok(HeaderType::Config) => Some("common.ConfigEnvelope"),
-        Ok(HeaderType::ConfigUpdate) => Some("common.ConfigUpdateEnvelope"),
-        Ok(HeaderType::EndorserTransaction) if transaction::function(data).is_some() => {
-            Some("protos.Transaction")
-        }
-        _ => None,
-    };
-    let lenient = json::Options { lenient: true };
-    let decoded = message.and_then(|message| json::decode(message, data, lenient).ok());
-    let decoded = decoded.and_then(|text| serde_json::from_str(&text).ok());
-    decoded.map_or_else(|| other(data), |value| Payload::Json { value })
-}
-
-/// JSON, another text, or bytes.
-fn other(data: &[u8]) -> Payload {
-    if data.len() > SHOWN_BYTES_MAX {
-        return Payload::Large { bytes: data.len() };
-    }
-    let Some(text) = readable(data, data.len()) else {
-        let text = hex::encode(data);
-        return Payload::Hex { text };
-    };
-    let is_json = text.trim_start().starts_with(['{', '[']);
-    match serde_json::from_str(text) {
-        Ok(value) if is_json => Payload::Json { value },
-        _ => Payload::Text {
-            text: text.to_owned(),
-        },
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn payloads_are_shown_as_what_they_are() {
-        let value = serde_json::json!({ "a": 1 });
-        assert_eq!(other(br#"{"a":1}"#), Payload::Json { value });
-        let text = "{no json".to_owned();
-        assert_eq!(other(text.as_bytes()), Payload::Text { text: text.clone() });
-        assert_eq!(other(b"7"), Payload::Text { text: "7".to_owned() });
-        assert_eq!(
-            other(&[0, 255]),
-            Payload::Hex {
-                text: "00ff".to_owned()
-            }
-        );
-        let large = vec![b'x'; 12 << 20];
-        assert_eq!(other(&large), Payload::Large { bytes: large.len() });
-    }
 
     #[test]
     fn only_a_peer_says_what_is_valid() {

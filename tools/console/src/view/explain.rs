@@ -1,4 +1,4 @@
-//! Who has signed a config update, and who still must, as `ordain config explain` says it.
+//! The present and missing signatures of a config update, as in `ordain config explain`.
 
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use configtx::Bundle;
 use serde::Serialize;
 
 use super::changes::lines;
-use super::name;
+use super::{name, policy};
 use crate::app::App;
 use crate::refusal::Refusal;
 
@@ -26,35 +26,43 @@ pub(crate) struct Explanation {
 pub(crate) async fn explain(app: &App, update: Bytes) -> Result<Explanation, Refusal> {
     let update = UpdateEnvelope::from_bytes(update).map_err(|error| {
         Refusal::invalid(
-            format!("this is no config update: {error}"),
-            "choose the file that is signed and submitted: an envelope with a CONFIG_UPDATE, as ordain config writes it \
-             with --output",
+            format!("this file is not a config update: {error}"),
+            "choose a CONFIG_UPDATE envelope, as written by `ordain config ... --output`",
         )
     })?;
     let (_, config) = app.newest_config().await?;
-    judge(&config, &update)
+    evaluate(&config, &update)
 }
 
-fn judge(config: &Bundle, update: &UpdateEnvelope) -> Result<Explanation, Refusal> {
+fn evaluate(config: &Bundle, update: &UpdateEnvelope) -> Result<Explanation, Refusal> {
     let explained = ExplainedUpdate::new(config, update).map_err(|error| {
         Refusal::new(
             StatusCode::UNPROCESSABLE_ENTITY,
-            format!("the update does not fit config {}: {error}", config.sequence()),
-            "if it is not in force already, make it again from the newest config",
+            format!(
+                "the update does not apply to config {}: {error}",
+                config.sequence()
+            ),
+            "unless it was already applied, create it again from the current config",
         )
     })?;
     let explanation = &explained.explanation;
     let missing: Vec<String> = explained.missing().iter().map(|signer| name(signer)).collect();
     let (sentence, command) = if explanation.is_allowed() {
         (
-            "All signatures that it needs are there.".to_owned(),
+            "The update has all required signatures.".to_owned(),
             Some("ordain config submit update.pb -c connection.json"),
         )
     } else if missing.is_empty() {
-        ("No signature can allow these changes.".to_owned(), None)
+        (
+            "No set of signatures can authorise these changes.".to_owned(),
+            None,
+        )
     } else {
         (
-            format!("Signatures are missing, of some of: {}.", missing.join(", ")),
+            format!(
+                "Must still be signed by {}.",
+                policy::remaining(explanation.policies.values())
+            ),
             Some("ordain config sign update.pb -c connection.json --sign-as MSP_FOLDER"),
         )
     };
@@ -87,19 +95,23 @@ mod tests {
         std::fs::read(path).unwrap().into()
     }
 
-    fn judged(update: &str) -> Explanation {
+    fn explained(update: &str) -> Explanation {
         let config = Bundle::from_block(&Block::decode(vector("blocks/raft-three.block")).unwrap()).unwrap();
-        judge(&config, &UpdateEnvelope::from_bytes(vector(update)).unwrap()).unwrap()
+        evaluate(&config, &UpdateEnvelope::from_bytes(vector(update)).unwrap()).unwrap()
     }
 
     #[test]
     fn who_still_must_sign_an_update_is_named_with_the_command() {
-        let open = judged("updates/add-org-one-sig.pb");
+        let open = explained("updates/add-org-one-sig.pb");
         assert!(
             !open.missing.is_empty() && open.missing.iter().all(|one| one.contains("Org2MSP")),
             "{open:?}"
         );
         assert_eq!(open.signed.len(), 1);
+        assert_eq!(
+            open.sentence,
+            "Must still be signed by an administrator of Org2MSP."
+        );
         assert!(open.command.unwrap().starts_with("ordain config sign"));
         assert!(
             open.changes.iter().any(|change| change.contains("Org3")),
@@ -107,7 +119,7 @@ mod tests {
             open.changes
         );
 
-        let complete = judged("updates/add-org.pb");
+        let complete = explained("updates/add-org.pb");
         assert_eq!(complete.missing, Vec::<String>::new());
         assert!(complete.command.unwrap().starts_with("ordain config submit"));
     }

@@ -1,16 +1,19 @@
-//! What the API answers, as JSON in camelCase. `docs/operating/console.md` lists the routes.
+//! The API's responses, as JSON in camelCase. `docs/operating/console.md` lists the routes.
 //!
 //! | module | holds |
 //! |---|---|
-//! | `blocks` | pages of blocks, and finding one |
-//! | `block` | a block, and whether its link, data and signatures hold |
-//! | `envelope` | an envelope, and its payload |
-//! | `transaction`, `fields` | the content of Fabric's transactions |
+//! | `blocks` | pages of blocks, and lookup by number or id |
+//! | `block` | a block, with the checks of its link, data and signatures |
+//! | `envelope`, `payload` | an envelope, and its payload as signed |
+//! | `transaction`, `rwset`, `fields` | Fabric transactions |
+//! | `agent` | transactions of `ordain-agent` |
+//! | `search` | payload search |
 //! | `config`, `policy` | the config in words |
-//! | `changes` | what each config block has changed |
-//! | `explain` | who has signed an update, and who still must |
-//! | `cluster` | the nodes, and what is wrong with them |
+//! | `changes` | the changes of each config block |
+//! | `explain` | present and missing signatures of a config update |
+//! | `cluster` | the nodes and their problems |
 
+mod agent;
 pub(crate) mod block;
 pub(crate) mod blocks;
 pub(crate) mod changes;
@@ -19,7 +22,10 @@ pub(crate) mod config;
 pub(crate) mod envelope;
 pub(crate) mod explain;
 mod fields;
+mod payload;
 mod policy;
+mod rwset;
+pub(crate) mod search;
 pub(crate) mod transaction;
 
 use configtx::identity::Certificate;
@@ -32,6 +38,8 @@ use serde::Serialize;
 const TEXT_BYTES_MAX: usize = 4 << 10;
 /// Limit for names; longer ones are truncated.
 const NAME_CHARS_MAX: usize = 256;
+/// Limit for the entries of one list of a transaction.
+const ENTRIES_MAX: usize = 200;
 
 /// Result of a check, with its explanation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -41,7 +49,7 @@ pub(crate) struct Check {
 }
 
 impl Check {
-    pub(crate) fn holds(text: impl Into<String>) -> Self {
+    pub(crate) fn passes(text: impl Into<String>) -> Self {
         Self {
             ok: true,
             text: text.into(),
@@ -56,7 +64,31 @@ impl Check {
     }
 }
 
-/// The beginning of some bytes, as text if they are.
+/// Names the parts of a transaction that a view leaves out, such as `800 writes`.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Omissions(Vec<String>);
+
+impl Omissions {
+    fn add(&mut self, count: usize, what: &str) {
+        if count > 0 {
+            self.0.push(format!("{count} {what}"));
+        }
+    }
+
+    /// Converts the first entries, and records how many are left out.
+    fn first<E, U>(
+        &mut self,
+        what: &str,
+        mut entries: impl Iterator<Item = E>,
+        show: impl Fn(E) -> U,
+    ) -> Vec<U> {
+        let shown = entries.by_ref().take(ENTRIES_MAX).map(show).collect();
+        self.add(entries.count(), what);
+        shown
+    }
+}
+
+/// The start of some bytes, as text if they are readable and in hex otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Excerpt {
     kind: &'static str,
@@ -67,7 +99,19 @@ pub(crate) struct Excerpt {
 
 impl Excerpt {
     pub(crate) fn of(bytes: &[u8]) -> Self {
-        let text = readable(bytes, TEXT_BYTES_MAX);
+        Self::new(bytes, readable(bytes, TEXT_BYTES_MAX))
+    }
+
+    /// Any UTF-8 is text, since composite keys separate their parts with U+0000.
+    fn key(bytes: &[u8]) -> Self {
+        Self::new(bytes, utf8_start(bytes, TEXT_BYTES_MAX))
+    }
+
+    fn hex(bytes: &[u8]) -> Self {
+        Self::new(bytes, None)
+    }
+
+    fn new(bytes: &[u8], text: Option<&str>) -> Self {
         let hex = || hex::encode(&bytes[..bytes.len().min(TEXT_BYTES_MAX / 2)]);
         Self {
             kind: if text.is_some() { "text" } else { "hex" },
@@ -77,32 +121,47 @@ impl Excerpt {
     }
 }
 
-/// The first `bytes_max` bytes, if they are text that people can read.
+/// The first `bytes_max` bytes, if they are readable text.
 pub(crate) fn readable(bytes: &[u8], bytes_max: usize) -> Option<&str> {
-    let start = &bytes[..bytes.len().min(bytes_max)];
-    let text = match std::str::from_utf8(start) {
-        Ok(text) => text,
-        // The limit may be within a character.
-        Err(error) if error.error_len().is_none() && start.len() < bytes.len() => {
-            std::str::from_utf8(&start[..error.valid_up_to()]).ok()?
-        }
-        Err(_) => return None,
-    };
     let is_readable = |char: char| matches!(char, '\n' | '\r' | '\t') || !is_invisible(char);
-    text.chars().all(is_readable).then_some(text)
+    utf8_start(bytes, bytes_max).filter(|text| text.chars().all(is_readable))
 }
 
-/// An untrusted name: truncated, without control and direction characters.
+fn utf8_start(bytes: &[u8], bytes_max: usize) -> Option<&str> {
+    let start = &bytes[..bytes.len().min(bytes_max)];
+    match std::str::from_utf8(start) {
+        Ok(text) => Some(text),
+        // The limit may be within a character.
+        Err(error) if error.error_len().is_none() && start.len() < bytes.len() => {
+            std::str::from_utf8(&start[..error.valid_up_to()]).ok()
+        }
+        Err(_) => None,
+    }
+}
+
+/// An untrusted name, made [`visible`].
 pub(crate) fn name(text: &str) -> String {
     visible(text, NAME_CHARS_MAX)
 }
 
-/// The same for a longer text.
+/// The same for a name that may not be UTF-8, in which case it is escaped.
+fn name_from_bytes(bytes: &[u8]) -> String {
+    let start = &bytes[..bytes.len().min(NAME_CHARS_MAX + 1)];
+    utf8_start(bytes, 4 * NAME_CHARS_MAX + 4).map_or_else(|| name(&start.escape_ascii().to_string()), name)
+}
+
+/// Escapes control and direction characters, and truncates with an ellipsis.
 pub(crate) fn visible(text: &str, chars_max: usize) -> String {
-    let chars = text.chars().take(chars_max);
-    chars
-        .map(|char| if is_invisible(char) { '\u{fffd}' } else { char })
-        .collect()
+    let (mut shown, mut chars) = (String::new(), text.chars());
+    for char in chars.by_ref().take(chars_max) {
+        if is_invisible(char) {
+            shown.extend(char.escape_default());
+        } else {
+            shown.push(char);
+        }
+    }
+    shown.extend(chars.next().map(|_| '…'));
+    shown
 }
 
 /// Control characters, and those that change the direction of the text that follows.
@@ -166,9 +225,10 @@ mod tests {
     }
 
     #[test]
-    fn names_cannot_change_what_stands_around_them() {
-        assert_eq!(name("Org1\u{202e}PSM\0"), "Org1\u{fffd}PSM\u{fffd}");
-        assert_eq!(name(&"x".repeat(99_999)).len(), NAME_CHARS_MAX);
+    fn names_are_escaped_and_truncated_visibly() {
+        assert_eq!(name("Org1\u{202e}PSM\0"), r"Org1\u{202e}PSM\u{0}");
+        assert_eq!(name(&"x".repeat(99_999)), "x".repeat(NAME_CHARS_MAX) + "…");
+        assert_eq!(name_from_bytes(b"a\xff"), r"a\xff");
     }
 
     #[test]

@@ -42,11 +42,11 @@ pub(crate) fn tasks(config: &Bundle) -> Vec<Permission> {
             "add or remove an organisation",
             Key::group("/Channel/Application"),
         ),
-        ("change who orders", Key::value("/Channel/Orderer/ConsensusType")),
         (
-            "change the size of blocks",
-            Key::value("/Channel/Orderer/BatchSize"),
+            "change the consenters",
+            Key::value("/Channel/Orderer/ConsensusType"),
         ),
+        ("change the block size", Key::value("/Channel/Orderer/BatchSize")),
     ];
     let changes = changes.into_iter().filter_map(|(task, key)| {
         let element = config.tree().get(&key)?;
@@ -74,89 +74,170 @@ pub(crate) fn tasks(config: &Bundle) -> Vec<Permission> {
 }
 
 fn sentence(policy: &PolicyState) -> String {
-    visible(&phrase(policy).text, PHRASE_CHARS_MAX)
+    visible(&Need::of(policy).phrase(), PHRASE_CHARS_MAX)
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Conjunction {
-    /// A single part.
-    None,
-    Or,
-    And,
-    /// `N of` several parts.
-    Some,
+/// The signatures that are still required to satisfy all these policies.
+pub(crate) fn remaining<'a>(policies: impl Iterator<Item = &'a PolicyState>) -> String {
+    let needs: Vec<Need> = policies
+        .filter(|policy| !policy.satisfied)
+        .map(Need::of)
+        .collect();
+    visible(&Need::group(needs.len(), needs).phrase(), PHRASE_CHARS_MAX)
 }
 
-struct Phrase {
-    text: String,
-    conjunction: Conjunction,
+/// The signatures that a policy still requires.
+#[derive(Debug, PartialEq)]
+enum Need {
+    /// One signer with any of these roles in an organisation.
+    Signer {
+        roles: Vec<&'static str>,
+        msp_id: String,
+    },
+    /// A rule that is shown as written.
+    Rule(String),
+    /// At least so many of the parts.
+    Of(usize, Vec<Need>),
 }
 
-impl Phrase {
-    fn one(text: String) -> Self {
-        let conjunction = Conjunction::None;
-        Self { text, conjunction }
-    }
-
-    /// `needed` of these parts.
-    fn of(needed: usize, parts: Vec<Self>) -> Self {
-        let count = parts.len();
-        let conjunction = match needed {
-            _ if needed > count => return Self::one("more than there is".to_owned()),
-            0 => return Self::one("nobody".to_owned()),
-            _ if count == 1 => return parts.into_iter().next().unwrap_or(Self::one(String::new())),
-            1 => Conjunction::Or,
-            _ if needed == count => Conjunction::And,
-            _ => Conjunction::Some,
-        };
-        let text = |part: Self| match part.conjunction {
-            Conjunction::None => part.text,
-            _ if part.conjunction == conjunction && conjunction != Conjunction::Some => part.text,
-            _ => format!("({})", part.text),
-        };
-        let texts: Vec<String> = parts.into_iter().map(text).collect();
-        let text = match conjunction {
-            Conjunction::And => texts.join(" and "),
-            Conjunction::Some => format!("{needed} of {}", texts.join(", ")),
-            Conjunction::Or | Conjunction::None => texts.join(" or "),
-        };
-        Self { text, conjunction }
-    }
-}
-
-fn phrase(policy: &PolicyState) -> Phrase {
-    match &policy.asks {
-        Asks::Signatures { rule, open, .. } => {
-            // Without signatures all principals are open.
-            let any = format!("1 of [{}]", open.join(", "));
-            if open.len() == 1 || *rule == any {
-                let parts = open.iter().map(|principal| Phrase::one(signer(principal)));
-                Phrase::of(1, parts.collect())
-            } else {
-                Phrase::one(rule.clone())
+impl Need {
+    fn of(policy: &PolicyState) -> Self {
+        match &policy.asks {
+            Asks::Signatures { rule, open, signed } => {
+                // The text of a rule is the only description of its structure.
+                let needed =
+                    (1..=open.len()).find(|needed| *rule == format!("{needed} of [{}]", open.join(", ")));
+                match needed {
+                    Some(needed) => {
+                        Self::group(needed, open.iter().map(|one| Self::principal(one)).collect())
+                    }
+                    None if signed.is_empty() => Self::Rule(rule.clone()),
+                    None => Self::Rule(format!("further signers of {rule}")),
+                }
+            }
+            Asks::SubPolicies { needed: None, .. } => Self::Rule("an invalid rule".to_owned()),
+            Asks::SubPolicies {
+                needed: Some(needed),
+                parts,
+                ..
+            } => {
+                let open: Vec<Self> = parts
+                    .iter()
+                    .filter(|part| !part.satisfied)
+                    .map(Self::of)
+                    .collect();
+                Self::group(needed.saturating_sub(parts.len() - open.len()), open)
             }
         }
-        Asks::SubPolicies { needed, parts, .. } => match needed {
-            Some(needed) => Phrase::of(*needed, parts.iter().map(phrase).collect()),
-            None => Phrase::one("what no rule says".to_owned()),
-        },
+    }
+
+    /// Reads a principal such as `Org1MSP.admin`.
+    fn principal(principal: &str) -> Self {
+        let (msp_id, role) = principal.rsplit_once('.').unwrap_or_default();
+        let role = match role {
+            "admin" => "an administrator",
+            "member" => "any member",
+            "client" => "a client",
+            "peer" => "a peer",
+            "orderer" => "an orderer",
+            _ => return Self::Rule(principal.to_owned()),
+        };
+        Self::Signer {
+            roles: vec![role],
+            msp_id: msp_id.to_owned(),
+        }
+    }
+
+    /// `needed` of `parts`. Alternatives are flattened and merged by organisation.
+    fn group(needed: usize, mut parts: Vec<Self>) -> Self {
+        if needed > parts.len() {
+            return Self::Rule("more signers than the channel has".to_owned());
+        }
+        if needed == 0 {
+            return Self::Rule("no signature".to_owned());
+        }
+        if needed == 1 {
+            parts = parts.into_iter().fold(Vec::new(), Self::add_alternative);
+        }
+        match <[Self; 1]>::try_from(parts) {
+            Ok([only]) => only,
+            Err(parts) => Self::Of(needed, parts),
+        }
+    }
+
+    fn add_alternative(mut alternatives: Vec<Self>, part: Self) -> Vec<Self> {
+        match (alternatives.last_mut(), part) {
+            (_, Self::Of(1, nested)) => return nested.into_iter().fold(alternatives, Self::add_alternative),
+            (
+                Some(Self::Signer { roles, msp_id }),
+                Self::Signer {
+                    roles: more,
+                    msp_id: other,
+                },
+            ) if *msp_id == other => {
+                roles.extend(more);
+            }
+            (_, part) => alternatives.push(part),
+        }
+        alternatives
+    }
+
+    fn phrase(&self) -> String {
+        match self {
+            Self::Signer { roles, msp_id } => format!("{} of {msp_id}", either(roles)),
+            Self::Rule(rule) => rule.clone(),
+            Self::Of(1, parts) => {
+                let groups = parts.chunk_by(|one, next| one.roles().is_some() && one.roles() == next.roles());
+                let phrases = groups.map(|group| match organisations(group) {
+                    Some((roles, msp_ids)) => format!("{roles} of {}", either(&msp_ids)),
+                    None => group.iter().map(Self::nested_phrase).collect(),
+                });
+                phrases.collect::<Vec<_>>().join("; or ")
+            }
+            Self::Of(needed, parts) => {
+                let phrases: Vec<String> = parts.iter().map(Self::nested_phrase).collect();
+                match organisations(parts) {
+                    _ if *needed == parts.len() => phrases.join(" and "),
+                    Some((roles, msp_ids)) => {
+                        format!("{roles} from each of any {needed} of: {}", msp_ids.join(", "))
+                    }
+                    None => format!("any {needed} of: {}", phrases.join("; ")),
+                }
+            }
+        }
+    }
+
+    fn nested_phrase(&self) -> String {
+        match self {
+            Self::Of(..) => format!("({})", self.phrase()),
+            _ => self.phrase(),
+        }
+    }
+
+    fn roles(&self) -> Option<&[&'static str]> {
+        match self {
+            Self::Signer { roles, .. } => Some(roles),
+            _ => None,
+        }
     }
 }
 
-/// `Org1MSP.admin` in words.
-fn signer(principal: &str) -> String {
-    let Some((msp_id, role)) = principal.rsplit_once('.') else {
-        return principal.to_owned();
-    };
-    let role = match role {
-        "admin" => "an administrator",
-        "member" => "any member",
-        "client" => "a client",
-        "peer" => "a peer",
-        "orderer" => "an orderer",
-        _ => return principal.to_owned(),
-    };
-    format!("{role} of {msp_id}")
+/// The roles and the MSP ids, if all parts are signers with the same roles.
+fn organisations(parts: &[Need]) -> Option<(String, Vec<&str>)> {
+    let shared = parts.first()?.roles()?;
+    let msp_ids = parts.iter().map(|part| match part {
+        Need::Signer { roles, msp_id } if roles == shared => Some(msp_id.as_str()),
+        _ => None,
+    });
+    Some((either(shared), msp_ids.collect::<Option<_>>()?))
+}
+
+/// `a, b or c`
+fn either(words: &[&str]) -> String {
+    match words.split_last() {
+        Some((last, rest)) if !rest.is_empty() => format!("{} or {last}", rest.join(", ")),
+        _ => words.concat(),
+    }
 }
 
 #[cfg(test)]
@@ -191,15 +272,43 @@ mod tests {
     fn policies_read_like_english() {
         let admins = ["A.admin", "B.admin", "C.admin"].map(signatures);
         let some = of(2, admins.to_vec());
-        let three = "an administrator of A, an administrator of B, an administrator of C";
-        assert_eq!(sentence(&some), format!("2 of {three}"));
+        let two = "an administrator from each of any 2 of: A, B, C";
+        assert_eq!(sentence(&some), two);
         let both = of(2, vec![some, signatures("O.member")]);
-        assert_eq!(sentence(&both), format!("(2 of {three}) and any member of O"));
-        let any = of(1, vec![of(1, admins[..2].to_vec()), signatures("O.peer")]);
+        assert_eq!(sentence(&both), format!("({two}) and any member of O"));
+        assert_eq!(sentence(&of(1, vec![])), "more signers than the channel has");
+    }
+
+    #[test]
+    fn alternatives_are_grouped_by_organisation() {
+        let readers = |org| {
+            of(
+                1,
+                ["admin", "peer", "client"]
+                    .map(|role| signatures(&format!("{org}.{role}")))
+                    .to_vec(),
+            )
+        };
+        let any = of(
+            1,
+            vec![
+                of(1, ["A", "B", "C"].map(readers).to_vec()),
+                signatures("O.member"),
+            ],
+        );
         assert_eq!(
             sentence(&any),
-            "an administrator of A or an administrator of B or a peer of O"
+            "an administrator, a peer or a client of A, B or C; or any member of O"
         );
-        assert_eq!(sentence(&of(1, vec![])), "more than there is");
+    }
+
+    #[test]
+    fn remaining_signatures_say_that_one_alternative_is_enough() {
+        let mut admins = ["A.admin", "B.admin", "C.admin"].map(signatures);
+        admins[0].satisfied = true;
+        assert_eq!(
+            remaining([of(2, admins.to_vec())].iter()),
+            "an administrator of B or C"
+        );
     }
 }

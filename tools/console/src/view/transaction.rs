@@ -1,21 +1,17 @@
-//! The content of Fabric's transactions: what was called, what it has read and written, who has endorsed it.
+//! Fabric transactions: the call, its read-write set and its endorsers.
 //!
-//! Other applications put data of their own into envelopes of the same type. They are told apart by what must be there.
+//! Other applications put data of their own into envelopes of the same type. A payload counts as a Fabric transaction if it has a chaincode call.
 
 use bytes::Bytes;
-use prost::Message;
-use protos::wire::kvrwset::{KvRead, KvWrite};
-use protos::wire::protos::{ChaincodeAction, ChaincodeEvent, ChaincodeId, Endorsement};
 use serde::Serialize;
 
-use super::fields::{all, at};
-use super::{Excerpt, Signer, name};
+use super::fields::{all, at, bytes, number};
+use super::payload::{PREVIEW_CHARS_MAX, preview};
+use super::rwset::ReadWriteSet;
+use super::{Excerpt, Omissions, Signer, name_from_bytes, visible};
 
-/// Entries of one kind that are shown.
-const SHOWN_MAX: usize = 200;
-
-/// The first action of a transaction; there is never another one.
-#[derive(Debug, Default, Serialize)]
+/// The first action of a transaction. Peers accept no further ones.
+#[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct FabricTransaction {
     pub(crate) chaincode: String,
@@ -23,45 +19,18 @@ pub(crate) struct FabricTransaction {
     pub(crate) function: String,
     arguments: Vec<Excerpt>,
     endorsers: Vec<Signer>,
-    reads: Vec<Read>,
-    writes: Vec<Write>,
+    #[serde(flatten)]
+    set: ReadWriteSet,
     response: Response,
     event: Option<Event>,
-    /// Number of entries left out of these lists, such as `800 writes`.
-    not_shown: Vec<String>,
-}
-
-#[derive(Debug, Serialize)]
-struct Read {
-    namespace: String,
-    key: String,
-    /// Block and transaction that wrote it last; none if it did not exist.
-    version: Option<String>,
-}
-
-#[derive(Debug, Serialize)]
-struct Write {
-    namespace: String,
-    key: String,
-    deleted: bool,
-    value: Excerpt,
+    not_shown: Omissions,
 }
 
 #[derive(Debug, Serialize)]
 struct Response {
-    status: i32,
+    status: i64,
     message: String,
     payload: Excerpt,
-}
-
-impl Default for Response {
-    fn default() -> Self {
-        Self {
-            status: 0,
-            message: String::new(),
-            payload: Excerpt::of(&[]),
-        }
-    }
 }
 
 #[derive(Debug, Serialize)]
@@ -106,16 +75,15 @@ pub(crate) fn code_name(code: u8) -> String {
     name.to_owned()
 }
 
-fn decode<M: Message + Default>(bytes: Option<Bytes>) -> M {
-    bytes.and_then(|bytes| M::decode(bytes).ok()).unwrap_or_default()
+/// The `ChaincodeActionPayload` of the first action of a `Transaction`.
+fn action(data: &Bytes) -> Option<Bytes> {
+    at(&all(data, 1).next()?, &[2])
 }
 
-/// `ChaincodeActionPayload` in a `Transaction`. There is never more than one action.
-const ACTION: [u32; 2] = [1, 2];
 /// `ChaincodeSpec` in that: proposal, input, invocation.
 const CALL: [u32; 3] = [1, 1, 1];
 /// `ChaincodeEndorsedAction` in that.
-const ENDORSED: [u32; 1] = [2];
+const ENDORSED: u32 = 2;
 /// `ChaincodeAction` in that: the extension of what endorsers sign.
 const EFFECTS: [u32; 2] = [1, 2];
 
@@ -126,116 +94,72 @@ fn arguments(call: &Bytes) -> impl Iterator<Item = Bytes> + use<> {
 
 fn function_of(call: &Bytes) -> String {
     let first = arguments(call).next().unwrap_or_default();
-    name(&String::from_utf8_lossy(&first))
+    name_from_bytes(&first)
 }
 
 /// The function that a transaction calls; none if this is another application's data.
 pub(crate) fn function(data: &Bytes) -> Option<String> {
-    let action = at(data, &ACTION)?;
-    at(&action, &CALL).map(|call| function_of(&call))
+    at(&action(data)?, &CALL).map(|call| function_of(&call))
+}
+
+/// The start of a transaction's arguments in one line; none if this is another application's data.
+pub(crate) fn arguments_preview(data: &Bytes) -> Option<String> {
+    let call = at(&action(data)?, &CALL)?;
+    let arguments = arguments(&call).skip(1).take(PREVIEW_CHARS_MAX);
+    let arguments: Vec<String> = arguments.map(|argument| preview(&argument)).collect();
+    Some(visible(&arguments.join(", "), PREVIEW_CHARS_MAX))
 }
 
 impl FabricTransaction {
-    /// None if the data are not those of a Fabric transaction.
+    /// None if the data is not a Fabric transaction.
     pub(crate) fn read(data: &Bytes) -> Option<Self> {
-        let action = at(data, &ACTION)?;
+        let action = action(data)?;
         let call = at(&action, &CALL)?;
-        let mut transaction = Self {
+        let endorsed = bytes(&action, ENDORSED);
+        // Its fields: read-write set, event, response, chaincode id.
+        let effects = at(&endorsed, &EFFECTS).unwrap_or_default();
+        let (event, response) = (bytes(&effects, 2), bytes(&effects, 3));
+        // The id that the endorsers signed takes precedence over the one in the call.
+        let chaincode = |field| {
+            let values = [at(&effects, &[4, field]), at(&call, &[2, field])];
+            let value = values.into_iter().flatten().find(|value| !value.is_empty());
+            value.map(|value| name_from_bytes(&value))
+        };
+        let mut not_shown = Omissions::default();
+        not_shown.add(all(data, 1).skip(1).count(), "further actions");
+        Some(Self {
+            chaincode: chaincode(2).unwrap_or_default(),
+            version: chaincode(3),
             function: function_of(&call),
-            ..Self::default()
-        };
-        transaction.set_chaincode(&decode(at(&call, &[2])));
-        transaction.arguments = transaction.shown("arguments", arguments(&call).skip(1), |argument| {
-            Excerpt::of(&argument)
-        });
-        if let Some(endorsed) = at(&action, &ENDORSED) {
-            transaction.endorsers = transaction.shown("endorsers", all(&endorsed, 2), |endorsement| {
-                let endorsement: Endorsement = decode(Some(endorsement));
-                Signer::of(&endorsement.endorser)
-            });
-            transaction.read_effects(decode(at(&endorsed, &EFFECTS)));
-        }
-        Some(transaction)
-    }
-
-    fn set_chaincode(&mut self, id: &ChaincodeId) {
-        if !id.name.is_empty() {
-            self.chaincode = name(&id.name);
-        }
-        if !id.version.is_empty() {
-            self.version = Some(name(&id.version));
-        }
-    }
-
-    /// What the endorsers have signed.
-    fn read_effects(&mut self, action: ChaincodeAction) {
-        self.set_chaincode(&action.chaincode_id.unwrap_or_default());
-        let response = action.response.unwrap_or_default();
-        self.response = Response {
-            status: response.status,
-            message: name(&response.message),
-            payload: Excerpt::of(&response.payload),
-        };
-        let event: ChaincodeEvent = decode(Some(action.events));
-        self.event = (!event.event_name.is_empty()).then(|| Event {
-            name: name(&event.event_name),
-            payload: Excerpt::of(&event.payload),
-        });
-        // `KVRWSet` of each namespace: reads are field 1, writes field 3.
-        let keys = |kind| {
-            all(&action.results, 2).flat_map(move |set| {
-                let namespace = at(&set, &[1]).unwrap_or_default();
-                let entries = at(&set, &[2]).into_iter().flat_map(move |keys| all(&keys, kind));
-                entries.map(move |entry| (namespace.clone(), entry))
-            })
-        };
-        self.reads = self.shown("reads", keys(1), read);
-        self.writes = self.shown("writes", keys(3), write);
-    }
-
-    /// The first entries. Notes how many are left out.
-    fn shown<E, U>(
-        &mut self,
-        what: &str,
-        mut entries: impl Iterator<Item = E>,
-        show: impl Fn(E) -> U,
-    ) -> Vec<U> {
-        let shown = entries.by_ref().take(SHOWN_MAX).map(show).collect();
-        let left = entries.count();
-        if left > 0 {
-            self.not_shown.push(format!("{left} {what}"));
-        }
-        shown
-    }
-}
-
-fn read((namespace, key): (Bytes, Bytes)) -> Read {
-    let key: KvRead = decode(Some(key));
-    let version = key.version.as_ref();
-    Read {
-        namespace: name(&String::from_utf8_lossy(&namespace)),
-        key: name(&key.key),
-        version: version
-            .map(|version| format!("block {}, transaction {}", version.block_num, version.tx_num)),
-    }
-}
-
-fn write((namespace, key): (Bytes, Bytes)) -> Write {
-    let key: KvWrite = decode(Some(key));
-    Write {
-        namespace: name(&String::from_utf8_lossy(&namespace)),
-        key: name(&key.key),
-        deleted: key.is_delete,
-        value: Excerpt::of(&key.value),
+            arguments: not_shown.first("arguments", arguments(&call).skip(1), |argument| {
+                Excerpt::of(&argument)
+            }),
+            endorsers: not_shown.first("endorsers", all(&endorsed, 2), |endorsement| {
+                Signer::of(&bytes(&endorsement, 1))
+            }),
+            set: ReadWriteSet::read(&bytes(&effects, 1), &mut not_shown),
+            response: Response {
+                status: number(&response, 1).cast_signed(),
+                message: name_from_bytes(&bytes(&response, 2)),
+                payload: Excerpt::of(&bytes(&response, 3)),
+            },
+            event: (!event.is_empty()).then(|| Event {
+                name: name_from_bytes(&bytes(&event, 3)),
+                payload: Excerpt::of(&bytes(&event, 4)),
+            }),
+            not_shown,
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use protos::wire::kvrwset::KvrwSet;
+    use prost::Message;
+    use protos::wire::kvrwset::{KvWrite, KvrwSet};
     use protos::wire::protos::{
-        ChaincodeActionPayload, ChaincodeEndorsedAction, ChaincodeInput, ChaincodeInvocationSpec,
-        ChaincodeProposalPayload, ChaincodeSpec, ProposalResponsePayload, Transaction, TransactionAction,
+        ChaincodeAction, ChaincodeActionPayload, ChaincodeEndorsedAction, ChaincodeId, ChaincodeInput,
+        ChaincodeInvocationSpec, ChaincodeProposalPayload, ChaincodeSpec, ProposalResponsePayload,
+        Transaction, TransactionAction,
     };
     use protos::wire::rwset::{NsReadWriteSet, TxReadWriteSet};
 
@@ -308,8 +232,19 @@ mod tests {
         let read = FabricTransaction::read(&transaction(&["Transfer", "car1"], 1000)).unwrap();
         assert_eq!((&*read.chaincode, &*read.function), ("basic", "Transfer"));
         assert_eq!(read.arguments, [Excerpt::of(b"car1")]);
-        assert_eq!(read.writes.len(), SHOWN_MAX);
-        assert_eq!(read.not_shown, ["800 writes"]);
+        assert_eq!(serde_json::json!(read)["writes"].as_array().unwrap().len(), 200);
+        assert_eq!(read.not_shown.0, ["800 writes"]);
+    }
+
+    #[test]
+    fn further_actions_are_named_as_omitted() {
+        let two = [transaction(&["First", "a", "b"], 0), transaction(&["Second"], 0)]
+            .concat()
+            .into();
+        let read = FabricTransaction::read(&two).unwrap();
+        assert_eq!(read.function, "First");
+        assert_eq!(read.not_shown.0, ["1 further actions"]);
+        assert_eq!(arguments_preview(&two).unwrap(), "a, b");
     }
 
     #[test]

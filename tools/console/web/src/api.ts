@@ -47,6 +47,7 @@ export interface Block extends BlockSummary {
   link: Check;
   data: Check;
   signed: Check;
+  configChange: ConfigChange | null;
   signatures: { mspId: string | null; subject: string | null; consenter: number | null }[];
   items: EnvelopeSummary[];
   more: boolean;
@@ -62,6 +63,9 @@ export interface EnvelopeSummary {
   time: string | null;
   chaincode: string | null;
   function: string | null;
+  /** Module and action of an agent's transaction. */
+  action: string | null;
+  preview: string;
   verdict: Verdict;
 }
 
@@ -71,12 +75,57 @@ export type Verdict = { kind: 'valid' } | { kind: 'invalid'; code: string } | { 
 export interface Envelope extends EnvelopeSummary {
   block: number;
   signature: Check | null;
+  /** The id in the header, if it differs from the computed one. */
+  headerTxId: string | null;
   transaction: FabricTransaction | null;
+  agent: AgentMessage | null;
   payload: Payload;
 }
 
+/** The `value` of JSON is not declared: `JSON.parse` has altered it. `message` is the protobuf type of decoded JSON. */
 export type Payload =
-  { kind: 'json'; value: unknown } | { kind: 'text' | 'hex'; text: string } | { kind: 'large'; bytes: number };
+  | { kind: 'json'; text: string; message: string | null }
+  | { kind: 'text' | 'hex'; text: string }
+  | { kind: 'large'; bytes: number };
+
+export interface AgentMessage {
+  module: string;
+  action: string;
+  channelTag: string | null;
+  fields: { name: string; value: string }[];
+  notShown: string[];
+}
+
+export interface SearchResults {
+  hits: (EnvelopeSummary & { block: number; excerpt: string })[];
+  next: { from: number; envelope: number } | null;
+  to: number;
+  /** Number of blocks that no node has. */
+  missing: number;
+}
+
+export interface Activity {
+  blocks: Pick<BlockSummary, 'number' | 'time' | 'bytes' | 'envelopes'>[];
+}
+
+/** In a private data collection, keys and values are hashes. */
+export interface ScopedKey {
+  namespace: string;
+  collection: string | null;
+  key: string;
+  keyKind: Text['kind'];
+  keyBytes: number;
+}
+
+export interface Read extends ScopedKey {
+  version: string | null;
+}
+
+export interface Write extends ScopedKey {
+  deleted: boolean;
+  purged: boolean;
+  value: Text;
+}
 
 export interface FabricTransaction {
   chaincode: string;
@@ -84,11 +133,17 @@ export interface FabricTransaction {
   function: string;
   arguments: Text[];
   endorsers: { mspId: string; subject: string | null }[];
-  reads: { namespace: string; key: string; version: string | null }[];
-  writes: { namespace: string; key: string; deleted: boolean; value: Text }[];
+  reads: Read[];
+  writes: Write[];
+  rangeQueries: { namespace: string; start: Text; end: Text; exhausted: boolean }[];
+  rangeReads: Read[];
+  metadataWrites: (ScopedKey & { name: string | null; value: Text })[];
+  collections: { namespace: string; collection: string; hash: Text }[];
+  privateReads: Read[];
+  privateWrites: Write[];
   response: { status: number; message: string; payload: Text };
   event: { name: string; payload: Text } | null;
-  /** What is left out of these lists, such as `800 writes`. */
+  /** The parts that are left out, such as `800 writes`. */
   notShown: string[];
 }
 
@@ -137,57 +192,76 @@ export interface Explanation {
   command: string | null;
 }
 
+export interface NodeView {
+  address: string;
+  answers: boolean;
+  height: number | null;
+  role: string | null;
+  lag: number | null;
+  text: string | null;
+  version: string | null;
+  disks: { purpose: string; freeBytes: number; totalBytes: number }[];
+  certificates: { purpose: string; notAfter: string; daysLeft: number }[];
+}
+
 export interface ClusterView {
-  nodes: {
-    address: string;
-    answers: boolean;
-    height: number | null;
-    role: string | null;
-    lag: number | null;
-    text: string | null;
-  }[];
+  nodes: NodeView[];
   leader: string | null;
   rate: { perSecond: number; blocks: number } | null;
   findings: { severity: 'error' | 'warning'; text: string; next: string | null }[];
   missingListeners: string[];
 }
 
-/** What is wrong, and what to do about it. */
+/** An error with a suggested next step. */
 export class Problem extends Error {
   constructor(
     text: string,
     readonly next: string | null = null,
+    readonly status?: number,
   ) {
     super(text);
   }
 }
 
-export async function ask<T>(path: string, options?: RequestInit): Promise<T> {
+type Reader<T> = (response: Response) => Promise<T>;
+
+export async function request<T>(
+  url: string,
+  options?: RequestInit,
+  read: Reader<T> = body => body.json(),
+): Promise<T> {
   const lost = (error: Error): never => {
     if (options?.signal?.aborted) throw error;
-    throw new Problem('The console does not answer.', 'Start `ordain console` again and open the link that it prints.');
+    throw new Problem('The console is not responding.', 'Restart `ordain console` and open the link that it prints.');
   };
-  const response = await fetch(path, options).catch(lost);
-  if (response.ok) return response.json().catch(lost);
+  const response = await fetch(url, options).catch(lost);
+  if (response.ok) return read(response).catch(lost);
   const refusal = await response.json().catch(() => null);
-  throw new Problem(refusal?.error ?? `The console answered ${response.status}.`, refusal?.next);
+  throw new Problem(
+    refusal?.error ?? `The request failed with status ${response.status}.`,
+    refusal?.next,
+    response.status,
+  );
 }
 
-export interface Answer<T> {
+export interface Loaded<T> {
   value?: T;
   problem?: Problem;
 }
 
-/** The answer to `path`, asked again after `seconds` if that is given. Without a path nothing is asked. */
-export function useAnswer<T>(path: string | null, seconds?: number): Answer<T> {
-  const [known, setKnown] = useState<Answer<T> & { path: string | null }>({ path });
+/** Loads `path`, unless it is null. */
+export function useResponse<T>(
+  path: string | null,
+  { refreshSeconds: seconds, read }: { refreshSeconds?: number; read?: Reader<T> } = {},
+): Loaded<T> {
+  const [known, setKnown] = useState<Loaded<T> & { path: string | null }>({ path });
   useEffect(() => {
     if (!path) return;
     const stop = new AbortController();
     let timer: ReturnType<typeof setTimeout>;
     const load = async () => {
       try {
-        const value = await ask<T>(path, { signal: stop.signal });
+        const value = await request<T>(path, { signal: stop.signal }, read);
         setKnown({ path, value });
       } catch (problem) {
         if (stop.signal.aborted) return;
@@ -197,7 +271,7 @@ export function useAnswer<T>(path: string | null, seconds?: number): Answer<T> {
           problem: problem as Problem,
         }));
       }
-      if (seconds) timer = setTimeout(load, seconds * 1000);
+      if (seconds && !stop.signal.aborted) timer = setTimeout(load, seconds * 1000);
     };
     load();
     return () => {

@@ -1,13 +1,18 @@
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { useLocation } from 'preact-iso';
-import { ask, type Block, type EnvelopeSummary, useAnswer } from './api';
+import { type Block, type EnvelopeSummary, request, useResponse } from './api';
+import { Changes } from './config';
+import { EnvelopeRow } from './envelope';
 import { commonName, count, counted, size } from './format';
 import type { Live } from './live';
-import { Checked, Copied, Fact, Facts, Loading, Outcome, Time, Trouble } from './parts';
+import { Alert, Checked, Copied, Download, Fact, Facts, Loading, Time } from './parts';
 import { NONE_SEEN, Rows, useLoaded } from './rows';
+import { apiUrl, viewUrl } from './urls';
+
+const ROW_HEIGHT = 52;
 
 export function BlockPage({ number, live }: { number: string; live: Live }) {
-  const { value: block, problem } = useAnswer<Block>(`/api/blocks/${number}`);
+  const { value: block, problem } = useResponse<Block>(apiUrl(`/blocks/${number}`));
   const at = Number(number);
   return (
     <section class="page split fill">
@@ -15,7 +20,7 @@ export function BlockPage({ number, live }: { number: string; live: Live }) {
         <h1>Block {count(at)}</h1>
         <Neighbours at={at} height={live.height} />
       </header>
-      {problem && <Trouble problem={problem} />}
+      {problem && <Alert problem={problem} />}
       {block ? (
         <>
           <BlockFacts block={block} />
@@ -31,7 +36,7 @@ export function BlockPage({ number, live }: { number: string; live: Live }) {
 /** Links to the blocks before and after, which the arrow keys follow. */
 function Neighbours({ at, height }: { at: number; height: number }) {
   const { route } = useLocation();
-  const [before, after] = [at > 0 && `/blocks/${at - 1}`, at + 1 < height && `/blocks/${at + 1}`];
+  const [before, after] = [at > 0 && viewUrl(`/blocks/${at - 1}`), at + 1 < height && viewUrl(`/blocks/${at + 1}`)];
   // Before the page is painted, so that a key never leads to a neighbour of the block shown before.
   useLayoutEffect(() => {
     const follow = (event: KeyboardEvent) => {
@@ -61,7 +66,7 @@ const BlockFacts = ({ block }: { block: Block }) => (
     </ul>
     <Facts>
       <Fact name="Signed by">
-        {block.signatures.length === 0 && 'nobody'}
+        {block.signatures.length === 0 && 'no signatures'}
         <ul class="plain">
           {block.signatures.map((signer, index) => (
             <li key={index}>
@@ -76,10 +81,7 @@ const BlockFacts = ({ block }: { block: Block }) => (
         <Time utc={block.time} />
       </Fact>
       <Fact name="Size">
-        {size(block.bytes)}{' '}
-        <a href={`/api/blocks/${block.number}/bytes`} download>
-          download
-        </a>
+        {size(block.bytes)} <Download url={apiUrl(`/blocks/${block.number}/bytes`)}>Download block</Download>
       </Fact>
       <Fact name="Hash">
         <Copied name="hash" text={block.hash} />
@@ -101,12 +103,20 @@ function Envelopes({ block }: { block: Block }) {
   const { rows, problem } = useLoaded(from => loadEnvelopes(block, from), seen.startIndex, seen.stopIndex);
   return (
     <div class="envelopes">
+      {block.configChange && (
+        <section class="config-change">
+          <h2>Config changes</h2>
+          <Changes changes={block.configChange.changes} />
+          {block.configChange.by.length > 0 && <small>Update signed by {block.configChange.by.join('; ')}</small>}
+        </section>
+      )}
       <h2>{counted(block.envelopes, 'envelope')}</h2>
-      {problem && <Trouble problem={problem} />}
+      {problem && <Alert problem={problem} />}
       <Rows
         label="Envelopes"
         count={block.envelopes}
         row={index => <EnvelopeRow block={block.number} index={index} envelope={rows.get(index)} />}
+        rowHeight={ROW_HEIGHT}
         onSeen={setSeen}
       />
     </div>
@@ -117,29 +127,6 @@ async function loadEnvelopes(block: Block, from: number): Promise<[number, Envel
   const items =
     from < block.items.length
       ? block.items
-      : (await ask<{ items: EnvelopeSummary[] }>(`/api/blocks/${block.number}/envelopes?from=${from}`)).items;
+      : (await request<{ items: EnvelopeSummary[] }>(apiUrl(`/blocks/${block.number}/envelopes?from=${from}`))).items;
   return items.map(envelope => [envelope.index, envelope]);
-}
-
-function EnvelopeRow(props: { block: number; index: number; envelope: EnvelopeSummary | null | undefined }) {
-  const { block, index, envelope } = props;
-  return (
-    <a class="envelope-row" href={`/blocks/${block}/envelopes/${index}`}>
-      <b>{index}</b>
-      {envelope ? (
-        <>
-          <span>
-            {envelope.function ?? envelope.type} <small>{envelope.chaincode}</small>
-          </span>
-          <span>
-            {envelope.mspId} <small>{envelope.creator && commonName(envelope.creator)}</small>
-          </span>
-          <span>{size(envelope.bytes)}</span>
-          <Outcome verdict={envelope.verdict} />
-        </>
-      ) : (
-        <span class="quiet">…</span>
-      )}
-    </a>
-  );
 }

@@ -1,11 +1,13 @@
 import { useCallback, useEffect, useLayoutEffect, useReducer, useRef, useState } from 'preact/hooks';
 import { useLocation } from 'preact-iso';
-import { ask, type BlockPage, type BlockSummary, type ConfigView, type Problem, useAnswer } from './api';
+import { type BlockPage, type BlockSummary, type ConfigView, Problem, request, useResponse } from './api';
 import { count, counted, kinds, size } from './format';
 import type { Live } from './live';
-import { Time, Trouble } from './parts';
+import { Alert, Time } from './parts';
 import { NONE_SEEN, ROWS_MAX, Rows, useLoaded } from './rows';
+import { apiUrl, viewUrl } from './urls';
 
+const ROW_HEIGHT = 34;
 const TYPES = ['transaction', 'message', 'config'];
 const FILTERS = { organization: 'Organisation', type: 'Type', chaincode: 'Chaincode' };
 
@@ -15,7 +17,7 @@ export function Blocks({ live }: { live: Live }) {
   const [visit, visitAgain] = useReducer((visits: number) => visits + 1, 0);
   const filter = new URLSearchParams(chosenFilters(query)).toString();
   const showNewest = () => {
-    route('/');
+    route(viewUrl('/'));
     visitAgain(0);
   };
   return (
@@ -32,12 +34,14 @@ export function Blocks({ live }: { live: Live }) {
       {filter ? (
         <FoundBlocks key={filter} filter={filter} />
       ) : (
-        <Chain
-          key={`${query.before} ${visit}`}
-          before={Number(query.before) || null}
-          live={live}
-          onNewest={showNewest}
-        />
+        live.height > 0 && (
+          <Chain
+            key={`${query.before} ${visit}`}
+            before={Number(query.before) >= 1 ? Math.floor(Number(query.before)) : null}
+            live={live}
+            onNewest={showNewest}
+          />
+        )
       )}
     </section>
   );
@@ -46,11 +50,11 @@ export function Blocks({ live }: { live: Live }) {
 function Chain({ live, before, onNewest }: { live: Live; before: number | null; onNewest: () => void }) {
   // Rows do not move under a reader who has scrolled.
   const [held, setHeld] = useState(before);
-  const top = held ?? live.height;
+  const top = Math.min(held ?? live.height, live.height);
   const [seen, setSeen] = useState(NONE_SEEN);
   const { rows, keep, problem } = useLoaded(
     loadBlocks,
-    top - 1 - seen.startIndex,
+    Math.max(0, top - 1 - seen.startIndex),
     Math.max(0, top - 1 - seen.stopIndex),
   );
   if (live.newest?.number === top - 1) keep(top - 1, live.newest);
@@ -59,15 +63,14 @@ function Chain({ live, before, onNewest }: { live: Live; before: number | null; 
 
   const numberAt = useCallback((index: number) => top - 1 - index, [top]);
   const row = (index: number) => {
-    if (index === ROWS_MAX) return <a href={`/?before=${top - ROWS_MAX}`}>Older blocks</a>;
+    if (index === ROWS_MAX) return <a href={viewUrl(`/?before=${top - ROWS_MAX}`)}>Older blocks</a>;
     const number = numberAt(index);
     const block = rows.get(number);
     return <BlockRow number={number} block={block} arrived={block === live.newest} />;
   };
-  if (!top) return null;
   return (
     <>
-      {problem && <Trouble problem={problem} />}
+      {problem && <Alert problem={problem} />}
       {newer > 0 && (
         <button type="button" class="newer" onClick={onNewest}>
           ↑ {counted(newer, 'newer block')}
@@ -78,6 +81,7 @@ function Chain({ live, before, onNewest }: { live: Live; before: number | null; 
         count={more ? ROWS_MAX + 1 : top}
         row={row}
         rowKey={numberAt}
+        rowHeight={ROW_HEIGHT}
         onSeen={setSeen}
         onScroll={offset => before ?? setHeld(offset > 0 ? top : null)}
       />
@@ -89,10 +93,10 @@ function Filters({ query }: { query: Record<string, string> }) {
   const { route } = useLocation();
   // The channel's organisations are offered as soon as somebody begins to filter.
   const [used, setUsed] = useState(false);
-  const { value: config } = useAnswer<ConfigView>(used ? '/api/config' : null);
+  const { value: config } = useResponse<ConfigView>(used ? apiUrl('/config') : null);
   const choose = (name: string, value: string) => {
     const chosen = Object.entries({ ...chosenFilters(query), [name]: value.trim() }).filter(([, value]) => value);
-    route(`/?${new URLSearchParams(chosen)}`);
+    route(viewUrl(`/?${new URLSearchParams(chosen)}`));
   };
   return (
     <search class="filters" onFocusIn={() => setUsed(true)}>
@@ -144,8 +148,14 @@ const chosenFilters = (query: Record<string, string>) =>
   Object.fromEntries(Object.keys(FILTERS).flatMap(name => (query[name] ? [[name, query[name]]] : [])));
 
 async function loadBlocks(newest: number): Promise<[number, BlockSummary][]> {
-  const page = await ask<BlockPage>(`/api/blocks?before=${newest + 1}&count=100`);
-  return page.blocks.map(block => [block.number, block]);
+  try {
+    const page = await request<BlockPage>(apiUrl(`/blocks?before=${newest + 1}&count=100`));
+    return page.blocks.map(block => [block.number, block]);
+  } catch (problem) {
+    // The block was pruned.
+    if (problem instanceof Problem && problem.status === 404) return [];
+    throw problem;
+  }
 }
 
 function FoundBlocks({ filter }: { filter: string }) {
@@ -157,7 +167,7 @@ function FoundBlocks({ filter }: { filter: string }) {
   useEffect(() => {
     if (!wantsMore) return;
     const stop = new AbortController();
-    ask<BlockPage>(`/api/blocks?before=${next}&count=100&${filter}`, { signal: stop.signal }).then(
+    request<BlockPage>(apiUrl(`/blocks?before=${next}&count=100&${filter}`), { signal: stop.signal }).then(
       page => setFound({ blocks: [...blocks, ...page.blocks], next: page.next, searched: searched + page.searched }),
       problem => stop.signal.aborted || setProblem(problem),
     );
@@ -168,11 +178,12 @@ function FoundBlocks({ filter }: { filter: string }) {
       <p class="note" role="status">
         {counted(blocks.length, 'block')} found in {count(searched)} {next === null ? 'indexed' : 'searched so far'}.
       </p>
-      {problem && <Trouble problem={problem} />}
+      {problem && <Alert problem={problem} />}
       <Rows
         label="Blocks found"
         count={blocks.length}
         row={index => blocks[index] && <BlockRow number={blocks[index].number} block={blocks[index]} />}
+        rowHeight={ROW_HEIGHT}
         onSeen={setSeen}
       />
     </>
@@ -190,14 +201,14 @@ interface BlockRowProps {
 function BlockRow({ number, block, arrived }: BlockRowProps) {
   if (!block) {
     return (
-      <a class="block-row quiet" href={`/blocks/${number}`}>
+      <a class="block-row quiet" href={viewUrl(`/blocks/${number}`)}>
         <b>{count(number)}</b>
-        <span>{block === undefined ? '…' : 'not on this node'}</span>
+        <span>{block === undefined ? '…' : 'unavailable'}</span>
       </a>
     );
   }
   return (
-    <a class={arrived ? 'block-row arrived' : 'block-row'} href={`/blocks/${number}`}>
+    <a class={arrived ? 'block-row arrived' : 'block-row'} href={viewUrl(`/blocks/${number}`)}>
       <b>{count(number)}</b>
       <Time utc={block.time} />
       <span class={block.isConfig ? 'config' : ''}>{kinds(block.types)}</span>

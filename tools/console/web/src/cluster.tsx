@@ -1,35 +1,36 @@
-import { type ClusterView, useAnswer } from './api';
-import { count, counted } from './format';
-import { Loading, Mark, Table, Trouble } from './parts';
+import { type ClusterView, type NodeView, useResponse } from './api';
+import { Charts } from './charts';
+import { counted, rate, size } from './format';
+import { Alert, Expiry, Loading, Mark, Table } from './parts';
+import { apiUrl } from './urls';
 
 const REFRESH_SECONDS = 2;
 
 export function ClusterPage() {
-  const { value: cluster, problem } = useAnswer<ClusterView>('/api/cluster', REFRESH_SECONDS);
+  const { value: cluster, problem } = useResponse<ClusterView>(apiUrl('/cluster'), { refreshSeconds: REFRESH_SECONDS });
   return (
     <section class="page">
       <header class="title">
         <h1>Cluster</h1>
         {cluster && <Summary cluster={cluster} />}
       </header>
-      {problem && <Trouble problem={problem} />}
+      {problem && <Alert problem={problem} />}
       {cluster ? <Cluster cluster={cluster} /> : !problem && <Loading />}
     </section>
   );
 }
 
-const Summary = ({ cluster: { leader, rate } }: { cluster: ClusterView }) => (
-  <span class="quiet">
-    {leader ? `${leader} leads` : 'no leader is known'}
-    {rate && ` · ${count(Math.round(rate.perSecond))} envelopes a second in the last ${counted(rate.blocks, 'block')}`}
-  </span>
-);
+function Summary({ cluster }: { cluster: ClusterView }) {
+  const { leader, rate: recent } = cluster;
+  const load = recent?.blocks ? `${rate(recent.perSecond)} envelopes per second in the last minute` : 'idle';
+  return <span class="quiet">{[leader && `Leader ${leader}`, recent && load].filter(Boolean).join(' · ')}</span>;
+}
 
 const Cluster = ({ cluster }: { cluster: ClusterView }) => (
   <>
     <Table
       label="Nodes"
-      columns={['Node', 'Role', 'Height', 'Compared with others']}
+      columns={['Node', 'Role', 'Height', 'Version', 'Disk space', 'Certificates']}
       rows={cluster.nodes.map(node => [
         <span key="node" class="checked">
           <Mark ok={node.answers} />
@@ -39,13 +40,16 @@ const Cluster = ({ cluster }: { cluster: ClusterView }) => (
           </span>
         </span>,
         node.role ?? '–',
-        node.height === null ? '–' : counted(node.height, 'block'),
-        <Lag key="lag" blocks={node.lag} />,
+        <Height key="height" node={node} />,
+        node.version ?? '–',
+        <Disks key="disks" disks={node.disks} />,
+        <Certificates key="certificates" certificates={node.certificates} />,
       ])}
-      none="No node is named."
+      none="No nodes are configured."
     />
-    <h2>What to do</h2>
-    {cluster.findings.length === 0 && <p>Nothing was found that needs attention.</p>}
+    <Charts />
+    <h2>Problems</h2>
+    {cluster.findings.length === 0 && <p>No problems found.</p>}
     <ul class="findings">
       {cluster.findings.map(({ severity, text, next }) => (
         <li key={text} class={severity}>
@@ -56,7 +60,7 @@ const Cluster = ({ cluster }: { cluster: ClusterView }) => (
     </ul>
     {cluster.missingListeners.length > 0 && (
       <>
-        <h2>Not asked</h2>
+        <h2>Not checked</h2>
         <ul>
           {cluster.missingListeners.map(text => (
             <li key={text}>{text}</li>
@@ -67,7 +71,38 @@ const Cluster = ({ cluster }: { cluster: ClusterView }) => (
   </>
 );
 
-function Lag({ blocks }: { blocks: number | null }) {
-  if (blocks === null) return <>–</>;
-  return blocks ? <span class="warn">{counted(blocks, 'block')} behind</span> : <>up to date</>;
+function Height({ node: { height, lag } }: { node: NodeView }) {
+  if (height === null) return <>–</>;
+  return (
+    <span>
+      {counted(height, 'block')}
+      {lag ? <small class="warn">{counted(lag, 'block')} behind</small> : null}
+    </span>
+  );
+}
+
+function Disks({ disks }: { disks: NodeView['disks'] }) {
+  if (!disks.length) return <>–</>;
+  return (
+    <ul class="plain">
+      {disks.map(({ purpose, freeBytes, totalBytes }) => (
+        <li key={purpose}>
+          {size(freeBytes)} free of {size(totalBytes)}
+          <small>{purpose}</small>
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+/** The certificate that expires first. The tooltip has all of them. */
+function Certificates({ certificates }: { certificates: NodeView['certificates'] }) {
+  const [first] = certificates.toSorted((one, other) => one.daysLeft - other.daysLeft);
+  if (!first) return <>–</>;
+  return (
+    <span title={certificates.map(({ purpose, notAfter }) => `${purpose}: ${notAfter}`).join('\n')}>
+      <Expiry days={first.daysLeft} />
+      <small>{first.purpose}</small>
+    </span>
+  );
 }

@@ -1,25 +1,23 @@
 import { useEffect, useState } from 'preact/hooks';
-import { ask, type ConfigChange, type ConfigView, type Explanation, type Problem, useAnswer } from './api';
+import { type ConfigChange, type ConfigView, type Explanation, type Problem, request, useResponse } from './api';
 import { count, date } from './format';
-import { Copied, Loading, Table, Time, Trouble } from './parts';
-
-/** Certificates that end within so many days are shown as a warning. */
-const DAYS_WARNED = 30;
+import { Alert, Copied, Expiry, Loading, Table, Time } from './parts';
+import { apiUrl, viewUrl } from './urls';
 
 export function ConfigPage() {
-  const { value: config, problem } = useAnswer<ConfigView>('/api/config');
+  const { value: config, problem } = useResponse<ConfigView>(apiUrl('/config'));
   return (
     <section class="page">
       <header class="title">
         <h1>Config</h1>
         {config && (
           <span class="quiet">
-            version {config.sequence}, in force since{' '}
-            <a href={`/blocks/${config.block}`}>block {count(config.block)}</a>
+            Sequence {config.sequence}, active since{' '}
+            <a href={viewUrl(`/blocks/${config.block}`)}>block {count(config.block)}</a>
           </span>
         )}
       </header>
-      {problem && <Trouble problem={problem} />}
+      {problem && <Alert problem={problem} />}
       {config ? <Config config={config} /> : !problem && <Loading />}
     </section>
   );
@@ -27,39 +25,39 @@ export function ConfigPage() {
 
 const Config = ({ config }: { config: ConfigView }) => (
   <>
-    <h2>Who may do what</h2>
+    <h2>Permissions</h2>
     <Table
-      label="Who may do what"
-      columns={['To', 'it takes']}
+      label="Permissions"
+      columns={['Action', 'Required signatures']}
       rows={config.tasks.map(({ task, sentence, policy }) => [
         <b key="task">{task}</b>,
         <span key="policy">
           {sentence} <small>{policy}</small>
         </span>,
       ])}
-      none="The config does not say it."
+      none="The config has no policies for these actions."
     />
     <details>
       <summary>All policies</summary>
       <Table
         label="All policies"
-        columns={['Policy', 'it takes']}
+        columns={['Policy', 'Required signatures']}
         rows={config.policies.map(({ path, sentence }) => [<code key="path">{path}</code>, sentence])}
-        none="There are none."
+        none="No policies."
       />
     </details>
     <Update />
     <h2>Organisations</h2>
     <Table
       label="Organisations"
-      columns={['MSP id', 'Part', 'Certificates', 'Endpoints']}
+      columns={['MSP id', 'Type', 'Root CA', 'Endpoints']}
       rows={config.organizations.map(organization => [
         <b key="id">{organization.mspId}</b>,
-        organization.group === 'orderer' ? 'orders' : 'uses the channel',
-        organization.certificatesEnd ? `certificates until ${date(organization.certificatesEnd)}` : '–',
+        organization.group,
+        organization.certificatesEnd ? `valid until ${date(organization.certificatesEnd)}` : '–',
         organization.endpoints.join(', ') || '–',
       ])}
-      none="There are none."
+      none="No organisations."
     />
     <h2>Consenters</h2>
     <p class="quiet">
@@ -69,32 +67,26 @@ const Config = ({ config }: { config: ConfigView }) => (
     </p>
     <Table
       label="Consenters"
-      columns={['Address', 'MSP id', 'Certificates']}
+      columns={['Address', 'MSP id', 'Certificate']}
       rows={config.consenters.map(({ address, mspId, daysLeft }) => [
         <b key="address">{address}</b>,
         mspId ?? '–',
-        <DaysLeft key="days" days={daysLeft} />,
+        <Expiry key="days" days={daysLeft} />,
       ])}
-      none="The config names none."
+      none="The config lists no consenters."
     />
     <History />
   </>
 );
 
-function DaysLeft({ days }: { days: number | null }) {
-  if (days === null) return <>–</>;
-  if (days < 0) return <span class="bad">expired</span>;
-  return <span class={days < DAYS_WARNED ? 'warn' : ''}>{count(days)} days left</span>;
-}
-
-/** Explains a file with an update that somebody may have to sign. */
+/** Explains an uploaded config update. */
 function Update() {
   const [explained, setExplained] = useState<{ file: string; answer?: Explanation; problem?: Problem }>();
   const explain = async (file: File | undefined) => {
     if (!file) return;
     setExplained({ file: file.name });
     try {
-      const answer = await ask<Explanation>('/api/config/explain', { method: 'POST', body: file });
+      const answer = await request<Explanation>(apiUrl('/config/explain'), { method: 'POST', body: file });
       setExplained({ file: file.name, answer });
     } catch (problem) {
       setExplained({ file: file.name, problem: problem as Problem });
@@ -102,7 +94,7 @@ function Update() {
   };
   return (
     <>
-      <h2>Whose signature is missing?</h2>
+      <h2>Check a config update</h2>
       <label class="upload">
         <input
           class="unseen"
@@ -112,41 +104,44 @@ function Update() {
             event.currentTarget.value = '';
           }}
         />
-        <b>Choose the file of a config update</b>{' '}
-        <small>to see what it changes, who has signed it and who still must. Nothing is sent to the channel.</small>
+        <b>Choose a config update file</b>{' '}
+        <small>to see its changes and its missing signatures. Nothing is sent to the channel.</small>
       </label>
       {explained && (
         <div class="explained" role="status">
           <h3>{explained.file}</h3>
-          {explained.problem && <Trouble problem={explained.problem} />}
-          {explained.answer && <Explained answer={explained.answer} />}
+          {explained.problem && <Alert problem={explained.problem} />}
+          {explained.answer && <Explained answer={explained.answer} file={explained.file} />}
         </div>
       )}
     </>
   );
 }
 
-const Explained = ({ answer }: { answer: Explanation }) => (
+/** A file name as one shell argument that cannot be taken for a flag. */
+const shellWord = (file: string) => (/^\w[\w.-]*$/.test(file) ? file : `'./${file.replaceAll("'", "'\\''")}'`);
+
+const Explained = ({ answer, file }: { answer: Explanation; file: string }) => (
   <>
     <p>{answer.sentence}</p>
     <ul class="plain" aria-label="Signatures">
       {answer.signed.map(who => (
         <li key={who}>
-          <span class="good">✓ has signed:</span> {who}
+          <span class="good">✓ signed:</span> {who}
         </li>
       ))}
       {answer.missing.map(who => (
         <li key={who}>
-          <span class="bad">✗ has not signed:</span> {who}
+          <span class="bad">✗ not signed:</span> {who}
         </li>
       ))}
     </ul>
-    {answer.command && <Copied name="command" text={answer.command} />}
+    {answer.command && <Copied name="command" text={answer.command.replace('update.pb', () => shellWord(file))} />}
     <Changes changes={answer.changes} />
   </>
 );
 
-const Changes = ({ changes }: { changes: string[] }) => (
+export const Changes = ({ changes }: { changes: string[] }) => (
   <ul class="changes" aria-label="Changes">
     {changes.map((change, index) => (
       <li key={index}>{change}</li>
@@ -157,19 +152,19 @@ const Changes = ({ changes }: { changes: string[] }) => (
 function History() {
   const [before, setBefore] = useState<number | null>(null);
   const [changes, setChanges] = useState<ConfigChange[]>([]);
-  const address = `/api/config/changes${before === null ? '' : `?before=${before}`}`;
-  const { value: page, problem } = useAnswer<{ changes: ConfigChange[]; next: number | null }>(address);
+  const address = apiUrl(`/config/changes${before === null ? '' : `?before=${before}`}`);
+  const { value: page, problem } = useResponse<{ changes: ConfigChange[]; next: number | null }>(address);
   useEffect(() => {
     if (page) setChanges(known => [...known, ...page.changes]);
   }, [page]);
   return (
     <>
-      <h2>Changes</h2>
-      {problem && <Trouble problem={problem} />}
+      <h2>History</h2>
+      {problem && <Alert problem={problem} />}
       <ol class="history">
         {changes.map(change => (
           <li key={change.block}>
-            <a href={`/blocks/${change.block}`}>Block {count(change.block)}</a> <Time utc={change.time} />{' '}
+            <a href={viewUrl(`/blocks/${change.block}`)}>Block {count(change.block)}</a> <Time utc={change.time} />{' '}
             <span class="quiet">{change.by.length > 0 && `by ${change.by.join(', ')}`}</span>
             <Changes changes={change.changes} />
           </li>

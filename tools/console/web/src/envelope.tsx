@@ -1,23 +1,41 @@
-import { type Envelope, type FabricTransaction, type Payload, useAnswer } from './api';
-import { count, size } from './format';
-import { Checked, Copied, Fact, Facts, Loading, Outcome, Table, Time, Trouble, Value } from './parts';
+import { type Envelope, type EnvelopeSummary, useResponse } from './api';
+import { commonName, count, size } from './format';
+import { Alert, Checked, Copied, Download, Escaped, Fact, Facts, Loading, Outcome, Time } from './parts';
+import { PayloadViews } from './payload';
+import { AgentTransaction, Transaction } from './transaction';
+import { apiUrl, viewUrl } from './urls';
+
+/** Digits of a transaction id in a row. The search box accepts such a prefix. */
+const SHORT_ID_DIGITS = 12;
 
 export function EnvelopePage({ number, index }: { number: string; index: string }) {
-  const address = `/api/blocks/${number}/envelopes/${index}`;
-  const { value: envelope, problem } = useAnswer<Envelope>(address);
+  const path = `/blocks/${number}/envelopes/${index}`;
+  const { value: envelope, problem } = useResponse<Envelope>(apiUrl(path));
+  const block = viewUrl(`/blocks/${number}`);
   return (
     <section class="page split">
       <header class="title">
         <h1>Envelope {index}</h1>
-        <a href={`/blocks/${number}`}>of block {count(Number(number))}</a>
+        <a href={block}>of block {count(Number(number))}</a>
       </header>
-      {problem && <Trouble problem={problem} />}
+      {problem && <Alert problem={problem} />}
       {envelope ? (
         <>
-          <EnvelopeFacts envelope={envelope} address={address} />
+          <EnvelopeFacts envelope={envelope} path={path} />
           <div>
+            {envelope.type === 'config' && (
+              <p class="call">
+                This is the whole new config. <a href={block}>See what changed</a>.
+              </p>
+            )}
             {envelope.transaction && <Transaction transaction={envelope.transaction} />}
-            <Contents payload={envelope.payload} address={address} open={!envelope.transaction} />
+            {envelope.agent && <AgentTransaction message={envelope.agent} />}
+            <PayloadViews
+              key={path}
+              payload={envelope.payload}
+              url={apiUrl(`${path}/payload`)}
+              open={!envelope.transaction && !envelope.agent}
+            />
           </div>
         </>
       ) : (
@@ -27,13 +45,14 @@ export function EnvelopePage({ number, index }: { number: string; index: string 
   );
 }
 
-const EnvelopeFacts = ({ envelope, address }: { envelope: Envelope; address: string }) => (
+const EnvelopeFacts = ({ envelope, path }: { envelope: Envelope; path: string }) => (
   <Facts>
-    <Fact name="Outcome">
-      <Outcome verdict={envelope.verdict} />
-      {envelope.verdict.kind === 'invalid' && ` ${envelope.verdict.code}`}
-      {envelope.verdict.kind === 'ordered' && (
-        <small>Peers decide whether it is valid. Read the channel from a peer to see it.</small>
+    <Fact name="Status">
+      <Outcome envelope={envelope} />
+      {envelope.verdict.kind === 'invalid' && !envelope.agent && ` ${envelope.verdict.code}`}
+      {envelope.agent && <small>Only the agents' state shows whether this request took effect.</small>}
+      {envelope.transaction && envelope.verdict.kind === 'ordered' && (
+        <small>Peers validate transactions. Read the channel from a peer to see the result.</small>
       )}
     </Fact>
     <Fact name="Type">{envelope.type}</Fact>
@@ -42,16 +61,22 @@ const EnvelopeFacts = ({ envelope, address }: { envelope: Envelope; address: str
         <Copied name="transaction id" text={envelope.txId} />
       </Fact>
     )}
+    {envelope.headerTxId && (
+      <Fact name="Transaction id in the header">
+        <code>{envelope.headerTxId}</code>
+        <small>It is not the hash of the nonce and the creator.</small>
+      </Fact>
+    )}
     <Fact name="Created by">
       {envelope.mspId ? (
-        <a href={`/?${new URLSearchParams({ organization: envelope.mspId })}`}>{envelope.mspId}</a>
+        <a href={viewUrl(`/?${new URLSearchParams({ organization: envelope.mspId })}`)}>{envelope.mspId}</a>
       ) : (
-        'nobody named'
+        'not specified'
       )}
       {envelope.creator && <small>{envelope.creator}</small>}
     </Fact>
     {envelope.signature && (
-      <Fact name="Signature">
+      <Fact name="Envelope signature">
         <Checked check={envelope.signature} />
       </Fact>
     )}
@@ -59,98 +84,48 @@ const EnvelopeFacts = ({ envelope, address }: { envelope: Envelope; address: str
       <Time utc={envelope.time} />
     </Fact>
     <Fact name="Size">
-      {size(envelope.bytes)}{' '}
-      <a href={`${address}/bytes`} download>
-        download
-      </a>
+      {size(envelope.bytes)} <Download url={apiUrl(`${path}/bytes`)}>Download envelope</Download>
     </Fact>
   </Facts>
 );
 
-function Transaction({ transaction }: { transaction: FabricTransaction }) {
-  const { response, event } = transaction;
-  return (
-    <>
-      <div class="call">
-        <b>{transaction.function}</b>{' '}
-        <small>
-          of chaincode {transaction.chaincode} {transaction.version}
-        </small>
-        <ol aria-label="Arguments">
-          {transaction.arguments.map((argument, index) => (
-            <li key={index}>
-              <Value value={argument} />
-            </li>
-          ))}
-        </ol>
-      </div>
-      <h2>Writes</h2>
-      <Table
-        label="Writes"
-        columns={['Key', 'Value']}
-        none="It writes nothing."
-        rows={transaction.writes.map(write => [
-          <Key key="key" namespace={write.namespace} name={write.key} />,
-          write.deleted ? <span class="bad">deleted</span> : <Value value={write.value} />,
-        ])}
-      />
-      <h2>Reads</h2>
-      <Table
-        label="Reads"
-        columns={['Key', 'Version']}
-        none="It reads nothing."
-        rows={transaction.reads.map(read => [
-          <Key key="key" namespace={read.namespace} name={read.key} />,
-          read.version ?? 'not there',
-        ])}
-      />
-      {transaction.notShown.length > 0 && <p class="note">Not shown: {transaction.notShown.join(', ')}.</p>}
-      <h2>Result</h2>
-      <Facts>
-        <Fact name="The chaincode answered">
-          {response.status} {response.message} <Value value={response.payload} />
-        </Fact>
-        {event && (
-          <Fact name={`Event ${event.name}`}>
-            <Value value={event.payload} />
-          </Fact>
-        )}
-        <Fact name="Endorsed by">
-          <ul class="plain">
-            {transaction.endorsers.map((endorser, index) => (
-              <li key={index}>
-                {endorser.mspId}
-                <small>{endorser.subject}</small>
-              </li>
-            ))}
-          </ul>
-        </Fact>
-      </Facts>
-    </>
-  );
+interface EnvelopeRowProps {
+  block: number;
+  index: number;
+  /** Undefined while it loads. */
+  envelope: EnvelopeSummary | null | undefined;
+  /** For a search result: replaces the preview, and the block is named. */
+  excerpt?: string;
 }
 
-const Key = ({ namespace, name }: { namespace: string; name: string }) => (
-  <>
-    <code class="value">{name}</code> <small>{namespace}</small>
-  </>
-);
-
-function Contents({ payload, address, open }: { payload: Payload; address: string; open: boolean }) {
-  if (payload.kind === 'large') {
-    return (
-      <p class="note">
-        {size(payload.bytes)}, not shown;{' '}
-        <a href={`${address}/bytes`} download>
-          download
-        </a>
-      </p>
-    );
-  }
+export function EnvelopeRow({ block, index, envelope, excerpt }: EnvelopeRowProps) {
   return (
-    <details open={open}>
-      <summary>Payload as {payload.kind === 'json' ? 'JSON' : payload.kind}</summary>
-      <pre>{payload.kind === 'json' ? JSON.stringify(payload.value, null, 2) : payload.text}</pre>
-    </details>
+    <a class="envelope-row" href={viewUrl(`/blocks/${block}/envelopes/${index}`)}>
+      <b>{excerpt === undefined ? index : `${count(block)} / ${index}`}</b>
+      {envelope ? (
+        <>
+          <span>
+            {(envelope.action ?? envelope.function) && <strong>{envelope.action ?? envelope.function} </strong>}
+            <code>
+              <Escaped text={excerpt ?? envelope.preview} />
+            </code>
+          </span>
+          <Outcome envelope={envelope} />
+          <small>
+            {envelope.txId && <code>{envelope.txId.slice(0, SHORT_ID_DIGITS)} · </code>}
+            {[
+              envelope.chaincode ?? envelope.type,
+              size(envelope.bytes),
+              envelope.mspId,
+              envelope.creator && commonName(envelope.creator),
+            ]
+              .filter(Boolean)
+              .join(' · ')}
+          </small>
+        </>
+      ) : (
+        <span class="quiet">…</span>
+      )}
+    </a>
   );
 }

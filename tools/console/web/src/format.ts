@@ -11,11 +11,13 @@ const day = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium' });
 
 export const count = (value: number) => number.format(value);
 
+export const rate = (perSecond: number) => short.format(perSecond);
+
 /** `3 blocks`, `1 block` */
 export const counted = (value: number, noun: string) => `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
 
 export function size(bytes: number): string {
-  const units = ['bytes', 'KB', 'MB', 'GB'];
+  const units = ['bytes', 'KB', 'MB', 'GB', 'TB'];
   const unit = Math.min(units.length - 1, Math.floor(Math.log10(Math.max(bytes, 1)) / 3));
   return `${short.format(bytes / 1000 ** unit)} ${units[unit]}`;
 }

@@ -1,5 +1,6 @@
 import { useEffect, useState } from 'preact/hooks';
-import { type BlockSummary, type IndexProgress, type Overview, type Problem, useAnswer } from './api';
+import { type BlockSummary, type IndexProgress, type Overview, type Problem, useResponse } from './api';
+import { apiUrl } from './urls';
 
 const REFRESH_SECONDS = 5;
 
@@ -11,18 +12,20 @@ export interface Live {
   problem?: Problem;
 }
 
-/** What the console knows of the channel, kept up to date by its events. */
+/** The state of the channel, kept up to date by the console's events. */
 export function useLive(): Live {
-  const { value: overview, problem } = useAnswer<Overview>('/api/overview', REFRESH_SECONDS);
+  const { value: overview, problem } = useResponse<Overview>(apiUrl('/overview'), { refreshSeconds: REFRESH_SECONDS });
   const [newest, setNewest] = useState<BlockSummary>();
   const [index, setIndex] = useState<IndexProgress>();
   const [connected, setConnected] = useState(false);
   useEffect(() => {
-    const events = new EventSource('/api/events');
+    const events = new EventSource(apiUrl('/events'));
     events.onopen = () => setConnected(true);
     events.onerror = () => setConnected(false);
     events.addEventListener('block', event => setNewest(JSON.parse(event.data)));
     events.addEventListener('index', event => setIndex(JSON.parse(event.data)));
+    // The chain was replaced, so everything on the page is out of date.
+    events.addEventListener('reset', () => location.reload());
     return () => events.close();
   }, []);
   return {

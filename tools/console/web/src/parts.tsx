@@ -1,11 +1,17 @@
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import type { Check, Problem, Text, Verdict } from './api';
-import { size, time } from './format';
+import type { Check, EnvelopeSummary, Problem, Text } from './api';
+import { counted, size, time } from './format';
 
-export function Trouble({ problem }: { problem: Problem }) {
+/** Certificates that expire within this many days are highlighted. */
+const EXPIRY_WARNING_DAYS = 30;
+
+/** Characters that a browser would hide, or that would reorder the text around them. */
+const INVISIBLE = /((?![\n\t])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Noncharacter_Code_Point}])/u;
+
+export function Alert({ problem }: { problem: Problem }) {
   return (
-    <div class="trouble" role="alert">
+    <div class="alert" role="alert">
       <strong>{problem.message}</strong>
       {problem.next && <p>{problem.next}</p>}
     </div>
@@ -24,7 +30,7 @@ export const Time = ({ utc }: { utc: string | null }) =>
   );
 
 export const Mark = ({ ok }: { ok: boolean }) => (
-  <span class={ok ? 'mark good' : 'mark bad'} role="img" aria-label={ok ? 'holds' : 'wrong'}>
+  <span class={ok ? 'mark good' : 'mark bad'} role="img" aria-label={ok ? 'passed' : 'failed'}>
     {ok ? '✓' : '✗'}
   </span>
 );
@@ -36,10 +42,11 @@ export const Checked = ({ check }: { check: Check }) => (
   </span>
 );
 
-const ORDERED = 'Peers decide whether a transaction is valid. An orderer’s block does not say it.';
-
-export function Outcome({ verdict }: { verdict: Verdict }) {
-  if (verdict.kind === 'ordered') return <span title={ORDERED}>ordered</span>;
+export function Outcome({ envelope: { verdict, action } }: { envelope: EnvelopeSummary }) {
+  // Peers mark every agent transaction as invalid, which says nothing about its outcome.
+  if (verdict.kind === 'ordered' || action) {
+    return <span title="The envelope is in a block. Orderers do not validate its contents.">ordered</span>;
+  }
   if (verdict.kind === 'valid') return <span class="good">✓ valid</span>;
   return (
     <span class="bad" title={verdict.code}>
@@ -76,13 +83,37 @@ export function Copied({ name, text }: { name: string; text: string }) {
   );
 }
 
+/** The router ignores links with a target. */
+export const Download = ({ url, children }: { url: string; children: ComponentChildren }) => (
+  <a href={url} target="_top" download>
+    {children}
+  </a>
+);
+
+export function Expiry({ days }: { days: number | null }) {
+  if (days === null) return <>–</>;
+  if (days < 0) return <span class="bad">expired</span>;
+  return <span class={days < EXPIRY_WARNING_DAYS ? 'warn' : ''}>expires in {counted(days, 'day')}</span>;
+}
+
+/** Text in which invisible characters are replaced by their highlighted code points. */
+export function Escaped({ text }: { text: string }) {
+  const codePoint = (char: string) => `U+${char.codePointAt(0)?.toString(16).toUpperCase().padStart(4, '0')}`;
+  return (
+    <>{text.split(INVISIBLE).map((part, index) => (index % 2 ? <mark key={index}>{codePoint(part)}</mark> : part))}</>
+  );
+}
+
 export function Value({ value }: { value: Text }) {
   const shown = value.kind === 'hex' ? value.text.length / 2 : new TextEncoder().encode(value.text).length;
   if (!value.bytes) return <span class="quiet">empty</span>;
   return (
     <>
-      <code class="value">{value.text}</code>
-      {shown < value.bytes && <span class="quiet"> … {size(value.bytes)} in all</span>}
+      <code class="value">
+        {value.kind === 'hex' && <span class="quiet">0x</span>}
+        <Escaped text={value.text} />
+      </code>
+      {shown < value.bytes && <span class="quiet"> … truncated from {size(value.bytes)}</span>}
     </>
   );
 }
@@ -91,7 +122,7 @@ interface TableProps {
   label: string;
   columns: string[];
   rows: ComponentChildren[][];
-  /** Said instead of an empty table. */
+  /** Shown instead of an empty table. */
   none: string;
 }
 

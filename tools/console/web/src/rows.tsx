@@ -3,7 +3,7 @@ import { useEffect, useReducer, useRef, useState } from 'preact/hooks';
 import { List, type RowComponentProps, useListRef } from 'react-window';
 import type { Problem } from './api';
 
-const ROW_HEIGHT = 34;
+const RETRY_MS = 2000;
 
 /** Browsers draw no element that is higher than some 17 million pixels. */
 export const ROWS_MAX = 500_000;
@@ -24,6 +24,7 @@ export const NONE_SEEN: Seen = { startIndex: 0, stopIndex: 0 };
 interface RowsProps {
   label: string;
   count: number;
+  rowHeight: number;
   /** Draws a row, whose link gets the focus. */
   row: Draw;
   /** Tells rows apart where they move. This function too must stay the same as long as its answers do. */
@@ -34,7 +35,7 @@ interface RowsProps {
 }
 
 /** A list of which only the rows in sight exist. The arrow keys move between them. */
-export function Rows({ label, count, row, rowKey, onSeen, onScroll }: RowsProps) {
+export function Rows({ label, count, rowHeight, row, rowKey, onSeen, onScroll }: RowsProps) {
   const list = useListRef(null);
   const move = (event: KeyboardEvent) => {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
@@ -56,7 +57,7 @@ export function Rows({ label, count, row, rowKey, onSeen, onScroll }: RowsProps)
       style={{ flexGrow: 0 }}
       listRef={list}
       rowCount={count}
-      rowHeight={ROW_HEIGHT}
+      rowHeight={rowHeight}
       rowComponent={Row}
       rowProps={{ row }}
       rowKey={rowKey}
@@ -77,40 +78,39 @@ function Row({ index, style, ariaAttributes, row }: RowComponentProps<{ row: Dra
 }
 
 /**
- * Rows by number, of which those from `first` to `last` are loaded, `first` at first. `load` answers with that row and as many
- * behind it as it likes; a row is null where it answered without it.
+ * Rows by number. Loads those from `first` to `last`, starting at `first`, and retries after errors. `load` returns the requested
+ * row and any number of following ones; a row that it omits becomes null.
  */
 export function useLoaded<T>(load: (first: number) => Promise<[number, T][]>, first: number, last: number) {
   const rows = useRef(new Map<number, T | null>()).current;
-  const wanted = useRef({ first, last });
   const loading = useRef(false);
   const [problem, setProblem] = useState<Problem>();
-  const [, redraw] = useReducer((draws: number) => draws + 1, 0);
+  const [attempts, attemptEnded] = useReducer((before: number) => before + 1, 0);
 
   const keep = (number: number, row: T | null) => {
     rows.set(number, row);
     const [oldest] = rows.keys();
     if (rows.size > ROWS_KEPT_MAX && oldest !== undefined) rows.delete(oldest);
   };
-  const loadMissing = async () => {
-    for (let missing = firstMissing(rows, wanted.current); missing !== undefined; ) {
+  const attempt = async (missing: number) => {
+    loading.current = true;
+    try {
       const loaded = await load(missing);
       keep(missing, null);
       for (const [number, row] of loaded) keep(number, row);
-      redraw(0);
-      missing = firstMissing(rows, wanted.current);
+      setProblem(undefined);
+    } catch (problem) {
+      setProblem(problem as Problem);
+      await new Promise(resolve => setTimeout(resolve, RETRY_MS));
     }
+    loading.current = false;
+    attemptEnded(0);
   };
+  // Runs again after each attempt, since the range may have changed during it.
   useEffect(() => {
-    wanted.current = { first, last };
-    if (loading.current) return;
-    loading.current = true;
-    loadMissing()
-      .then(() => setProblem(undefined), setProblem)
-      .finally(() => {
-        loading.current = false;
-      });
-  }, [first, last]);
+    const missing = firstMissing(rows, { first, last });
+    if (missing !== undefined && !loading.current) attempt(missing);
+  }, [first, last, attempts]);
   return { rows, keep, problem };
 }
 

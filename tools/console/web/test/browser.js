@@ -59,6 +59,7 @@ export async function openWindow(browser, options) {
       assert.deepEqual(told, []);
     },
     async done() {
+      await page.unrouteAll({ behavior: 'ignoreErrors' });
       await context.close();
       assert.deepEqual(errors, []);
     },

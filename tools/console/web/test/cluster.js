@@ -46,7 +46,7 @@ test('the page shows who leads and every new block while the leader is killed', 
       const newest = await blocks.getByRole('link').first().getAttribute('href');
       const connection = join(folder, 'network', 'connection.json');
       const ordering = order(ORDAIN, ['broadcast', '-c', connection, '--acknowledge', 'committed']);
-      ordering.child.stdin?.end('{"crate":7731}\n');
+      ordering.child.stdin?.end('{"crate":7731,"id":9007199254740993}\n');
       await ordering;
       const next = Number(newest?.split('/').pop()) + 1;
       await blocks.locator(`a[href="/blocks/${next}"]`).waitFor();
@@ -68,10 +68,14 @@ test('the page shows who leads and every new block while the leader is killed', 
     await page.getByRole('link', { name: 'Blocks' }).click();
     const number = await orderOne();
     await blocks.locator(`a[href="/blocks/${number}"]`).click();
-    await page.getByRole('list', { name: 'Checks' }).getByRole('img', { name: 'holds' }).nth(2).waitFor();
+    await page.getByRole('list', { name: 'Checks' }).getByRole('img', { name: 'passed' }).nth(2).waitFor();
     await page.getByRole('list', { name: 'Envelopes' }).getByRole('link').first().click();
-    await page.getByText('7731').first().waitFor();
+    await page.getByText('"id": 9007199254740993').waitFor();
     await picture('cluster-envelope');
+    await page.getByRole('link', { name: 'Search' }).click();
+    await page.getByLabel('Text').fill('"crate":7731');
+    await page.getByRole('button', { name: 'Search' }).click();
+    await page.getByText(/^Finished: 2 results/).waitFor();
     await page.getByRole('link', { name: 'Config' }).click();
     await page.getByRole('table', { name: 'Organisations' }).getByText('OrdererMSP').waitFor();
     await picture('cluster-config');

@@ -6,10 +6,16 @@ import { createHash } from 'node:crypto';
 /** Names that a page which took them for markup would run. */
 export const HOSTILE = '<img src=x onerror="window.broken=1"><script>window.broken=1</script>';
 
+/** A payload that `JSON.parse` would alter, with a zero-width space. */
+export const SIGNED = '{"to":"alice", "id":9007199254740993,"price":1.10,"note":"a\u200b, {b}","to":"bob","tags":[]}';
+
+/** Blocks with special envelopes. */
+export const BLOCKS = { agent: 4706, message: 4707, large: 4708 };
+
 const BEGAN = Date.parse('2026-12-24T09:00:00Z');
 const CONFIG_BLOCKS = [0, 3, 4200, 4705];
 const ORGANIZATIONS = ['GrowerMSP', 'ShipperMSP', 'RetailMSP'];
-const ADMINISTRATORS = `2 of ${ORGANIZATIONS.map(mspId => `an administrator of ${mspId}`).join(', ')}`;
+const ADMINISTRATORS = `an administrator from each of any 2 of: ${ORGANIZATIONS.join(', ')}`;
 const CALLS = [
   { function: 'TransferAsset', arguments: ['crate-7731', 'ShipperMSP'] },
   { function: 'CreateAsset', arguments: ['crate-7802', 'pears', '48', 'GrowerMSP'] },
@@ -56,10 +62,11 @@ export function block(number, peer) {
     ...summary(number),
     link:
       number === 4000
-        ? { ok: false, text: 'The previous hash is not that of block 3999.' }
-        : { ok: true, text: number ? `It names the hash of block ${number - 1}.` : 'It is the first block.' },
-    data: { ok: true, text: 'Its data have the hash that its header names.' },
-    signed: { ok: true, text: 'Signed by those who may, by the config of block 4705.' },
+        ? { ok: false, text: 'Previous hash does not match block 3999.' }
+        : { ok: true, text: number ? `Previous hash matches block ${number - 1}.` : 'This is the genesis block.' },
+    data: { ok: true, text: 'Data hash matches.' },
+    signed: { ok: true, text: 'Signatures satisfy the policy of config block 4705.' },
+    configChange: changes.find(change => change.block === number) ?? null,
     signatures: [{ mspId: 'OrdererMSP', subject: 'CN=orderer2.example.com,OU=orderer', consenter: 2 }],
     items: items(number, 0, peer),
     more: envelopes > 200,
@@ -73,20 +80,24 @@ export const items = (number, from, peer) =>
   );
 
 /** @param {number} number @param {number} index @param {boolean} peer @returns {import('../src/api').EnvelopeSummary} */
-function item(number, index, peer) {
+export function item(number, index, peer) {
   const { isConfig } = summary(number);
   const hostile = number === 4709;
+  const isFabric = !isConfig && !Object.values(BLOCKS).includes(number);
+  const call = pick(CALLS, number + index);
   const organization = hostile ? HOSTILE : pick(ORGANIZATIONS, number + index);
   return {
     index,
-    bytes: number === 4708 && index === 0 ? 12_000_000 : 3870 + ((index * 61) % 400),
+    bytes: number === BLOCKS.large && index === 0 ? 12_000_000 : 3870 + ((index * 61) % 400),
     txId: sha256(`transaction ${number} ${index}`),
     type: isConfig ? 'config' : 'transaction',
     mspId: isConfig ? 'OrdererMSP' : organization,
     creator: hostile ? `CN=${HOSTILE}` : `CN=User1@${organization.slice(0, -3).toLowerCase()}.example.com,OU=client`,
     time: time(number),
-    chaincode: isConfig ? null : hostile ? HOSTILE : 'coldchain',
-    function: isConfig ? null : pick(CALLS, number + index).function,
+    chaincode: !isFabric ? null : hostile ? HOSTILE : 'coldchain',
+    function: isFabric ? call.function : null,
+    action: number === BLOCKS.agent ? 'asset transfer' : null,
+    preview: isFabric ? call.arguments.join(', ') : number === BLOCKS.agent ? 'amount 250, asset eur' : SIGNED,
     verdict: !peer
       ? { kind: 'ordered' }
       : index === 1
@@ -101,14 +112,45 @@ export function envelope(number, index, peer) {
   return {
     ...summary,
     block: number,
-    signature: { ok: true, text: 'The signature is that of the creator.' },
+    signature: { ok: true, text: 'Signed by the creator.' },
+    headerTxId: null,
+    agent: summary.action ? transfer : null,
     transaction: summary.chaincode === null ? null : transaction(number, index, summary.chaincode),
     payload:
       summary.bytes > 256 * 1024
         ? { kind: 'large', bytes: summary.bytes }
-        : { kind: 'json', value: { header: { channel_header: { channel_id: 'coldchain', tx_id: summary.txId } } } },
+        : { kind: 'json', text: SIGNED, message: null },
   };
 }
+
+/** @param {number} number */
+export const payload = number =>
+  number === BLOCKS.large ? Buffer.alloc(40_000, Buffer.from([0x61, 0xff])) : Buffer.from(SIGNED);
+
+/** @type {import('../src/api').AgentMessage} */
+const transfer = {
+  module: 'asset',
+  action: 'transfer',
+  channelTag: sha256('block 0'),
+  fields: [
+    { name: 'to', value: sha256('account') },
+    { name: 'asset', value: 'eur' },
+    { name: 'amount', value: '18446744073709551615' },
+  ],
+  notShown: [],
+};
+
+/** @param {string} namespace @param {string} key @returns {import('../src/api').ScopedKey} */
+const scoped = (namespace, key) => ({
+  namespace,
+  collection: null,
+  key,
+  keyKind: 'text',
+  keyBytes: Buffer.byteLength(key),
+});
+
+/** @param {string} content @returns {import('../src/api').Text} */
+const hash = content => ({ kind: 'hex', text: sha256(content), bytes: 32 });
 
 /** @param {number} number @param {number} index @param {string} chaincode @returns {import('../src/api').FabricTransaction} */
 function transaction(number, index, chaincode) {
@@ -125,18 +167,37 @@ function transaction(number, index, chaincode) {
       mspId,
       subject: `CN=peer0.${mspId.slice(0, -3).toLowerCase()}.example.com,OU=peer`,
     })),
-    reads: [
-      { namespace: chaincode, key, version: 'block 4,688, transaction 3' },
-      { namespace: '_lifecycle', key: 'namespaces/fields/coldchain/Sequence', version: 'block 12, transaction 0' },
-    ],
+    reads: [{ ...scoped(chaincode, key), version: 'block 4688, transaction 3' }],
     writes: [
-      { namespace: chaincode, key, deleted: false, value: text(value) },
-      { namespace: chaincode, key: 'offer-7731', deleted: true, value: text('') },
-      { namespace: chaincode, key: 'seal-7731', deleted: false, value: { kind: 'hex', text: '0a14be9f', bytes: 9000 } },
+      { ...scoped(chaincode, key), deleted: false, purged: false, value: text(value) },
+      { ...scoped(chaincode, '\0owner~lot\0mill\0lot7\0'), deleted: true, purged: false, value: text('') },
+      {
+        ...scoped(chaincode, 'seal'),
+        deleted: false,
+        purged: false,
+        value: { kind: 'hex', text: '0a14be9f', bytes: 9000 },
+      },
+    ],
+    rangeQueries: [{ namespace: chaincode, start: text('crate-1'), end: text('crate-9'), exhausted: true }],
+    rangeReads: [{ ...scoped(chaincode, 'crate-2'), version: 'block 12, transaction 0' }],
+    metadataWrites: [{ ...scoped(chaincode, key), name: 'VALIDATION_PARAMETER', value: hash('policy') }],
+    collections: [{ namespace: chaincode, collection: 'agreedPrices', hash: hash('set') }],
+    privateReads: [],
+    privateWrites: [
+      {
+        namespace: chaincode,
+        collection: 'agreedPrices',
+        key: sha256('key'),
+        keyKind: 'hex',
+        keyBytes: 32,
+        deleted: false,
+        purged: false,
+        value: hash('120'),
+      },
     ],
     response: { status: 200, message: 'OK', payload: text('') },
     event: { name: call.function, payload: text('{"crate":"crate-7731"}') },
-    notShown: [],
+    notShown: ['800 writes'],
   };
 }
 
@@ -161,7 +222,7 @@ export const config = {
   ],
   tasks: [
     { task: 'add or remove an organisation', policy: '/Channel/Application/Admins', sentence: ADMINISTRATORS },
-    { task: 'change who orders', policy: '/Channel/Orderer/Admins', sentence: 'an administrator of OrdererMSP' },
+    { task: 'change the consenters', policy: '/Channel/Orderer/Admins', sentence: 'an administrator of OrdererMSP' },
     {
       task: 'send transactions',
       policy: '/Channel/Writers',
@@ -213,15 +274,40 @@ export const explanation = {
   changes: ['/Channel/Application/BankMSP added', '/Channel/Application/BankMSP/MSP added: MSP id BankMSP'],
   signed: ['GrowerMSP, CN=Admin@grower.example.com'],
   missing: ['ShipperMSP.admin', 'RetailMSP.admin'],
-  sentence: 'Signatures are missing, of some of: ShipperMSP.admin, RetailMSP.admin.',
-  command: 'ordain config sign add-bank.pb --sign-as ShipperMSP=MSP_FOLDER',
+  sentence: 'Must still be signed by an administrator of ShipperMSP or RetailMSP.',
+  command: 'ordain config sign update.pb --sign-as ShipperMSP=MSP_FOLDER',
+};
+
+const health = {
+  version: '0.2.0',
+  disks: [{ purpose: 'ledger', freeBytes: 81e9, totalBytes: 250e9 }],
+  certificates: [
+    { purpose: 'General.LocalMSPDir', notAfter: '2027-12-24T09:00:00Z', daysLeft: 365 },
+    { purpose: 'General.TLS.Certificate', notAfter: '2027-01-05T09:00:00Z', daysLeft: 12 },
+  ],
 };
 
 /** @type {import('../src/api').ClusterView} */
 export const cluster = {
   nodes: [
-    { address: 'orderer1.example.com:7050', answers: true, height: 4712, role: 'follower', lag: 0, text: null },
-    { address: 'orderer2.example.com:7050', answers: true, height: 4712, role: 'leader', lag: 0, text: null },
+    {
+      address: 'orderer1.example.com:7050',
+      answers: true,
+      height: 4712,
+      role: 'follower',
+      lag: 0,
+      text: null,
+      ...health,
+    },
+    {
+      address: 'orderer2.example.com:7050',
+      answers: true,
+      height: 4712,
+      role: 'leader',
+      lag: 0,
+      text: null,
+      ...health,
+    },
     {
       address: 'orderer3.example.com:7050',
       answers: false,
@@ -229,6 +315,9 @@ export const cluster = {
       role: null,
       lag: 82,
       text: 'connection refused',
+      version: null,
+      disks: [],
+      certificates: [],
     },
   ],
   leader: 'orderer2.example.com:7050',
@@ -245,5 +334,5 @@ export const cluster = {
       next: 'ordain config rotate-consenter-cert orderer3.example.com:7050 --tls-cert NEW.pem',
     },
   ],
-  missingListeners: ['What orderer1 does at the moment: its operations listener is not named in the connection file.'],
+  missingListeners: ['orderer3.example.com:7050: no operations listener is configured.'],
 };

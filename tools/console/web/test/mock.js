@@ -6,8 +6,11 @@ import * as data from './data.js';
 /** @type {Record<string, string>} */
 const CONTENT_TYPES = { html: 'text/html', js: 'text/javascript', css: 'text/css', svg: 'image/svg+xml' };
 
-/** A channel with `height` blocks, read from a peer or an orderer. `add` orders a block. */
-export async function startMock({ height = 4712, peer = false, port = 0, indexed = 3000 } = {}) {
+/** Blocks that one search request covers. */
+const SEARCH_STEP = 1000;
+
+/** A channel with `height` blocks, read from a peer or an orderer, and served below `prefix`. `add` orders a block. */
+export async function startMock({ height = 4712, peer = false, port = 0, indexed = 3000, prefix = '' } = {}) {
   /** @type {Set<import('node:http').ServerResponse>} */
   const listeners = new Set();
   const index = () => ({ from: height - indexed, to: height, height, problem: null });
@@ -44,10 +47,26 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
     return undefined;
   };
 
+  /** Matches the first envelope of each step. @param {URLSearchParams} query @returns {import('../src/api').SearchResults} */
+  const search = query => {
+    const [from, to] = [Number(query.get('from')), Number(query.get('to'))];
+    const hit = { ...data.item(from, 0, peer), block: from, excerpt: `…ripe ${query.get('text')}` };
+    return {
+      hits: [hit],
+      next: from + SEARCH_STEP > to ? null : { from: from + SEARCH_STEP, envelope: 0 },
+      to,
+      missing: 0,
+    };
+  };
+
   /** @param {string[]} path @param {URLSearchParams} query */
   const answer = ([view, number, part, item], query) => {
     const block = Number(number);
-    if (view === 'overview') return { ...overview, height, index: index() };
+    if (view === 'overview')
+      return { ...overview, channel: query.get('channel') ?? overview.channel, height, index: index() };
+    if (view === 'channels') return { channels: ['coldchain', 'invoices.eu'] };
+    if (view === 'search') return search(query);
+    if (view === 'activity') return { blocks: blocks(new URLSearchParams('count=200')).blocks.reverse() };
     if (view === 'find') return find(query.get('text') ?? '');
     if (view === 'cluster') return data.cluster;
     if (view === 'config' && number === 'explain') return data.explanation;
@@ -61,15 +80,16 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
   };
 
   const server = createServer(async (request, response) => {
-    const { pathname, searchParams } = new URL(request.url ?? '/', 'http://mock');
+    if (!request.url?.startsWith(`${prefix}/`)) return void response.writeHead(404).end();
+    const { pathname, searchParams } = new URL(request.url.slice(prefix.length), 'http://mock');
     response.setHeader('Content-Security-Policy', "default-src 'self'");
     if (pathname === '/api/events') {
       response.writeHead(200, { 'Content-Type': 'text/event-stream' }).flushHeaders();
       listeners.add(response);
       response.on('close', () => listeners.delete(response));
-    } else if (pathname.endsWith('/bytes')) {
+    } else if (/\/(bytes|payload)$/.test(pathname)) {
       response.setHeader('Content-Disposition', 'attachment');
-      response.end('bytes');
+      response.end(data.payload(Number(pathname.split('/')[3])));
     } else if (pathname.startsWith('/api/')) {
       const found = answer(pathname.split('/').slice(2), searchParams);
       response.writeHead(found ? 200 : 404, { 'Content-Type': 'application/json' });
@@ -77,16 +97,17 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
         JSON.stringify(found ?? { error: 'It was not found.', next: 'The newest 3,000 blocks are indexed.' }),
       );
     } else {
-      const file = pathname.includes('.') ? pathname.slice(1) : 'index.html';
+      const file = /^\/\w+\.\w+$/.test(pathname) ? pathname.slice(1) : 'index.html';
       const type = CONTENT_TYPES[file.split('.').pop() ?? ''];
       response.setHeader('Content-Type', type ?? '');
-      response.end(await readFile(new URL(`../dist/${file}`, import.meta.url)));
+      const content = await readFile(new URL(`../dist/${file}`, import.meta.url), 'utf8');
+      response.end(file === 'index.html' ? content.replaceAll('="./', `="${prefix}/`) : content);
     }
   });
   await new Promise(resolve => server.listen(port, '127.0.0.1', () => resolve(undefined)));
 
   return {
-    url: `http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}`,
+    url: `http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}${prefix}/`,
     add() {
       height += 1;
       for (const listener of listeners) {

@@ -20,13 +20,27 @@ async function withPage({ channel, window: options }, use) {
   const mock = await startMock(channel);
   try {
     const window = await openWindow(browser, { baseURL: mock.url, ...options });
-    await window.page.goto('/');
+    await window.page.goto('./');
     await window.page.getByRole('status').getByText('live').waitFor();
     await use(window, mock);
     await window.done();
   } finally {
     mock.close();
   }
+}
+
+/**
+ * Delays the matching requests until the returned function is called.
+ * @param {import('playwright-core').Page} page
+ * @param {string} pattern
+ */
+async function hold(page, pattern) {
+  let release = () => {};
+  const released = new Promise(resolve => {
+    release = () => resolve(undefined);
+  });
+  await page.route(pattern, route => released.then(() => route.continue()));
+  return release;
 }
 
 const LOOKS = {
@@ -38,24 +52,29 @@ const LOOKS = {
 for (const [look, window] of Object.entries(LOOKS)) {
   test(`all views are reached by clicks, are accessible and fit: ${look}`, () =>
     withPage({ window }, async ({ page, picture, assertAccessible }) => {
-      /** @param {string} name @param {string} heading */
-      const arrive = async (name, heading) => {
-        await page.getByRole('heading', { level: 1, name: heading }).waitFor();
-        await page.getByText('…', { exact: true }).first().waitFor({ state: 'detached' });
+      /** Checks a view once `content`, which loads last, is visible. @param {string} name @param {string | RegExp} content */
+      const arrive = async (name, content) => {
+        await page.getByRole('main').getByText(content).first().waitFor();
         await picture(`${name}-${look}`);
         await assertAccessible();
         const overflow = await page.evaluate(() => document.body.scrollWidth - innerWidth);
         assert.equal(overflow, 0, `${name} is wider than the window`);
       };
-      await arrive('blocks', 'Blocks');
+      await arrive('blocks', '1,200 transactions');
       await page.getByRole('link', { name: /^4,711/ }).click();
-      await arrive('block', 'Block 4,711');
+      await arrive('block', 'crate-7731, ShipperMSP');
       await page.getByRole('link', { name: /^1 / }).click();
-      await arrive('envelope', 'Envelope 1');
+      await arrive('envelope', 'Private data collections');
       await page.getByRole('link', { name: 'Config' }).click();
-      await arrive('config', 'Config');
+      await arrive('config', 'timeout 2s -> 250ms');
       await page.getByRole('link', { name: 'Cluster' }).click();
-      await arrive('cluster', 'Cluster');
+      await arrive('cluster', 'Block size');
+      await page.getByRole('link', { name: 'Search' }).click();
+      await page.getByLabel('Text').fill('pears');
+      await page.getByRole('button', { name: 'Search' }).click();
+      await page.getByTitle('Switch channel').click();
+      await page.getByRole('link', { name: 'invoices.eu' }).waitFor();
+      await arrive('search', /^Finished/);
     }));
 }
 
@@ -134,20 +153,15 @@ test('the keyboard alone leads to an envelope', () =>
     await page.getByRole('heading', { name: 'Block 4,708' }).waitFor();
     await page.getByRole('list', { name: 'Envelopes' }).getByRole('link').first().focus();
     await page.keyboard.press('Enter');
-    await page.getByText('12 MB, not shown; download').waitFor();
+    await page.getByText('12 MB. Choose a view to load it.').waitFor();
     const download = page.waitForEvent('download');
-    await page.getByRole('link', { name: 'download' }).last().press('Enter');
+    await page.getByRole('link', { name: 'Download envelope' }).press('Enter');
     assert.match((await download).url(), /\/api\/blocks\/4708\/envelopes\/0\/bytes$/);
   }));
 
 test('keys that come faster than frames are not lost, nor is the focus when a row has loaded', () =>
   withPage({}, async ({ page }) => {
-    /** @type {() => void} */
-    let answer = () => {};
-    const answered = new Promise(resolve => {
-      answer = () => resolve(undefined);
-    });
-    await page.route('**/api/blocks?*', route => answered.then(() => route.continue()));
+    const answer = await hold(page, '**/api/blocks?*');
     await page.reload();
     await page.getByRole('link', { name: /^4,711/ }).focus();
     await page.evaluate(() => {
@@ -196,13 +210,14 @@ test('only a peer says that a transaction is valid', async () => {
 test('an uploaded update tells whose signature is missing', () =>
   withPage({}, async ({ page, picture }) => {
     await page.goto('/config');
-    await page.getByLabel('Choose the file of a config update').setInputFiles({
-      name: 'add-bank.pb',
+    await page.getByLabel('Choose a config update file').setInputFiles({
+      name: 'add bank.pb',
       mimeType: 'application/octet-stream',
       buffer: Buffer.from('update'),
     });
     const signatures = page.getByRole('list', { name: 'Signatures' });
-    await signatures.getByText('✗ has not signed: ShipperMSP.admin').waitFor();
+    await signatures.getByText('✗ not signed: ShipperMSP.admin').waitFor();
+    await page.getByText("ordain config sign './add bank.pb'").waitFor();
     await picture('update');
   }));
 
@@ -211,8 +226,8 @@ test('a console that has ended is named, and followed again once it is back', ()
     const status = page.getByRole('status');
     await status.getByText('live').waitFor();
     mock.close();
-    await status.getByText('no connection').waitFor();
-    await page.getByRole('alert').getByText('The console does not answer.').waitFor();
+    await status.getByText('disconnected').waitFor();
+    await page.getByRole('alert').getByText('The console is not responding.').waitFor();
     const next = await startMock({ port: Number(new URL(mock.url).port) });
     try {
       await status.getByText('live').waitFor();
@@ -220,4 +235,130 @@ test('a console that has ended is named, and followed again once it is back', ()
     } finally {
       next.close();
     }
+  }));
+
+test('block list loads rows that come into view during a request', () =>
+  withPage({}, async ({ page }) => {
+    const release = await hold(page, '**/api/blocks?*');
+    await page.reload();
+    const blocks = page.getByRole('list', { name: 'Blocks' });
+    await blocks.getByRole('link', { name: /^4,711/ }).waitFor();
+    await blocks.evaluate(list => list.scrollTo(0, 34_000));
+    await blocks.getByRole('link', { name: /^3,710/ }).waitFor();
+    release();
+    await blocks.getByRole('link', { name: /^3,710.*transaction/ }).waitFor();
+  }));
+
+test('block list waits for the height and retries after an error', () =>
+  withPage({}, async ({ page }) => {
+    await page.goto('/config');
+    /** @type {(string | null)[]} */
+    const requested = [];
+    await page.route('**/api/blocks?*', route => {
+      requested.push(new URL(route.request().url()).searchParams.get('before'));
+      return requested.length === 1 ? route.fulfill({ status: 503 }) : route.continue();
+    });
+    await page.goto('/');
+    await page.getByRole('link', { name: /^4,710.*transaction/ }).waitFor();
+    assert.deepEqual(requested, ['4712', '4712']);
+  }));
+
+test('payload keeps numbers and duplicate keys in all views', () =>
+  withPage({}, async ({ page, assertAccessible }) => {
+    await page.goto(`/blocks/${data.BLOCKS.message}/envelopes/0`);
+    const lines = [
+      '"to": "alice"',
+      '"id": 9007199254740993',
+      '"price": 1.10',
+      '"note": "aU+200B, {b}"',
+      '"to": "bob"',
+      '"tags": []',
+    ];
+    assert.equal(await page.locator('pre').textContent(), `{\n  ${lines.join(',\n  ')}\n}`);
+    await page.getByRole('button', { name: 'Raw' }).click();
+    assert.equal(
+      await page.locator('pre', { hasText: '{"to":' }).textContent(),
+      data.SIGNED.replace('\u200b', 'U+200B'),
+    );
+    await page.getByRole('button', { name: 'Hex' }).click();
+    await page.getByText('000000 7b 22 74 6f').waitFor();
+    await assertAccessible();
+  }));
+
+test('large binary payload is shown page by page', () =>
+  withPage({}, async ({ page }) => {
+    await page.goto(`/blocks/${data.BLOCKS.large}/envelopes/0`);
+    await page.getByRole('button', { name: 'Hex' }).click();
+    await page.getByRole('button', { name: 'Next' }).click();
+    await page.getByText('004000 61 ff').waitFor();
+    await page.getByText('Bytes 16,384 to 32,767 of 40,000').waitFor();
+    await page.getByRole('button', { name: 'Raw' }).click();
+    assert.equal(await page.locator('pre:not(.hex)').textContent(), 'a\\xff'.repeat(8192));
+  }));
+
+test('read-write set shows private data and names omissions', () =>
+  withPage({}, async ({ page }) => {
+    await page.goto('/blocks/4710/envelopes/0');
+    await page.getByText('Not shown: 800 writes.').waitFor();
+    const table = (/** @type {string} */ name) => page.getByRole('table', { name, exact: true });
+    await table('Writes').getByText('private collection agreedPrices').waitFor();
+    await table('Range queries').getByText('crate-9').waitFor();
+    await table('Key metadata writes').getByText('VALIDATION_PARAMETER').waitFor();
+    assert.deepEqual(await page.getByTitle('Composite key').locator('code').allTextContents(), [
+      'owner~lot',
+      'mill',
+      'lot7',
+    ]);
+  }));
+
+test('agent transfer is decoded without claiming an outcome', () =>
+  withPage({ channel: { peer: true } }, async ({ page, assertAccessible }) => {
+    await page.goto(`/blocks/${data.BLOCKS.agent}`);
+    const id = data.sha256(`transaction ${data.BLOCKS.agent} 1`).slice(0, 12);
+    await page.getByRole('link', { name: new RegExp(`asset transfer amount 250.*${id}`) }).click();
+    await page.getByRole('row', { name: 'amount 18446744073709551615' }).waitFor();
+    await page.getByText("Only the agents' state shows whether this request took effect.").waitFor();
+    assert.equal(await page.getByText(/valid|MVCC/).count(), 0);
+    await assertAccessible();
+  }));
+
+test('search shows progress, can be cancelled and continues', () =>
+  withPage({}, async ({ page }) => {
+    const release = await hold(page, '**/api/search?*from=2000*');
+    await page.goto('/search?text=pears&from=0&to=3499');
+    await page.getByText('Searching: 2 results in 2,000 of 3,500 blocks.').waitFor();
+    await page.getByRole('button', { name: 'Cancel' }).click();
+    await page.getByText('Stopped: 2 results in 2,000 of 3,500 blocks.').waitFor();
+    release();
+    await page.getByRole('button', { name: 'Continue' }).click();
+    await page.getByText('Finished: 4 results in 3,500 of 3,500 blocks.').waitFor();
+    await page.getByRole('link', { name: /^3,000 \/ 0.*ripe pears/ }).click();
+    await page.getByRole('link', { name: 'of block 3,000' }).waitFor();
+  }));
+
+test('config block shows its changes', () =>
+  withPage({}, async ({ page }) => {
+    await page.goto('/blocks/4705');
+    await page.getByRole('list', { name: 'Changes' }).getByText('timeout 2s -> 250ms').waitFor();
+  }));
+
+test('cluster page shows version, disk, expiry and charts', () =>
+  withPage({}, async ({ page }) => {
+    await page.goto('/cluster');
+    await page.getByRole('row', { name: /orderer1.*0\.2\.0 81 GB free of 250 GB.*expires in 12 days/ }).waitFor();
+    await page.getByRole('img', { name: /^Envelopes per second, at most \d/ }).waitFor();
+    await page.getByRole('img', { name: 'Block size, at most 4.64 MB' }).waitFor();
+  }));
+
+test('links and requests keep the path prefix and the chosen channel', () =>
+  withPage({ channel: { prefix: '/ledger' } }, async ({ page }) => {
+    await page.getByTitle('Switch channel').click();
+    await page.getByRole('link', { name: 'invoices.eu' }).click();
+    await page.waitForURL('**/ledger/channels/invoices.eu/');
+    await page.getByTitle('Switch channel').getByText('invoices.eu').waitFor();
+    await page.getByRole('link', { name: /^4,710/ }).click();
+    await page.waitForURL('**/ledger/channels/invoices.eu/blocks/4710');
+    await page.reload();
+    const download = await page.getByRole('link', { name: 'Download block' }).getAttribute('href');
+    assert.equal(download, '/ledger/api/blocks/4710/bytes?channel=invoices.eu');
   }));

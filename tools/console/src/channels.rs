@@ -1,0 +1,150 @@
+//! The channels that the console has open: that of the connection file, and those that browsers switched to.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::ConnectionFile;
+use client::status::NodeAccess;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use protos::ChannelId;
+use serde::Serialize;
+use tokio::time::timeout;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::app::App;
+use crate::live;
+use crate::refusal::Refusal;
+use crate::source::Source;
+
+/// Open channels besides the default. Each has its own block cache and two streams.
+const OTHERS_MAX: usize = 4;
+/// Timeout for a node's list of channels.
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(crate) struct Channels {
+    /// The channel of the connection file.
+    pub(crate) default: Arc<App>,
+    /// The folder for indexes.
+    pub(crate) cache: PathBuf,
+    connection: ConnectionFile,
+    /// Most recently used last. Dropping the guard stops following the channel.
+    others: Mutex<VecDeque<(Arc<App>, DropGuard)>>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct ChannelList {
+    default: String,
+    channels: BTreeSet<String>,
+}
+
+impl Channels {
+    pub(crate) fn new(default: App, connection: ConnectionFile, cache: PathBuf) -> Self {
+        Self {
+            default: Arc::new(default),
+            cache,
+            connection,
+            others: Mutex::default(),
+        }
+    }
+
+    /// The channel with this name, opened if necessary. Without a name, the default.
+    pub(crate) async fn get(&self, name: Option<&str>) -> Result<Arc<App>, Refusal> {
+        let Some(name) = name.filter(|name| *name != self.connection.channel) else {
+            return Ok(Arc::clone(&self.default));
+        };
+        let channel = ChannelId::parse(name)
+            .map_err(|error| Refusal::invalid(error.to_string(), "check the channel name"))?;
+        if let Some(app) = touch(&mut self.others.lock(), &channel) {
+            return Ok(app);
+        }
+        let app = Arc::new(self.open(&channel).await?);
+        let mut others = self.others.lock();
+        // A concurrent request may have opened it in the meantime.
+        if let Some(app) = touch(&mut others, &channel) {
+            return Ok(app);
+        }
+        let stop = CancellationToken::new();
+        let following = live::run(Arc::clone(&app), self.cache.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(following));
+        others.push_back((Arc::clone(&app), stop.drop_guard()));
+        if others.len() > OTHERS_MAX {
+            others.pop_front();
+        }
+        Ok(app)
+    }
+
+    /// Fails unless a node delivers the channel, so that a mistyped name does not evict an open one.
+    async fn open(&self, channel: &ChannelId) -> Result<App, Refusal> {
+        let connection = ConnectionFile {
+            channel: channel.to_string(),
+            genesis: None,
+            ..self.connection.clone()
+        };
+        let failed = |cause: &dyn std::error::Error| {
+            let next = "check the channel name, and that the console's identity may read the channel";
+            Refusal::not_found(format!("cannot open channel {channel}: {cause}"), next)
+        };
+        let App {
+            source,
+            nodes,
+            orderer_tls,
+            ..
+        } = &*self.default;
+        let source = Source::new(&connection, source.service).map_err(|error| failed(&error))?;
+        source.choose(true).await.map_err(|error| failed(&error))?;
+        Ok(App::new(source, nodes.clone(), orderer_tls.clone()))
+    }
+
+    /// The open channels, and those that the nodes list on their operations or admin listeners.
+    pub(crate) async fn list(&self) -> ChannelList {
+        let listing = self
+            .default
+            .nodes
+            .iter()
+            .map(|node| timeout(LIST_TIMEOUT, listed_by(node)));
+        let mut channels: BTreeSet<String> =
+            join_all(listing).await.into_iter().flatten().flatten().collect();
+        channels.retain(|name| ChannelId::parse(name).is_ok());
+        channels.extend(
+            self.others
+                .lock()
+                .iter()
+                .map(|(app, _)| app.source.channel().to_string()),
+        );
+        let default = self.connection.channel.clone();
+        channels.insert(default.clone());
+        ChannelList { default, channels }
+    }
+}
+
+/// Finds an open channel and marks it as the most recently used.
+fn touch(others: &mut VecDeque<(Arc<App>, DropGuard)>, channel: &ChannelId) -> Option<Arc<App>> {
+    let position = others
+        .iter()
+        .position(|(app, _)| app.source.channel() == channel)?;
+    let entry = others.remove(position)?;
+    let app = Arc::clone(&entry.0);
+    others.push_back(entry);
+    Some(app)
+}
+
+async fn listed_by(node: &NodeAccess) -> Vec<String> {
+    if let Some(operations) = &node.operations
+        && let Ok(readiness) = operations.readiness().await
+    {
+        return readiness
+            .channels
+            .into_iter()
+            .map(|channel| channel.info.name)
+            .collect();
+    }
+    let Some(admin) = &node.admin else {
+        return Vec::new();
+    };
+    let channels = admin.list().await.into_iter().flat_map(|list| list.channels);
+    channels.map(|channel| channel.name).collect()
+}

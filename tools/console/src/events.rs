@@ -1,0 +1,85 @@
+//! The event stream that keeps the page up to date.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::response::IntoResponse;
+use axum::response::sse::{Event, KeepAlive, Sse};
+use futures::{StreamExt as _, stream};
+use serde::Serialize;
+use tokio::sync::watch;
+
+use crate::app::App;
+use crate::live::{IndexProgress, LiveState};
+
+/// Shortest interval between events. Changes within it are merged.
+const EVENT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Sends the newest block and the progress of the index whenever they change, and `reset` when the chain was replaced.
+pub(crate) fn events(app: &App) -> impl IntoResponse + use<> {
+    let sent = EventCursor {
+        live: app.live.subscribe(),
+        has_begun: false,
+        resets: app.live.borrow().resets,
+        block: None,
+        index: IndexProgress::default(),
+    };
+    let events = stream::unfold(sent, async |mut sent: EventCursor| {
+        let events = sent.next().await?;
+        Some((stream::iter(events.into_iter().map(Ok::<_, Infallible>)), sent))
+    });
+    // Proxies would buffer the events otherwise.
+    let unbuffered = [("x-accel-buffering", "no")];
+    (
+        unbuffered,
+        Sse::new(events.flatten()).keep_alive(KeepAlive::default()),
+    )
+}
+
+/// State last sent to a browser.
+struct EventCursor {
+    live: watch::Receiver<LiveState>,
+    has_begun: bool,
+    resets: u64,
+    block: Option<u64>,
+    index: IndexProgress,
+}
+
+impl EventCursor {
+    /// Waits for a change. Returns none when the channel is closed.
+    async fn next(&mut self) -> Option<Vec<Event>> {
+        loop {
+            if self.has_begun {
+                tokio::time::sleep(EVENT_INTERVAL).await;
+                self.live.changed().await.ok()?;
+            }
+            self.has_begun = true;
+            let events = self.events();
+            if !events.is_empty() {
+                return Some(events);
+            }
+        }
+    }
+
+    fn events(&mut self) -> Vec<Event> {
+        let live = self.live.borrow_and_update().clone();
+        let mut events = Vec::new();
+        if live.resets != self.resets {
+            (self.resets, self.block) = (live.resets, None);
+            events.extend(event("reset", &live.resets));
+        }
+        if let Some(block) = live.newest.filter(|block| self.block != Some(block.number)) {
+            self.block = Some(block.number);
+            events.extend(event("block", &*block));
+        }
+        if live.index != self.index {
+            events.extend(event("index", &live.index));
+            self.index = live.index;
+        }
+        events
+    }
+}
+
+fn event(name: &str, content: &impl Serialize) -> Option<Event> {
+    Event::default().event(name).json_data(content).ok()
+}

@@ -1,0 +1,207 @@
+//! Searches the payloads of a block range.
+//!
+//! A request does a bounded amount of work and returns the position to continue from. So the caller has progress, and cancels
+//! by not continuing.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use protos::SealedBlock;
+use protos::envelope::Opened;
+use sdk::deliver::DeliverService;
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use super::agent::AgentMessage;
+use super::envelope::{EnvelopeLine, Verdicts};
+use super::visible;
+use crate::app::App;
+use crate::refusal::Refusal;
+use crate::source::SourceError;
+
+const HITS_MAX: usize = 100;
+/// A request starts no further block after this time.
+const TIME_SLICE: Duration = Duration::from_millis(500);
+const TEXT_BYTES_MAX: usize = 1024;
+/// Bytes shown before and after a match.
+const CONTEXT_BYTES: (usize, usize) = (24, 120);
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct SearchQuery {
+    text: String,
+    #[serde(default)]
+    from: u64,
+    /// First envelope of block `from`.
+    #[serde(default)]
+    envelope: usize,
+    /// Last block, inclusive.
+    to: Option<u64>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct SearchPage {
+    hits: Vec<Hit>,
+    /// Parameters of the next request; none at the end of the range.
+    next: Option<Position>,
+    /// Last block of the range, limited to the height.
+    to: u64,
+    /// Number of blocks that were skipped because no node has them.
+    missing: u64,
+}
+
+#[derive(Debug, Serialize)]
+struct Position {
+    from: u64,
+    envelope: usize,
+}
+
+#[derive(Debug, Serialize)]
+struct Hit {
+    block: u64,
+    #[serde(flatten)]
+    envelope: EnvelopeLine,
+    /// The first match with its context.
+    excerpt: String,
+}
+
+pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, Refusal> {
+    let needle = Arc::new(Needle::new(&query.text)?);
+    let newest = app.live().await?.height.saturating_sub(1);
+    let to = query.to.map_or(newest, |to| to.min(newest));
+    if query.from > to {
+        let error = format!("the range from block {} to block {to} is empty", query.from);
+        return Err(Refusal::invalid(
+            error,
+            format!("choose blocks between 0 and {newest}, the lower number first"),
+        ));
+    }
+    let mut page = SearchPage {
+        hits: Vec::new(),
+        next: None,
+        to,
+        missing: 0,
+    };
+    let (began, service) = (Instant::now(), app.source.service);
+    let mut blocks = app.source.range(to).await;
+    let mut first = query.envelope;
+    for number in query.from..=to {
+        if number > query.from && began.elapsed() >= TIME_SLICE {
+            page.next = Some(Position {
+                from: number,
+                envelope: 0,
+            });
+            break;
+        }
+        let first = std::mem::take(&mut first);
+        let block = match blocks.get(number).await {
+            Err(SourceError::Missing { .. }) => {
+                page.missing += 1;
+                continue;
+            }
+            block => block?,
+        };
+        let (needle, limit) = (Arc::clone(&needle), HITS_MAX - page.hits.len());
+        let hits = spawn_blocking(move || needle.hits(&block, first, limit, service)).await;
+        let failed = |error| {
+            Refusal::new(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                format!("the search failed: {error}"),
+                "try again",
+            )
+        };
+        page.hits.extend(hits.map_err(failed)??);
+        if let Some(last) = page.hits.get(HITS_MAX - 1) {
+            page.next = Some(Position {
+                from: number,
+                envelope: last.envelope.index + 1,
+            });
+            break;
+        }
+    }
+    Ok(page)
+}
+
+struct Needle {
+    /// In ASCII lower case.
+    text: String,
+    /// The bytes that a text starting with `0x` stands for.
+    bytes: Option<Vec<u8>>,
+}
+
+impl Needle {
+    fn new(text: &str) -> Result<Self, Refusal> {
+        if !(1..=TEXT_BYTES_MAX).contains(&text.len()) {
+            let error = format!("the search text has {} bytes", text.len());
+            return Err(Refusal::invalid(
+                error,
+                format!("enter between 1 and {TEXT_BYTES_MAX} bytes"),
+            ));
+        }
+        let text = text.to_ascii_lowercase();
+        let bytes = text
+            .strip_prefix("0x")
+            .and_then(|digits| hex::decode(digits).ok());
+        Ok(Self {
+            text,
+            bytes: bytes.filter(|bytes| !bytes.is_empty()),
+        })
+    }
+
+    /// The first `limit` matching envelopes from index `first` on.
+    fn hits(
+        &self,
+        sealed: &SealedBlock,
+        first: usize,
+        limit: usize,
+        service: DeliverService,
+    ) -> Result<Vec<Hit>, Refusal> {
+        let block = sealed.decode().map_err(Refusal::unreadable)?;
+        let verdicts = Verdicts::of(&block, service);
+        let entries = block
+            .data
+            .iter()
+            .flat_map(|data| &data.data)
+            .enumerate()
+            .skip(first);
+        let hits = entries.filter_map(|(index, entry)| {
+            Some(Hit {
+                excerpt: self.in_envelope(entry)?,
+                block: sealed.number().0,
+                envelope: EnvelopeLine::of(index, entry, &verdicts),
+            })
+        });
+        Ok(hits.take(limit).collect())
+    }
+
+    fn in_envelope(&self, entry: &Bytes) -> Option<String> {
+        let opened = Opened::open(entry.clone()).ok();
+        let agent = opened.as_ref().and_then(AgentMessage::read);
+        let data = opened.as_ref().map_or(entry, |opened| &opened.data);
+        agent
+            .and_then(|agent| self.in_text(&agent.text()))
+            .or_else(|| self.in_text(&String::from_utf8_lossy(data)))
+            .or_else(|| self.in_bytes(data))
+    }
+
+    fn in_text(&self, text: &str) -> Option<String> {
+        let found = text.to_ascii_lowercase().find(&self.text)?;
+        let start = (0..=found.saturating_sub(CONTEXT_BYTES.0)).rfind(|at| text.is_char_boundary(*at))?;
+        let excerpt = visible(
+            &text[start..],
+            CONTEXT_BYTES.0 + self.text.len() + CONTEXT_BYTES.1,
+        );
+        Some(if start > 0 {
+            format!("…{excerpt}")
+        } else {
+            excerpt
+        })
+    }
+
+    fn in_bytes(&self, data: &[u8]) -> Option<String> {
+        let wanted = self.bytes.as_ref()?;
+        let found = data.windows(wanted.len()).position(|window| window == wanted)?;
+        Some(format!("{} at byte {found}", self.text))
+    }
+}

@@ -1,0 +1,118 @@
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useLocation } from 'preact-iso';
+import { type Problem, request, useResponse } from './api';
+import { Alert } from './parts';
+import { apiUrl, CHANNEL_LIST, channelUrl, ICON, viewUrl } from './urls';
+
+const VIEWS = { '/': 'Blocks', '/search': 'Search', '/config': 'Config', '/cluster': 'Cluster' };
+
+export function Header({ channel }: { channel: string | undefined }) {
+  const path = useLocation().path.slice(viewUrl('').length) || '/';
+  const view = path.startsWith('/blocks') ? '/' : path;
+  useEffect(() => {
+    document.title = [path.slice(1).replaceAll('/', ' '), channel, 'Ordain console'].filter(Boolean).join(' · ');
+  }, [path, channel]);
+  return (
+    <header class="bar">
+      <ChannelSwitcher current={channel} />
+      <nav aria-label="Views">
+        {Object.entries(VIEWS).map(([address, name]) => (
+          <a key={address} href={viewUrl(address)} aria-current={view === address ? 'page' : undefined}>
+            {name}
+          </a>
+        ))}
+      </nav>
+      <Find />
+    </header>
+  );
+}
+
+/** Switching loads the page again, so no state of one channel is shown for another. */
+function ChannelSwitcher({ current }: { current: string | undefined }) {
+  const [isOpen, setOpen] = useState(false);
+  const { value: list } = useResponse<{ channels: string[] }>(isOpen ? CHANNEL_LIST : null);
+  const menu = useRef<HTMLDetailsElement>(null);
+  useLayoutEffect(() => {
+    const dismiss = (event: Event) => {
+      const isOutside = !menu.current?.contains(event.target as Node);
+      if (event instanceof KeyboardEvent ? event.key === 'Escape' : isOutside) menu.current?.removeAttribute('open');
+    };
+    const listening = new AbortController();
+    for (const type of ['keydown', 'pointerdown']) addEventListener(type, dismiss, { signal: listening.signal });
+    return () => listening.abort();
+  }, []);
+  const openByName = (event: SubmitEvent) => {
+    event.preventDefault();
+    const name = String(new FormData(event.target as HTMLFormElement).get('channel')).trim();
+    if (name) location.assign(channelUrl(name));
+  };
+  return (
+    <details ref={menu} class="switcher" onToggle={event => setOpen(event.currentTarget.open)}>
+      <summary title="Switch channel">
+        <img src={ICON} alt="Channel" />
+        <span>{current ?? 'Channels'}</span>
+      </summary>
+      <div>
+        <ul class="plain" aria-label="Channels">
+          {list?.channels.map(name => (
+            <li key={name}>
+              {/* The router ignores links with a target. */}
+              <a href={channelUrl(name)} target="_top" aria-current={name === current ? 'true' : undefined}>
+                {name}
+              </a>
+            </li>
+          ))}
+        </ul>
+        <form onSubmit={openByName}>
+          <input name="channel" aria-label="Open a channel by name" placeholder="Open by name" autocapitalize="off" />
+        </form>
+      </div>
+    </details>
+  );
+}
+
+function Find() {
+  const { route } = useLocation();
+  const [problem, setProblem] = useState<Problem>();
+  const input = useRef<HTMLInputElement>(null);
+  useLayoutEffect(() => {
+    const focus = (event: KeyboardEvent) => {
+      if (event.key !== '/' || event.target instanceof HTMLInputElement) return;
+      event.preventDefault();
+      input.current?.select();
+    };
+    addEventListener('keydown', focus);
+    return () => removeEventListener('keydown', focus);
+  }, []);
+  const find = async (event: SubmitEvent) => {
+    event.preventDefault();
+    // Block numbers are shown, and so copied, with commas.
+    const text = input.current?.value.replace(/[\s,]/g, '');
+    if (!text) return;
+    try {
+      const { block, envelope } = await request<{ block: number; envelope: number | null }>(
+        apiUrl(`/find?${new URLSearchParams({ text })}`),
+      );
+      setProblem(undefined);
+      input.current?.blur();
+      route(viewUrl(`/blocks/${block}${envelope === null ? '' : `/envelopes/${envelope}`}`));
+    } catch (problem) {
+      setProblem(problem as Problem);
+    }
+  };
+  return (
+    <search>
+      <form onSubmit={find}>
+        <input
+          ref={input}
+          type="search"
+          aria-label="Find a block or transaction"
+          placeholder="Block number, hash or transaction id"
+          onInput={() => setProblem(undefined)}
+          onBlur={() => setProblem(undefined)}
+        />
+      </form>
+      {problem && <Alert problem={problem} />}
+    </search>
+  );
+}

@@ -1,0 +1,23 @@
+// The console may be served below any path prefix, so all URLs derive from the URL of this script.
+
+const SCRIPT = import.meta.url;
+
+/** Path of the console's root, without a trailing slash. */
+const ROOT = import.meta.env.DEV ? '' : new URL('.', SCRIPT).pathname.slice(0, -1);
+
+/** The channel that the URL names. Without one, the server uses the channel of its connection file. */
+const CHANNEL = /^\/channels\/([^/]+)/.exec(location.pathname.slice(ROOT.length))?.[1];
+
+export const ICON = `${ROOT}/icon.svg`;
+export const CHANNEL_LIST = `${ROOT}/api/channels`;
+
+export const channelUrl = (name: string) => `${ROOT}/channels/${encodeURIComponent(name)}/`;
+
+/** URL of a view of the current channel, such as `/config`. */
+export const viewUrl = (path: string) => `${ROOT}${CHANNEL ? `/channels/${CHANNEL}` : ''}${path}`;
+
+/** URL of an API route for the current channel, such as `/blocks?count=5`. */
+export function apiUrl(path: string): string {
+  const url = `${ROOT}/api${path}`;
+  return CHANNEL ? `${url}${path.includes('?') ? '&' : '?'}channel=${CHANNEL}` : url;
+}
