@@ -11,9 +11,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use clap::error::ErrorKind;
-use clap::{CommandFactory as _, Parser, Subcommand};
-use cli::{Failure, output};
+use clap::{Parser, Subcommand};
+use cli::{Failure, convention, output};
 
 use crate::LOGGER;
 use crate::config::{self, Config, ConfigError, Effective, Environment, environment};
@@ -24,6 +23,8 @@ use crate::server::operations::version;
 use crate::server::{self, RunError};
 use crate::tools::{doctor, ledger};
 
+/// Exit status for an invalid command line or invalid settings. It is 2 in the other binaries, but here 2 means [`NODE_FAILURE`].
+const USAGE: u8 = 1;
 /// Exit status for faults of the node rather than of its settings.
 const NODE_FAILURE: u8 = 2;
 
@@ -32,10 +33,10 @@ Try it, without any file:
   orderer quickstart
 
 Run a node:
-  FABRIC_CFG_PATH=/etc/my-node orderer
+  orderer --config /etc/my-node/orderer.yaml
 
-The node reads orderer.yaml from $FABRIC_CFG_PATH, the current folder, or /etc/hyperledger/fabric, whichever has it
-first. The file has the keys of Hyperledger Fabric's orderer.yaml. Environment variables override them:
+Without --config, the node reads orderer.yaml from $FABRIC_CFG_PATH, the current folder, or /etc/hyperledger/fabric, in
+that order. The file has the keys of Hyperledger Fabric's orderer.yaml. Environment variables override them:
 General.ListenPort is ORDERER_GENERAL_LISTENPORT. At startup the log lists all settings in force.
 
 Use ordain or osnadmin to join, list and remove channels through the admin listener (Admin.ListenAddress):
@@ -50,6 +51,9 @@ The log goes to standard error. FABRIC_LOGGING_SPEC sets levels, FABRIC_LOGGING_
 #[derive(Debug, Parser)]
 #[command(name = "orderer", version, after_help = TEACHING)]
 struct CommandLine {
+    /// The node's orderer.yaml [default: the one in `FABRIC_CFG_PATH`, the current folder, or /etc/hyperledger/fabric]
+    #[arg(long, global = true, value_name = "FILE")]
+    config: Option<PathBuf>,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -99,7 +103,7 @@ enum Command {
     /// Check the configuration
     #[command(subcommand, after_help = TEACHING_CONFIG)]
     Config(config_check::Command),
-    /// Find problems of this node, and say what to do about them
+    /// Diagnose this node and suggest fixes
     Doctor(doctor::Arguments),
     /// Print version, commit and platform
     #[command(after_help = TEACHING_VERSION)]
@@ -135,33 +139,46 @@ struct Start {
 /// Runs the program with the arguments of this process. One with a consensus type of its own
 /// [registers](consensus::register_consenter) it before.
 pub fn run() -> ExitCode {
-    let line = match CommandLine::try_parse() {
+    let line = match convention::parse::<CommandLine>(USAGE) {
         Ok(line) => line,
-        Err(error) => return refuse_or_help(&error),
+        Err(status) => return status,
     };
+    let mut environment = environment();
+    if let Some(file) = &line.config {
+        environment.insert(config::FILE_FLAG.to_owned(), file.display().to_string());
+    }
     let command = line.command.unwrap_or(Command::Start(Start::default()));
-    execute(command).unwrap_or_else(|failure| failure.report("orderer"))
+    execute(command, &environment).unwrap_or_else(|failure| failure.report("orderer"))
 }
 
-fn execute(command: Command) -> Result<ExitCode, Failure> {
+fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Failure> {
     match command {
         Command::Start(how) => {
             if how.until_stdin_ends {
                 devnet::node::stop_with_parent();
             }
-            return start();
+            return start(environment);
         }
-        Command::Config(command) => return Ok(config_check::run(&command, &environment())),
-        Command::Doctor(arguments) => return Ok(doctor::run(&arguments, &environment())),
+        Command::Config(command) => return Ok(config_check::run(&command, environment)),
+        Command::Doctor(arguments) => return Ok(doctor::run(&arguments, environment)),
+        Command::Quickstart(_) if environment.contains_key(config::FILE_FLAG) => {
+            return Err(
+                Failure::new("quickstart creates its own settings, so it takes no --config")
+                    .hint("choose its folder with --dir"),
+            );
+        }
         Command::Quickstart(arguments) => return Ok(quickstart::run(&arguments)),
         Command::Ledger(arguments) => return ledger::run(&arguments),
         Command::Version { json: false } => output::text(version::text())?,
         Command::Version { json: true } => output::text(version::json())?,
         Command::Completions { shell } => {
-            output::text(cli::manual::completions(CommandLine::command(), shell))?;
+            output::text(cli::manual::completions(
+                convention::command::<CommandLine>(),
+                shell,
+            ))?;
         }
         Command::ManPages { folder } => {
-            cli::manual::write_pages(CommandLine::command(), &folder).map_err(|error| {
+            cli::manual::write_pages(convention::command::<CommandLine>(), &folder).map_err(|error| {
                 let message = format!("cannot write to the folder {}: {error}", folder.display());
                 Failure::new(message).hint("choose a folder that you may write to")
             })?;
@@ -170,27 +187,20 @@ fn execute(command: Command) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Help is printed to standard output with status 0; errors to standard error with 1.
-fn refuse_or_help(error: &clap::Error) -> ExitCode {
-    let _ = error.print(); // nowhere left to report to
-    match error.kind() {
-        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => ExitCode::SUCCESS,
-        _ => ExitCode::FAILURE,
-    }
-}
-
 /// Starts logging first, so that the log has everything after it.
-fn start() -> Result<ExitCode, Failure> {
-    let environment = environment();
-    let logging = logging::init(&environment, LOGGERS)
-        .map_err(|error| Failure::new(error).with_status(NODE_FAILURE))?;
-    let config = load(&environment)?;
+fn start(environment: &Environment) -> Result<ExitCode, Failure> {
+    let logging =
+        logging::init(environment, LOGGERS).map_err(|error| Failure::new(error).with_status(NODE_FAILURE))?;
+    let config = load(environment)?;
     announce(&config);
     Ok(match server::run(&config, Arc::new(logging)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!(target: LOGGER, "{error}");
-            exit_code(&error)
+            if output::is_json() {
+                return Err(Failure::new(&error).with_status(exit_status(&error)));
+            }
+            ExitCode::from(exit_status(&error))
         }
     })
 }
@@ -218,14 +228,14 @@ fn lines(settings: &[Effective]) -> String {
     lines.join("\n")
 }
 
-fn exit_code(error: &RunError) -> ExitCode {
+fn exit_status(error: &RunError) -> u8 {
     match error {
         RunError::Tls { .. } | RunError::ClusterTls(_) | RunError::Listen { .. } | RunError::Task(_) => {
-            ExitCode::FAILURE
+            USAGE
         }
         // Status 2 tells a service manager not to start the node again.
-        _ if error.is_hsm_outage() => ExitCode::FAILURE,
-        _ => ExitCode::from(NODE_FAILURE),
+        _ if error.is_hsm_outage() => USAGE,
+        _ => NODE_FAILURE,
     }
 }
 
@@ -235,6 +245,14 @@ mod tests {
 
     #[test]
     fn every_command_teaches_by_example() {
-        cli::manual::check_help(&CommandLine::command());
+        cli::manual::check_help(&convention::command::<CommandLine>());
+    }
+
+    #[test]
+    fn every_command_follows_the_flag_convention() {
+        assert_eq!(
+            convention::violations(convention::command::<CommandLine>()),
+            [""; 0]
+        );
     }
 }

@@ -17,6 +17,12 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 /// Response header of `ReadStatement`: the first block from which on the agent has all bookings.
 pub const BOOKINGS_FROM: &str = "ordain-bookings-from";
 
+/// Response header of calls that move money on an ordering channel: `CHANNEL BLOCK TXID`, once for each channel.
+pub const RECEIPT: &str = "ordain-receipt";
+
+/// Response header of `SubmitSetup`, if the setup waits for the voter delay: that delay in seconds.
+pub const VOTER_DELAY: &str = "ordain-voter-delay";
+
 pub use v1::agent_client::AgentClient;
 pub use v1::arbitrator_client::ArbitratorClient;
 pub use v1::freshness_client::FreshnessClient;

@@ -46,8 +46,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use ::settings::environment;
-use clap::{CommandFactory as _, Parser, Subcommand};
-use cli::{Failure, output};
+use clap::{Parser, Subcommand};
+use cli::{Failure, convention, output};
 use logging::LoggerNames;
 use services::arbitrator::Extensions;
 use services::modules::Rules;
@@ -117,16 +117,27 @@ enum Command {
     Payment(commands::payment::Args),
     Swap(commands::swap::Args),
     Relay(commands::relay::Args),
+    #[command(visible_alias = "resolution")]
     Resolutions(commands::resolutions::Args),
+    #[command(visible_alias = "listener")]
     Listeners(commands::listeners::Args),
     Escrow(commands::escrow::Args),
     Module(commands::module::Args),
     State(commands::state::Args),
+    /// Show the agent's height and digests; the same as state show.
+    #[command(after_long_help = "Example:
+  ordain-agent status --json")]
+    Status,
+    #[command(visible_alias = "event")]
     Events(commands::events::Args),
     Backup(commands::backup::Args),
     Restore(commands::backup::RestoreArgs),
     Doctor(commands::doctor::Args),
     Demo(demo::Args),
+    /// Print the version.
+    #[command(after_long_help = "Example:
+  ordain-agent version --json | jq -r .Version")]
+    Version,
     /// Print a completion script for a shell, such as bash, zsh or fish.
     #[command(after_long_help = "Examples:
   ordain-agent completions bash > ~/.local/share/bash-completion/completions/ordain-agent
@@ -157,7 +168,10 @@ pub fn run(rules: &Rules) -> ExitCode {
 /// The same with resolvers or logs of the program's own, for the arbitrator of each ordering channel.
 pub fn run_with(rules: &Rules, arbitrator: &Extensions) -> ExitCode {
     cli::failure::explain_with(failure::explain);
-    let Cli { agent, command } = Cli::parse();
+    let Cli { agent, command } = match convention::parse(cli::failure::USAGE) {
+        Ok(line) => line,
+        Err(status) => return status,
+    };
     if let Err(error) = listeners::register() {
         return Failure::new(error).report(PREFIX);
     }
@@ -221,17 +235,21 @@ fn execute(command: Command, agent: &AgentArgs, rules: &Rules) -> Result<(), Fai
         Command::Escrow(args) => runtime.block_on(args.run(agent)),
         Command::Module(args) => runtime.block_on(args.run(agent)),
         Command::State(args) => runtime.block_on(args.run(agent, rules)),
+        Command::Status => runtime.block_on(commands::state::show(agent, output::is_json())),
         Command::Events(args) => runtime.block_on(args.run(agent)),
         Command::Backup(args) => runtime.block_on(args.run(agent)),
         Command::Restore(args) => runtime.block_on(args.run(agent)),
         Command::Doctor(args) => runtime.block_on(args.run(agent)),
-        Command::Demo(args) => runtime.block_on(args.run()),
+        Command::Demo(args) => {
+            runtime.block_on(args.run())?;
+            output::summary(&serde_json::json!({"ok": true}))
+        }
+        Command::Version => output::version("ordain-agent", env!("CARGO_PKG_VERSION")),
         Command::Completions { shell } => {
-            output::line(cli::manual::completions(Cli::command(), shell).trim_end())
+            output::line(cli::manual::completions(convention::command::<Cli>(), shell).trim_end())
         }
-        Command::ManPages { folder } => {
-            cli::manual::write_pages(Cli::command(), &folder).map_err(|error| Failure::file(&folder, &error))
-        }
+        Command::ManPages { folder } => cli::manual::write_pages(convention::command::<Cli>(), &folder)
+            .map_err(|error| Failure::file(&folder, &error)),
     }
 }
 
@@ -241,6 +259,11 @@ mod tests {
 
     #[test]
     fn every_command_teaches_by_example() {
-        cli::manual::check_help(&Cli::command());
+        cli::manual::check_help(&convention::command::<Cli>());
+    }
+
+    #[test]
+    fn every_command_follows_the_flag_convention() {
+        assert_eq!(convention::violations(convention::command::<Cli>()), [""; 0]);
     }
 }

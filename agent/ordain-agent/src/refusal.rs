@@ -40,7 +40,10 @@ pub(crate) fn refuse_because(code: Code, reason: Option<&str>) -> Status {
         ),
         Code::Early => (Grpc::FailedPrecondition, "it is too early"),
         Code::Late => (Grpc::FailedPrecondition, "it is too late"),
-        Code::Unknown => (Grpc::NotFound, "the channel does not know what it is about"),
+        Code::Unknown => (
+            Grpc::NotFound,
+            "the message refers to an asset, service or other object that the channel does not have",
+        ),
         Code::Panic => (Grpc::Internal, "the module has failed over it"),
         Code::OldNumber => (Grpc::Aborted, "its number is not the next one"),
         Code::NoRequest => (

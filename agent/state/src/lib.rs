@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`fold`] | from blocks to state: a pure function, and the trait [`Module`] for rules |
 //! | [`modules`] | the rules that come with the program |
+//! | [`receipt`] | the transaction id and block of a message that took effect |
 //! | [`replica`] | the state of a channel, kept up with its blocks |
 //! | [`submit`], [`ticker`] | messages of this agent: until they are in a block, and for the clock |
 //! | [`store`] | records on disk |
@@ -22,6 +23,7 @@ pub mod crash;
 pub mod fold;
 pub mod life;
 pub mod modules;
+pub mod receipt;
 pub mod replica;
 pub mod store;
 pub mod submit;

@@ -213,6 +213,26 @@ pub fn genesis_block(
     Ok(block(channel_group(profile)?, channel, nonce, now))
 }
 
+/// The genesis block of a new channel that starts with a copy of `config`, in which all versions are 0. The other arguments are
+/// those of [`genesis_block`].
+pub fn genesis_block_like(
+    config: &Config,
+    channel: &str,
+    nonce: [u8; NONCE_BYTES],
+    now: SystemTime,
+) -> Block {
+    let mut group = config.channel_group.clone().unwrap_or_default();
+    reset_versions(&mut group);
+    block(group, channel, nonce, now)
+}
+
+fn reset_versions(group: &mut ConfigGroup) {
+    group.version = 0;
+    group.values.values_mut().for_each(|value| value.version = 0);
+    group.policies.values_mut().for_each(|policy| policy.version = 0);
+    group.groups.values_mut().for_each(reset_versions);
+}
+
 fn block(group: ConfigGroup, channel: &str, nonce: [u8; NONCE_BYTES], now: SystemTime) -> Block {
     let config = ConfigEnvelope {
         config: Some(Config {

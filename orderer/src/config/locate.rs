@@ -7,10 +7,16 @@ use super::{ConfigError, Environment};
 /// The folder of packaged installations.
 const SYSTEM_FOLDER: &str = "/etc/hyperledger/fabric";
 
+/// The entry of an [`Environment`] that holds the file of the flag `--config`, which takes precedence over the search.
+pub(crate) const FILE_FLAG: &str = "--config";
+
 /// First `orderer.yaml` or `orderer.yml` in `$FABRIC_CFG_PATH`, the working directory, `/etc/hyperledger/fabric`.
 ///
 /// The path is absolute if the working directory is known, so that paths relative to the file stay valid.
 pub fn locate(environment: &Environment) -> Result<PathBuf, ConfigError> {
+    if let Some(file) = environment.get(FILE_FLAG) {
+        return Ok(std::path::absolute(file).unwrap_or_else(|_| file.into()));
+    }
     let searched: Vec<PathBuf> = named(environment)
         .into_iter()
         .chain([PathBuf::from("."), PathBuf::from(SYSTEM_FOLDER)])
@@ -29,7 +35,7 @@ pub fn locate(environment: &Environment) -> Result<PathBuf, ConfigError> {
 /// A warning if `file` is not in the folder that `$FABRIC_CFG_PATH` names: other folders are searched as in the
 /// reference, but hardly expected.
 pub(super) fn elsewhere(file: &Path, environment: &Environment) -> Option<String> {
-    let named = named(environment)?;
+    let named = named(environment).filter(|_| !environment.contains_key(FILE_FLAG))?;
     let found = file.parent()?;
     if found == named || found == std::path::absolute(&named).ok()? {
         return None;

@@ -41,6 +41,7 @@ pub use ::settings::{
     environment,
 };
 pub use cluster::{Backoff, ClusterListener, ClusterSettings, Consensus, Replication};
+pub(crate) use locate::FILE_FLAG;
 pub use locate::locate;
 pub use retention::{ArchiveLocation, Cloud, Window};
 

@@ -126,7 +126,14 @@ pub(crate) async fn one_command_puts_new_keys_of_all_nodes_into_all_channels_und
         "nothing was submitted",
         "--output",
     ];
-    assert_says(ordain(&cluster, &["config", "rotate", "--yes"]), 1, &unsigned);
+    assert_says(
+        ordain(
+            &cluster,
+            &["config", "rotate", "--yes", "--sign-as", "connection-all.json"],
+        ),
+        1,
+        &unsigned,
+    );
     let config = cluster.config_block(0).await;
     assert_eq!(
         config.header,

@@ -200,7 +200,7 @@ fn a_node_that_dies_under_a_bench_is_exit_code_1_with_the_reason() {
     let output = bench.wait_with_output().expect("it ends");
     let errors = text(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{errors}");
-    assert!(errors.contains("next: "), "{errors}");
+    assert!(errors.contains(r#""next":""#), "{errors}");
     let report = json(&output);
     assert_eq!(
         (&report["ok"], &report["interrupted"]),

@@ -312,3 +312,46 @@ fn solo_channel_is_refused_on_a_second_node() {
     network.join_unchecked(2, "alone.block");
     network.assert_fails("ordain doctor", "it is a solo channel, but is on 2 nodes");
 }
+
+#[test]
+fn routine_tasks_need_no_identity_flags() {
+    let mut network = Network::ordering(4, "");
+    network.assert_prints("ordain channel create second --json", r#""channel":"second""#);
+    network.assert_fails("ordain channel create second", "already exists");
+    network.run("ordain crypto renew --new-key orderer1 orderer4");
+    network.assert_prints("ordain config rotate --yes --json", r#""rotated":true"#);
+    network.run("ordain config migrate-to-bft --yes; order --channel second");
+    network.assert_orders_with_bft();
+
+    network.run("ordain channel create third; order --channel third");
+    network.assert_prints("ordain channel info --channel third", "BFT member");
+    let remove = "ordain config remove-consenter $NODE4 --channel third --yes";
+    let printed = network.run(remove);
+    for expected in ["fault tolerance drops", "third orders with 3 consenters"] {
+        assert!(printed.contains(expected), "{printed}");
+    }
+}
+
+#[test]
+fn interrupted_channel_creation_continues_with_the_same_genesis_block() {
+    let mut network = Network::ordering(3, "");
+    network.run("ordain channel create second; cp second.block first.block");
+    network.run(
+        "ordain channel remove second --yes; ordain channel create second; cmp first.block second.block",
+    );
+    network.assert_fails(
+        "ordain channel create genesis",
+        "is not a block of channel genesis",
+    );
+    network.run("stop_node 3");
+    network.assert_fails("ordain channel create third", "must be running");
+}
+
+#[test]
+fn risky_config_changes_get_warnings() {
+    let mut network = Network::ordering(1, "");
+    let policy = "ordain config set-policy /Channel/Orderer/Admins \"OR('Org1MSP.admin')\" --dry-run";
+    network.assert_prints(policy, "will no longer satisfy /Channel/Orderer/Admins");
+    let endpoints = "ordain config set-endpoints OrdererMSP 127.0.0.1:1 --dry-run";
+    network.assert_prints(endpoints, "endpoint 127.0.0.1:1 cannot be reached");
+}

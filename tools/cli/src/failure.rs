@@ -13,7 +13,7 @@ use std::sync::OnceLock;
 /// Exit status of a command that was refused or failed.
 const FAILED: u8 = 1;
 /// Exit status for an invalid command line.
-const USAGE: u8 = 2;
+pub const USAGE: u8 = 2;
 /// Exit status of a command that has found problems.
 const PROBLEMS: u8 = 3;
 /// What shells show for a program that SIGINT ended.
@@ -123,8 +123,16 @@ impl Failure {
         self.message.is_empty()
     }
 
-    /// Prints message and hint to standard error; `prefix` is what the line begins with.
+    /// Prints message and hint to standard error: as text that begins with `prefix`, or with `--json` as one object on one line.
     pub fn report(&self, prefix: &str) -> ExitCode {
+        if crate::output::is_json() {
+            if !self.is_silent() || self.hint.is_some() {
+                let error =
+                    serde_json::json!({"error": self.message, "next": self.hint, "status": self.status});
+                eprintln!("{error}");
+            }
+            return ExitCode::from(self.status);
+        }
         if !self.is_silent() {
             eprintln!("{prefix}: {}", self.message);
         }

@@ -2,6 +2,7 @@
 //!
 //! | module | holds |
 //! |---|---|
+//! | [`convention`] | the shared flags, and parsing |
 //! | [`failure`] | why a command failed, what to do next, and the exit status |
 //! | [`output`] | results on standard output: text, JSON |
 //! | [`table`] | rows in columns, colours |
@@ -12,6 +13,7 @@
 //!
 //! Results go to standard output, everything else to standard error.
 
+pub mod convention;
 pub mod failure;
 pub mod manual;
 pub mod output;

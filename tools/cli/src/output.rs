@@ -2,10 +2,50 @@
 
 use std::fmt::Display;
 use std::io::{self, Write as _};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::Serialize;
 
 use crate::{Failure, table};
+
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+
+pub(crate) fn set_json(is_json: bool) {
+    IS_JSON.store(is_json, Ordering::Relaxed);
+}
+
+/// Whether the command line has `--json`.
+pub fn is_json() -> bool {
+    IS_JSON.load(Ordering::Relaxed)
+}
+
+/// Prints a result: `value` with `--json`, and otherwise the line `text`.
+pub fn result(text: impl Display, value: &impl Serialize) -> Result<(), Failure> {
+    if is_json() { json(value) } else { line(text) }
+}
+
+/// Prints one line of a command that reports in several steps. With `--json` it goes to standard error, and the command ends with
+/// a [`summary`].
+pub fn step(text: impl Display) -> Result<(), Failure> {
+    if is_json() {
+        eprintln!("{text}");
+        return Ok(());
+    }
+    line(text)
+}
+
+/// Prints `value` only with `--json`.
+pub fn summary(value: &impl Serialize) -> Result<(), Failure> {
+    if is_json() { json(value) } else { Ok(()) }
+}
+
+/// Prints the result of the command `version`, with the same JSON key as `orderer version`.
+pub fn version(program: &str, version: &str) -> Result<(), Failure> {
+    result(
+        format_args!("{program} {version}"),
+        &serde_json::json!({"Version": version}),
+    )
+}
 
 pub fn line(text: impl Display) -> Result<(), Failure> {
     bytes(format!("{text}\n").as_bytes())

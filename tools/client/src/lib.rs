@@ -14,6 +14,7 @@
 //! | [`configtx_yaml`] | genesis blocks and organisations out of configtx.yaml |
 //! | [`tls`], [`connection`] | TLS settings, addresses, HTTP/2 connections |
 //! | [`connection_file`] | the JSON file that makes commands short |
+//! | [`administrators`] | the administrators' identities that belong to a connection file |
 //! | [`envelope`] | making and signing envelopes |
 //! | [`broadcast`] | submitting them, many in flight |
 //! | [`deliver`] | fetching and following blocks, resuming after breaks |
@@ -40,6 +41,7 @@
 #![warn(clippy::self_named_module_files)]
 #![warn(missing_docs)]
 
+pub mod administrators;
 pub mod backup;
 pub mod config_change;
 pub mod config_edit;

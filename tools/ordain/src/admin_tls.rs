@@ -4,6 +4,7 @@
 use client::connection::Address;
 use client::connection_file::{ConnectionFile, TlsFiles};
 use client::doctor::dial::speaks_tls;
+use client::participation::AdminClient;
 
 use super::Failure;
 
@@ -26,4 +27,15 @@ pub(super) async fn of(file: &ConnectionFile, address: Option<&str>) -> Result<O
         }
     }
     Ok(None)
+}
+
+/// The general address and the admin listener of each node in `file` that has one.
+pub(super) async fn listeners(file: &ConnectionFile) -> Result<Vec<(String, AdminClient)>, Failure> {
+    let file = ConnectionFile {
+        admin_tls: of(file, None).await?,
+        ..file.clone()
+    };
+    let admins = file.admins()?;
+    let nodes = file.orderers.into_iter().filter(|node| node.admin.is_some());
+    Ok(nodes.map(|node| node.address).zip(admins).collect())
 }

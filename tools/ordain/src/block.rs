@@ -1,34 +1,70 @@
 //! `ordain block`
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use client::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
+use protos::BlockNumber;
+
+use super::connect::{ConnectionArgs, connect_to_read};
 use super::files::{self, Output};
 use super::{Failure, decode};
 
-/// Show a block file as JSON.
+/// The node may have to read the block from its archive.
+const FETCH_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Show a block as JSON: a block file, or a block of the channel by its number.
 ///
 /// The same as ordain decode common.Block: envelopes, headers, transactions and configs are decoded. ordain genesis,
-/// ordain channel fetch, ordain deliver --save and peer channel fetch write block files.
+/// ordain channel fetch, ordain deliver --save and peer channel fetch write block files. The block is not verified; ordain
+/// deliver does that.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain block mychannel.block
+  ordain block 3 -c connection.json
   ordain block config.block | jq .data.data[0].payload.data.config > config.json
   ordain block 7.block --lenient | jq .data.data[].payload.header.channel_header.tx_id")]
 pub(super) struct Args {
-    /// The block file.
-    #[arg(value_name = "FILE")]
+    /// The block file, or the number of a block if no file has that name.
+    #[arg(value_name = "FILE|NUMBER")]
     file: PathBuf,
     /// Show content that does not decode as base64 instead of failing.
     #[arg(long)]
     lenient: bool,
     #[command(flatten)]
     output: Output,
+    #[command(flatten)]
+    connection: ConnectionArgs,
 }
 
 impl Args {
-    pub(super) fn run(self) -> Result<(), Failure> {
-        let block = files::read(&self.file)?;
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let number = self.file.to_str().and_then(|name| name.parse().ok());
+        let block = match number.filter(|_| !self.file.exists()) {
+            Some(number) => fetch(self.connection, number).await?,
+            None => files::read(&self.file)?,
+        };
         let text = decode::decoded("common.Block", &block, self.lenient)?;
         self.output.write(text.as_bytes())
+    }
+}
+
+async fn fetch(connection: ConnectionArgs, number: u64) -> Result<Vec<u8>, Failure> {
+    let file = connection.resolve()?;
+    let signer = file.signer()?;
+    let reached = connect_to_read(&file.targets()?, &signer).await?;
+    let seek = Seek {
+        best_effort: true,
+        fail_if_missing: true,
+        ..Seek::one(Position::Number(BlockNumber(number)))
+    };
+    let reader = BlockReader::new(reached.connection, signer, DeliverService::Orderer);
+    match reader.one(seek, FETCH_TIMEOUT).await {
+        Err(DeliverError::Refused { status: 404 }) => Err(Failure::new(format!(
+            "{} has no block {number} of channel {}",
+            reached.address, file.channel
+        ))
+        .hint("ordain channel info shows the channel's height and the pruned blocks")),
+        block => Ok(block?.bytes().to_vec()),
     }
 }

@@ -10,7 +10,7 @@ use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 
 use crate::nodes::Nodes;
-use crate::{Failure, admin_tls, output};
+use crate::{Failure, admin_tls, lockout, output};
 
 /// Checks `update` against the MSPs and, with a connection file, against the running nodes. Prints warnings.
 pub(crate) async fn check(
@@ -21,12 +21,7 @@ pub(crate) async fn check(
     let Some(new) = applied(current, update) else {
         return Ok(());
     };
-    if update.locks_out_signers(current, &new) {
-        return Err(Failure::new(
-            "with these capabilities the signers would no longer be administrators, so the update could not be undone",
-        )
-        .hint("check the capability: identities with Ed25519 keys need V3_0"));
-    }
+    lockout::check(current, &new, update)?;
     output::warn(&check_against_msps(current, &new)?);
     match file {
         Some(file) => check_against_nodes(current, &new, file).await,

@@ -102,7 +102,11 @@ impl Args {
             cache: self.cache.unwrap_or_else(transaction_index::default_folder),
         })
         .await?;
-        output::line(format!("channel {channel}: {}", console.link()))?;
+        let link = console.link().to_string();
+        output::result(
+            format_args!("channel {channel}: {link}"),
+            &serde_json::json!({"channel": channel, "url": link}),
+        )?;
         eprintln!("Open this link in a browser. Ctrl-C ends the console.");
         tokio::select! {
             () = console.run() => Err(Failure::new("the console's listener exited unexpectedly")

@@ -39,7 +39,8 @@ pub(super) struct Args {
 impl Args {
     pub(super) fn run(self) -> Result<(), Failure> {
         let Some(type_name) = self.type_name.or(self.type_flag).filter(|_| !self.list) else {
-            return json::type_names().iter().try_for_each(output::line);
+            let types = json::type_names();
+            return output::result(types.join("\n"), &serde_json::json!({"types": types}));
         };
         let text = decoded(&type_name, &self.input.read()?, self.lenient)?;
         self.output.write(text.as_bytes())

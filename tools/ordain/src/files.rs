@@ -5,6 +5,10 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::json;
+
 use super::{Failure, output};
 
 /// Others cannot read a new file: a message may hold a private key.
@@ -50,6 +54,18 @@ impl Output {
         match &self.output {
             Some(path) => replace(path, content, NEW_FILE_MODE),
             None => output::bytes(content),
+        }
+    }
+
+    /// With `--json`, prints the name of the file, or else the content as base64.
+    pub(super) fn write_binary(&self, content: &[u8]) -> Result<(), Failure> {
+        match &self.output {
+            None if output::is_json() => output::json(&json!({"base64": STANDARD.encode(content)})),
+            None => self.write(content),
+            Some(path) => {
+                self.write(content)?;
+                output::summary(&json!({"written": path.to_string_lossy(), "bytes": content.len()}))
+            }
         }
     }
 }

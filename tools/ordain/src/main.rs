@@ -28,6 +28,8 @@ mod failure;
 mod files;
 mod find;
 mod genesis;
+mod lockout;
+mod membership;
 mod network;
 mod node;
 mod nodes;
@@ -39,9 +41,9 @@ mod status;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 
-use cli::{Failure, output, prompt, table};
+use cli::{Failure, convention, output, prompt, table};
 
 /// Create identities and channels, change configs, submit envelopes, read and verify blocks, measure.
 #[derive(Debug, Parser)]
@@ -89,6 +91,10 @@ enum Command {
     Decode(decode::Args),
     Encode(encode::Args),
     Diff(diff::Args),
+    /// Print the version.
+    #[command(after_long_help = "Example:
+  ordain version --json | jq -r .Version")]
+    Version,
     /// Print a completion script for a shell, such as bash, zsh or fish.
     #[command(after_long_help = "Examples:
   ordain completions bash > ~/.local/share/bash-completion/completions/ordain
@@ -112,7 +118,11 @@ enum Command {
 
 fn main() -> ExitCode {
     cli::failure::explain_with(failure::explain);
-    match run(Cli::parse().command) {
+    let command = match convention::parse::<Cli>(cli::failure::USAGE) {
+        Ok(line) => line.command,
+        Err(status) => return status,
+    };
+    match run(command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure::report(&failure),
     }
@@ -139,17 +149,19 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Node(args) => runtime.block_on(args.run()),
         Command::Backup(args) => runtime.block_on(args.run()),
         Command::Bench(args) => finish(runtime, args.run()),
-        Command::Block(args) => args.run(),
+        Command::Block(args) => runtime.block_on(args.run()),
         Command::Decode(args) => args.run(),
         Command::Encode(args) => args.run(),
         Command::Diff(args) => args.run(),
+        Command::Version => output::version("ordain", env!("CARGO_PKG_VERSION")),
         Command::Completions { shell } => {
-            output::line(cli::manual::completions(Cli::command(), shell).trim_end())
+            output::line(cli::manual::completions(convention::command::<Cli>(), shell).trim_end())
         }
-        Command::ManPages { folder } => cli::manual::write_pages(Cli::command(), &folder).map_err(|error| {
-            let message = format!("cannot write to the folder {}: {error}", folder.display());
-            Failure::new(message).hint("choose a folder that you may write to")
-        }),
+        Command::ManPages { folder } => cli::manual::write_pages(convention::command::<Cli>(), &folder)
+            .map_err(|error| {
+                let message = format!("cannot write to the folder {}: {error}", folder.display());
+                Failure::new(message).hint("choose a folder that you may write to")
+            }),
     }
 }
 
@@ -170,6 +182,11 @@ mod tests {
 
     #[test]
     fn every_command_teaches_by_example() {
-        cli::manual::check_help(&Cli::command());
+        cli::manual::check_help(&convention::command::<Cli>());
+    }
+
+    #[test]
+    fn every_command_follows_the_flag_convention() {
+        assert_eq!(convention::violations(convention::command::<Cli>()), [""; 0]);
     }
 }

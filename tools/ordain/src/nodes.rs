@@ -17,8 +17,8 @@ use super::{Failure, admin_tls};
 #[command(next_help_heading = "Connection")]
 pub(super) struct NodesArgs {
     /// Connection file (JSON) with the addresses of all nodes [default: the file that `ORDAIN_CONNECTION` names, or
-    /// ./connection.json].
-    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["admin", "operations"])]
+    /// ./connection.json]. With --operations or --admin it provides only the TLS settings.
+    #[arg(short, long, value_name = "FILE", visible_alias = "config")]
     connection: Option<PathBuf>,
     /// Operations listener of a node; may be repeated.
     #[arg(long, value_name = "HOST:PORT")]
@@ -76,27 +76,46 @@ impl NodesArgs {
 
     /// Operations and admin listeners with the same index belong to the same node.
     pub(super) async fn resolve(self) -> Result<Nodes, Failure> {
-        let names_node = !(self.operations.is_empty() && self.admin.is_empty());
-        let Some(mut file) = connection_file(self.connection.as_deref(), names_node)? else {
-            let tls = self.tls.over(None)?;
-            let tls = tls.as_ref().map(TlsFiles::load).transpose()?;
-            let access = listed(&self.operations, &self.admin, tls.as_ref())?;
-            return Ok(Nodes {
-                access,
-                tls,
-                file: None,
-            });
-        };
-        crate::connect::refuse_profile(&file)?;
-        file.admin_tls = admin_tls::of(&file, None).await?;
-        of_file(&file, self.tls)
+        let named: Vec<_> = self
+            .operations
+            .iter()
+            .chain(&self.admin)
+            .map(Address::to_string)
+            .collect();
+        let mut file = connection_file(self.connection.as_deref(), &named)?;
+        if let Some(file) = &mut file {
+            crate::connect::refuse_profile(file)?;
+            let admin = self.admin.first().map(Address::to_string);
+            file.admin_tls = admin_tls::of(file, admin.as_deref()).await?;
+        }
+        if let Some(file) = file.as_ref().filter(|_| named.is_empty()) {
+            return of_file(file, self.tls);
+        }
+        let (operations_tls, admin_tls) = file
+            .map(|file| (file.operations_tls, file.admin_tls))
+            .unwrap_or_default();
+        let (operations_tls, tls) = (
+            load(self.tls.clone(), operations_tls)?,
+            load(self.tls, admin_tls)?,
+        );
+        Ok(Nodes {
+            access: listed(
+                (&self.operations, operations_tls.as_ref()),
+                (&self.admin, tls.as_ref()),
+            )?,
+            tls,
+            file: None,
+        })
     }
 }
 
+fn load(flags: TlsArgs, files: Option<TlsFiles>) -> Result<Option<ClientTls>, Failure> {
+    Ok(flags.over(files)?.as_ref().map(TlsFiles::load).transpose()?)
+}
+
 fn listed(
-    operations: &[Address],
-    admins: &[Address],
-    tls: Option<&ClientTls>,
+    (operations, operations_tls): (&[Address], Option<&ClientTls>),
+    (admins, admin_tls): (&[Address], Option<&ClientTls>),
 ) -> Result<Vec<NodeAccess>, Failure> {
     let count = operations.len().max(admins.len());
     if count == 0 {
@@ -112,21 +131,19 @@ fn listed(
             Ok(NodeAccess {
                 name: name.unwrap_or_default(),
                 operations: operations
-                    .map(|address| OperationsClient::new(address, tls))
+                    .map(|address| OperationsClient::new(address, operations_tls))
                     .transpose()?,
-                admin: admin.map(|address| AdminClient::new(address, tls)).transpose()?,
+                admin: admin
+                    .map(|address| AdminClient::new(address, admin_tls))
+                    .transpose()?,
             })
         })
         .collect()
 }
 
 fn of_file(file: &ConnectionFile, tls: TlsArgs) -> Result<Nodes, Failure> {
-    let load = |tls: TlsArgs, files: &Option<TlsFiles>| -> Result<Option<ClientTls>, Failure> {
-        let tls = tls.over(files.clone())?;
-        Ok(tls.as_ref().map(TlsFiles::load).transpose()?)
-    };
-    let operations_tls = load(tls.clone(), &file.operations_tls)?;
-    let admin_tls = load(tls, &file.admin_tls)?;
+    let operations_tls = load(tls.clone(), file.operations_tls.clone())?;
+    let admin_tls = load(tls, file.admin_tls.clone())?;
     let parse = |text: &String| text.parse::<Address>().map_err(Failure::usage);
     let nodes = file.orderers.iter().map(|orderer| {
         let operations = orderer.operations.as_ref().map(parse).transpose()?;

@@ -5,9 +5,12 @@ use std::process::{Command, Output};
 
 use client::ConnectionFile;
 use client::connection_file::{IdentityFiles, OrdererAddresses};
+use serde_json::Value;
 
 /// Nobody listens there.
 const NOWHERE: &str = "127.0.0.1:1";
+/// The same, and not in the connection file.
+const UNLISTED: &str = "127.0.0.1:2";
 
 fn ordain(folder: &Path, arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_ordain"))
@@ -107,11 +110,24 @@ fn completions_know_every_command() {
     }
 }
 
+fn has_advice(command: &str, errors: &str) -> bool {
+    errors.contains(if command.contains("--json") {
+        r#""next":""#
+    } else {
+        "next: "
+    })
+}
+
 /// What begins like a block: whether a node can join with it is for the node to say.
 const BLOCK: [u8; 4] = [0x0a, 0, 0x12, 0];
 
 /// Commands that speak to a node, with all that they need but the connection.
-const REMOTE: [&str; 20] = [
+const REMOTE: [&str; 25] = [
+    "block 3",
+    "channel create other",
+    "channel info",
+    "channel info --channel mych",
+    "channel fetch config",
     "deliver",
     "deliver --from 3 --to 4 --json",
     "broadcast there",
@@ -144,7 +160,7 @@ fn a_connection_file_that_is_not_there_is_exit_code_1_and_advice() {
         let errors = text(&output.stderr);
         assert_eq!(output.status.code(), Some(1), "{command}: {errors}");
         assert!(
-            errors.contains("missing.json") && errors.contains("next: "),
+            errors.contains("missing.json") && has_advice(&command, &errors),
             "{command}: {errors}"
         );
         assert!(output.stdout.is_empty(), "{command}");
@@ -199,19 +215,19 @@ fn the_connection_file_of_the_folder_or_the_variable_stands_in_for_c() {
 }
 
 #[test]
-fn a_connection_file_in_the_folder_changes_nothing_where_a_node_is_named() {
+fn default_connection_file_is_ignored_for_an_unlisted_address() {
     let folder = folder();
     write_connection(folder.path());
     std::fs::write(folder.path().join("there"), BLOCK).unwrap();
     let user = "--msp crypto/peerOrganizations/a.test/users/User1@a.test/msp --msp-id A";
     let commands = [
-        format!("deliver --orderer {NOWHERE} --channel mych {user}"),
-        format!("broadcast there --orderer {NOWHERE} --channel mych {user}"),
-        format!("deliver --orderer {NOWHERE}"),
-        format!("channel list --admin {NOWHERE}"),
-        format!("channel join --admin {NOWHERE}"),
-        format!("status --operations {NOWHERE}"),
-        format!("doctor --admin {NOWHERE}"),
+        format!("deliver --orderer {UNLISTED} --channel mych {user}"),
+        format!("broadcast there --orderer {UNLISTED} --channel mych {user}"),
+        format!("deliver --orderer {UNLISTED}"),
+        format!("channel list --admin {UNLISTED}"),
+        format!("channel join --admin {UNLISTED}"),
+        format!("status --operations {UNLISTED}"),
+        format!("doctor --admin {UNLISTED}"),
         "config diff there there --channel mych".to_owned(),
     ];
     let run = || -> Vec<Output> {
@@ -225,6 +241,76 @@ fn a_connection_file_in_the_folder_changes_nothing_where_a_node_is_named() {
     for (command, (with, without)) in commands.iter().zip(with.into_iter().zip(run())) {
         assert_eq!(text(&with.stderr), text(&without.stderr), "{command}");
         assert_eq!(with, without, "{command}");
+    }
+}
+
+#[test]
+fn default_connection_file_applies_to_a_listed_address() {
+    let folder = folder();
+    write_connection(folder.path());
+    for command in ["deliver --orderer", "channel info --admin"] {
+        for address in [NOWHERE, "localhost:1"] {
+            let output = ordain(folder.path(), &words(&format!("{command} {address}")));
+            let errors = text(&output.stderr);
+            assert_eq!(output.status.code(), Some(1), "{command}: {errors}");
+            assert!(errors.contains("./connection.json"), "{command}: {errors}");
+        }
+    }
+    let output = ordain(folder.path(), &words("config fetch -o config.json"));
+    assert!(text(&output.stderr).contains("--output"), "{output:?}");
+}
+
+/// Parses standard error, which must be one object with the exit status.
+#[track_caller]
+fn json_error(output: &Output) -> String {
+    let error: Value = serde_json::from_slice(&output.stderr).unwrap_or_else(|_| panic!("{output:?}"));
+    assert_eq!(error["status"], output.status.code().unwrap(), "{output:?}");
+    error["error"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn every_command_reports_usage_errors_as_json() {
+    for mut command in commands() {
+        command.push("--json".to_owned());
+        assert!(json_error(&with(&command, "--no-such-flag")).contains("--no-such-flag"));
+    }
+}
+
+#[test]
+fn remote_commands_report_errors_as_json() {
+    let folder = folder();
+    std::fs::write(folder.path().join("there"), BLOCK).unwrap();
+    for command in REMOTE {
+        let command = format!("{} -c missing.json --json", command.replace("--json", ""));
+        let error = json_error(&ordain(folder.path(), &words(&command)));
+        assert!(error.contains("missing.json"), "{command}: {error}");
+    }
+}
+
+#[test]
+fn local_commands_print_one_json_object() {
+    let folder = folder();
+    for (command, key) in [
+        ("version", "Version"),
+        ("network init .", "nodes"),
+        ("network add-node --only-files", "address"),
+        ("crypto --org A:a.test --output more", "organisations"),
+        ("crypto generate", "organisations"),
+        ("crypto template", "template"),
+        ("crypto renew orderer1", "certificates"),
+        ("crypto renew orderer1 --new-key", "certificates"),
+        ("genesis --channel other --crypto crypto", "genesis"),
+        ("genesis --inspect other.block", "header"),
+        ("block other.block", "header"),
+        ("decode --list", "types"),
+    ] {
+        let output = ordain(folder.path(), &words(&format!("{command} --json")));
+        let result: Value =
+            serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{command}: {output:?}"));
+        assert!(
+            output.status.success() && result.get(key).is_some(),
+            "{command}: {output:?}"
+        );
     }
 }
 
@@ -287,7 +373,7 @@ fn a_node_that_is_not_there_is_exit_code_1_and_advice() {
         let errors = text(&output.stderr);
         assert_eq!(output.status.code(), Some(1), "{command}: {errors}");
         assert!(
-            errors.contains(NOWHERE) && errors.contains("next: "),
+            errors.contains(NOWHERE) && has_advice(&command, &errors),
             "{command}: {errors}"
         );
         assert!(output.stdout.is_empty(), "{command}");

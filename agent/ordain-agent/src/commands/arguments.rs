@@ -1,12 +1,39 @@
-//! Parses amounts and dates of the command line, with errors that name the expected form.
+//! Parses amounts, durations and dates of the command line, with errors that name the expected form.
 
+use std::path::PathBuf;
+use std::time::Duration;
+
+use configtx::duration::GoDuration;
 use jiff::civil::Date;
+
+/// The file or folder that a command creates.
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = false)]
+pub(super) struct OutputPath {
+    /// Path to create; it must not exist.
+    path: Option<PathBuf>,
+    /// Path to create, instead of the argument.
+    #[arg(long, value_name = "PATH")]
+    output: Option<PathBuf>,
+}
+
+impl OutputPath {
+    pub(super) fn path(self) -> PathBuf {
+        self.path.or(self.output).unwrap_or_default()
+    }
+}
 
 /// An amount in an asset's unit.
 pub(super) fn amount(text: &str) -> Result<u64, String> {
     let wrong =
         "an amount is a whole number of the asset's unit, in digits alone: 250 for 2.50 if the unit is 0.01";
     text.parse().map_err(|_| wrong.to_owned())
+}
+
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
+    let duration: GoDuration = text.parse().map_err(|error| format!("{error}"))?;
+    let duration = duration.to_std().filter(|duration| duration.as_millis() > 0);
+    duration.ok_or_else(|| "should be longer than a millisecond, such as 6h".to_owned())
 }
 
 pub(super) fn date(text: &str) -> Result<Date, String> {
@@ -32,6 +59,14 @@ mod tests {
         for text in ["24.12.2026", "2026-12-1", "12/24/2026", "2026-02-30"] {
             let error = date(text).unwrap_err();
             assert!(error.contains("YYYY-MM-DD"), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn duration_needs_a_unit_and_must_be_positive() {
+        assert_eq!(duration("6h"), Ok(Duration::from_hours(6)));
+        for text in ["6", "0s", "-1h", "soon"] {
+            duration(text).unwrap_err();
         }
     }
 }

@@ -5,13 +5,14 @@ use cli::{Failure, output};
 use serde_json::json;
 
 use super::orders::Recipient;
+use super::receipts::Receipts;
 use super::{AgentArgs, arguments, orders};
 use crate::api::v1::{ChannelRequest, IssueRequest, OpenOrder, RedeemRequest, TransferRequest};
 
-/// Show the assets of the channel, bring money into circulation, send it, and give it back.
+/// List, issue, transfer and redeem the channel's assets.
 ///
-/// Amounts are whole numbers of the asset's unit: 500 of an asset in `EUR 0.01` are 5 euros. Each command ends when the message
-/// is in a block.
+/// Amounts are whole numbers of the asset's unit: 500 of an asset in `EUR 0.01` are 5 euros. Each command waits until its
+/// transaction is in a block, and prints the transaction id and the block number.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent asset list
@@ -23,7 +24,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show the assets, with their units and what is in circulation.
+    /// List the assets, with their units and the amounts in circulation.
     #[command(after_long_help = "Examples:
   ordain-agent asset list
   ordain-agent asset list --json | jq -r '.assets[].name'")]
@@ -32,64 +33,64 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
-    /// Bring more of an asset into circulation. Only its issuer can.
+    /// Issue an amount of an asset. Only its issuer may do so.
     #[command(after_long_help = "Examples:
   ordain-agent asset issue eur 100000                  to the agent's own account
   ordain-agent asset issue eur 100000 --to ACCOUNT")]
     Issue {
         /// Name of the asset.
         asset: String,
-        /// How much, in the asset's unit.
+        /// Amount, in the asset's unit.
         #[arg(value_parser = arguments::amount)]
         amount: u64,
-        /// Who gets it: an account, or the name of a partner [default: the agent's own account].
+        /// Recipient: an account, or the name of a partner [default: the agent's own account].
         #[arg(long, value_name = "ACCOUNT")]
         to: Option<String>,
         /// Take an account without a checksum that nobody has seen on the channel yet.
         #[arg(long)]
         new_account: bool,
-        /// Issue it although the same is in no block yet.
+        /// Issue even if an identical issue is still pending.
         #[arg(long)]
         again: bool,
     },
     /// Send money to another account.
     ///
-    /// Ctrl-C takes the transfer back while no orderer has got it; `ordain-agent statement` lists what is in no block yet.
+    /// Ctrl-C cancels the transfer if no orderer has received it. `ordain-agent statement` lists pending transfers.
     #[command(after_long_help = "Examples:
   ordain-agent asset transfer eur 500 --to shop --note 'invoice 17'    to a partner of the settings
   ordain-agent asset transfer eur 500 --to ACCOUNT")]
     Transfer {
         /// Name of the asset.
         asset: String,
-        /// How much, in the asset's unit.
+        /// Amount, in the asset's unit.
         #[arg(value_parser = arguments::amount)]
         amount: u64,
-        /// Who gets it: an account, or the name of a partner.
+        /// Recipient: an account, or the name of a partner.
         #[arg(long, value_name = "ACCOUNT")]
         to: String,
-        /// What for: at most 64 bytes, which every member can read.
+        /// Note: at most 64 bytes, which every member can read.
         #[arg(long, value_name = "TEXT", default_value = "")]
         note: String,
         /// Pay an account without a checksum that nobody has seen on the channel yet.
         #[arg(long)]
         new_account: bool,
-        /// Pay although a transfer with the same note is in no block yet.
+        /// Transfer even if a transfer with the same note is still pending.
         #[arg(long)]
         again: bool,
     },
-    /// Give money back to the issuer, who owes it outside of the channel then.
+    /// Redeem an amount with the issuer, who pays it out off-chain.
     #[command(after_long_help = "Example:
   ordain-agent asset redeem eur 500 --to 'DE02 1203 0000 0000 2020 51'")]
     Redeem {
         /// Name of the asset.
         asset: String,
-        /// How much, in the asset's unit.
+        /// Amount, in the asset's unit.
         #[arg(value_parser = arguments::amount)]
         amount: u64,
         /// Where the issuer pays to: at most 64 bytes, which every member can read.
         #[arg(long, value_name = "WHERE")]
         to: String,
-        /// Redeem although the same redemption is in no block yet.
+        /// Redeem even if an identical redemption is still pending.
         #[arg(long)]
         again: bool,
     },
@@ -99,7 +100,7 @@ impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
         let channel = agent.channel();
         let mut api = agent.connect().await?;
-        let done = match self.action {
+        let (response, verb, asset, amount) = match self.action {
             Action::List { json } => {
                 let answer = api.list_assets(ChannelRequest { channel }).await?;
                 return list(answer.into_inner().assets, json);
@@ -121,8 +122,8 @@ impl Args {
                     once: !again,
                 };
                 let is_alike = |open: &OpenOrder| open.kind == "issue" && open.asset == asset;
-                orders::wait(&api.clone(), &channel, api.issue(request), is_alike).await?;
-                format!("issued {amount} {asset}")
+                let response = orders::wait(&api.clone(), &channel, api.issue(request), is_alike).await?;
+                (response, "issued", asset, amount)
             }
             Action::Transfer {
                 asset,
@@ -146,8 +147,8 @@ impl Args {
                     open.kind == "transfer"
                         && (&open.asset, open.amount, &open.note) == (&asset, amount, &note)
                 };
-                orders::wait(&api.clone(), &channel, api.transfer(request), is_alike).await?;
-                format!("transferred {amount} {asset}")
+                let response = orders::wait(&api.clone(), &channel, api.transfer(request), is_alike).await?;
+                (response, "transferred", asset, amount)
             }
             Action::Redeem {
                 asset,
@@ -163,11 +164,14 @@ impl Args {
                     once: !again,
                 };
                 let is_alike = |open: &OpenOrder| open.kind == "redeem" && open.asset == asset;
-                orders::wait(&api.clone(), &channel, api.redeem(request), is_alike).await?;
-                format!("redeemed {amount} {asset}")
+                let response = orders::wait(&api.clone(), &channel, api.redeem(request), is_alike).await?;
+                (response, "redeemed", asset, amount)
             }
         };
-        output::line(done)
+        Receipts::read(&response).print(
+            &format!("{verb} {amount} {asset}"),
+            json!({"asset": asset, "amount": amount}),
+        )
     }
 }
 

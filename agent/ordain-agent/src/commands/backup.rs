@@ -4,13 +4,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use cli::{Failure, output};
+use serde_json::json;
 use services::fold::Source as _;
 use services::member::{OWN, mark_restored};
 use services::replica::snapshot::Scope;
 use services::store::{Store, StoreError};
 
 use super::AgentArgs;
-use super::snapshot::ChannelFiles;
+use super::arguments::OutputPath;
+use super::channel_files::{ChannelFiles, MESSAGE_BYTES_MAX};
 use crate::api::v1::ChannelRequest;
 use crate::config::{ChannelConfig, Config};
 use crate::key_file;
@@ -23,8 +25,6 @@ const SNAPSHOT: &str = "state.snapshot";
 const BATCH_SIZE: usize = 1000;
 /// Sorts after all keys, which begin with a letter.
 const END: &[u8] = &[0xff];
-/// Far more than one of the agent's messages with records has.
-pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// Copy the account's key, the agent's own records and a snapshot of the channel's state into a new folder.
 ///
@@ -34,8 +34,8 @@ pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 #[command(after_long_help = "Example:
   ordain-agent backup /mnt/backup/agent-2026-01-31")]
 pub(crate) struct Args {
-    /// The new folder.
-    folder: PathBuf,
+    #[command(flatten)]
+    folder: OutputPath,
 }
 
 /// Put a backup in the place that the settings name, where no agent has run yet.
@@ -54,14 +54,18 @@ pub(crate) struct RestoreArgs {
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
         let config = agent.settings()?;
-        refuse_existing(&self.folder)?;
-        let made = copy_all(agent, &config, &self.folder).await;
+        let folder = self.folder.path();
+        refuse_existing(&folder)?;
+        let made = copy_all(agent, &config, &folder).await;
         if made.is_err() {
             // An incomplete backup could be taken for a complete one. The first error is the one to report.
-            let _ = fs::remove_dir_all(&self.folder);
+            let _ = fs::remove_dir_all(&folder);
         }
         made?;
-        output::line(format_args!("copied to {}", self.folder.display()))
+        output::result(
+            format_args!("copied to {}", folder.display()),
+            &json!({"folder": folder.to_string_lossy()}),
+        )
     }
 }
 
@@ -200,9 +204,10 @@ impl RestoreArgs {
         if !has_key {
             copy(&self.folder.join(KEY), &config.account_key)?;
         }
-        output::line(
+        output::result(
             "restored; start the agent: it closes the payment channels that it had, and ordain-agent payment list shows how far \
              that is",
+            &json!({"account": key.account().to_string()}),
         )
     }
 }

@@ -4,6 +4,7 @@ use cli::{Failure, output};
 use serde_json::{Value, json};
 
 use super::Agent;
+use super::receipts::Receipts;
 use crate::api::v1::{ChannelRequest, Contract, PaymentChannel};
 use crate::format::{duration, short};
 
@@ -67,13 +68,19 @@ fn to_json(contract: &Contract) -> Value {
     })
 }
 
-/// Prints when the money of a payment channel arrives that was just closed.
-pub(super) async fn tell_closed(api: &mut Agent, channel: &str, id: &str) -> Result<(), Failure> {
-    let contracts = fetch(api, channel).await?;
-    let left = longest(&contracts, id).map_or_else(String::new, |left| format!(" in {}", duration(left)));
-    output::line(format!(
-        "closed; the money comes{left}, see ordain-agent payment contracts"
-    ))
+/// Prints when a payment channel that was just closed will be paid out.
+pub(super) async fn print_closed(
+    api: &mut Agent,
+    channel: &str,
+    id: &str,
+    receipts: &Receipts,
+) -> Result<(), Failure> {
+    let left_ms = longest(&fetch(api, channel).await?, id);
+    let left = left_ms.map_or_else(String::new, |left| format!(" in {}", duration(left)));
+    receipts.print(
+        &format!("closed; the money comes{left}, see ordain-agent payment contracts"),
+        json!({"id": id, "left_ms": left_ms}),
+    )
 }
 
 /// Adds open contracts to the stages of payment channels.

@@ -6,10 +6,10 @@ use serde_json::json;
 use super::AgentArgs;
 use crate::api::v1::{BringSignatureRequest, Escrow, GetEscrowRequest, Voter};
 
-/// See what the contract on Ethereum needs that holds the money of an asset.
+/// Inspect an asset's escrow contract on Ethereum.
 ///
-/// It pays what two thirds of the voters have signed. When they change, the voters before them sign the new list, and agents bring
-/// it to the contract.
+/// The contract pays out redemptions that two thirds of the voters have signed. When the voters change, the former voters sign the new
+/// voter list, and agents submit it to the contract.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent escrow show
@@ -35,7 +35,7 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
-    /// Bring the signature of a voter for a newer list: of one whose organisation has left the channel.
+    /// Submit a former voter's signature on the new voter list, if its organisation has left the channel.
     ///
     /// The voter signs the hash that `escrow show` prints with its release key, without a prefix.
     #[command(after_long_help = "Example:
@@ -69,6 +69,7 @@ impl Args {
                 list,
                 signature,
             } => {
+                let result = json!({"asset": asset, "list": list});
                 let request = BringSignatureRequest {
                     channel,
                     asset,
@@ -76,7 +77,7 @@ impl Args {
                     signature: parse_signature(&signature)?.into(),
                 };
                 api.bring_signature(request).await?;
-                output::line("the channel has the signature")
+                output::result("the channel has the signature", &result)
             }
         }
     }

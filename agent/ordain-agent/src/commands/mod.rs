@@ -6,6 +6,7 @@ pub(crate) mod asset;
 pub(crate) mod backup;
 pub(crate) mod balance;
 mod chain;
+mod channel_files;
 mod closed;
 pub(crate) mod contracts;
 pub(crate) mod doctor;
@@ -16,6 +17,8 @@ pub(crate) mod listeners;
 pub(crate) mod module;
 mod orders;
 pub(crate) mod payment;
+mod payment_channels;
+mod receipts;
 mod received;
 pub(crate) mod relay;
 pub(crate) mod resolutions;
@@ -64,13 +67,13 @@ pub(crate) struct AgentArgs {
     /// API of the agent to ask [default: API.ListenAddress of the settings].
     #[arg(long, global = true, value_name = "HOST:PORT")]
     agent: Option<String>,
-    /// TLS authority of that agent (PEM). Without it, plain text is spoken.
+    /// TLS CA of that agent (PEM). Without it, the connection does not use TLS.
     #[arg(long, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// TLS client certificate to show it (PEM).
+    /// TLS client certificate (PEM).
     #[arg(long, global = true, value_name = "FILE")]
     client_cert: Option<PathBuf>,
-    /// Its key (PEM).
+    /// Private key of the TLS client certificate (PEM).
     #[arg(long, global = true, value_name = "FILE")]
     client_key: Option<PathBuf>,
     /// Ordering channel, for an agent that follows several.
@@ -100,9 +103,13 @@ impl AgentArgs {
 
     /// The same without waiting for the agent to confirm that it is current, which must never delay a close.
     pub(crate) async fn connect_urgently(&self) -> Result<Agent, Failure> {
+        Ok(AgentClient::new(self.urgent_transport().await?))
+    }
+
+    async fn urgent_transport(&self) -> Result<Channel, Failure> {
         let transport = self.open(START_TIME_MAX).await?;
         freshness::warn_if_stale(&transport, self.channel.as_deref(), Duration::ZERO).await;
-        Ok(AgentClient::new(transport))
+        Ok(transport)
     }
 
     pub(crate) async fn connect_to_relay(&self) -> Result<Relay, Failure> {

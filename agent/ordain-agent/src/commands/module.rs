@@ -80,7 +80,7 @@ impl Args {
                 };
                 let code = api.submit_message(request).await?.into_inner().code;
                 match code.as_str() {
-                    "OK" | "SAME" => output::line(code),
+                    "OK" | "SAME" => output::result(&code, &json!({"code": code})),
                     _ => Err(Failure::new(format!(
                         "{code}: the message is in a block, and the module has refused it"
                     ))),
@@ -89,7 +89,11 @@ impl Args {
             Action::Get { module, key, hex } => {
                 let key = parse_key(key, hex)?;
                 let request = GetModuleRecordRequest { channel, module, key };
-                output::bytes(&api.get_module_record(request).await?.into_inner().value)
+                let value = api.get_module_record(request).await?.into_inner().value;
+                if output::is_json() {
+                    return output::json(&json!({"value": STANDARD.encode(&value)}));
+                }
+                output::bytes(&value)
             }
             Action::List { module, prefix, hex } => {
                 let request = ListModuleRecordsRequest {

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use cli::{Failure, output};
-use configtx::duration::GoDuration;
 use serde_json::{Value, json};
-use services::Account;
 
+use super::payment_channels::{describe, find, list, partner};
+use super::receipts::Receipts;
 use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, AgentArgs, arguments, closed, contracts, orders, received, send, sub};
 use crate::api::v1::{
-    ChannelRequest, OpenPaymentChannelRequest, Payment, PaymentChannel, PaymentChannelBalance,
-    PaymentChannelRequest, RequestPaymentRequest, SubChannel,
+    ChannelRequest, OpenPaymentChannelRequest, PaymentChannel, PaymentChannelBalance, PaymentChannelRequest,
+    RequestPaymentRequest, SubChannel,
 };
 
 /// Pay another member within a payment channel, in milliseconds and without a block.
@@ -41,20 +41,20 @@ enum Action {
         partner: String,
         /// Name of the asset.
         asset: String,
-        /// What this agent puts in, in the asset's unit.
+        /// This agent's deposit, in the asset's unit.
         #[arg(long, value_name = "AMOUNT", value_parser = arguments::amount)]
         own: u64,
-        /// What the partner puts in.
+        /// The partner's deposit.
         #[arg(long, value_name = "AMOUNT", default_value_t = 0, value_parser = arguments::amount)]
         theirs: u64,
-        /// How long each side may answer an old state. Closing alone takes at least so long.
-        #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = window)]
+        /// Dispute window: how long each party may challenge an outdated state. A unilateral close takes at least this long.
+        #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = arguments::duration)]
         window: Duration,
         #[command(flatten)]
         limit: Limit,
     },
     Send(send::Args),
-    /// Make an invoice, and print it. Whoever gets the text can pay it, also over other members.
+    /// Create an invoice and print it. Any member can pay it, directly or through intermediaries.
     #[command(after_long_help = "Example:
   ordain-agent payment request eur 250")]
     Request {
@@ -65,7 +65,7 @@ enum Action {
         amount: u64,
     },
     Sub(sub::Args),
-    /// End a payment channel together with the partner. Both have their money at once.
+    /// Close a payment channel cooperatively. Both parties are paid out immediately.
     #[command(after_long_help = "Example:
   ordain-agent payment finish south")]
     Finish {
@@ -74,7 +74,7 @@ enum Action {
         #[command(flatten)]
         limit: Limit,
     },
-    /// End a payment channel alone, for a partner that does not answer. The money comes after the window.
+    /// Close a payment channel unilaterally, if the partner does not respond. The payout follows after the dispute window.
     #[command(after_long_help = "Example:
   ordain-agent payment close south")]
     Close {
@@ -103,12 +103,6 @@ enum Action {
     Received(received::Args),
     Contracts(contracts::Args),
     Closed(closed::Args),
-}
-
-pub(super) fn window(text: &str) -> Result<Duration, String> {
-    let duration: GoDuration = text.parse().map_err(|error| format!("{error}"))?;
-    let duration = duration.to_std().filter(|duration| duration.as_millis() > 0);
-    duration.ok_or_else(|| "should be longer than a millisecond, such as 6h".to_owned())
 }
 
 impl Args {
@@ -141,7 +135,7 @@ impl Args {
                 let becomes = "the agent goes on: the payment channel opens if the partner signs within 30 s and the ordering channel \
                                takes it; ordain-agent payment list shows it";
                 let answer = waiting.work(opening, becomes).await?;
-                output::line(answer.into_inner().id)
+                Receipts::read(&answer).print_id(&answer.get_ref().id)
             }
             Action::Send(args) => args.run(&mut api, channel).await,
             Action::Request { asset, amount } => {
@@ -151,7 +145,11 @@ impl Args {
                     amount,
                 };
                 let answer = api.request_payment(request).await?;
-                output::line(answer.into_inner().invoice)
+                let answer = answer.into_inner();
+                output::result(
+                    &answer.invoice,
+                    &json!({"invoice": answer.invoice, "hash": answer.hash}),
+                )
             }
             Action::Sub(args) => args.run(&mut api, channel).await,
             Action::Finish { with, limit } => {
@@ -164,14 +162,14 @@ impl Args {
                 let id = found.id;
                 let request = PaymentChannelRequest {
                     channel,
-                    id,
+                    id: id.clone(),
                     ..PaymentChannelRequest::default()
                 };
                 let finishing = api.finish_payment_channel(request);
                 let becomes = "if the partner has been asked, both are paid out as soon as it agrees; ordain-agent payment list shows \
                                whether it is closing, and ordain-agent payment close ends it without the partner";
-                waiting.work(finishing, becomes).await?;
-                output::line("finished; both parts are paid out")
+                let response = waiting.work(finishing, becomes).await?;
+                Receipts::read(&response).print("finished; both parts are paid out", json!({"id": id}))
             }
             Action::Close {
                 with,
@@ -188,8 +186,8 @@ impl Args {
                 let closing = api.close_payment_channel(request);
                 let becomes =
                     "the agent goes on: the payment channel is closed as soon as an orderer takes that";
-                waiting.work(closing, becomes).await?;
-                contracts::tell_closed(&mut api, &channel, &id).await
+                let response = waiting.work(closing, becomes).await?;
+                contracts::print_closed(&mut api, &channel, &id, &Receipts::read(&response)).await
             }
             Action::List { json } => print_list(&mut api, &channel, json).await,
             Action::Watch => watch(&mut api, channel).await,
@@ -225,57 +223,6 @@ async fn print_list(api: &mut Agent, channel: &str, json: bool) -> Result<(), Fa
         .try_for_each(|order| output::line(orders::describe(order)))
 }
 
-pub(super) async fn list(api: &mut Agent, channel: &str) -> Result<Vec<PaymentChannel>, Failure> {
-    let request = ChannelRequest {
-        channel: channel.to_owned(),
-    };
-    let answer = api.list_payment_channels(request).await?;
-    Ok(answer.into_inner().payment_channels)
-}
-
-/// The payment channel with this id, id prefix or partner.
-pub(super) async fn find(api: &mut Agent, channel: &str, name: &str) -> Result<PaymentChannel, Failure> {
-    choose(list(api, channel).await?, name)
-}
-
-/// Of several with one partner, the only one that is open is meant.
-fn choose(mut channels: Vec<PaymentChannel>, name: &str) -> Result<PaymentChannel, Failure> {
-    // People write accounts with capital letters, which are a checksum.
-    let account = name.parse::<Account>().map(|account| account.to_string());
-    let is_with = |channel: &PaymentChannel| {
-        channel.partner_name == name || account.as_ref().is_ok_and(|account| channel.partner == *account)
-    };
-    channels.retain(|channel| is_with(channel) || channel.id.starts_with(name));
-    let is_open = |channel: &PaymentChannel| channel.stage == "open" && is_with(channel);
-    if channels.iter().filter(|channel| is_open(channel)).count() == 1 {
-        channels.retain(is_open);
-    }
-    let hint = "ordain-agent payment list shows the payment channels";
-    match (channels.pop(), channels.is_empty()) {
-        (Some(only), true) => Ok(only),
-        (None, _) => Err(Failure::new(format!("there is no payment channel {name}")).hint(hint)),
-        _ => Err(Failure::new(format!("{name} can be several payment channels; give the id")).hint(hint)),
-    }
-}
-
-/// A payment in `channel`, for people.
-pub(super) fn describe(channel: &PaymentChannel, payment: &Payment) -> String {
-    let only_asset = channel.balances.first().map_or("", |balance| &balance.asset);
-    let asset = if payment.asset.is_empty() {
-        only_asset
-    } else {
-        &payment.asset
-    };
-    let text = format!("a payment of {} {asset} to {}", payment.amount, partner(channel));
-    if payment.reference.is_empty() {
-        return text;
-    }
-    format!(
-        "{text}, '{}'",
-        String::from_utf8_lossy(&payment.reference).escape_debug()
-    )
-}
-
 /// A sub-channel of `channel`, for people. The table leaves its money out.
 fn describe_sub(channel: &PaymentChannel, sub: &SubChannel) -> String {
     let balances = sub.balances.iter();
@@ -283,14 +230,6 @@ fn describe_sub(channel: &PaymentChannel, sub: &SubChannel) -> String {
         balances.map(|balance| format!("{} own {}, theirs {}", balance.asset, balance.own, balance.theirs));
     let balances = balances.collect::<Vec<_>>().join("; ");
     format!("sub-channel {} with {}: {balances}", sub.id, partner(channel))
-}
-
-/// The name from the settings, or else the account.
-fn partner(channel: &PaymentChannel) -> &String {
-    match channel.partner_name.as_str() {
-        "" => &channel.partner,
-        _ => &channel.partner_name,
-    }
 }
 
 fn table(channels: &[PaymentChannel]) -> Result<(), Failure> {
@@ -360,49 +299,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_payment_channel_is_found_by_partner_or_id() {
-        let channel = |id: &str, name: &str| PaymentChannel {
-            id: id.to_owned(),
-            partner_name: name.to_owned(),
-            ..PaymentChannel::default()
-        };
-        let all = || {
-            vec![
-                channel("ab01", "north"),
-                channel("ab02", "south"),
-                channel("cd03", "south"),
-            ]
-        };
-        for (name, id) in [("north", "ab01"), ("ab02", "ab02"), ("cd", "cd03")] {
-            assert_eq!(choose(all(), name).unwrap().id, id);
-        }
-        for name in ["south", "ab", "west"] {
-            choose(all(), name).unwrap_err();
-        }
-        let mut all = all();
-        all[2].stage = "open".to_owned();
-        assert_eq!(
-            choose(all, "south").unwrap().id,
-            "cd03",
-            "the other one is closing"
-        );
-    }
-
-    #[test]
-    fn a_partner_without_a_name_is_found_by_its_account_with_and_without_a_checksum() {
-        let account = Account([0xab; 32]);
-        let unnamed = PaymentChannel {
-            id: "cd01".to_owned(),
-            partner: account.to_string(),
-            partner_name: account.to_string(),
-            ..PaymentChannel::default()
-        };
-        for text in [account.to_string(), account.with_checksum()] {
-            assert_eq!(choose(vec![unnamed.clone()], &text).unwrap().id, "cd01");
-        }
-    }
-
-    #[test]
     fn a_sub_channel_is_told_with_its_partner_and_its_money() {
         let channel = PaymentChannel {
             partner_name: "shop".to_owned(),
@@ -422,13 +318,5 @@ mod tests {
             describe_sub(&channel, &sub),
             "sub-channel 4f09 with shop: eur own 995, theirs 5; usd own 0, theirs 7"
         );
-    }
-
-    #[test]
-    fn a_window_is_a_duration() {
-        assert_eq!(window("6h"), Ok(Duration::from_hours(6)));
-        for text in ["6", "0s", "-1h", "soon"] {
-            window(text).unwrap_err();
-        }
     }
 }

@@ -1,16 +1,18 @@
 //! `ordain-agent payment send`: to a partner, or an invoice over other members.
 
-use cli::{Failure, output};
+use cli::Failure;
 use futures::stream;
+use serde_json::json;
 
+use super::receipts::Receipts;
 use super::waiting::{CommandWaiter, Limit, Subject};
-use super::{Agent, arguments, payment, sub};
+use super::{Agent, arguments, payment_channels, sub};
 use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment, PaymentChannel};
 
-/// Make a payment: to a partner, or by an invoice also to somebody behind other members.
+/// Pay a partner within a payment channel, or pay an invoice through intermediaries.
 ///
-/// The members of --via hold the money until the receiver has accepted it, or else it comes back. An invoice is paid once, however
-/// often this is called.
+/// The payment is off-chain, so it has no transaction id and no block. The intermediaries of --via lock the amount until the recipient
+/// accepts it; otherwise it is refunded. An invoice is paid only once, even if the command is repeated.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent payment send south 250
@@ -57,9 +59,10 @@ impl Args {
             let paying = async { Ok(api.pay_invoice(request).await?.into_inner()) };
             let becomes = "the money arrives, or comes back; call this again with the same invoice, which is paid once, to see which";
             let paid = waiting.work(paying, becomes).await?;
-            return output::line(format!("paid; receipt {}", paid.receipt));
+            let text = format!("paid; receipt {}", paid.receipt);
+            return Receipts::default().print(&text, json!({"receipt": paid.receipt}));
         }
-        let found = payment::find(api, &channel, &self.to.unwrap_or_default()).await?;
+        let found = payment_channels::find(api, &channel, &self.to.unwrap_or_default()).await?;
         let payment = Payment {
             asset: self.asset,
             amount: self.amount.unwrap_or_default(),
@@ -70,6 +73,7 @@ impl Args {
         }
         let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(found.id.clone()), self.limit);
         waiting.until_possible("nothing was paid").await?;
+        let paid = json!({"id": found.id, "amount": payment.amount});
         let request = PayRequest {
             channel,
             sub: match self.sub {
@@ -87,7 +91,7 @@ impl Args {
                        balance";
         let answer = waiting.work(paying, becomes).await?;
         match answer.results.first() {
-            Some(result) if result.error.is_empty() => output::line("paid"),
+            Some(result) if result.error.is_empty() => Receipts::default().print("paid", paid),
             Some(result) => Err(Failure::new(&result.error)),
             None => Err(Failure::new("the agent has ended the call without an answer")
                 .hint("ordain-agent payment list shows whether it was paid")),
@@ -106,7 +110,7 @@ fn refuse_repetition(channel: &PaymentChannel, payment: &Payment) -> Result<(), 
     };
     let what = format!(
         "nothing was paid: {} is under way and will still be paid",
-        payment::describe(channel, pending)
+        payment_channels::describe(channel, pending)
     );
     Err(Failure::new(what)
         .hint("ordain-agent payment list shows it until then; add --again to pay a second time"))

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Subcommand;
 use cli::{Failure, output};
@@ -10,15 +11,17 @@ use configtx::Bundle;
 use prost::Message as _;
 use protos::SealedBlock;
 use protos::wire::common::SignatureHeader;
+use serde_json::json;
 use services::ChannelTag;
 use services::modules::{RulesVersion, resolution, setup};
 use services::wire::setup::{IdentitySignature, Setup};
 use tonic::Status;
 
 use super::{AgentArgs, escrow};
+use crate::api::VOTER_DELAY;
 use crate::api::v1::{ChannelRequest, GetSetupResponse, SubmitSetupRequest};
 use crate::refusal::CODE;
-use crate::{messages, setup_file};
+use crate::{format, messages, setup_file};
 
 const HEAD: &str = "\
 # What the services of an ordering channel go by. Enough administrators sign this file, one after the other, with
@@ -38,10 +41,10 @@ const RAISED: &str = "\
 # forced any more.
 ";
 
-/// Say what the services of a channel go by: who ticks, which assets there are, and with which limits.
+/// Manage the channel's service settings: tickers, assets and limits.
 ///
-/// A channel has no money before its first setup. Administrators agree on a file and sign it, as the channel's policy
-/// /Channel/Application/Admins asks; then it is sent to the channel, where it holds for everybody.
+/// A channel has no assets before its first setup. Administrators agree on a setup file and sign it, as the policy
+/// /Channel/Application/Admins requires. Any agent then submits it, and it applies to all members.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent setup make > setup.yaml                 then edit it
@@ -55,7 +58,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show the setup in force, and the next one if there is one.
+    /// Show the current setup, and the pending one if there is one.
     #[command(after_long_help = "Examples:
   ordain-agent setup show
   ordain-agent setup show --json | jq -r '.setup.assets[].name'")]
@@ -64,7 +67,7 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
-    /// Print the next setup, to be edited and signed: the one in force, or defaults.
+    /// Print a draft of the next setup to edit and sign: the current setup, or the defaults.
     #[command(after_long_help = "Examples:
   ordain-agent setup make > setup.yaml
   ordain-agent setup make --from-block 1200 > setup.yaml
@@ -78,6 +81,9 @@ enum Action {
         /// first block [default: the rules in force; the newest ones for a new channel].
         #[arg(long, value_name = "VERSION")]
         rules: Option<RulesArg>,
+        /// File to write; standard output if not given.
+        #[arg(long, value_name = "FILE")]
+        output: Option<PathBuf>,
     },
     /// Add a signature to a setup file. The rest of the file stays as it is.
     ///
@@ -119,9 +125,14 @@ impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
         match self.action {
             Action::Show { json } => show(&get(agent).await?, json),
-            Action::Make { from_block, rules } => {
-                output::text(make(get(agent).await?, from_block.unwrap_or(0), rules))
-            }
+            Action::Make {
+                from_block,
+                rules,
+                output,
+            } => write_draft(
+                &make(get(agent).await?, from_block.unwrap_or(0), rules),
+                output.as_deref(),
+            ),
             Action::Sign {
                 file,
                 connection,
@@ -152,7 +163,7 @@ fn show(found: &GetSetupResponse, json: bool) -> Result<(), Failure> {
         let to_json = |setup: &Setup| messages::to_json("ordain.setup.Setup", &setup.encode_to_vec());
         let setup = found.setup.as_ref().and_then(to_json);
         let next = found.next.as_ref().and_then(to_json);
-        return output::json(&serde_json::json!({"setup": setup, "next": next}));
+        return output::json(&json!({"setup": setup, "next": next}));
     }
     match &found.setup {
         Some(setup) => output::text(setup_file::write(setup))?,
@@ -167,6 +178,14 @@ fn show(found: &GetSetupResponse, json: bool) -> Result<(), Failure> {
         }
         None => Ok(()),
     }
+}
+
+fn write_draft(draft: &str, file: Option<&Path>) -> Result<(), Failure> {
+    let Some(file) = file else {
+        return output::result(draft.trim_end(), &json!({"yaml": draft}));
+    };
+    fs::write(file, draft).map_err(|error| Failure::file(file, &error))?;
+    output::summary(&json!({"written": file.to_string_lossy()}))
 }
 
 /// Continues the newest setup, in force or not.
@@ -210,7 +229,10 @@ fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> R
     fs::write(file, signed).map_err(|error| Failure::file(file, &error))?;
     warn_of_signer(&genesis, identity.serialized());
     let count = setup.signatures.len() + 1;
-    output::line(format_args!("{}: signatures: {count}", file.display()))
+    output::result(
+        format_args!("{}: signatures: {count}", file.display()),
+        &json!({"file": file.to_string_lossy(), "signatures": count}),
+    )
 }
 
 /// Only a warning, since signing asks no agent or node, and the config may have changed since the genesis block.
@@ -267,8 +289,13 @@ async fn submit(agent: &AgentArgs, file: &Path) -> Result<(), Failure> {
     let setup = setup_file::parse(file, &text)?;
     let next = Setup::decode(setup.body.clone()).unwrap_or_default();
     let from_block = next.from_block;
-    if get(agent).await?.setup.as_ref() == Some(&next) {
-        return output::line("the setup is in force already");
+    let current = get(agent).await?.setup;
+    let result = |submitted, delay: Option<Duration>| {
+        let delay = delay.map(|delay| delay.as_secs());
+        json!({"sequence": next.sequence, "from_block": from_block, "submitted": submitted, "voter_delay_seconds": delay})
+    };
+    if current.as_ref() == Some(&next) {
+        return output::result("the setup is in force already", &result(false, None));
     }
     warn_of_leaving(agent, &next).await?;
     let request = SubmitSetupRequest {
@@ -276,13 +303,23 @@ async fn submit(agent: &AgentArgs, file: &Path) -> Result<(), Failure> {
         setup: Some(setup),
     };
     let mut api = agent.connect().await?;
-    api.submit_setup(request)
+    let response = api
+        .submit_setup(request)
         .await
         .map_err(|status| explain(&status))?;
-    match from_block {
-        0 => output::line("the setup holds from the next block on"),
-        number => output::line(format_args!("the setup holds from block {number} on")),
-    }
+    let delay = response.metadata().get(VOTER_DELAY);
+    let delay = delay
+        .and_then(|seconds| seconds.to_str().ok()?.parse().ok())
+        .map(Duration::from_secs);
+    let text = match (delay, from_block) {
+        (Some(delay), _) => format!(
+            "the setup is pending: it affects an escrow contract, so it waits for the voter delay of {}",
+            format::duration(delay.as_secs().saturating_mul(1000))
+        ),
+        (None, 0) => "the setup holds from the next block on".to_owned(),
+        (None, number) => format!("the setup holds from block {number} on"),
+    };
+    output::result(text, &result(true, delay))
 }
 
 /// Who leaves the voters still has to sign for those who take its place.

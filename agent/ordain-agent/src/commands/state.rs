@@ -11,14 +11,11 @@ use serde_json::json;
 use services::modules::Rules;
 
 use super::chain::{self, Availability};
-use super::{AgentArgs, payment, snapshot};
+use super::channel_files::FILE;
+use super::{AgentArgs, arguments, snapshot};
 use crate::api::v1::{ChannelStatus, GetStatusRequest};
 
-/// The file with a channel's state, in the agent's folder for that channel. The other files there are the agent's
-/// own.
-pub(super) const FILE: &str = "state.redb";
-
-/// Show how far the agent is, or export, import or rebuild its copy of the channel's state.
+/// Show the agent's progress, or export, import or rebuild its copy of the channel's state.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent state show
@@ -32,7 +29,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show height, beat, and a digest of each module's state: agents with equal beats have equal digests.
+    /// Show the height, the beat (logical clock tick) and a digest of each module's state. Digests must match at the same beat.
     #[command(after_long_help = "Examples:
   ordain-agent state show
   ordain-agent state show --json | jq -c '.channels[] | [.channel, .height]'")]
@@ -47,8 +44,8 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain-agent state export state.snapshot")]
     Export {
-        /// The new file.
-        file: PathBuf,
+        #[command(flatten)]
+        file: arguments::OutputPath,
     },
     /// Replace the copy of the channel's state by a snapshot. Stop the agent first.
     ///
@@ -64,7 +61,7 @@ enum Action {
         #[arg(long)]
         trust: bool,
         /// How long to wait for the tickers' hashes.
-        #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = payment::window)]
+        #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = arguments::duration)]
         timeout: Duration,
     },
     /// Delete the copy of the channel's state. After its next start the agent reads the channel from the first block again.
@@ -88,7 +85,7 @@ impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs, rules: &Rules) -> Result<(), Failure> {
         match self.action {
             Action::Show { json } => show(agent, json).await,
-            Action::Export { file } => snapshot::export(agent, &file).await,
+            Action::Export { file } => snapshot::export(agent, &file.path()).await,
             Action::Import { file, trust, timeout } => {
                 snapshot::import(agent, rules, &file, trust, timeout).await
             }
@@ -97,7 +94,7 @@ impl Args {
     }
 }
 
-async fn show(agent: &AgentArgs, json: bool) -> Result<(), Failure> {
+pub(crate) async fn show(agent: &AgentArgs, json: bool) -> Result<(), Failure> {
     let answer = agent.connect().await?.get_status(GetStatusRequest {}).await?;
     let wanted = agent.channel();
     let mut channels = answer.into_inner().channels;
@@ -165,16 +162,17 @@ async fn rebuild(agent: &AgentArgs, force: bool, yes: bool) -> Result<(), Failur
         );
         cli::prompt::confirm_loss(yes, &notice, "delete it", "nothing was deleted")?;
     }
+    let mut deleted = Vec::new();
     for (name, file) in files {
-        let message = if remove(&file)? {
-            "deleted"
+        if remove(&file)? {
+            output::step(format_args!("{name}: deleted"))?;
+            deleted.push(name);
         } else {
-            "there is no state yet"
-        };
-        output::line(format_args!("{name}: {message}"))?;
+            output::step(format_args!("{name}: there is no state yet"))?;
+        }
     }
     eprintln!("restart the agent now");
-    Ok(())
+    output::summary(&json!({"deleted": deleted}))
 }
 
 async fn check_chain(connection: &ConnectionFile) -> Result<(), Failure> {

@@ -1,11 +1,15 @@
 //! `ordain-agent statement`
 
 use std::fmt::Write as _;
+use std::fs::File;
+use std::io::Write as _;
+use std::path::PathBuf;
 
 use cli::{Failure, output};
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
+use serde_json::{Value, json};
 
 use super::{AgentArgs, arguments, orders};
 use crate::api::BOOKINGS_FROM;
@@ -19,7 +23,7 @@ const FORMULA_SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'
 /// Where a cell may begin: in many countries spreadsheets split lines at semicolons, and not at commas.
 const CELL_ENDS: [char; 6] = [',', ';', '"', '\t', '\r', '\n'];
 
-/// Print what an account received and spent, as CSV.
+/// Print an account's statement as CSV, or with --json as one object per booking.
 ///
 /// Days begin at midnight UTC. Dates are those that the senders gave, and the lines are in the order of the channel. Payments
 /// within payment channels are not in it, only what goes into these and comes back (reason `settlement`). Orders that are in no
@@ -47,6 +51,9 @@ pub(crate) struct Args {
     /// Begin with a byte-order mark, by which Excel shows letters such as é and € right.
     #[arg(long)]
     excel: bool,
+    /// File to write; standard output if not given.
+    #[arg(long, value_name = "FILE")]
+    output: Option<PathBuf>,
 }
 
 impl Args {
@@ -73,21 +80,73 @@ impl Args {
             )]);
         }
         let mut messages = answer.into_inner();
-        if self.excel {
-            output::text(BYTE_ORDER_MARK)?;
-        }
-        output::text(HEAD)?;
+        let mut report = Report::start(self.excel, self.output)?;
         while let Some(message) = messages.message().await? {
-            let lines: String = message.bookings.iter().map(line).collect();
-            output::text(lines)?;
+            report.add(&message.bookings, line, to_json)?;
         }
         let now = Timestamp::now().as_second();
         if is_own && (from..until).contains(&now) {
             let open = orders::open(&mut api, &agent.channel()).await?;
-            output::text(open.iter().map(open_line).collect::<String>())?;
+            report.add(
+                &open,
+                open_line,
+                |order| json!({"open_order": orders::to_json(order)}),
+            )?;
         }
         Ok(())
     }
+}
+
+/// Writes CSV, or with `--json` one object per line, to a file or to standard output.
+struct Report(Option<(PathBuf, File)>);
+
+impl Report {
+    fn start(is_for_excel: bool, path: Option<PathBuf>) -> Result<Self, Failure> {
+        let create = |path: PathBuf| match File::create(&path) {
+            Ok(file) => Ok((path, file)),
+            Err(error) => Err(Failure::file(&path, &error)),
+        };
+        let mut report = Self(path.map(create).transpose()?);
+        if !output::is_json() {
+            report.write(if is_for_excel { BYTE_ORDER_MARK } else { "" })?;
+            report.write(HEAD)?;
+        }
+        Ok(report)
+    }
+
+    fn add<T>(&mut self, rows: &[T], csv: fn(&T) -> String, json: fn(&T) -> Value) -> Result<(), Failure> {
+        let line = |row| {
+            if output::is_json() {
+                format!("{}\n", json(row))
+            } else {
+                csv(row)
+            }
+        };
+        self.write(&rows.iter().map(line).collect::<String>())
+    }
+
+    fn write(&mut self, text: &str) -> Result<(), Failure> {
+        match &mut self.0 {
+            Some((path, file)) => file
+                .write_all(text.as_bytes())
+                .map_err(|error| Failure::file(path, &error)),
+            None => output::text(text),
+        }
+    }
+}
+
+fn to_json(booking: &Booking) -> Value {
+    json!({
+        "sent_at": booking.sent_at,
+        "block": booking.block,
+        "asset": booking.asset,
+        "taken": booking.taken,
+        "given": booking.given,
+        "balance": booking.balance,
+        "reason": booking.reason,
+        "other": booking.other,
+        "note": booking.note,
+    })
 }
 
 /// Unix times of the beginning of the first day and the end of the last one.

@@ -1,15 +1,17 @@
 //! `ordain-agent payment sub`
 
-use cli::{Failure, output};
+use cli::Failure;
+use serde_json::json;
 
+use super::receipts::Receipts;
 use super::waiting::{CommandWaiter, Limit, Subject};
-use super::{Agent, arguments, payment};
+use super::{Agent, arguments, payment_channels};
 use crate::api::v1::{OpenSubChannelRequest, PaymentChannel, SubChannelRequest};
 
 const BECOMES: &str =
     "it will still happen, as soon as that is possible; ordain-agent payment list shows the sub-channels";
 
-/// Set money of a payment channel apart in a sub-channel, where payments hold up nothing else.
+/// Move part of a payment channel's balance into a sub-channel, whose payments do not block others.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   SUB=$(ordain-agent payment sub open south eur --own 1000)
@@ -39,7 +41,7 @@ enum Action {
         #[command(flatten)]
         limit: Limit,
     },
-    /// Put the money of a sub-channel back, as it is divided there.
+    /// Close a sub-channel, and return its balances to the payment channel.
     #[command(after_long_help = "Example:
   ordain-agent payment sub settle south 4f09")]
     Settle {
@@ -62,7 +64,7 @@ impl Args {
                 theirs,
                 limit,
             } => {
-                let id = payment::find(api, &channel, &with).await?.id;
+                let id = payment_channels::find(api, &channel, &with).await?.id;
                 let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(id.clone()), limit);
                 waiting.until_possible("the sub-channel is not opened").await?;
                 let request = OpenSubChannelRequest {
@@ -74,10 +76,10 @@ impl Args {
                 };
                 let opening = api.open_sub_channel(request);
                 let opened = waiting.work(opening, BECOMES).await?;
-                output::line(opened.into_inner().sub)
+                Receipts::default().print_id(&opened.into_inner().sub)
             }
             Action::Settle { with, sub, limit } => {
-                let found = payment::find(api, &channel, &with).await?;
+                let found = payment_channels::find(api, &channel, &with).await?;
                 let mut waiting =
                     CommandWaiter::new(api, &channel, Subject::Channel(found.id.clone()), limit);
                 waiting.until_possible("the sub-channel is not settled").await?;
@@ -86,9 +88,10 @@ impl Args {
                     sub: choose(&found, &sub)?,
                     id: found.id,
                 };
+                let settled = json!({"id": request.sub});
                 let settling = api.settle_sub_channel(request);
                 waiting.work(settling, BECOMES).await?;
-                output::line("settled")
+                Receipts::default().print("settled", settled)
             }
         }
     }

@@ -8,8 +8,9 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
+use super::receipts::Receipts;
 use super::waiting::Limit;
-use super::{AgentArgs, START_TIME_MAX, arguments, payment};
+use super::{AgentArgs, START_TIME_MAX, arguments};
 use crate::api::SwapsClient;
 use crate::api::v1::{
     AcceptExchangeRequest, ListSwapChannelsRequest, OfferExchangeRequest, OpenSwapChannelRequest, SwapAmount,
@@ -53,7 +54,7 @@ enum Action {
         #[arg(long, value_name = "ASSET=AMOUNT", value_parser = money)]
         theirs: Vec<SwapAmount>,
         /// How long each side may answer an old state. Closing alone takes between one and eight times as long.
-        #[arg(long, value_name = "DURATION", default_value = "6h", value_parser = payment::window)]
+        #[arg(long, value_name = "DURATION", default_value = "6h", value_parser = arguments::duration)]
         window: Duration,
         #[command(flatten)]
         limit: Limit,
@@ -65,7 +66,7 @@ enum Action {
         #[command(flatten)]
         terms: Terms,
         /// How long the partner can accept it.
-        #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = payment::window)]
+        #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = arguments::duration)]
         valid_for: Duration,
     },
     /// Accept the partner's offer, if it is for these amounts.
@@ -77,7 +78,7 @@ enum Action {
         #[command(flatten)]
         limit: Limit,
     },
-    /// Take back the own offer.
+    /// Withdraw this agent's offer.
     #[command(after_long_help = "Example:
   ordain-agent swap withdraw south")]
     Withdraw {
@@ -93,7 +94,7 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
-    /// End a swap channel together with the partner. Both have their money at once.
+    /// Close a swap channel cooperatively. Both parties are paid out immediately.
     #[command(after_long_help = "Example:
   ordain-agent swap finish south")]
     Finish {
@@ -102,7 +103,7 @@ enum Action {
         #[command(flatten)]
         limit: Limit,
     },
-    /// End a swap channel alone, for a partner that does not answer. The money comes after the dispute.
+    /// Close a swap channel unilaterally, if the partner does not respond. The payout follows after the dispute.
     #[command(after_long_help = "Example:
   ordain-agent swap close south")]
     Close {
@@ -147,7 +148,10 @@ fn millis(duration: Duration) -> u64 {
 
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
-        let api = &SwapsClient::new(agent.open(START_TIME_MAX).await?);
+        let api = &SwapsClient::new(match self.action {
+            Action::Close { .. } => agent.urgent_transport().await?,
+            _ => agent.transport().await?,
+        });
         let mut caller = api.clone();
         match self.action {
             Action::Open {
@@ -164,31 +168,43 @@ impl Args {
                     window_ms: millis(window),
                 });
                 let next = "the agent goes on opening it; ordain-agent swap close takes it back";
-                output::line(wait(api, &partner, limit, opening, next).await?.id)
+                let response = wait(api, &partner, limit, opening, next).await?;
+                Receipts::read(&response).print_id(&response.get_ref().id)
             }
             Action::Offer { terms, valid_for } => {
                 let (id, exchange) = terms.resolve(api).await?;
                 let valid_for_ms = millis(valid_for);
                 let request = OfferExchangeRequest {
-                    id,
+                    id: id.clone(),
                     exchange,
                     valid_for_ms,
                 };
                 caller.offer_exchange(request).await?;
-                output::line(format_args!("offered for {}", format::duration(valid_for_ms)))
+                output::result(
+                    format_args!("offered for {}", format::duration(valid_for_ms)),
+                    &json!({"id": id, "valid_for_ms": valid_for_ms}),
+                )
             }
             Action::Accept { terms, limit } => {
                 let (id, exchange) = terms.resolve(api).await?;
                 let with = id.clone();
                 let accepting = caller.accept_exchange(AcceptExchangeRequest { id, exchange });
                 let next = "the exchange may still happen; ordain-agent swap list shows it, and swap close ends the waiting";
-                let version = wait(api, &with, limit, accepting, next).await?.version;
-                output::line(format_args!("exchanged; state {version}"))
+                let version = wait(api, &with, limit, accepting, next)
+                    .await?
+                    .into_inner()
+                    .version;
+                Receipts::default().print(
+                    &format!("exchanged; state {version}"),
+                    json!({"id": with, "version": version}),
+                )
             }
             Action::Withdraw { with } => {
                 let id = find(api, &with).await?;
-                caller.withdraw_offer(SwapChannelRequest { id }).await?;
-                output::line("withdrawn")
+                caller
+                    .withdraw_offer(SwapChannelRequest { id: id.clone() })
+                    .await?;
+                output::result("withdrawn", &json!({"id": id}))
             }
             Action::List { json: false } => table(&list(api).await?),
             Action::List { json: true } => {
@@ -199,14 +215,17 @@ impl Args {
                 let id = find(api, &with).await?;
                 let finishing = caller.finish_swap_channel(SwapChannelRequest { id: id.clone() });
                 let next = "both are paid out as soon as the partner agrees; ordain-agent swap close ends it without the partner";
-                wait(api, &id, limit, finishing, next).await?;
-                output::line("finished; both channels have paid out")
+                let response = wait(api, &id, limit, finishing, next).await?;
+                Receipts::read(&response).print("finished; both channels have paid out", json!({"id": id}))
             }
             Action::Close { with } => {
                 let id = find(api, &with).await?;
-                caller.close_swap_channel(SwapChannelRequest { id }).await?;
-                output::line(
+                caller
+                    .close_swap_channel(SwapChannelRequest { id: id.clone() })
+                    .await?;
+                Receipts::default().print(
                     "closing; keep the agent running, and see with ordain-agent swap list when the money comes",
+                    json!({"id": id}),
                 )
             }
         }
@@ -220,9 +239,9 @@ async fn wait<T>(
     limit: Limit,
     call: impl Future<Output = Result<Response<T>, Status>>,
     next: &str,
-) -> Result<T, Failure> {
+) -> Result<Response<T>, Failure> {
     if let Ok(answer) = timeout(limit.timeout, call).await {
-        return Ok(answer?.into_inner());
+        return Ok(answer?);
     }
     let channels = timeout(START_TIME_MAX, list(api)).await.ok().and_then(Result::ok);
     let mut channels = channels.into_iter().flatten();

@@ -8,7 +8,7 @@ use tokio::signal;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use super::{Agent, payment};
+use super::{Agent, arguments, payment_channels};
 use crate::api::v1::PaymentChannel;
 use crate::format::duration;
 
@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct Limit {
     /// How long to wait for partners, guards and blocks. The command then says whether it will still happen.
-    #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = payment::window)]
+    #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = arguments::duration)]
     pub(super) timeout: Duration,
 }
 
@@ -146,7 +146,7 @@ impl CommandWaiter {
         if matches!(self.subject, Subject::Route | Subject::Block) {
             return Ok(None);
         }
-        let channels = payment::list(&mut self.api, &self.channel).await?;
+        let channels = payment_channels::list(&mut self.api, &self.channel).await?;
         Ok(channels.into_iter().find(|channel| self.subject.is(channel)))
     }
 }

@@ -107,6 +107,11 @@ impl Args {
     }
 }
 
+/// The demo continues if standard output is closed, so that it stops its node.
+fn print_line(text: impl std::fmt::Display) {
+    let _ = cli::output::step(text);
+}
+
 async fn start_node(folder: &Path) -> Result<Node, Failure> {
     let started = Node::start(&program::find("orderer"), "the node", folder).await;
     started.map_err(|error| explain(&error))
@@ -143,7 +148,10 @@ struct DemoNetwork {
 impl DemoNetwork {
     /// Prints a line with the time.
     fn print(&self, what: &str) {
-        println!("{:6.1} s  {what}", self.began.elapsed().as_secs_f64());
+        print_line(format_args!(
+            "{:6.1} s  {what}",
+            self.began.elapsed().as_secs_f64()
+        ));
     }
 
     fn files(&self, name: &str) -> &MemberFiles {

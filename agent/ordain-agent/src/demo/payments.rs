@@ -24,6 +24,8 @@ const PAYMENTS_PER_CALL: u64 = 250;
 const CALLERS: u64 = 8;
 /// Paid to the bank in one payment.
 const RATE: u64 = 12_345;
+/// Covers the deposits that do not depend on the number of payments.
+const ISSUED_MIN: u64 = 100_000;
 
 pub(super) struct PaymentsDemo {
     pub(super) network: DemoNetwork,
@@ -47,7 +49,7 @@ impl PaymentsDemo {
             customer: self.network.start(MEMBERS[1]).await?,
         };
         let shop = self.network.start(MEMBERS[2]).await?;
-        let issued = 10 * self.payments;
+        let issued = (10 * self.payments).max(ISSUED_MIN);
         self.issue(&agents, issued).await?;
         let id = self
             .open(&agents.customer, MEMBERS[2], MEMBERS[2], 2 * self.payments)

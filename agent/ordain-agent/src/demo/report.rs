@@ -13,8 +13,8 @@ pub(super) fn money(cents: u64) -> String {
 
 /// Prints the members' balances. Returns whether they are as expected.
 pub(super) async fn balances(expected: &[(&Member, u64)]) -> Result<bool, Failure> {
-    println!();
-    println!("  {:<10} {:>16}", "member", "balance");
+    super::print_line("");
+    super::print_line(format_args!("  {:<10} {:>16}", "member", "balance"));
     let mut are_right = true;
     for (member, amount) in expected {
         // A replica that has just started needs a moment.
@@ -25,10 +25,14 @@ pub(super) async fn balances(expected: &[(&Member, u64)]) -> Result<bool, Failur
         } else {
             format!("  but {} is right", money(*amount))
         };
-        println!("  {:<10} {:>16}{remark}", member.organisation(), money(balance));
+        super::print_line(format_args!(
+            "  {:<10} {:>16}{remark}",
+            member.organisation(),
+            money(balance)
+        ));
         are_right &= balance == *amount;
     }
-    println!();
+    super::print_line("");
     Ok(are_right)
 }
 

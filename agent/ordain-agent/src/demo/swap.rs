@@ -263,12 +263,15 @@ impl SwapDemo {
             (CUSTOMER, [EXCHANGED[0], DEPOSITS[1] - EXCHANGED[1]]),
             (SHOP, [DEPOSITS[0] - EXCHANGED[0], EXCHANGED[1]]),
         ];
-        println!("\n  {:<10} {:>16} {:>16}", "member", LEDGERS[0].0, LEDGERS[1].0);
+        super::print_line(format_args!(
+            "\n  {:<10} {:>16} {:>16}",
+            "member", LEDGERS[0].0, LEDGERS[1].0
+        ));
         for (name, _) in expected {
             let [euros, dollars] = [0, 1].map(|place| money(place, bank.balances(name)));
-            println!("  {name:<10} {euros:>16} {dollars:>16}");
+            super::print_line(format_args!("  {name:<10} {euros:>16} {dollars:>16}"));
         }
-        println!();
+        super::print_line("");
         if let Some((name, right)) = expected
             .iter()
             .find(|(name, right)| bank.balances(name) != *right)

@@ -41,6 +41,7 @@ mod partners;
 mod pay;
 mod payments;
 mod pending;
+mod receipts;
 pub(crate) mod relay;
 mod rules;
 mod service;

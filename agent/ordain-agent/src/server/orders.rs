@@ -3,11 +3,13 @@
 use services::account::Account;
 use services::member::{self, Member, MemberError};
 use services::modules::{asset, setup};
+use services::state::receipt;
 use services::wire::asset::Total;
 use services::wire::setup::asset::Source;
 use services::{Code, StateTx};
 use tonic::{Response, Status};
 
+use super::receipts;
 use crate::api::v1::{Done, ListOpenOrdersResponse, OpenOrder};
 use crate::refusal::{accept, failed, refuse_because};
 
@@ -95,15 +97,16 @@ pub(super) fn check_once(
     )))
 }
 
-/// The response to an order that is in a block. A refusal says how much money there is, or who has the right.
-pub(super) fn done(
+/// Waits until an order is in a block. A refusal reports the balance, the issuer, or the unknown asset.
+pub(super) async fn done(
     member: &Member,
     kind: Kind,
     asset: &str,
-    judged: Result<Code, MemberError>,
+    order: impl Future<Output = Result<Code, MemberError>>,
 ) -> Result<Response<Done>, Status> {
-    let code = judged.map_err(failed)?;
-    if matches!(code, Code::Poor | Code::Denied) {
+    let (code, receipt) = receipt::of_submission(order).await;
+    let code = code.map_err(failed)?;
+    if matches!(code, Code::Poor | Code::Denied | Code::Unknown) {
         let own = member.account();
         let reason = member
             .replica()
@@ -111,16 +114,21 @@ pub(super) fn done(
         return Err(refuse_because(code, reason.map_err(failed)?.as_deref()));
     }
     accept(code)?;
-    Ok(Response::new(Done {}))
+    Ok(receipts::attach(Response::new(Done {}), member, receipt))
 }
 
 fn reason(state: &StateTx<'_>, own: Account, kind: Kind, name: &str, code: Code) -> Option<String> {
+    let assets = setup::current(state).assets;
+    let Some(found) = assets.into_iter().find(|asset| asset.name == name) else {
+        return Some(format!("unknown asset {name:?}"));
+    };
+    if code == Code::Unknown {
+        return None;
+    }
     if kind == Kind::Spend {
         let balance = asset::balance(state, own, name);
         return (code == Code::Poor).then(|| format!("the account has {balance} {name}"));
     }
-    let assets = setup::current(state).assets;
-    let found = assets.into_iter().find(|asset| asset.name == name)?;
     let Some(Source::Issuer(issuer)) = found.source else {
         return None;
     };

@@ -6,9 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use prost::Message as _;
 use services::Account;
 use services::member::Opening;
-use services::modules::{asset, setup};
+use services::modules::{asset, setup, voter_delay};
 use services::wire::asset::Total;
 use services::wire::setup::Setup;
 use services::wire::setup::asset::Source;
@@ -18,7 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::channels::Channels;
 use super::orders::Kind;
 use super::pay::PayCall;
-use super::{checks, contracts, orders, payments, status, streams};
+use super::{checks, contracts, orders, payments, receipts, status, streams};
 use crate::api::v1::agent_server::Agent;
 use crate::api::v1::{
     Asset, Balance, ChannelRequest, Done, GetSetupResponse, GetStatusRequest, GetStatusResponse,
@@ -93,7 +94,18 @@ impl Agent for Service {
             .setup
             .ok_or_else(|| Status::invalid_argument("setup is missing"))?;
         checks::setup(&channel.member, &setup)?;
-        done(channel.member.setup(setup).await)
+        let next = Setup::decode(setup.body.clone()).unwrap_or_default();
+        let delay = channel
+            .member
+            .replica()
+            .read(|state| voter_delay::of_submission(state, &next));
+        let mut response = done(channel.member.setup(setup).await)?;
+        if let Ok(Some(delay)) = delay {
+            response
+                .metadata_mut()
+                .insert(crate::api::VOTER_DELAY, delay.as_secs().into());
+        }
+        Ok(response)
     }
 
     async fn list_assets(&self, request: Request<ChannelRequest>) -> Answer<ListAssetsResponse> {
@@ -137,12 +149,7 @@ impl Agent for Service {
         if request.once {
             orders::check_once(member, "issue", &asset, (&to.to_string(), amount, ""))?;
         }
-        orders::done(
-            member,
-            Kind::Issue,
-            &asset,
-            member.issue(&asset, to, amount).await,
-        )
+        orders::done(member, Kind::Issue, &asset, member.issue(&asset, to, amount)).await
     }
 
     async fn transfer(&self, request: Request<TransferRequest>) -> Answer<Done> {
@@ -155,8 +162,8 @@ impl Agent for Service {
         if request.once {
             orders::check_once(member, "transfer", &asset, (&to.to_string(), amount, &note))?;
         }
-        let judged = member.transfer(to, &asset, amount, &note).await;
-        orders::done(member, Kind::Spend, &asset, judged)
+        let order = member.transfer(to, &asset, amount, &note);
+        orders::done(member, Kind::Spend, &asset, order).await
     }
 
     async fn redeem(&self, request: Request<RedeemRequest>) -> Answer<Done> {
@@ -170,8 +177,8 @@ impl Agent for Service {
             let order = (&request.to[..], request.amount, "");
             orders::check_once(member, "redeem", &request.asset, order)?;
         }
-        let judged = member.redeem(&request.asset, request.amount, &request.to).await;
-        orders::done(member, Kind::Spend, &request.asset, judged)
+        let order = member.redeem(&request.asset, request.amount, &request.to);
+        orders::done(member, Kind::Spend, &request.asset, order).await
     }
 
     async fn list_open_orders(&self, request: Request<ChannelRequest>) -> Answer<ListOpenOrdersResponse> {
@@ -233,7 +240,8 @@ impl Agent for Service {
             },
         };
         let id = channel.member.payments().open(opening).await.map_err(failed)?;
-        Ok(Response::new(OpenPaymentChannelResponse { id: hex::encode(id) }))
+        let response = Response::new(OpenPaymentChannelResponse { id: hex::encode(&id) });
+        Ok(receipts::attach_change(response, &channel.member, &id))
     }
 
     async fn pay(&self, request: Request<Streaming<PayRequest>>) -> Answer<Self::PayStream> {
@@ -248,7 +256,11 @@ impl Agent for Service {
         let request = request.into_inner();
         let (channel, id) = (self.channels.get(&request.channel)?, id(&request.id)?);
         channel.member.payments().finish(&id).await.map_err(failed)?;
-        Ok(Response::new(Done {}))
+        Ok(receipts::attach_change(
+            Response::new(Done {}),
+            &channel.member,
+            &id,
+        ))
     }
 
     async fn close_payment_channel(&self, request: Request<PaymentChannelRequest>) -> Answer<Done> {
@@ -261,7 +273,11 @@ impl Agent for Service {
             payments.close(&id).await
         };
         closed.map_err(failed)?;
-        Ok(Response::new(Done {}))
+        Ok(receipts::attach_change(
+            Response::new(Done {}),
+            &channel.member,
+            &id,
+        ))
     }
 
     async fn list_payment_channels(

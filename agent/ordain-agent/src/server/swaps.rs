@@ -7,8 +7,9 @@ use client::doctor::Finding;
 use services::swaps::{Amount, Exchange, Holding, SwapChannelInfo, SwapError, SwapOpening, Swaps};
 use tonic::{Request, Response, Status};
 
-use super::channels::Channels;
+use super::channels::{Channel, Channels};
 use super::contracts::millis;
+use super::receipts;
 use super::service::id;
 use crate::api::v1::{self, Done, swaps_server};
 use crate::format::short;
@@ -24,6 +25,13 @@ impl Service {
     fn swaps(&self) -> Result<&Swaps, Status> {
         let swaps = self.channels.swaps.as_ref();
         swaps.ok_or_else(|| failed("the agent follows no channel"))
+    }
+
+    /// Adds the receipts of both ordering channels of the swap channel `id`.
+    fn with_receipts<T>(&self, response: Response<T>, id: &[u8]) -> Response<T> {
+        let attach =
+            |response, (_, channel): (_, &Channel)| receipts::attach_change(response, &channel.member, id);
+        self.channels.running().fold(response, attach)
     }
 }
 
@@ -41,7 +49,8 @@ impl swaps_server::Swaps for Service {
             window: Duration::from_millis(request.window_ms),
         };
         let id = self.swaps()?.open(&opening).await.map_err(status)?;
-        Ok(Response::new(v1::OpenSwapChannelResponse { id: hex::encode(id) }))
+        let response = Response::new(v1::OpenSwapChannelResponse { id: hex::encode(&id) });
+        Ok(self.with_receipts(response, &id))
     }
 
     async fn list_swap_channels(
@@ -83,7 +92,8 @@ impl swaps_server::Swaps for Service {
     }
 
     async fn finish_swap_channel(&self, request: Request<v1::SwapChannelRequest>) -> Answer<Done> {
-        done(self.swaps()?.finish(&id(&request.get_ref().id)?).await)
+        let id = id(&request.get_ref().id)?;
+        Ok(self.with_receipts(done(self.swaps()?.finish(&id).await)?, &id))
     }
 
     async fn close_swap_channel(&self, request: Request<v1::SwapChannelRequest>) -> Answer<Done> {

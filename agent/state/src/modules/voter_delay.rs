@@ -55,6 +55,12 @@ pub(super) fn in_beats(state: &StateTx<'_>, current: &Setup) -> Option<u64> {
     applies.then(|| beats(current, of(current)) + 1)
 }
 
+/// The delay for which `next` would wait if it were submitted now. None: it would not wait.
+pub fn of_submission(state: &StateTx<'_>, next: &Setup) -> Option<Duration> {
+    let current = setup::current(state);
+    of_setup(state, &current, next).map(|_| of(&current))
+}
+
 /// How many beats `next` waits before it replaces `current`.
 pub(super) fn of_setup(state: &StateTx<'_>, current: &Setup, next: &Setup) -> Option<u64> {
     let beats = in_beats(state, current)?;

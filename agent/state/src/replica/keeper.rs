@@ -36,6 +36,7 @@ use crate::fold::{
     record_key,
 };
 use crate::modules::{Rules, RulesVersion, settlement, setup, swap_channel};
+use crate::receipt::{Receipt, RecentChanges};
 use crate::store::{Store, StoreError, View};
 use crate::wire::replica::{Event, Outcome, Tip};
 use crate::wire::settlement::Revealed;
@@ -106,6 +107,7 @@ pub struct BlockApplier {
     at: FoldPosition,
     /// Who this agent is: it keeps the outcome of its own messages.
     own: Bytes,
+    pub(super) changes: RecentChanges,
 }
 
 /// How far blocks were folded.
@@ -229,6 +231,7 @@ impl BlockApplier {
             rules,
             at,
             own,
+            changes: RecentChanges::default(),
         })
     }
 
@@ -380,6 +383,7 @@ impl BlockApplier {
             update_sum(sum, &folded.writes, batch)?;
         }
         batch.writes.extend(folded.writes);
+        self.note_changes(block, &folded.events, &folded.codes);
         keep_events(block, folded.events, batch, at);
         self.keep_outcomes(block, folded.codes, batch);
         if begins_hashing {
@@ -392,6 +396,38 @@ impl BlockApplier {
             at.tip.beat_digests.extend(hash);
         }
         Ok(())
+    }
+
+    /// Notes the messages that changed payment channels and swap channels.
+    fn note_changes(
+        &self,
+        block: &BlockIn,
+        events: &[(Option<usize>, crate::fold::Event)],
+        codes: &[(usize, Code)],
+    ) {
+        let payments = events.iter().filter_map(|(place, event)| {
+            let is_change = event.module == settlement::NAME && event.kind == "AdjudicatorEvent";
+            let message = message_at(block, place.filter(|_| is_change)?)?;
+            Some((EventPrefix::decode(event.data.clone()).ok()?.id, message))
+        });
+        let swaps = codes
+            .iter()
+            .filter(|(_, code)| *code == Code::Ok)
+            .filter_map(|(place, _)| {
+                let message = message_at(block, *place)?;
+                Some((swap_channel_id(message)?, message))
+            });
+        for (id, message) in payments.chain(swaps) {
+            let header = message.signature_header();
+            let tx_id = TxId::compute(&header.nonce, &header.creator);
+            self.changes.push(
+                &id,
+                Receipt {
+                    tx_id,
+                    block: block.number,
+                },
+            );
+        }
     }
 
     fn keep_outcomes(&self, block: &BlockIn, codes: Vec<(usize, Code)>, batch: &mut Batch<'_>) {
@@ -416,6 +452,18 @@ impl BlockApplier {
             }
         }
     }
+}
+
+fn swap_channel_id(message: &Message) -> Option<Bytes> {
+    if message.module != swap_channel::NAME {
+        return None;
+    }
+    let params = match SwapChannelMessage::decode(message.data.clone()).ok()?.kind? {
+        swap_channel_message::Kind::Open(signed) => signed.body,
+        swap_channel_message::Kind::Register(register) => register.params,
+        swap_channel_message::Kind::Waive(waive) => return Some(waive.id),
+    };
+    Some(swap_channel::Agreement::read(&params)?.id().clone())
 }
 
 fn message_at(block: &BlockIn, place: usize) -> Option<&Message> {

@@ -35,6 +35,7 @@ use crate::fold::{FoldError, Source as _, StateTx, Writes, try_sign};
 use crate::life::TaskGroup;
 use crate::modules::sums::{self, WrongSum};
 use crate::modules::{Rules, RulesVersion};
+use crate::receipt::{Receipt, RecentChanges};
 use crate::store::{Store, StoreError, View};
 use crate::wire::clock::Digest;
 use crate::wire::replica::{Event, Outcome, Tip};
@@ -127,6 +128,7 @@ pub struct Replica {
     channel: ChannelTag,
     position: watch::Receiver<Position>,
     gate: Gate,
+    changes: RecentChanges,
 }
 
 impl Replica {
@@ -146,6 +148,7 @@ impl Replica {
         }
         let (position, seen) = watch::channel(begin);
         let gate = Gate::new(client.clone(), store.clone(), seen.clone());
+        let changes = keeper.changes.clone();
         let follower = Follower {
             client,
             source: Source::new(gate.clone()),
@@ -161,6 +164,7 @@ impl Replica {
             channel: ChannelTag(*genesis.hash()),
             position: seen,
             gate,
+            changes,
         })
     }
 
@@ -239,6 +243,11 @@ impl Replica {
             }
         }
         Ok(events)
+    }
+
+    /// The newest message that changed the payment channel or swap channel `id`, if it was applied recently.
+    pub fn newest_change(&self, id: &[u8]) -> Option<Receipt> {
+        self.changes.newest(id)
     }
 
     /// What became of a message of this agent, once it is in a block.

@@ -69,6 +69,7 @@ fn tip(store: &Store) -> Tip {
 /// A replica that follows no orderer.
 fn idle_replica(store: &Store, position: watch::Receiver<Position>) -> Replica {
     Replica {
+        changes: RecentChanges::default(),
         store: store.clone(),
         channel: ChannelTag(*MATERIAL.genesis.hash()),
         gate: Gate::new(

@@ -27,6 +27,7 @@ use tokio::time::{Instant, timeout};
 use crate::fold::state::after_prefix;
 use crate::fold::{Code, Source as _, Writes};
 use crate::life::TaskGroup;
+use crate::receipt::{self, Receipt};
 use crate::replica::Replica;
 use crate::replica::gate::Gate;
 use crate::store::{Store, StoreError};
@@ -64,7 +65,7 @@ struct PendingMessage {
 /// How a submission has ended.
 #[derive(Clone, Debug)]
 enum End {
-    InBlock(Code),
+    InBlock((Code, Receipt)),
     TakenBack,
     NotWritten(StoreError),
 }
@@ -242,7 +243,10 @@ impl Submitter {
             .ok()
             .and_then(|end| end.clone());
         match end {
-            Some(End::InBlock(code)) => Ok(code),
+            Some(End::InBlock((code, receipt))) => {
+                receipt::note_submission(receipt);
+                Ok(code)
+            }
             Some(End::TakenBack) => Err(self.0.store.error("the message was taken back".to_owned())),
             Some(End::NotWritten(error)) => Err(error),
             None => Err(self.0.store.error("the agent is stopping".to_owned())),
@@ -331,7 +335,7 @@ impl Submitter {
 
 /// Returns the end, and who has taken the message back before an orderer could have it.
 async fn or_take_back(
-    sending: impl Future<Output = Result<Code, StoreError>>,
+    sending: impl Future<Output = Result<(Code, Receipt), StoreError>>,
     progress: &Progress,
     wanted_back: &mut mpsc::Receiver<oneshot::Sender<bool>>,
 ) -> (End, Option<oneshot::Sender<bool>>) {

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::{Progress, Submitter};
 use crate::fold::{Code, Message};
 use crate::modules::{RulesVersion, setup};
+use crate::receipt::Receipt;
 use crate::wire::replica::Submission;
 
 /// After an orderer has refused a message. It is signed anew: the certificate or the config may be another one by then.
@@ -32,12 +33,13 @@ impl Submitter {
         key: &[u8],
         mut submission: Submission,
         progress: &Progress,
-    ) -> Code {
+    ) -> (Code, Receipt) {
         loop {
-            let code = self.code(&submission);
-            let is_outdated = code == Some(Code::BadSignature) && self.is_outdated(&submission.envelope);
-            if let Some(code) = code.filter(|_| !is_outdated) {
-                return code;
+            let outcome = self.outcome(&submission);
+            let is_outdated =
+                matches!(outcome, Some((Code::BadSignature, _))) && self.is_outdated(&submission.envelope);
+            if let Some(outcome) = outcome.filter(|_| !is_outdated) {
+                return outcome;
             }
             let tx_id = submission.tx_id.as_ref().try_into().map(TxId::from_bytes);
             let Some(tx_id) = tx_id
@@ -78,7 +80,7 @@ impl Submitter {
                 }
             }
             self.wait_for_block_with(&submission, until).await;
-            if self.code(&submission).is_none() {
+            if self.outcome(&submission).is_none() {
                 self.change_orderer(sent_at);
             }
         }
@@ -145,7 +147,7 @@ impl Submitter {
         let mut position = self.0.replica.position();
         loop {
             position.mark_unchanged();
-            if self.code(submission).is_some() {
+            if self.outcome(submission).is_some() {
                 return;
             }
             match timeout_at(until, position.changed()).await {
@@ -156,21 +158,26 @@ impl Submitter {
         }
     }
 
-    /// The code of the first copy that is in a block, and of one that counts if there is any.
-    fn code(&self, submission: &Submission) -> Option<Code> {
+    /// The outcome of the first copy that took effect, or else of the first copy in a block.
+    fn outcome(&self, submission: &Submission) -> Option<(Code, Receipt)> {
         let outcome = |tx_id: &Bytes| {
             let tx_id = TxId::from_bytes(tx_id.as_ref().try_into().ok()?);
             let outcome = self.0.replica.outcome(&tx_id).ok()??;
             let code = Code::from_number(u8::try_from(outcome.code).ok()?)?;
-            Some((outcome.block, code))
+            Some((
+                code,
+                Receipt {
+                    tx_id,
+                    block: outcome.block,
+                },
+            ))
         };
         let newest = outcome(&submission.tx_id);
         let earlier = submission.earlier_tx_ids.iter().filter_map(outcome);
         // What has become of a signature says nothing of the next one.
-        let earlier = earlier.filter(|(_, code)| *code != Code::BadSignature);
+        let earlier = earlier.filter(|(code, _)| *code != Code::BadSignature);
         let all = newest.into_iter().chain(earlier);
-        let first = all.min_by_key(|(block, code)| (*code != Code::Ok, *block));
-        first.map(|(_, code)| code)
+        all.min_by_key(|(code, receipt)| (*code != Code::Ok, receipt.block))
     }
 
     /// How long a message may take into a block before it is sent again.

@@ -11,7 +11,6 @@ use protos::{ChannelId, block};
 
 use super::folder::FolderArguments;
 use super::members::OwnKey;
-use super::say;
 use crate::multichannel::consenters::StoppedLogs;
 use crate::server::foreign;
 
@@ -67,15 +66,16 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
             Err(error) => eprintln!("warning: cannot check channel {channel} for a lost BFT log: {error}"),
         }
     }
-    for channel in &channels {
-        say(format!(
-            "channel {channel}: this node votes again from its next start on"
-        ));
-    }
-    if channels.is_empty() {
-        say("nothing to do: no channel was found to be copied, and no BFT log is lost");
-    }
-    Ok(())
+    let lines = channels
+        .iter()
+        .map(|channel| format!("channel {channel}: this node votes again from its next start on"));
+    let text = if channels.is_empty() {
+        "nothing to do: no channel was found to be copied, and no BFT log is lost".to_owned()
+    } else {
+        lines.collect::<Vec<_>>().join("\n")
+    };
+    let names: Vec<_> = channels.iter().map(ChannelId::as_str).collect();
+    cli::output::result(text, &serde_json::json!({"channels": names}))
 }
 
 /// Starts a new log if this node is a BFT member of `channel` and has lost votes. Returns whether it did.

@@ -40,8 +40,11 @@ const WRITE_BYTES: usize = 1 << 20;
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Arguments {
     /// The channel
-    #[arg(value_parser = |text: &str| ChannelId::parse(text))]
-    channel: ChannelId,
+    #[arg(value_parser = |text: &str| ChannelId::parse(text), required_unless_present = "channel_flag")]
+    channel: Option<ChannelId>,
+    /// The channel, instead of the argument
+    #[arg(long = "channel", value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text), conflicts_with = "channel")]
+    channel_flag: Option<ChannelId>,
     /// File to write; - for standard output
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
@@ -59,6 +62,13 @@ pub(super) struct Arguments {
     /// Print what was written as one JSON object (not with -o -)
     #[arg(long)]
     json: bool,
+}
+
+impl Arguments {
+    fn channel(&self) -> Result<&ChannelId, Failure> {
+        let given = self.channel.as_ref().or(self.channel_flag.as_ref());
+        given.ok_or_else(|| Failure::new("no channel is given"))
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -110,14 +120,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let folder = arguments.folder.resolve()?;
     folder.check()?;
     let usage = folder.look()?;
-    let inspection = Inspection::open(folder.chain(&arguments.channel)?).map_err(Failure::new)?;
+    let inspection = Inspection::open(folder.chain(arguments.channel()?)?).map_err(Failure::new)?;
     confirm_replacing(arguments)?;
     let bytes = inspection.bytes().map_err(Failure::new)?;
-    let bar = progress(bytes, arguments.channel.as_str());
+    let bar = progress(bytes, arguments.channel()?.as_str());
     let reading = Blocks {
         archived: ArchivedBlocks::open(
             &folder,
-            &arguments.channel,
+            arguments.channel()?,
             &inspection,
             BlockNumber(arguments.from),
             arguments.to,
@@ -209,7 +219,7 @@ fn copy<W: Write>(
     let mut hasher = Sha256::default();
     let mut previous: Option<SealedBlock> = None;
     let mut exported = ExportReport {
-        channel: arguments.channel.to_string(),
+        channel: arguments.channel()?.to_string(),
         first: arguments.from,
         last: arguments.from,
         blocks: 0,
@@ -244,8 +254,8 @@ fn copy<W: Write>(
         let file = file.display();
         eprintln!("{file} ends with an incomplete write from byte {offset} on, which was not copied");
     }
-    let newest =
-        previous.ok_or_else(|| Failure::new(format!("channel {} has no block", arguments.channel)))?;
+    let channel = arguments.channel()?;
+    let newest = previous.ok_or_else(|| Failure::new(format!("channel {channel} has no block")))?;
     check_range(arguments, newest.number())?;
     exported.last = newest.number().0;
     exported.sha256 = hex::encode(hasher.finalize());
@@ -259,7 +269,7 @@ fn check_range(arguments: &Arguments, newest: BlockNumber) -> Result<(), Failure
     if asked > newest.0 {
         return Err(Failure::new(format!(
             "channel {} ends with block {newest}",
-            arguments.channel
+            arguments.channel()?
         )));
     }
     Ok(())

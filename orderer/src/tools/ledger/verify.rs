@@ -57,6 +57,9 @@ pub(super) struct Arguments {
     /// Channels to check [default: all of the folder]
     #[arg(value_name = "CHANNEL", value_parser = |text: &str| ChannelId::parse(text))]
     channels: Vec<ChannelId>,
+    /// A channel to check, instead of the argument; may be repeated
+    #[arg(long, value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text), conflicts_with = "channels")]
+    channel: Vec<ChannelId>,
     #[command(flatten)]
     folder: FolderArguments,
     /// Print one JSON object
@@ -67,7 +70,8 @@ pub(super) struct Arguments {
 /// Prints the findings, and returns the exit status for them.
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let folder = arguments.folder.resolve()?;
-    let report = check(&folder, &arguments.channels, |channel| {
+    let channels = [&arguments.channels[..], &arguments.channel].concat();
+    let report = check(&folder, &channels, |channel| {
         if !arguments.json {
             print_channel(channel);
         }

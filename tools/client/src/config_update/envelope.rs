@@ -120,18 +120,19 @@ impl UpdateEnvelope {
     /// could not undo it. For example, only `V3_0` accepts Ed25519 identities.
     pub fn locks_out_signers(&self, current: &Bundle, new: &Bundle) -> bool {
         current.capabilities() != new.capabilities()
-            && self.is_signed_by_admins(current)
-            && !self.is_signed_by_admins(new)
+            && self.signers_satisfy(current, "/Channel/Admins")
+            && !self.signers_satisfy(new, "/Channel/Admins")
     }
 
-    fn is_signed_by_admins(&self, config: &Bundle) -> bool {
+    /// Whether the signers satisfy the policy at `path` of `config`.
+    pub fn signers_satisfy(&self, config: &Bundle, path: &str) -> bool {
         let signers = self.content.signatures.iter().filter_map(|signature| {
             let header = SignatureHeader::decode(signature.signature_header.clone()).ok()?;
             config.identify(&header.creator).ok()
         });
         let signers: Vec<_> = signers.collect();
-        let admins = config.policy("/Channel/Admins");
-        admins.is_some_and(|admins| admins.evaluate_identities(&signers).is_ok())
+        let policy = config.policy(path);
+        policy.is_some_and(|policy| policy.evaluate_identities(&signers).is_ok())
     }
 
     /// Adds a signature after the existing ones. Blocks for as long as an HSM with the key fails.

@@ -1,5 +1,6 @@
-//! Warnings about the settings of BFT channels.
+//! Warnings about fault tolerance and about the settings of BFT channels.
 
+use configtx::validator::consenters::entries;
 use configtx::{Bundle, bft};
 use prost::Message as _;
 use protos::wire::orderer::smartbft::Options;
@@ -44,10 +45,27 @@ pub(super) fn warnings(old: &Bundle, new: &Bundle) -> Vec<String> {
     if is_unprotected(new) && !is_unprotected(old) {
         warnings.push("BFT with fewer than four consenters tolerates no faulty one".to_owned());
     }
+    let (before, after) = (tolerated_faults(old), tolerated_faults(new));
+    if after < before {
+        warnings.push(format!(
+            "fault tolerance drops: the channel tolerates {after} faulty of {} consenters, instead of {before} of {}",
+            entries(new).len(),
+            entries(old).len()
+        ));
+    }
     if old.orderer().is_bft() && new.orderer().is_bft() {
         warnings.extend(without_effect(old, new));
     }
     warnings
+}
+
+fn tolerated_faults(config: &Bundle) -> usize {
+    let consenters = entries(config).len();
+    if config.orderer().is_bft() {
+        bft::faulty_max(consenters)
+    } else {
+        consenters.saturating_sub(1) / 2
+    }
 }
 
 fn is_unprotected(config: &Bundle) -> bool {

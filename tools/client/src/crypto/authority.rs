@@ -163,20 +163,30 @@ impl Authority {
         certificate.issuer().as_raw() == self.name && named.is_none_or(|named| named.0 == self.identifier)
     }
 
-    /// Issues a certificate like `old`, with the same key, and returns its end as well.
-    pub(super) fn renew(&self, old: &X509Certificate<'_>) -> Result<(String, SystemTime), CryptoError> {
+    /// Issues a certificate like `old` for `new_key`, or else for the old key. Also returns its expiry date.
+    pub(super) fn renew(
+        &self,
+        old: &X509Certificate<'_>,
+        new_key: Option<&PrivateKey>,
+    ) -> Result<(String, SystemTime), CryptoError> {
         let extension = |extension: &X509Extension<'_>| {
             let mut parts = vec![der::element(OBJECT_IDENTIFIER, extension.oid.as_bytes())];
             if extension.critical {
                 parts.push(der::yes());
             }
-            parts.push(der::octets(extension.value));
+            parts.push(match (extension.parsed_extension(), new_key) {
+                (ParsedExtension::SubjectKeyIdentifier(_), Some(key)) => {
+                    der::octets(&der::octets(&key.identifier()))
+                }
+                _ => der::octets(extension.value),
+            });
             der::sequence(&parts)
         };
+        let new_key_info = new_key.map(PrivateKey::public_key_info).transpose()?;
         let all: Vec<_> = old.extensions().iter().map(extension).collect();
         let subject = Subject {
             name: old.subject().as_raw(),
-            public_key_info: old.public_key().raw,
+            public_key_info: new_key_info.as_deref().unwrap_or(old.public_key().raw),
             extensions: &extensions(&all),
         };
         let validity = self.validity.until(self.expires_at);

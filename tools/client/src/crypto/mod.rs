@@ -32,7 +32,7 @@ pub use existing::LOCAL_NAMES;
 pub use key::KeyType;
 pub use manifest::{Manifest, ManifestError, ManifestOrg};
 pub use paths::OrgPaths;
-pub use renewal::{RenewalError, RenewedCertificate, renew};
+pub use renewal::{RenewalError, RenewedCertificate, renew, renew_with_new_key};
 pub use tree::{Access, FileTree};
 
 /// Why identities cannot be created.

@@ -1,4 +1,4 @@
-//! New certificates in place of those that expire: the same key and names, a later end.
+//! Renews certificates: the same names, a later expiry date, and the same key or a new one.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,8 +7,9 @@ use std::time::SystemTime;
 use jiff::Timestamp;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::authority::Authority;
+use super::authority::{Authority, TLS_KEY};
 use super::certificate::time_of;
+use super::key::PrivateKey;
 use super::{CryptoError, SubjectSpec};
 
 /// Last line of a certificate in PEM form.
@@ -52,6 +53,25 @@ pub enum RenewalError {
 /// Renews the first certificate of `pem`, a file's content, by the authority that has issued it. That authority must be in the
 /// folder of an organisation below `root`. The certificate's own key is not needed.
 pub fn renew(root: &Path, pem: &str, now: SystemTime) -> Result<RenewedCertificate, RenewalError> {
+    reissue(root, pem, None, now)
+}
+
+/// Like [`renew`], but for a new P-256 key, which is returned as PEM. The certificate need not expire later than the old one.
+pub fn renew_with_new_key(
+    root: &Path,
+    pem: &str,
+    now: SystemTime,
+) -> Result<(RenewedCertificate, String), RenewalError> {
+    let key = PrivateKey::generate(TLS_KEY)?;
+    Ok((reissue(root, pem, Some(&key), now)?, key.pem()))
+}
+
+fn reissue(
+    root: &Path,
+    pem: &str,
+    new_key: Option<&PrivateKey>,
+    now: SystemTime,
+) -> Result<RenewedCertificate, RenewalError> {
     let der = pem::parse(pem).map_err(|_| RenewalError::NotPem)?;
     let (_, old) = X509Certificate::from_der(der.contents()).map_err(|_| RenewalError::NotPem)?;
     if old.is_ca() {
@@ -61,11 +81,15 @@ pub fn renew(root: &Path, pem: &str, now: SystemTime) -> Result<RenewedCertifica
     let issuer = issuer.ok_or_else(|| RenewalError::NoAuthority {
         root: root.to_owned(),
     })?;
-    if issuer.expires_at <= time_of(old.validity().not_after) {
+    let needed_until = match new_key {
+        Some(_) => now,
+        None => time_of(old.validity().not_after),
+    };
+    if issuer.expires_at <= needed_until {
         let end = Timestamp::try_from(issuer.expires_at).map_err(|_| CryptoError::Clock)?;
         return Err(RenewalError::AuthorityExpires { end: end.to_string() });
     }
-    let (mut renewed, expires_at) = issuer.renew(&old)?;
+    let (mut renewed, expires_at) = issuer.renew(&old, new_key)?;
     // Keep the intermediate certificates that follow in the file.
     if let Some((_, rest)) = pem.split_once(END) {
         renewed.push_str(rest.trim_start());

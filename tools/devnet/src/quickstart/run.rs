@@ -100,6 +100,8 @@ impl Run<'_> {
         let restarts = Some(&self.observer);
         let summary = supervised(self.load(network), nodes, restarts, signals).await?;
         self.terminal.print(&summary.to_string());
+        // The nodes keep running if standard output is closed.
+        let _ = cli::output::summary(&summary.to_json());
         if self.arguments.exit {
             return Ok(());
         }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use client::load::{Latency, LedgerCount, LoadReport};
 use indicatif::HumanCount;
+use serde_json::{Value, json};
 
 use super::failover::FailoverReport;
 use super::layout::{CHANNEL, Layout, NodeFiles};
@@ -68,6 +69,20 @@ impl Summary {
                 }
             }),
         }
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        let nodes = self.endpoints.iter().map(|node| {
+            json!({"name": node.name, "address": node.general, "admin": node.admin, "log": node.log.to_string_lossy()})
+        });
+        json!({
+            "channel": CHANNEL,
+            "height": self.height,
+            "folder": self.folder.to_string_lossy(),
+            "connection": self.connection.to_string_lossy(),
+            "nodes": nodes.collect::<Vec<_>>(),
+            "load": self.load.as_ref().map(|load| &load.report),
+        })
     }
 
     fn result(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

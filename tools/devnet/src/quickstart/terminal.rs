@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cli::{Failure, output};
 use client::load::Progress;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use tokio::sync::{oneshot, watch};
@@ -30,6 +31,15 @@ pub(super) struct Terminal {
 }
 
 pub(super) fn print_error(error: &QuickstartError) {
+    if output::is_json() {
+        let failure = Failure::new(error).with_status(error.exit_code());
+        match error.advice() {
+            Some(advice) => failure.hint(advice),
+            None => failure,
+        }
+        .report("error");
+        return;
+    }
     let _ = std::io::stderr().write_all(report::failure(error).as_bytes());
 }
 
@@ -41,7 +51,7 @@ impl Terminal {
 
     pub(super) fn print(&self, text: &str) {
         // The nodes go on if standard output is closed.
-        let print = || drop(writeln!(std::io::stdout(), "{text}"));
+        let print = || drop(output::step(text));
         match &self.bars {
             Some(bars) => bars.suspend(print),
             None => print(),

@@ -13,14 +13,14 @@ use crate::{Failure, admin_tls};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ChannelArgs {
-    /// The channel.
-    #[arg(value_parser = |text: &str| ChannelId::parse(text), required_unless_present = "channel_id")]
+    /// Name of the channel.
+    #[arg(value_parser = |text: &str| ChannelId::parse(text))]
     channel: Option<ChannelId>,
-    /// The channel, as osnadmin takes it.
+    /// Name of the channel, instead of the argument.
     #[arg(
-        long = "channelID",
-        value_name = "CHANNEL",
-        hide = true,
+        long = "channel",
+        alias = "channelID",
+        value_name = "NAME",
         conflicts_with = "channel"
     )]
     #[arg(value_parser = |text: &str| ChannelId::parse(text))]
@@ -30,7 +30,14 @@ pub(super) struct ChannelArgs {
 impl ChannelArgs {
     pub(super) fn id(self) -> Result<ChannelId, Failure> {
         let given = self.channel.or(self.channel_id);
-        given.ok_or_else(|| Failure::usage("no channel is given"))
+        given.ok_or_else(|| {
+            Failure::usage("no channel is given").hint("name it as the argument CHANNEL, or with --channel")
+        })
+    }
+
+    /// Defaults to the channel of the connection file. Not for commands that delete blocks.
+    pub(super) fn id_or_default(self, admin: &AdminArgs) -> Result<ChannelId, Failure> {
+        admin.channel(self.channel.or(self.channel_id))
     }
 }
 
@@ -38,8 +45,8 @@ impl ChannelArgs {
 #[command(next_help_heading = "Connection")]
 pub(super) struct AdminArgs {
     /// Connection file (JSON) with the nodes' admin addresses [default: the file that `ORDAIN_CONNECTION` names, or
-    /// ./connection.json, unless --admin is given].
-    #[arg(short, long, value_name = "FILE")]
+    /// ./connection.json, unless --admin is an address that it does not list].
+    #[arg(short, long, value_name = "FILE", visible_alias = "config")]
     connection: Option<PathBuf>,
     /// Admin listener of one node.
     #[arg(short, long, value_name = "HOST:PORT", alias = "orderer-address")]
@@ -53,7 +60,7 @@ pub(super) struct AdminArgs {
 
 impl AdminArgs {
     pub(super) fn file(&self) -> Result<Option<ConnectionFile>, Failure> {
-        let file = connection_file(self.connection.as_deref(), self.admin.is_some());
+        let file = connection_file(self.connection.as_deref(), self.admin.as_slice());
         file.map_err(|failure| match &self.connection {
             Some(path) if !path.exists() && is_channel_name(path) => failure
                 .hint("-c names a connection file here; the channel is given as it is, or with --channelID"),
@@ -63,7 +70,19 @@ impl AdminArgs {
 
     /// The connection file for safety checks: the default one counts even if `--admin` names a node.
     pub(super) fn known_nodes(&self) -> Option<ConnectionFile> {
-        connection_file(self.connection.as_deref(), false).ok().flatten()
+        connection_file(self.connection.as_deref(), &[]).ok().flatten()
+    }
+
+    /// The `given` channel, or else that of the connection file.
+    pub(super) fn channel(&self, given: Option<ChannelId>) -> Result<ChannelId, Failure> {
+        if let Some(channel) = given {
+            return Ok(channel);
+        }
+        let file = self.file()?.ok_or_else(|| {
+            Failure::usage("no channel is given")
+                .hint("name it as the argument CHANNEL, or give a connection file with -c")
+        })?;
+        Ok(file.channel_id()?)
     }
 
     /// The genesis block of the connection file.

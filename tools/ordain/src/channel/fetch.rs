@@ -12,6 +12,68 @@ use super::super::connect::unreachable;
 use super::super::files::Output;
 use super::super::{Failure, output};
 use super::answer;
+use super::arguments::AdminArgs;
+
+/// Fetch one block of a channel from a node.
+///
+/// The block is written as the node stores it, as a serialized common.Block: ordain block and ordain config read it, and
+/// another node can join with the newest config block. It is not verified; ordain deliver does that.
+///
+/// The block comes from a node that orders the channel. If there is none, it comes from another consenter, with a warning that
+/// newer blocks may exist.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Examples:
+  ordain channel fetch mychannel config -o mychannel_config.block --admin localhost:7053
+  ordain channel fetch mychannel newest -o newest.block --admin localhost:7053 && ordain block newest.block
+  ordain channel fetch 0 -o genesis.block -c connection.json
+
+Exit status: 0 when the block is written; 1 when no node has such a block or channel, or none responds.")]
+pub(super) struct Args {
+    /// Name of the channel; may be omitted [default: the channel of the connection file].
+    #[arg(value_name = "CHANNEL")]
+    first: Option<String>,
+    /// newest, oldest, config (the newest config block), or a number.
+    #[arg(value_name = "BLOCK")]
+    second: Option<String>,
+    /// Name of the channel, instead of the argument.
+    #[arg(long, alias = "channelID", value_name = "NAME", conflicts_with = "second")]
+    channel: Option<String>,
+    /// The block, as osnadmin takes it.
+    #[arg(
+        short = 'b',
+        long = "blockID",
+        value_name = "BLOCK",
+        hide = true,
+        conflicts_with = "second"
+    )]
+    block_id: Option<String>,
+    /// File to write, only on success; standard output if not given.
+    #[arg(short, long, value_name = "FILE", alias = "outputfile", short_alias = 'f')]
+    output: Option<PathBuf>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+impl Args {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let given = [self.channel, self.first, self.second, self.block_id];
+        let given: Vec<_> = given.into_iter().flatten().collect();
+        let (channel, block) = match &given[..] {
+            [channel, block] => (Some(ChannelId::parse(channel).map_err(Failure::usage)?), block),
+            [block] => (None, block),
+            _ => {
+                return Err(Failure::usage("expected the arguments [CHANNEL] BLOCK")
+                    .hint("see ordain channel fetch --help"));
+            }
+        };
+        let block = block
+            .parse()
+            .map_err(|error| Failure::usage(error).hint("the last argument is the BLOCK"))?;
+        let (channel, json) = (self.admin.channel(channel)?, self.admin.json);
+        let fetched = from_any(self.admin.clients().await?, &channel, block).await?;
+        write(&fetched, self.output, json)
+    }
+}
 
 /// Describes a block that was written to a file.
 #[derive(Serialize)]
@@ -23,7 +85,7 @@ struct SavedBlock {
 }
 
 /// Fetches a block from the first node that orders the channel, or else from the one with the most blocks that serves it.
-pub(super) async fn from_any(
+async fn from_any(
     nodes: Vec<AdminClient>,
     channel: &ChannelId,
     choice: BlockChoice,
@@ -65,7 +127,7 @@ pub(super) async fn from_any(
 }
 
 /// Writes a block. Also prints which one it was, unless the block itself goes to standard output.
-pub(super) fn write(fetched: &SealedBlock, file: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+fn write(fetched: &SealedBlock, file: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let Some(path) = file else {
         if std::io::stdout().is_terminal() {
             return Err(

@@ -53,8 +53,8 @@ pub(super) struct Args {
     /// How long to wait for nodes on whose admin address nobody listens yet.
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = crate::genesis::duration)]
     timeout: Duration,
-    /// The channel that the block should be of.
-    #[arg(long = "channelID", value_name = "CHANNEL", hide = true)]
+    /// Fail unless the block belongs to this channel.
+    #[arg(long, alias = "channelID", value_name = "NAME")]
     #[arg(value_parser = |text: &str| ChannelId::parse(text))]
     channel: Option<ChannelId>,
     #[command(flatten)]
@@ -85,7 +85,7 @@ impl Args {
                 // Others may lack it: it was removed from them.
                 Err(error @ AdminError::Refused { status: 405, .. }) => had = Some(error),
                 answer => {
-                    print_info(&answer?, json)?;
+                    print_joined(answer?, &client, json)?;
                     joined += 1;
                 }
             }
@@ -93,6 +93,19 @@ impl Args {
         had.filter(|_| joined == 0)
             .map_or(Ok(()), |error| Err(error.into()))
     }
+}
+
+fn print_joined(mut info: ChannelInfo, node: &AdminClient, json: bool) -> Result<(), Failure> {
+    if json {
+        info.more.insert("node".to_owned(), node.url().into());
+        return print_info(&info, json);
+    }
+    // A node that has just joined has not heard from the other members yet, which would read as their failure.
+    if let Some(consensus) = &mut info.consensus {
+        consensus.active.clear();
+    }
+    print_info(&info, json)?;
+    crate::output::line(format_args!("  joined on {}", node.url()))
 }
 
 /// The inner error is one that any join can have.

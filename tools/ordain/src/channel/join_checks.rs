@@ -7,15 +7,17 @@ use bytes::Bytes;
 use client::ConnectionFile;
 use client::config_update::newest_config;
 use client::connection::Target;
+use client::consenters::RunningNodes;
 use client::envelope::EnvelopeSigner;
 use client::participation::AdminClient;
 use configtx::Bundle;
 use configtx::consensus_metadata::SOLO;
-use configtx::validator::consenters::{count_valid, entries, identity_faults, quorum};
+use configtx::validator::consenters::{address, count_valid, entries, identity_faults, quorum};
 use protos::ChannelId;
 use protos::wire::common::Block;
 use tokio::time::timeout;
 
+use crate::connect::lists;
 use crate::{Failure, admin_tls, consenters, output};
 
 /// A node that does not respond within this time counts as one without the channel.
@@ -94,7 +96,9 @@ fn check_identities(config: &Bundle) -> Result<(), Failure> {
 
 /// Only for a new channel: the nodes of an existing one may have rotated their keys since its genesis block.
 async fn check_keys(config: &Bundle, file: &ConnectionFile) -> Result<(), Failure> {
-    let mismatches = consenters::ask_admin_listeners(file).await.mismatches(config);
+    let nodes = consenters::ask_admin_listeners(file).await;
+    warn_of_other_addresses(config, file, &nodes);
+    let mismatches = nodes.mismatches(config);
     if mismatches.is_empty() || listed_holder(file, config.channel_id()).await.is_some() {
         return Ok(());
     }
@@ -104,6 +108,23 @@ async fn check_keys(config: &Bundle, file: &ConnectionFile) -> Result<(), Failur
     }
     output::warn(&mismatches.iter().map(ToString::to_string).collect::<Vec<_>>());
     Ok(())
+}
+
+/// Only a warning: the nodes may reach each other at other addresses than this host does, for example in a container network.
+fn warn_of_other_addresses(config: &Bundle, file: &ConnectionFile, nodes: &RunningNodes) {
+    let entries = entries(config);
+    let running = entries.iter().filter(|entry| nodes.of(entry).is_some());
+    let unlisted: Vec<_> = running
+        .map(address)
+        .filter(|address| !lists(file, address))
+        .collect();
+    if entries.len() > 1 && !unlisted.is_empty() {
+        output::warn(&[format!(
+            "the block lists consenters at {}, but the connection file has other addresses for their nodes; the channel orders only \
+             if the nodes reach each other at the block's addresses",
+            unlisted.join(", ")
+        )]);
+    }
 }
 
 fn never_orders(config: &Bundle, cause: &dyn std::fmt::Display) -> Failure {
@@ -120,11 +141,7 @@ async fn has_channel(node: &AdminClient, channel: &ChannelId) -> bool {
 
 /// The admin listener of a node in the connection file that has the channel.
 async fn listed_holder(file: &ConnectionFile, channel: &ChannelId) -> Option<String> {
-    let file = ConnectionFile {
-        admin_tls: admin_tls::of(file, None).await.ok()?,
-        ..file.clone()
-    };
-    for node in file.admins().ok()? {
+    for (_, node) in admin_tls::listeners(file).await.ok()? {
         if has_channel(&node, channel).await {
             return Some(node.url().to_owned());
         }

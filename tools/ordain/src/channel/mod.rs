@@ -3,6 +3,7 @@
 mod accept_archive;
 mod arguments;
 mod block_to_join;
+mod create;
 mod fetch;
 mod join;
 mod join_checks;
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::Subcommand;
-use client::participation::{AdminClient, AdminError, BlockChoice, ChannelInfo, Consensus};
+use client::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
 use client::retention::Retention;
 use client::status::missing_members;
 use configtx::consensus_metadata::ETCDRAFT;
@@ -26,7 +27,7 @@ use super::{Failure, output, prompt};
 use arguments::{AdminArgs, ChannelArgs};
 pub(super) use join::wait_for_listeners;
 
-/// Join and leave channels, list them, fetch and prune blocks, submit config updates.
+/// Create, join and leave channels, list them, fetch and prune blocks, submit config updates.
 ///
 /// Talks to the admin listener of a node, as osnadmin does: https with --ca, --client-cert and --client-key, plain http
 /// without. Prints text, or with --json the node's own answer. If the node refuses, the exit status is 1, whatever the
@@ -36,6 +37,7 @@ pub(super) use join::wait_for_listeners;
 /// fetch is the output file, and remove asks first, unless --yes is given.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
+  ordain channel create payments
   ordain channel list -c ordain-quickstart/connection.json
   ordain channel info mychannel -c ordain-quickstart/connection.json --json
   ordain channel join --block mychannel.block --admin localhost:7053 --ca ca.crt \\
@@ -47,6 +49,7 @@ pub(super) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    Create(create::Args),
     Join(join::Args),
     /// List the channels of a node: name, relation, status, height.
     ///
@@ -59,7 +62,7 @@ enum Action {
     )]
     List {
         /// Show only this channel, as ordain channel info does.
-        #[arg(long = "channelID", value_name = "CHANNEL", hide = true)]
+        #[arg(long, alias = "channelID", value_name = "NAME")]
         #[arg(value_parser = |text: &str| ChannelId::parse(text))]
         channel: Option<ChannelId>,
         #[command(flatten)]
@@ -67,10 +70,9 @@ enum Action {
     },
     /// Show a node's role, status and height in a channel, and any problems.
     ///
-    /// On a raft or BFT channel the second line has the node's id there, the leader, the term or view, and the active members,
-    /// with BFT also how many are needed. Members
-    /// that do not answer, and anything that keeps the channel from ordering or the node from taking part, are listed
-    /// below. So is which blocks are on the disk and in the archive, on a node that prunes or archives.
+    /// On a Raft or BFT channel, the second line shows the node's id, the leader, the term or view, the active members, and for BFT
+    /// the quorum. Further lines list unreachable members, problems that stop the channel or the node, and the range of pruned and
+    /// archived blocks. The default channel is that of the connection file.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Example:
@@ -103,40 +105,7 @@ enum Action {
     },
     Prune(prune::Args),
     AcceptArchive(accept_archive::Args),
-    /// Fetch one block of a channel from a node.
-    ///
-    /// The block is written as the node has it, a serialized common.Block: ordain block and ordain config read it, and
-    /// another node can join with the newest config block. It is not verified; ordain deliver does that.
-    ///
-    /// The block comes from a node that orders the channel. If none does, it comes from one that has it, and a message says
-    /// that there may be newer ones. A node that is no consenter of the channel refuses.
-    #[command(after_long_help = "Examples:
-  ordain channel fetch mychannel config -o mychannel_config.block --admin localhost:7053
-  ordain channel fetch mychannel newest -o newest.block --admin localhost:7053 && ordain block newest.block
-  ordain channel fetch mychannel 0 -o genesis.block -c connection.json
-
-Exit status: 0 when the block is written; 1 when no node has such a block or channel, or none answers.")]
-    Fetch {
-        #[command(flatten)]
-        channel: ChannelArgs,
-        /// newest, oldest, config (the newest config block), or a number.
-        #[arg(value_name = "BLOCK", required_unless_present = "block_id")]
-        block: Option<BlockChoice>,
-        /// The block, as osnadmin takes it.
-        #[arg(
-            short = 'b',
-            long = "blockID",
-            value_name = "BLOCK",
-            hide = true,
-            conflicts_with = "block"
-        )]
-        block_id: Option<BlockChoice>,
-        /// File to write, only on success; standard output if not given.
-        #[arg(short, long, value_name = "FILE", alias = "outputfile", short_alias = 'f')]
-        output: Option<PathBuf>,
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
+    Fetch(fetch::Args),
     /// Submit a signed config update.
     ///
     /// Before anything is sent, the file is compared with CHANNEL, and the node is asked whether it has that channel.
@@ -166,35 +135,24 @@ fn as_osnadmin(admin: clap::Arg) -> clap::Arg {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         match self.action {
+            Action::Create(args) => args.run().await,
             Action::Join(args) => args.run().await,
             Action::List { channel: None, admin } => list(admin).await,
             Action::List {
                 channel: Some(channel),
                 admin,
             } => info(&channel, admin).await,
-            Action::Info { channel, admin } => info(&channel.id()?, admin).await,
+            Action::Info { channel, admin } => info(&channel.id_or_default(&admin)?, admin).await,
             Action::Remove { channel, yes, admin } => remove(&channel.id()?, yes, admin).await,
             Action::Prune(arguments) => arguments.run().await,
             Action::AcceptArchive(arguments) => arguments.run().await,
-            Action::Fetch {
-                channel,
-                block,
-                block_id,
-                output,
-                admin,
-            } => {
-                let block = block.or(block_id);
-                let block = block.ok_or_else(|| Failure::usage("no block is given"))?;
-                let json = admin.json;
-                let fetched = fetch::from_any(admin.clients().await?, &channel.id()?, block).await?;
-                fetch::write(&fetched, output, json)
-            }
+            Action::Fetch(args) => args.run().await,
             Action::Update {
                 channel,
                 envelope,
                 admin,
             } => {
-                let (channel, json) = (channel.id()?, admin.json);
+                let (channel, json) = (channel.id_or_default(&admin)?, admin.json);
                 let update = update::check(read(&envelope)?, &channel, &envelope)?;
                 let file = admin.file()?;
                 let answer = update::submit(&admin.any().await?, &channel, update, file.as_ref()).await?;

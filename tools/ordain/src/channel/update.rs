@@ -13,7 +13,7 @@ use protos::envelope::Opened;
 use protos::wire::common::{ConfigUpdate, ConfigUpdateEnvelope, HeaderType};
 
 use super::Failure;
-use crate::consenters;
+use crate::{consenters, lockout};
 
 /// Returns the envelope unchanged if it is an update of `channel`.
 ///
@@ -57,21 +57,27 @@ pub(super) async fn submit(
     file: Option<&ConnectionFile>,
 ) -> Result<ChannelInfo, Failure> {
     client.info(channel).await?;
-    // The node verifies the consenters against the MSPs, but does not know the keys of other nodes.
-    if let Some(file) = file
-        && let Some((current, new)) = configs(client, channel, envelope.clone()).await
-    {
-        consenters::check_against_nodes(&current, &new, file).await?;
+    if let Some((current, new, update)) = configs(client, channel, envelope.clone()).await {
+        lockout::check(&current, &new, &update)?;
+        // The node verifies the consenters against the MSPs, but does not know the keys of other nodes.
+        if let Some(file) = file {
+            consenters::check_against_nodes(&current, &new, file).await?;
+        }
     }
     Ok(client.update(envelope).await?)
 }
 
 /// The configs before and after the update. Older orderers of Fabric serve no blocks on their admin listeners.
-async fn configs(client: &AdminClient, channel: &ChannelId, envelope: Bytes) -> Option<(Bundle, Bundle)> {
+async fn configs(
+    client: &AdminClient,
+    channel: &ChannelId,
+    envelope: Bytes,
+) -> Option<(Bundle, Bundle, UpdateEnvelope)> {
     let block = client.block(channel, BlockChoice::Config).await.ok()?;
     let current = Bundle::from_block(&block.decode().ok()?).ok()?;
-    let new = consenters::applied(&current, &UpdateEnvelope::from_bytes(envelope).ok()?)?;
-    Some((current, new))
+    let update = UpdateEnvelope::from_bytes(envelope).ok()?;
+    let new = consenters::applied(&current, &update)?;
+    Some((current, new, update))
 }
 
 #[cfg(test)]

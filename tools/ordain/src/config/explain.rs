@@ -13,6 +13,8 @@ use super::show::ShowArgs;
 
 /// Show what an update in a file changes, which signatures it needs, and which it has.
 #[derive(Debug, clap::Args)]
+// Here --config is a channel config.
+#[command(mut_arg("connection", |connection| connection.visible_alias(None)))]
 #[command(after_long_help = "Example:
   ordain config explain update.pb -c connection.json")]
 pub(super) struct Args {

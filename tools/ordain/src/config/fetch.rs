@@ -55,7 +55,15 @@ impl Args {
             }
         };
         match self.output {
-            Some(path) => file::write(&path, &content)?,
+            Some(path) => {
+                file::write(&path, &content)?;
+                output::summary(&serde_json::json!({
+                    "channel": fetched.bundle.channel_id().as_str(),
+                    "sequence": fetched.bundle.sequence().0,
+                    "block": fetched.block.number().0,
+                    "written": path.to_string_lossy(),
+                }))?;
+            }
             None => print(&content)?,
         }
         eprintln!(

@@ -50,10 +50,13 @@ use task::Task;
 /// Commands such as set-batch fetch the current config, make one change, show it with the signatures it needs, sign it,
 /// ask for confirmation, submit it, and wait until the new config is in a block. If several organisations must sign,
 /// --output writes the update to a file, which each of them signs (sign) and one submits (submit).
+///
+/// Without --sign-as and --msp, the commands use the administrators that belong to the connection file: the one of its own
+/// organisation, and the one whose TLS certificate is in `admin_tls`.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   One administrator is enough:
-    ordain config set-batch -c connection.json --max-messages 200 --sign-as crypto/ordererOrganizations/example.com/users/Admin@example.com/msp
+    ordain config set-batch -c connection.json --max-messages 200
 
   Two organisations have to agree:
     ordain config add-org application Org3MSP --org-msp org3/msp -c connection.json --sign-as org1/admin/msp --output add-org3.pb
@@ -77,8 +80,12 @@ enum Action {
     Sign(sign::Args),
     Submit(submit::Args),
     /// Change the limits and the timeout of blocks.
-    #[command(after_long_help = "Example:
-  ordain config set-batch -c connection.json --max-messages 200 --timeout 500ms --sign-as admin/msp")]
+    #[command(
+        // Here --timeout is the batch timeout.
+        mut_arg("wait_max", |wait_max| wait_max.visible_alias(None)),
+        after_long_help = "Example:
+  ordain config set-batch -c connection.json --max-messages 200 --timeout 500ms"
+    )]
     SetBatch(Task<edits::SetBatch>),
     /// Change options of raft or BFT: timeouts, heartbeats, the size of the request pool.
     ///
@@ -170,9 +177,10 @@ enum Action {
     SetAcl(Task<edits::SetAcl>),
     /// Switch maintenance mode on or off: only config updates by orderer organisations are accepted while it is on.
     ///
-    /// Reading needs an identity of an orderer organisation too while it is on: use its connection file.
+    /// In maintenance mode, only orderer organisations can read the channel. The command connects as the nodes' administrator if the
+    /// connection file refers to one; otherwise give --msp and --msp-id.
     #[command(after_long_help = "Example:
-  ordain config maintenance on -c orderer-connection.json --sign-as ordererorg/admin/msp")]
+  ordain config maintenance on -c connection.json")]
     Maintenance(Task<edits::Maintenance>),
     MigrateToRaft(migrate::ToRaft),
     MigrateToBft(migrate::ToBft),

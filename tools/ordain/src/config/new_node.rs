@@ -59,7 +59,7 @@ impl NewNode {
             output: how.output,
             dry_run: false,
             yes: true,
-            show: ShowArgs::default(),
+            show: ShowArgs::inherited(),
             send: SendArgs::waiting(UPDATE_TIME_MAX),
         };
         change

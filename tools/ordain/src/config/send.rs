@@ -7,12 +7,13 @@ use client::broadcast::{self, BroadcastError, BroadcastOptions};
 use client::config_update::{OrderedUpdate, UpdateEnvelope, wait_until_ordered};
 use client::connection_file::OrdererAddresses;
 use client::participation::{AdminClient, AdminError};
+use configtx::Bundle;
 use protos::{BlockNumber, ConfigSeq};
 use tokio::time::Instant;
 
 use super::super::connect::Wait;
 use super::super::failure::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max};
-use super::super::{Failure, admin_tls, prompt};
+use super::super::{Failure, admin_tls, membership, prompt};
 use super::session::Session;
 
 const TRY_AGAIN_PAUSE: Duration = Duration::from_millis(500);
@@ -32,8 +33,8 @@ pub(super) struct SendArgs {
     /// Exit when the node has accepted the update, without waiting for its block.
     #[arg(long)]
     no_wait: bool,
-    /// How long to retry while the node cannot accept the update yet, and then to wait for its block.
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = super::super::genesis::duration)]
+    /// How long to wait for each step: for the node to accept the update, for its block, and for changed consenters to be active.
+    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "60s", value_parser = super::super::genesis::duration)]
     wait_max: Duration,
 }
 
@@ -68,7 +69,7 @@ impl SendArgs {
 
     /// Submits `update`, which is for config `sequence`, and waits for its block unless `--no-wait` is given.
     pub(super) async fn send(
-        self,
+        &self,
         session: &Session,
         sequence: ConfigSeq,
         update: &UpdateEnvelope,
@@ -89,6 +90,19 @@ impl SendArgs {
             return Ok(None);
         }
         self.wait(session, first, update).await.map(Some)
+    }
+
+    /// Waits until the consenters that an ordered `update` adds or removes take effect.
+    pub(super) async fn wait_for_members(
+        &self,
+        session: &Session,
+        current: &Bundle,
+        update: &UpdateEnvelope,
+        ordered: Option<OrderedUpdate>,
+    ) {
+        if let Some(ordered) = ordered {
+            membership::wait_for_change(&session.file, (current, update), ordered, self.wait_max).await;
+        }
     }
 
     async fn wait(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::administrators;
 use client::config_update::{FetchedConfig, newest_config};
 use client::connection::{Address, Connection, Target};
 use client::connection_file::{ConnectionFile, OrdererAddresses};
@@ -49,15 +50,51 @@ pub(super) struct Session {
     pub(super) connection: Connection,
     pub(super) identity: Arc<SigningIdentity>,
     pub(super) signer: EnvelopeSigner,
+    /// The connection file in which to find administrators. None if the command line names the identity.
+    pub(super) origin: Option<ConnectionFile>,
+}
+
+/// A connection file with the identity for a [`Session`].
+#[derive(Clone)]
+pub(super) struct Login {
+    pub(super) file: ConnectionFile,
+    pub(super) origin: Option<ConnectionFile>,
+}
+
+impl Login {
+    pub(super) fn new(file: ConnectionFile, names_identity: bool) -> Self {
+        Self {
+            origin: (!names_identity).then(|| file.clone()),
+            file,
+        }
+    }
+
+    pub(super) fn resolve(arguments: ConnectionArgs) -> Result<Self, Failure> {
+        let names_identity = arguments.names_identity();
+        Ok(Self::new(arguments.resolve()?, names_identity))
+    }
+
+    /// Switches to the nodes' administrator, if the file has one. Only orderer organisations can read a channel in maintenance
+    /// mode, and only they are members of all channels of a node.
+    pub(super) fn into_orderer(mut self) -> Self {
+        let admin = self
+            .origin
+            .as_ref()
+            .and_then(|file| administrators::of_nodes(file, None));
+        if let Some(admin) = admin.filter(|admin| admin.msp_id != self.file.identity.msp_id) {
+            self.file.identity = admin;
+        }
+        self
+    }
 }
 
 impl Session {
     /// Connects to the first node of the connection file that orders the channel, or else to the one with the most blocks.
     pub(super) async fn open(arguments: ConnectionArgs) -> Result<Self, Failure> {
-        Self::of_file(arguments.resolve()?).await
+        Self::log_in(Login::resolve(arguments)?).await
     }
 
-    pub(super) async fn of_file(mut file: ConnectionFile) -> Result<Self, Failure> {
+    pub(super) async fn log_in(Login { mut file, origin }: Login) -> Result<Self, Failure> {
         let identity = Arc::new(file.signing_identity()?);
         let signer = EnvelopeSigner::new(identity.clone(), file.channel_id()?);
         let reached = connect_to_read(&file.targets()?, &signer).await?;
@@ -67,6 +104,7 @@ impl Session {
             file,
             identity,
             signer,
+            origin,
         })
     }
 
@@ -84,6 +122,15 @@ impl Session {
             address: address.clone(),
             tls,
         })
+    }
+
+    /// Connects to another node, to check its address and TLS certificate.
+    pub(super) async fn probe(&self, address: &Address) -> Result<(), Failure> {
+        let target = self.target(address)?;
+        let mut wait = Wait::at_most(Some(NEW_NODE_TIME_MAX));
+        wait.until(format_args!("a response from {address}"), target.connect())
+            .await??;
+        Ok(())
     }
 
     /// How far the node at `address`, which is to be a consenter, is with the channel's blocks. A node that only follows serves no

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::super::{Failure, output, table};
 use super::report::Report;
 
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Showing")]
 pub(super) struct ShowArgs {
     /// Print one JSON object on one line, at the end, instead of text.
@@ -18,6 +18,14 @@ pub(super) struct ShowArgs {
 }
 
 impl ShowArgs {
+    /// For commands that have no such flags of their own.
+    pub(super) fn inherited() -> Self {
+        Self {
+            json: output::is_json(),
+            versions: false,
+        }
+    }
+
     /// Prints the update, unless JSON follows at the end.
     pub(super) fn print(&self, report: &Report) -> Result<(), Failure> {
         if self.json {

@@ -4,18 +4,21 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use client::config_update::UpdateEnvelope;
+use client::{ConnectionFile, administrators};
 use configtx::identity::SigningIdentity;
+use serde_json::json;
 
 use super::super::connect::ConnectionArgs;
 use super::super::{Failure, output};
 use super::file;
-use super::session::Session;
+use super::session::{Login, Session};
 use super::signers::{self, SignAs};
 
 /// Sign an update in a file.
 ///
-/// The update itself and existing signatures stay the same, byte for byte. The file keeps its mode. A node is asked only
-/// if the MSP id of an MSP folder has to be looked up in the channel.
+/// The update itself and existing signatures stay the same, byte for byte. The file keeps its mode. A node is needed only to
+/// look up the MSP id of an MSP folder, or to find out which administrators of the connection file must sign.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config sign update.pb --sign-as Org2MSP=org2/admin/msp
@@ -23,8 +26,8 @@ use super::signers::{self, SignAs};
 pub(super) struct Args {
     /// The update, as commands such as set-batch write it with --output.
     file: PathBuf,
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the
-    /// identity of the connection file].
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
+    /// connection file, and the administrators of its organisation and of the nodes if needed].
     #[arg(long, value_name = "IDENTITY")]
     sign_as: Vec<SignAs>,
     #[command(flatten)]
@@ -34,29 +37,60 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let mut update = file::update(&self.file)?;
-        let identities = identities(&self.sign_as, self.connection).await?;
-        signers::sign(&mut update, &identities)?;
-        let Some(last) = identities.last() else {
-            return Err(Failure::usage("no identity to sign with is given"));
-        };
-        let sealed = update.try_seal(last, rand::random(), SystemTime::now())?;
+        let sender = sign(&mut update, &self.sign_as, self.connection).await?;
+        let sealed = update.try_seal(&sender, rand::random(), SystemTime::now())?;
         file::write(&self.file, &sealed)?;
         let count = match update.signatures() {
             1 => "1 signature".to_owned(),
             count => format!("{count} signatures"),
         };
-        output::line(format!("{}: {count}", self.file.display()))
+        output::result(
+            format_args!("{}: {count}", self.file.display()),
+            &json!({"file": self.file.to_string_lossy(), "signatures": update.signatures()}),
+        )
     }
 }
 
-async fn identities(
+/// Returns the identity for the envelope around the update.
+async fn sign(
+    update: &mut UpdateEnvelope,
     named: &[SignAs],
     connection: ConnectionArgs,
-) -> Result<Vec<Arc<SigningIdentity>>, Failure> {
+) -> Result<Arc<SigningIdentity>, Failure> {
     if named.is_empty() {
-        let file = connection.resolve()?;
-        return Ok(vec![Arc::new(file.signing_identity()?)]);
+        return sign_by_default(update, Login::resolve(connection)?).await;
     }
+    let identities = load(named, connection).await?;
+    signers::sign(update, &identities)?;
+    let last = identities.last().cloned();
+    last.ok_or_else(|| Failure::usage("no identity to sign with is given"))
+}
+
+/// Works without a node too, but then signs only with the identity of the connection file.
+async fn sign_by_default(
+    update: &mut UpdateEnvelope,
+    mut login: Login,
+) -> Result<Arc<SigningIdentity>, Failure> {
+    let own = Arc::new(login.file.signing_identity()?);
+    signers::sign(update, std::slice::from_ref(&own))?;
+    let Some(origin) = login.origin.clone().filter(has_administrator) else {
+        return Ok(own);
+    };
+    login.file.channel = update.channel().to_string();
+    match async { Session::log_in(login).await?.config().await }.await {
+        Ok(current) => signers::add_administrators(update, &origin, &current.bundle)?,
+        Err(failure) => output::warn(&[format!(
+            "cannot check whether an administrator must sign, so give --sign-as if needed: {failure}"
+        )]),
+    }
+    Ok(own)
+}
+
+fn has_administrator(file: &ConnectionFile) -> bool {
+    administrators::of_own_organisation(file).is_some() || administrators::of_nodes(file, None).is_some()
+}
+
+async fn load(named: &[SignAs], connection: ConnectionArgs) -> Result<Vec<Arc<SigningIdentity>>, Failure> {
     let asks = |named: &SignAs| matches!(named, SignAs::Path(path) if path.is_dir());
     let bundle = if named.iter().any(asks) {
         let session = Session::open(connection).await?;

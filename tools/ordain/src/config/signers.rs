@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
 
-use client::config_update::UpdateEnvelope;
+use client::administrators;
+use client::config_update::{ExplainedUpdate, UpdateEnvelope};
 use client::connection_file::ConnectionFile;
 use client::msp_folder;
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 
 use super::super::Failure;
+use super::session::Session;
 
 /// An identity on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +70,54 @@ fn find_owner(folder: &Path, channel: Option<&Bundle>) -> Result<SigningIdentity
         bundle.channel_id()
     ))
     .hint("to sign for an organisation anyway, name it: --sign-as MSPID=DIR"))
+}
+
+/// Signs with the identities of `--sign-as`. Without any, signs with the session's identity, and with each administrator of the
+/// connection file whose signature the update lacks.
+pub(super) fn sign_as(
+    update: &mut UpdateEnvelope,
+    named: &[SignAs],
+    session: &Session,
+    current: &Bundle,
+) -> Result<(), Failure> {
+    if !named.is_empty() {
+        let identities = named.iter().map(|one| one.load(Some(current)).map(Arc::new));
+        return sign(update, &identities.collect::<Result<Vec<_>, _>>()?);
+    }
+    sign(update, std::slice::from_ref(&session.identity))?;
+    match &session.origin {
+        Some(file) => add_administrators(update, file, current),
+        None => Ok(()),
+    }
+}
+
+/// Adds the signatures of those administrators of `file` that the update needs.
+pub(super) fn add_administrators(
+    update: &mut UpdateEnvelope,
+    file: &ConnectionFile,
+    current: &Bundle,
+) -> Result<(), Failure> {
+    // None if the update is complete, or does not fit the config, which the caller reports.
+    let missing = |update: &UpdateEnvelope| {
+        let explained = ExplainedUpdate::new(current, update).ok()?;
+        (!explained.explanation.is_allowed()).then(|| explained.missing())
+    };
+    if missing(update).is_none() {
+        return Ok(());
+    }
+    let found = [
+        administrators::of_own_organisation(file),
+        administrators::of_nodes(file, Some(current)),
+    ];
+    // An administrator's folder may be present without its key.
+    for identity in found.iter().flatten().filter_map(|files| files.load().ok()) {
+        let mut signed = update.clone();
+        signed.try_sign(&identity, rand::random())?;
+        if missing(&signed) != missing(update) {
+            *update = signed;
+        }
+    }
+    Ok(())
 }
 
 /// Adds the signature of each identity that has not signed yet.

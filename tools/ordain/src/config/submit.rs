@@ -53,6 +53,10 @@ impl Args {
         }
         report.submitted = true;
         report.ordered = self.send.send(&session, current.sequence(), &update).await?;
-        self.show.finish(&report)
+        self.show.finish(&report)?;
+        self.send
+            .wait_for_members(&session, &current, &update, report.ordered)
+            .await;
+        Ok(())
     }
 }

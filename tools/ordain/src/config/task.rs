@@ -1,7 +1,6 @@
 //! The steps that every task shares: fetch, compute, show, sign, confirm, submit.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::SystemTime;
 
 use clap::Args;
@@ -9,7 +8,7 @@ use client::config_update::UpdateEnvelope;
 use client::doctor::policies::absolute_bytes_min;
 use configtx::bundle::BundleError;
 use configtx::compute_update::{ComputeUpdateError, compute_update};
-use configtx::identity::SigningIdentity;
+use configtx::identity::Msp;
 use configtx::{Bundle, StructureError};
 use protos::wire::common::Config;
 
@@ -19,7 +18,7 @@ use super::edits::Edit;
 use super::file;
 use super::report::Report;
 use super::send::{self, SendArgs};
-use super::session::Session;
+use super::session::{Login, Session};
 use super::show::ShowArgs;
 use super::signers::{self, SignAs};
 
@@ -37,8 +36,8 @@ pub(super) struct Task<E: Edit> {
 /// How a config is changed, whatever the change.
 #[derive(Debug, Args)]
 pub(super) struct ChangeArgs {
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the
-    /// identity of the connection file].
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
+    /// connection file, and the administrators of its organisation and of the nodes if needed].
     #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
     pub(super) sign_as: Vec<SignAs>,
     /// Write the update to this file for others to sign (ordain config sign), and do not submit it.
@@ -66,7 +65,13 @@ impl<E: Edit> Task<E> {
         if how.submits() {
             send::require_confirmation(how.yes)?;
         }
-        let mut session = Session::open(connection).await?;
+        let login = Login::resolve(connection)?;
+        let mut session = Session::log_in(if E::NEEDS_ORDERER_IDENTITY {
+            login.into_orderer()
+        } else {
+            login
+        })
+        .await?;
         session.file.orderers.extend(edit.new_node());
         output::warn(&edit.warnings(&session).await);
         how.change(&session, |config| edit.apply(config)).await
@@ -90,7 +95,7 @@ impl ChangeArgs {
             eprintln!("nothing to change: the config already has these settings");
             return self.show.nothing(&current);
         };
-        signers::sign(&mut update, &identities(&self.sign_as, session, &current)?)?;
+        signers::sign_as(&mut update, &self.sign_as, session, &current)?;
         consenters::check(&current, &update, Some(&session.file)).await?;
         let mut report = Report::new(&current, &update)?;
         self.show.print(&report)?;
@@ -105,7 +110,11 @@ impl ChangeArgs {
             report.submitted = true;
             report.ordered = self.send.send(session, current.sequence(), &update).await?;
         }
-        self.show.finish(&report)
+        self.show.finish(&report)?;
+        self.send
+            .wait_for_members(session, &current, &update, report.ordered)
+            .await;
+        Ok(())
     }
 }
 
@@ -163,21 +172,6 @@ fn refuse_blocking_size_limit(current: &Bundle, new: &Bundle) -> Result<(), Fail
     Err(Failure::new(refusal).hint(format!(
         "the limit holds for configs too: give --absolute-bytes {needed} or more"
     )))
-}
-
-/// The identities given with `--sign-as`, or else that of the session.
-pub(super) fn identities(
-    named: &[SignAs],
-    session: &Session,
-    channel: &Bundle,
-) -> Result<Vec<Arc<SigningIdentity>>, Failure> {
-    if named.is_empty() {
-        return Ok(vec![session.identity.clone()]);
-    }
-    named
-        .iter()
-        .map(|one| one.load(Some(channel)).map(Arc::new))
-        .collect()
 }
 
 pub(super) fn write(path: &Path, update: &UpdateEnvelope, session: &Session) -> Result<(), Failure> {

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use client::connection::Address;
 use client::connection_file::ConnectionFile;
 
 use crate::Failure;
@@ -51,24 +52,49 @@ impl DefaultFile {
     }
 }
 
-/// Reads the connection file `given` with `-c`, or the default one. There is no default for command lines that name a
-/// node.
+/// Reads the connection file `given` with `-c`, or the default one. The default file applies only if it lists all `addresses` of
+/// the command line, since its identity and TLS settings are not meant for other networks.
 pub(crate) fn connection_file(
     given: Option<&Path>,
-    names_node: bool,
+    addresses: &[String],
 ) -> Result<Option<ConnectionFile>, Failure> {
     if let Some(path) = given {
         return Ok(Some(ConnectionFile::read(path)?));
-    }
-    if names_node {
-        return Ok(None);
     }
     let variable = std::env::var_os(VARIABLE).map(PathBuf::from);
     let Some(found) = DefaultFile::find(variable, Path::new(FILE_NAME).exists()) else {
         return Ok(None);
     };
-    let used = DEFAULT_FILE.get_or_init(|| found);
-    Ok(Some(ConnectionFile::read(&used.path)?))
+    let file = ConnectionFile::read(&found.path);
+    let is_listed = |address: &String| file.as_ref().is_ok_and(|file| lists(file, address));
+    if !addresses.iter().all(is_listed) {
+        return Ok(None);
+    }
+    DEFAULT_FILE.get_or_init(|| found);
+    Ok(Some(file?))
+}
+
+/// Whether `address` is a listener of a node in `file`.
+pub(crate) fn lists(file: &ConnectionFile, address: &str) -> bool {
+    let nodes = file.orderers.iter();
+    let listeners =
+        nodes.flat_map(|node| [Some(&node.address), node.admin.as_ref(), node.operations.as_ref()]);
+    listeners.flatten().any(|listed| is_same_address(listed, address))
+}
+
+/// Ignores the scheme and the case of the host, and treats `localhost` as 127.0.0.1.
+pub(crate) fn is_same_address(one: &str, other: &str) -> bool {
+    let normalised = |text: &str| {
+        let address: Address = text.parse().ok()?;
+        let host = address.host().to_ascii_lowercase();
+        let host = if host == "localhost" {
+            "127.0.0.1".to_owned()
+        } else {
+            host
+        };
+        Some((host, address.port()))
+    };
+    normalised(one).is_some_and(|one| Some(one) == normalised(other))
 }
 
 pub(crate) fn default_file() -> Option<&'static DefaultFile> {
@@ -78,6 +104,14 @@ pub(crate) fn default_file() -> Option<&'static DefaultFile> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn addresses_match_in_their_usual_spellings() {
+        assert!(is_same_address("https://localhost:7053", "127.0.0.1:7053"));
+        assert!(is_same_address("Node1.test:7053", "node1.test:7053"));
+        assert!(!is_same_address("127.0.0.1:7053", "127.0.0.1:7054"));
+        assert!(!is_same_address("junk", "junk"));
+    }
 
     #[test]
     fn the_variable_comes_before_the_working_folder() {

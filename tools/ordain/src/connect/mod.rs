@@ -8,11 +8,12 @@ mod wait;
 use std::path::PathBuf;
 
 use clap::Args;
+use client::connection::Address;
 use client::connection_file::{ConnectionFile, IdentityFiles, OrdererAddresses, TlsFiles};
 use client::deliver::DeliverService;
 
 use super::Failure;
-pub(super) use file::{connection_file, default_file};
+pub(super) use file::{connection_file, default_file, is_same_address, lists};
 pub(super) use profile::refuse_profile;
 pub(super) use reach::{ConnectedOrderer, connect, connect_to_read, reachable, unreachable};
 pub(super) use wait::{NOTICE_DELAY, Wait};
@@ -50,6 +51,11 @@ impl ConnectionArgs {
         Ok(self.node.file()?.and_then(name))
     }
 
+    /// Whether `--msp` overrides the identity of the connection file.
+    pub(super) fn names_identity(&self) -> bool {
+        self.node.names_identity()
+    }
+
     /// Reads the connection file, with the other arguments taking precedence.
     pub(super) fn resolve(self) -> Result<ConnectionFile, Failure> {
         self.node.resolve(self.channel)
@@ -75,7 +81,7 @@ impl ReadArgs {
         let Some(first) = self.peer.first() else {
             return Ok((self.connection.resolve()?, DeliverService::Orderer));
         };
-        // As with --orderer, there is no default connection file.
+        // As with --orderer, the default connection file applies only if it lists the address.
         self.connection.node.orderer = Some(first.clone());
         let mut file = self.connection.resolve()?;
         let peers = self.peer.into_iter().map(|address| OrdererAddresses {
@@ -90,11 +96,11 @@ impl ReadArgs {
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct NodeArgs {
-    /// Connection file (JSON) that holds all that follows; single arguments override it [default: the file that
-    /// `ORDAIN_CONNECTION` names, or ./connection.json, unless --orderer is given].
-    #[arg(short, long, value_name = "FILE")]
+    /// Connection file (JSON); the following flags override it [default: the file that `ORDAIN_CONNECTION` names, or
+    /// ./connection.json, unless --orderer is an address that it does not list].
+    #[arg(short, long, value_name = "FILE", visible_alias = "config")]
     connection: Option<PathBuf>,
-    /// Orderer to speak to.
+    /// Orderer to connect to.
     #[arg(short, long, value_name = "HOST:PORT")]
     orderer: Option<String>,
     /// MSP folder of the user who signs (with signcerts and keystore).
@@ -109,13 +115,13 @@ pub(super) struct NodeArgs {
 
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct TlsArgs {
-    /// TLS authorities to trust (PEM). Without any, plain text is spoken.
+    /// TLS CAs to trust (PEM). Without any, the connection does not use TLS.
     #[arg(long, value_name = "FILE", visible_alias = "ca-file")]
     ca: Option<PathBuf>,
     /// TLS client certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "client_key")]
     client_cert: Option<PathBuf>,
-    /// Its key (PEM).
+    /// Private key of the TLS client certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "client_cert")]
     client_key: Option<PathBuf>,
     /// Name to expect in the server's certificate, in place of the address.
@@ -148,13 +154,29 @@ impl TlsArgs {
 
 impl NodeArgs {
     fn file(&self) -> Result<Option<ConnectionFile>, Failure> {
-        connection_file(self.connection.as_deref(), self.orderer.is_some())
+        connection_file(self.connection.as_deref(), self.orderer.as_slice())
+    }
+
+    /// Whether `--msp` overrides the identity of the connection file.
+    pub(super) fn names_identity(&self) -> bool {
+        self.msp.is_some()
     }
 
     /// Reads the connection file, with the other arguments taking precedence. An identity given there is the only
     /// one.
     pub(super) fn resolve(self, channel: Option<String>) -> Result<ConnectionFile, Failure> {
         let mut file = self.file_for(channel.as_deref())?;
+        if let Some(text) = self
+            .orderer
+            .as_ref()
+            .filter(|_| file.is_none() && self.msp.is_none())
+        {
+            // Likely `-o FILE`, for which "--msp-id is missing" would mislead.
+            text.parse::<Address>().map_err(|error| {
+                Failure::usage(error)
+                    .hint("-o means --orderer in this command; name an output file with --output")
+            })?;
+        }
         let identities = match &mut file {
             Some(file) if self.msp.is_none() => std::mem::take(&mut file.identities),
             _ => Vec::new(),
@@ -162,7 +184,7 @@ impl NodeArgs {
         let missing = |what: &str| {
             Failure::usage(format!("{what} is missing")).hint(
                 "give a connection file with -c (orderer quickstart writes one), or --orderer, --channel, --msp and \
-                 --msp-id. With --orderer, only a file that -c names is read",
+                 --msp-id. The default connection file applies only if it lists the address of --orderer",
             )
         };
         let file_identity = file.as_ref().map(|file| file.identity.clone());
@@ -178,9 +200,11 @@ impl NodeArgs {
         };
         let channel = channel.or(file.as_ref().map(|file| file.channel.clone()));
         let given = self.orderer.map(|address| {
+            let mut listed = file.iter().flat_map(|file| &file.orderers);
+            let listed = listed.find(|node| is_same_address(&node.address, &address));
             vec![OrdererAddresses {
                 address,
-                ..OrdererAddresses::default()
+                ..listed.cloned().unwrap_or_default()
             }]
         });
         let orderers = given.or(file.as_ref().map(|file| file.orderers.clone()));

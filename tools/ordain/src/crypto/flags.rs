@@ -145,9 +145,13 @@ impl OrgFlags {
         let mut manifest = existing_manifest(root)?;
         let specs: Vec<_> = orgs.iter().map(|(_, spec)| spec.clone()).collect();
         let folders = make(root, &specs)?;
+        let mut created = Vec::new();
         for ((msp_id, spec), paths) in orgs.into_iter().zip(folders) {
+            let mut organisation = super::to_json(&spec, &paths);
+            organisation["msp_id"] = msp_id.as_str().into();
+            created.push(organisation);
             let (folder, members) = (paths.root().display(), members(&spec));
-            output::line(format!("{msp_id:<16} {folder} ({members})"))?;
+            output::step(format!("{msp_id:<16} {folder} ({members})"))?;
             let listed = &mut manifest.organisations;
             listed.retain(|org| (org.kind, &org.domain) != (spec.kind, &spec.domain));
             listed.push(ManifestOrg {
@@ -157,7 +161,8 @@ impl OrgFlags {
                 nodes: spec.nodes.into_iter().map(|node| node.common_name).collect(),
             });
         }
-        Ok(manifest.write(root)?)
+        manifest.write(root)?;
+        super::summary(&created)
     }
 
     fn orgs(&self) -> Vec<(String, OrgSpec)> {

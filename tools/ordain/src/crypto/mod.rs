@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use clap::Subcommand;
 use client::crypto::config::{self, CryptoConfig};
 use client::crypto::{self, CryptoError, OrgKind, OrgPaths, OrgSpec};
+use serde_json::{Value, json};
 
 use super::{Failure, output};
 use flags::OrgFlags;
@@ -119,7 +120,10 @@ impl Args {
             Some(Action::Generate(generate)) => generate.run(),
             Some(Action::Extend(extend)) => extend.run(),
             Some(Action::Renew(renew)) => renew.run(),
-            Some(Action::Template) => output::text(config::TEMPLATE),
+            Some(Action::Template) => output::result(
+                config::TEMPLATE.trim_end(),
+                &json!({"template": config::TEMPLATE}),
+            ),
             None if self.generate.asks_for_nothing() => Err(Failure::usage("no organisation is given").hint(
                 "name one with --orderer-org MSPID:DOMAIN or --org MSPID:DOMAIN, or give a --config FILE; \
                  ordain crypto template prints one",
@@ -154,10 +158,12 @@ impl Generate {
             eprintln!("no --config and no organisation: creating those of ordain crypto template");
             config::template()?
         };
+        let mut created = Vec::new();
         for (org, paths) in orgs.iter().zip(make(&root, &orgs)?) {
             report_new(org, &paths)?;
+            created.push(to_json(org, &paths));
         }
-        Ok(())
+        summary(&created)
     }
 }
 
@@ -165,7 +171,12 @@ impl Extend {
     fn run(self) -> Result<(), Failure> {
         let orgs = read(&self.config)?;
         let outcome = crypto::extend(&self.input, &orgs, SystemTime::now())?;
+        let mut all = Vec::new();
         for (org, extended) in orgs.iter().zip(outcome) {
+            let mut organisation = to_json(org, &extended.paths);
+            organisation["is_new"] = extended.is_new.into();
+            organisation["added"] = json!(extended.added);
+            all.push(organisation);
             if extended.is_new {
                 report_new(org, &extended.paths)?;
             } else if !extended.added.is_empty() {
@@ -173,7 +184,7 @@ impl Extend {
                 eprintln!("{root}: added {}", extended.added.join(", "));
             }
         }
-        Ok(())
+        summary(&all)
     }
 }
 
@@ -195,9 +206,17 @@ fn read(file: &Path) -> Result<Vec<OrgSpec>, Failure> {
 fn report_new(org: &OrgSpec, paths: &OrgPaths) -> Result<(), Failure> {
     eprintln!("created {} ({})", paths.root().display(), members(org));
     if org.kind == OrgKind::Peer {
-        output::line(&org.domain)?;
+        output::step(&org.domain)?;
     }
     Ok(())
+}
+
+fn to_json(org: &OrgSpec, paths: &OrgPaths) -> Value {
+    json!({"domain": org.domain, "folder": paths.root().to_string_lossy(), "nodes": org.nodes.len(), "users": org.users.len()})
+}
+
+fn summary(organisations: &[Value]) -> Result<(), Failure> {
+    output::summary(&json!({"organisations": organisations}))
 }
 
 fn members(org: &OrgSpec) -> String {

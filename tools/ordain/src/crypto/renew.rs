@@ -1,32 +1,36 @@
 //! `ordain crypto renew`
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use client::crypto::{self, RenewalError};
 use jiff::Timestamp;
+use serde::Serialize;
 
 use super::{FLAGS_TREE, Failure};
 use crate::{files, output};
 
 /// Mode of a new file; the old one has its own.
 const FILE_MODE: u32 = 0o644;
+const KEY_MODE: u32 = 0o600;
 /// Certificates of a node or user in its folder.
 const TLS: [&str; 2] = ["tls/server.crt", "tls/client.crt"];
 const ENROLMENT: &str = "msp/signcerts";
 /// An authority that ends sooner should be replaced, which takes updates of all channels.
 const AUTHORITY_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
 
-/// Renew certificates: the same key and names, valid for ten more years.
+/// Renew certificates for ten more years, with the same names, and with the same keys or new TLS keys.
 ///
-/// They are signed by the authority that has issued the old ones, whose key must be in the folder of identities. A node notices new
-/// TLS certificates by itself. A new enrolment certificate, in signcerts, is used from the next start on. Channels need no
-/// update, since nodes know each other by their keys.
+/// The CA that issued the old certificates signs the new ones, so its key must be in the folder of identities. A node reloads TLS
+/// certificates automatically, and uses a new enrolment certificate (signcerts) after its next start. Channels need no update unless
+/// the key changes: after --new-key, run ordain config rotate.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto renew orderer1                        all certificates of this node
   ordain crypto renew orderer1/tls/server.crt
+  ordain crypto renew --new-key orderer1 orderer2 orderer3 && ordain config rotate
   ordain crypto renew server.crt --crypto crypto-config")]
 pub(super) struct Args {
     /// Certificate (PEM), or folder of a node or user.
@@ -35,17 +39,100 @@ pub(super) struct Args {
     /// Folder with the organisations and the keys of their authorities.
     #[arg(long, value_name = "DIR", default_value = FLAGS_TREE)]
     crypto: PathBuf,
+    /// Also replace the TLS keys, and keep the old files as NAME.old. Enrolment certificates in a folder are left unchanged.
+    #[arg(long)]
+    new_key: bool,
+}
+
+/// The state of one certificate file after the command.
+#[derive(Serialize)]
+struct Renewal {
+    certificate: String,
+    /// The file with the new key, if there is one.
+    key: Option<String>,
+    renewed: bool,
+    expires: String,
 }
 
 impl Args {
     pub(super) fn run(self) -> Result<(), Failure> {
+        let mut files = Vec::new();
         for path in &self.paths {
-            for file in certificates(path)? {
-                renew(&self.crypto, &file)?;
-            }
+            files.extend(certificates(path)?);
         }
-        Ok(())
+        let renewals = if self.new_key {
+            files.retain(|file| self.paths.contains(file) || !is_enrolment(file));
+            renew_keys(&self.crypto, &files)?
+        } else {
+            let renewals = files.iter().map(|file| renew(&self.crypto, file));
+            renewals.collect::<Result<_, _>>()?
+        };
+        output::summary(&serde_json::json!({"certificates": renewals}))
     }
+}
+
+fn is_enrolment(file: &Path) -> bool {
+    file.parent().is_some_and(|folder| folder.ends_with("signcerts"))
+}
+
+/// Issues all certificates before it replaces the first file, so that a mistake in one path changes nothing.
+fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, Failure> {
+    if certificates.is_empty() {
+        return Err(Failure::new("no TLS certificate was found")
+            .hint("name the folder of a node, or its tls/server.crt"));
+    }
+    let mut issued = BTreeMap::new();
+    for file in certificates {
+        let content = files::read(file)?;
+        let renewed = crypto::renew_with_new_key(crypto, files::text(&content)?, SystemTime::now());
+        let renewed = renewed.map_err(|error| explain(file, &error))?;
+        // A node's folder can be named twice, directly and through the link in the folder of identities.
+        let resolved = file.canonicalize().map_err(|error| Failure::file(file, &error))?;
+        issued.insert(resolved, (file, key_file(file)?, renewed));
+    }
+    let mut renewals = Vec::new();
+    for (file, key_file, (certificate, key)) in issued.into_values() {
+        keep_copy(&key_file)?;
+        keep_copy(file)?;
+        files::replace(&key_file, key.as_bytes(), KEY_MODE)?;
+        files::replace(file, certificate.pem.as_bytes(), FILE_MODE)?;
+        let end = Timestamp::try_from(certificate.expires_at).map_err(Failure::new)?;
+        output::step(format_args!("{}: new key, valid until {end}", file.display()))?;
+        renewals.push(Renewal {
+            certificate: file.display().to_string(),
+            key: Some(key_file.display().to_string()),
+            renewed: true,
+            expires: end.to_string(),
+        });
+    }
+    eprintln!("next, before any of these nodes restarts: ordain config rotate");
+    Ok(renewals)
+}
+
+/// The key of `NAME.crt` is `NAME.key`.
+fn key_file(certificate: &Path) -> Result<PathBuf, Failure> {
+    let key = certificate.with_extension("key");
+    if key.is_file() {
+        return Ok(key);
+    }
+    Err(Failure::new(format!(
+        "cannot replace the key of {}: {} does not exist",
+        certificate.display(),
+        key.display()
+    ))
+    .hint("--new-key replaces TLS keys that are stored beside their certificates, such as tls/server.key"))
+}
+
+/// Never overwrites an earlier copy: a channel may still list that key.
+fn keep_copy(file: &Path) -> Result<(), Failure> {
+    let mut copy = file.with_added_extension("old");
+    for number in 2_u32.. {
+        if copy.symlink_metadata().is_err() {
+            break;
+        }
+        copy = file.with_added_extension(format!("old{number}"));
+    }
+    files::replace(&copy, &files::read(file)?, KEY_MODE)
 }
 
 /// The file itself, or the certificates in the folder of a node or user.
@@ -66,21 +153,29 @@ fn certificates(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     Ok(found)
 }
 
-fn renew(crypto: &Path, file: &Path) -> Result<(), Failure> {
+fn renew(crypto: &Path, file: &Path) -> Result<Renewal, Failure> {
+    let renewal = |renewed, expires| Renewal {
+        certificate: file.display().to_string(),
+        key: None,
+        renewed,
+        expires,
+    };
     let content = files::read(file)?;
     let renewed = match crypto::renew(crypto, files::text(&content)?, SystemTime::now()) {
         Ok(renewed) => renewed,
         Err(RenewalError::AuthorityExpires { end }) if is_far_away(&end) => {
-            return output::line(format!(
+            output::step(format!(
                 "{}: unchanged, valid as long as its authority, until {end}",
                 file.display()
-            ));
+            ))?;
+            return Ok(renewal(false, end));
         }
         Err(error) => return Err(explain(file, &error)),
     };
     files::replace(file, renewed.pem.as_bytes(), FILE_MODE)?;
     let end = Timestamp::try_from(renewed.expires_at).map_err(Failure::new)?;
-    output::line(format!("{}: valid until {end}", file.display()))
+    output::step(format!("{}: valid until {end}", file.display()))?;
+    Ok(renewal(true, end.to_string()))
 }
 
 fn is_far_away(end: &str) -> bool {
@@ -146,10 +241,48 @@ mod tests {
         assert!(renew_all(root.path(), &made[0].node("o1.a.test")).is_err());
     }
 
+    #[test]
+    fn new_key_replaces_only_the_tls_pair_and_keeps_copies() {
+        let root = tempfile::tempdir().unwrap();
+        let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::P256).with_node("o1", &["127.0.0.1"]);
+        let paths = make(root.path(), &[org], SystemTime::now()).unwrap().remove(0);
+        let (node, enrolment) = (paths.node("o1.a.test"), paths.enrolment_certificate("o1.a.test"));
+        let read = |name: &str| fs::read(node.join("tls").join(name)).unwrap();
+        let (first, enrolled) = (read("server.key"), fs::read(&enrolment).unwrap());
+        let renew = |paths: &[&Path]| {
+            let paths = paths.iter().map(PathBuf::from).collect();
+            let crypto = root.path().to_owned();
+            Args {
+                paths,
+                crypto,
+                new_key: true,
+            }
+            .run()
+        };
+
+        renew(&[&node, &enrolment]).unwrap_err();
+        assert_eq!(read("server.key"), first);
+
+        renew(&[&node, &node]).unwrap();
+        let second = read("server.key");
+        renew(&[&node]).unwrap();
+        assert_ne!(first, second);
+        assert_eq!([read("server.key.old"), read("server.key.old2")], [first, second]);
+        assert_eq!(fs::read(&enrolment).unwrap(), enrolled);
+        let pair = client::connection_file::TlsFiles {
+            ca: paths.tls_ca(),
+            certificate: Some(node.join("tls/server.crt")),
+            key: Some(node.join("tls/server.key")),
+            server_name: None,
+        };
+        pair.load().unwrap();
+    }
+
     fn renew_all(crypto: &Path, node: &Path) -> Result<(), Failure> {
         let renew = Args {
             paths: vec![node.to_owned()],
             crypto: crypto.to_owned(),
+            new_key: false,
         };
         renew.run()
     }

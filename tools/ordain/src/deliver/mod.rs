@@ -64,7 +64,7 @@ pub(super) struct Args {
     #[arg(long, conflicts_with = "format")]
     json: bool,
     /// Also save each block as it came: to this file, or if its name has {}, to one file for each block number.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, visible_alias = "output", value_name = "FILE")]
     save: Option<PathBuf>,
     /// Skip verification.
     #[arg(long)]

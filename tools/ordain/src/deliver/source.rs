@@ -2,14 +2,16 @@
 
 use client::Address;
 use client::connection_file::ConnectionFile;
+use client::retention::Retention;
 use protos::{BlockNumber, SealedBlock};
 use sdk::{Blocks, Client, Error, Options};
 use tokio::time::timeout;
 
-use crate::Failure;
 use crate::connect::{ConnectedOrderer, NOTICE_DELAY, Wait};
+use crate::{Failure, admin_tls};
 
 pub(super) struct Source {
+    file: ConnectionFile,
     blocks: Blocks,
     /// The orderer that the user was last told.
     from: Address,
@@ -44,6 +46,7 @@ impl Source {
         Ok(Self {
             from: blocks.orderer().clone(),
             is_stale: reached.is_stale,
+            file,
             blocks,
             wait,
         })
@@ -52,11 +55,12 @@ impl Source {
     /// The next block, whose number is `due`.
     pub(super) async fn next(&mut self, due: BlockNumber) -> Result<SealedBlock, Failure> {
         let next = receive(&mut self.blocks, &mut self.is_stale);
-        let block = self.wait.until(format_args!("block {due}"), next).await?;
-        let block = block.map_err(|error| match &error {
-            Error::Refused { .. } => Failure::from(error).append(&format!(", at block {due}")),
-            _ => error.into(),
-        })?;
+        let block = match self.wait.until(format_args!("block {due}"), next).await? {
+            Err(Error::Refused { status, .. }) if status == "NOT_FOUND" => {
+                return Err(gap(&self.file, due).await);
+            }
+            block => block?,
+        };
         let block = block.ok_or_else(|| Failure::new("the program is about to end"))?;
         let from = self.blocks.orderer();
         if *from != self.from {
@@ -65,6 +69,32 @@ impl Source {
         }
         Ok(block)
     }
+}
+
+/// The failure if the nodes have the channel, but none serves block `due`.
+async fn gap(file: &ConnectionFile, due: BlockNumber) -> Failure {
+    let end = timeout(NOTICE_DELAY, first_stored(file)).await.ok().flatten();
+    let cause = "the nodes have pruned old blocks, or joined with --recent";
+    match end.filter(|end| *end > due.0) {
+        Some(end) => Failure::new(format!("blocks {due} to {} are missing: {cause}", end - 1)).hint(format!(
+            "continue with --from {end}, or read from a node that has all blocks"
+        )),
+        None => Failure::new(format!(
+            "block {due} is missing: {cause}, or the channel was removed"
+        ))
+        .hint("ordain channel info shows the first block of a node; continue there with --from"),
+    }
+}
+
+/// The lowest block number from which a node has all blocks on its disk.
+async fn first_stored(file: &ConnectionFile) -> Option<u64> {
+    let (channel, mut firsts) = (file.channel_id().ok()?, Vec::new());
+    for (_, node) in admin_tls::listeners(file).await.ok()? {
+        if let Ok(info) = node.info(&channel).await {
+            firsts.extend(Retention::of(&info).map(|retention| retention.first_block));
+        }
+    }
+    firsts.into_iter().min()
 }
 
 /// The next block. Prints meanwhile if the channel is ordered no longer, or again.

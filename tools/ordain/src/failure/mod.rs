@@ -42,10 +42,19 @@ const NOT_FOUND: &str = "the block is pruned and in no readable archive, or the 
 
 /// Prints a failure, and names the connection file if it was chosen by default.
 pub(crate) fn report(failure: &Failure) -> ExitCode {
-    let status = failure.report("error");
-    if let Some(file) = default_file().filter(|_| !failure.is_silent()) {
-        eprintln!("  connection file: {file}");
+    let Some(file) = default_file().filter(|_| !failure.is_silent()) else {
+        return failure.report("error");
+    };
+    if cli::output::is_json() {
+        let named = Failure::new(format!("{failure}; connection file: {file}")).with_status(failure.status());
+        return failure
+            .next()
+            .into_iter()
+            .fold(named, Failure::hint)
+            .report("error");
     }
+    let status = failure.report("error");
+    eprintln!("  connection file: {file}");
     status
 }
 
@@ -154,7 +163,9 @@ fn connection_file(error: &ConnectionFileError) -> Failure {
             "list it under orderers in the connection file, or give --orderer or --admin"
         }
         ConnectionFileError::HalfPair => "give --client-cert and --client-key together",
-        ConnectionFileError::Address(_) => "give host and port, such as localhost:7050",
+        ConnectionFileError::Address(_) => {
+            "give host and port, such as localhost:7050; where -o means --orderer, name an output file with --output"
+        }
         ConnectionFileError::Tls {
             source: TlsError::Pair(_),
             ..

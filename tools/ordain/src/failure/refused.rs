@@ -43,8 +43,8 @@ pub(super) fn admin(error: &AdminError) -> Failure {
         }
         AdminError::Transport { .. } => failure.hint(unless_certificate_required(
             error,
-            "is this the address of the node's admin listener? If it uses TLS, give --ca, --client-cert and \
-             --client-key of the orderer organisation's TLS authority, or admin_tls in the connection file",
+            "is this the address of the node's admin listener? If it uses TLS, add -c with a connection file \
+             that has admin_tls, or give --ca, --client-cert and --client-key of the orderer organisation's TLS authority",
         )),
         AdminError::Refused {
             status: 405, reason, ..

@@ -23,7 +23,8 @@ use from_file::FileArgs;
 ///
 /// Or from a profile of a configtx.yaml (see below).
 ///
-/// Warnings on standard error say why nodes could not join with the block. To join: ordain channel join.
+/// Warnings on standard error say why nodes could not join with the block. To join: ordain channel join. For another
+/// channel with the members of an existing one, ordain channel create does both steps.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "configtx.yaml:
   Without --config and --config-path the file is searched in the folder FABRIC_CFG_PATH, in the current folder, and in
@@ -61,7 +62,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "FILE", alias = "outputBlock")]
     output: Option<PathBuf>,
     /// Print a block file as JSON instead.
-    #[arg(long, value_name = "FILE", alias = "inspectBlock", exclusive = true)]
+    #[arg(long, value_name = "FILE", alias = "inspectBlock", conflicts_with_all = ["channel", "output", "profile", "config", "config_path", "print_org"], conflicts_with_all = flags::IDS)]
     inspect: Option<PathBuf>,
     #[command(flatten)]
     file: FileArgs,
@@ -104,7 +105,10 @@ fn make(read: &ReadProfile, about: &str, channel: &str, path: &Path) -> Result<(
     let block = made.map_err(|error| Failure::new(format!("{about}{error}")))?;
     output::warn(&review(&read.profile, channel, &block));
     write_block(path, &block)?;
-    output::line(path.display())
+    output::result(
+        path.display(),
+        &serde_json::json!({"channel": channel, "genesis": path.to_string_lossy()}),
+    )
 }
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {

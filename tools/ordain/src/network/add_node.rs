@@ -16,13 +16,13 @@ use crate::channel::wait_for_listeners;
 use crate::config::{AddOptions, NewNode, SignAs};
 use crate::{Failure, genesis, output};
 
-/// Add a node to a network: make all that it needs, and have it order the channel.
+/// Add a node to a network: create its files, and make it a consenter of the channel.
 ///
-/// The new folder has the node's identity, by the rules of its organisation, a TLS certificate for its address, and its settings.
-/// Start the node there, or on another machine to which you copy the folder. The command waits for it, has it join the channel, and adds it
-/// to the consenters once it has the blocks.
+/// The new folder has the node's identity, a TLS certificate for its address, and its settings. Start the node there, or copy the
+/// folder to another machine. The command waits for the node, joins it to the channel, adds it to the consenters once it has caught
+/// up, and waits until it is an active member.
 ///
-/// A command that was ended goes on when it is repeated with --address.
+/// To resume an interrupted run, repeat the command with --address.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain network add-node                                     in the folder of the network; then start the node elsewhere
@@ -106,7 +106,10 @@ impl Args {
         ports.add(file);
         let node = another(self.free_name(organisation), self.address.clone(), ports)?;
         network::add_node(&self.folder, organisation, &node, HEAD, SystemTime::now())?;
-        output::text(next_steps(&self.folder, &node, self.only_files))?;
+        output::step(next_steps(&self.folder, &node, self.only_files).trim_end())?;
+        if self.only_files {
+            output::summary(&super::node_json(&self.folder, &node))?;
+        }
         let file = ConnectionFile::read(&connection_file(&self.folder))?;
         let listed = find(&file, &node.address);
         listed.ok_or_else(|| Failure::new(format!("{} is not in the connection file", node.address)))

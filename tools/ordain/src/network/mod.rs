@@ -14,9 +14,10 @@ use clap::Subcommand;
 use client::crypto::{KeyType, OrgKind};
 use client::genesis::BatchSpec;
 use devnet::arguments::{ChannelCapability, ClusterConsensus, KeyArg, NetworkKeys};
-use devnet::network::{self, NetworkSpec, Organisation, is_local};
+use devnet::network::{self, NetworkSpec, NodeSpec, Organisation, is_local};
 use devnet::shell;
 use protos::ChannelId;
+use serde_json::{Value, json};
 
 use super::crypto::OrgArg;
 use super::{Failure, output};
@@ -144,11 +145,25 @@ impl Init {
         } else if spec.nodes.len() == 2 {
             output::warn(&[TWO_NODES.to_owned()]);
         }
-        if let Some(port) = self.agents {
-            agents::make(&self.folder, &spec, port)?;
-            return output::text(first_payment(&self.folder, &spec));
-        }
-        output::text(next_steps(&self.folder, &spec))
+        let text = match self.agents {
+            Some(port) => {
+                agents::make(&self.folder, &spec, port)?;
+                first_payment(&self.folder, &spec)
+            }
+            None => next_steps(&self.folder, &spec),
+        };
+        let nodes: Vec<_> = spec
+            .nodes
+            .iter()
+            .map(|node| node_json(&self.folder, node))
+            .collect();
+        let created = json!({
+            "folder": self.folder.to_string_lossy(),
+            "channel": spec.channel.as_str(),
+            "connection": network::connection_file(&self.folder).to_string_lossy(),
+            "nodes": nodes,
+        });
+        output::result(text.trim_end(), &created)
     }
 
     /// The organisations that use the channel, with the identities of their agents.
@@ -204,6 +219,10 @@ impl OrgArg {
             identities,
         }
     }
+}
+
+fn node_json(network: &Path, node: &NodeSpec) -> Value {
+    json!({"address": node.address.to_string(), "folder": network.join(&node.folder).to_string_lossy()})
 }
 
 fn refuse_unless_empty(folder: &Path) -> Result<(), Failure> {

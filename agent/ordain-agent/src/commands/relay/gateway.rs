@@ -65,7 +65,7 @@ impl Args {
         }
         let mut running = api.run_gateway(request).await?.into_inner();
         if let Some(answer) = running.message().await? {
-            output::line(answer.url)?;
+            output::result(&answer.url, &serde_json::json!({"url": answer.url}))?;
             eprintln!("{} is served there until Ctrl-C", self.service);
         }
         while running.message().await?.is_some() {}

@@ -7,7 +7,9 @@ mod status;
 use clap::Subcommand;
 use cli::{Failure, output};
 use relayer::Piece;
+use serde_json::json;
 
+use super::receipts::Receipts;
 use super::{AgentArgs, Relay, arguments};
 use crate::api::v1::{OfferRequest, StakeRequest};
 
@@ -46,7 +48,7 @@ enum Action {
         #[arg(long, conflicts_with = "url")]
         end: bool,
     },
-    /// Put money aside: applications pay from it, and suppliers answer with it for their claims.
+    /// Stake an amount: applications pay from it, and suppliers post it as collateral.
     ///
     /// A session reserves all that its application has staked and not reserved yet, in equal parts for its suppliers. What was not
     /// used is free again when the session is settled. A supplier needs the bond of each of its open sessions.
@@ -59,7 +61,7 @@ enum Action {
         #[arg(value_parser = arguments::amount)]
         amount: u64,
     },
-    /// Take money back that is staked and not reserved.
+    /// Withdraw a staked amount that no session has reserved.
     #[command(after_long_help = "Example:
   ordain-agent relay unstake eur 5000")]
     Unstake {
@@ -93,24 +95,26 @@ impl Args {
             }
             Action::Stake { asset, amount } => {
                 let message = format!("staked {amount} {asset}");
+                let result = json!({"asset": asset, "amount": amount});
                 let request = StakeRequest {
                     channel,
                     asset,
                     amount,
                 };
-                api.stake(request).await?;
-                output::line(message)
+                Receipts::read(&api.stake(request).await?).print(&message, result)
             }
             Action::Unstake { asset, amount } => {
                 let message = format!("took back {amount} {asset}");
+                let result = json!({"asset": asset, "amount": amount});
                 let request = StakeRequest {
                     channel,
                     asset,
                     amount,
                 };
                 let taken = api.unstake(request).await.map_err(Failure::from);
-                taken.map_err(|failure| failure.hint("ordain-agent relay status shows what is free"))?;
-                output::line(message)
+                let taken =
+                    taken.map_err(|failure| failure.hint("ordain-agent relay status shows what is free"))?;
+                Receipts::read(&taken).print(&message, result)
             }
             Action::Status(args) => args.run(&mut api, channel).await,
             Action::Gateway(args) => args.run(&mut api, channel).await,
@@ -129,6 +133,7 @@ async fn offer(
         Some(url) => format!("{service} is offered at {url}"),
         None => format!("{service} is not offered any more"),
     };
+    let result = json!({"service": service, "url": url});
     let request = OfferRequest {
         channel,
         service,
@@ -140,5 +145,5 @@ async fn offer(
             "ordain-agent relay service list shows the services of the channel, whose bond is staked first",
         )
     })?;
-    output::line(message)
+    output::result(message, &result)
 }

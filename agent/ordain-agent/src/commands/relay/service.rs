@@ -9,7 +9,7 @@ use crate::api::v1::{ChannelRequest, MeteredService, ServiceOffer, SetServiceReq
 use crate::commands::arguments;
 use crate::config::DIFFICULTY_METADATA;
 
-/// Say what a service costs, or show those that there are.
+/// Set the price of a service, or list the services.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent relay service set weather eur --price 3 --bond 300
@@ -63,6 +63,7 @@ impl Args {
                 difficulty,
             } => {
                 let message = format!("a request of {service} costs {price} {asset}");
+                let result = json!({"name": service, "asset": asset, "price": price, "bond": bond});
                 let request = SetServiceRequest {
                     channel,
                     service,
@@ -75,7 +76,7 @@ impl Args {
                     .metadata_mut()
                     .insert(DIFFICULTY_METADATA, difficulty.into());
                 api.set_service(request).await?;
-                output::line(message)
+                output::result(message, &result)
             }
             Action::List { json } => {
                 let answer = api.list_services(ChannelRequest { channel }).await?;

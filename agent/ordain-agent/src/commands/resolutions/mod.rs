@@ -1,6 +1,7 @@
 //! `ordain-agent resolutions`
 
 mod ballot;
+mod view;
 mod voting;
 
 use cli::{Failure, output};
@@ -10,6 +11,7 @@ use super::{AgentArgs, Votes};
 use crate::api::v1::resolution::Stage;
 use crate::api::v1::{ChannelRequest, GetValueRequest, Resolution, ResolutionRequest, Voter};
 use crate::format::{duration, short};
+use view::{names, power, stage, to_json};
 
 /// See what the channel votes on, and vote.
 ///
@@ -109,9 +111,15 @@ impl Args {
                 take_back: true,
                 ..
             } => {
-                let request = ResolutionRequest { channel, id: what };
+                let request = ResolutionRequest {
+                    channel,
+                    id: what.clone(),
+                };
                 api.take_back_vote(request).await?;
-                output::line("the agent does not vote for it any more")
+                output::result(
+                    "the agent does not vote for it any more",
+                    &json!({"id": what, "is_wanted": false}),
+                )
             }
             Action::Vote { what, body, .. } => voting::vote(&mut api, &channel, what, &body).await,
             Action::Voters { json } => voters(&mut api, channel, json).await,
@@ -174,32 +182,6 @@ fn row(resolution: &Resolution) -> [String; 7] {
     ]
 }
 
-fn names(organisations: &[String]) -> String {
-    match organisations {
-        [] => "-".to_owned(),
-        some => some.join(", "),
-    }
-}
-
-fn power(resolution: &Resolution) -> String {
-    match (resolution.stage(), resolution.needed) {
-        (Stage::Open, 0) => "the channel lacks its module".to_owned(),
-        (Stage::Open, needed) => format!("{} of {needed}", resolution.power),
-        _ => "-".to_owned(),
-    }
-}
-
-/// A resolution that is over can be voted on again.
-fn stage(resolution: &Resolution) -> String {
-    match resolution.stage() {
-        Stage::New => "in no block yet".to_owned(),
-        Stage::Open => "open".to_owned(),
-        Stage::Over if resolution.failure.is_empty() => "too few votes in time".to_owned(),
-        Stage::Over => format!("failed: {}", resolution.failure),
-        Stage::Done => format!("done in block {}", resolution.block),
-    }
-}
-
 fn show(resolution: &Resolution) -> Result<(), Failure> {
     let mut lines = vec![("id", resolution.id.clone())];
     if !resolution.r#type.is_empty() {
@@ -229,30 +211,6 @@ fn show(resolution: &Resolution) -> Result<(), Failure> {
         output::line(format_args!("{name:<15}  {value}"))?;
     }
     Ok(())
-}
-
-/// Only requests for a single resolution return its body.
-fn to_json(resolution: &Resolution, has_body: bool) -> Value {
-    let mut value = json!({
-        "id": resolution.id,
-        "type": resolution.r#type,
-        "stage": resolution.stage().as_str_name().to_ascii_lowercase(),
-        "is_wanted": resolution.is_wanted,
-        "has_voted": resolution.has_voted,
-        "attempt": resolution.attempt,
-        "proposer": resolution.proposer,
-        "votes": resolution.votes,
-        "missing": resolution.missing,
-        "power": resolution.power,
-        "needed": resolution.needed,
-        "left_ms": resolution.left_ms,
-        "failure": resolution.failure,
-        "block": resolution.block,
-    });
-    if has_body {
-        value["body"] = ballot::to_json(&resolution.r#type, &resolution.body);
-    }
-    value
 }
 
 async fn voters(api: &mut Votes, channel: String, json: bool) -> Result<(), Failure> {
@@ -298,20 +256,8 @@ async fn voters(api: &mut Votes, channel: String, json: bool) -> Result<(), Fail
 
 #[cfg(test)]
 mod tests {
+    use super::view::resolution;
     use super::*;
-
-    pub(super) fn resolution(stage: Stage) -> Resolution {
-        Resolution {
-            id: "5f1c2a3b00".to_owned(),
-            r#type: "delivery".to_owned(),
-            stage: stage.into(),
-            votes: vec!["north".to_owned(), "south".to_owned()],
-            power: 2,
-            needed: 3,
-            left_ms: 60_000,
-            ..Resolution::default()
-        }
-    }
 
     #[test]
     fn a_row_says_who_is_missing_and_for_how_long_votes_count() {

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use cli::{Failure, output};
 use tokio::time::sleep;
 
-use super::{ballot, names, power, stage};
+use super::ballot;
+use super::view::{names, power, stage, to_json};
 use crate::api::v1::resolution::Stage;
 use crate::api::v1::{Resolution, ResolutionRequest, VoteRequest};
 use crate::commands::Votes;
@@ -51,7 +52,7 @@ pub(super) async fn vote(
         };
         resolution = api.get_resolution(request).await?.into_inner();
     }
-    output::line(outcome(&resolution))
+    output::result(outcome(&resolution), &to_json(&resolution, false))
 }
 
 /// Whether the vote is in a block, or cannot be for some time.
@@ -82,7 +83,7 @@ fn outcome(resolution: &Resolution) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::resolution;
+    use super::super::view::resolution;
     use super::*;
 
     #[test]

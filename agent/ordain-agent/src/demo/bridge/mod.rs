@@ -157,15 +157,19 @@ async fn until_paid(anvil: &Anvil, address: &str, amount: u64) -> Result<(), Fai
 
 /// Prints the balances on both sides. Fails if they differ.
 fn compare(network: &DemoNetwork, held: u64, members: &[&Member; 4]) -> Result<(), Failure> {
-    println!();
-    println!("  {:<12} {:>10}", "contract", ether(held));
+    super::print_line("");
+    super::print_line(format_args!("  {:<12} {:>10}", "contract", ether(held)));
     let mut sum = 0;
     for member in members {
         let balance = balance(members[2], member.account())?;
-        println!("  {:<12} {:>10}", member.organisation(), ether(balance));
+        super::print_line(format_args!(
+            "  {:<12} {:>10}",
+            member.organisation(),
+            ether(balance)
+        ));
         sum += balance;
     }
-    println!();
+    super::print_line("");
     if held != sum {
         let message = format!(
             "the contract has {}, but the members have {}",

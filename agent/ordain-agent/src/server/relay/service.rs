@@ -12,6 +12,7 @@ use services::Account;
 use services::account::Purpose;
 use services::modules::relay::{self as module, DIFFICULTY_MAX, OFFER, SET_SERVICE, STAKE, UNSTAKE};
 use services::modules::{RulesVersion, setup};
+use services::state::receipt;
 use services::wire::asset::Order;
 use services::wire::relay::relay_message::Kind;
 use services::wire::relay::{self as wire, RelayMessage, SampledService};
@@ -29,6 +30,7 @@ use crate::api::v1::{
 use crate::config::{ASSET_METADATA, DIFFICULTY_METADATA, GatewayConfig};
 use crate::refusal::{accept, failed};
 use crate::server::channels::Channels;
+use crate::server::receipts;
 
 /// Maximum number of listed services, and of suppliers for each.
 const LISTED_MAX: usize = 1000;
@@ -56,8 +58,9 @@ impl Service {
         let message = |order| RelayMessage {
             kind: Some(kind(order)),
         };
-        accept(member.order(purpose, body, message).await.map_err(failed)?)?;
-        Ok(Response::new(Done {}))
+        let (code, receipt) = receipt::of_submission(member.order(purpose, body, message)).await;
+        accept(code.map_err(failed)?)?;
+        Ok(receipts::attach(Response::new(Done {}), member, receipt))
     }
 }
 

@@ -114,6 +114,8 @@ pub struct Import {
     target: PathBuf,
     staged: PathBuf,
     store: Store,
+    /// None until the signature is verified.
+    exporter: Option<Account>,
 }
 
 impl Import {
@@ -137,19 +139,25 @@ impl Import {
         if staged.exists() {
             fs::remove_file(&staged).map_err(|error| SnapshotError::io(&staged, error))?;
         }
-        let import = Self {
+        let mut import = Self {
             target: target.to_owned(),
             store: Store::create(&staged)?,
             staged,
+            exporter: None,
         };
         import.unpack(&mut reader, scope).await?;
-        reader.finish()?;
+        import.exporter = Some(reader.finish()?);
         import.check_sum()?;
         if scope == Scope::State {
             let incomplete = number_record(BOOKINGS_FROM, import.height()?);
             import.store.write(Writes::from([incomplete])).await?;
         }
         Ok(import)
+    }
+
+    /// Whether `account` signed the bytes that were unpacked. The file may have changed since a call of [`exporter`].
+    pub fn is_exported_by(&self, account: Account) -> bool {
+        self.exporter == Some(account)
     }
 
     async fn unpack(&self, reader: &mut Reader, scope: Scope) -> Result<(), SnapshotError> {

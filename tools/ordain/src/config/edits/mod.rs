@@ -32,6 +32,9 @@ const USUAL_BATCH_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// One change to a config.
 pub(super) trait Edit: Args {
+    /// Whether the channel is in maintenance mode before or after the change.
+    const NEEDS_ORDERER_IDENTITY: bool = false;
+
     /// Makes the change, reading the files that the arguments name.
     fn apply(&self, config: Config) -> Result<Config, Failure>;
 
@@ -205,6 +208,8 @@ pub(super) struct Maintenance {
 }
 
 impl Edit for Maintenance {
+    const NEEDS_ORDERER_IDENTITY: bool = true;
+
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         Ok(set_maintenance(config, self.state == Switch::On)?)
     }

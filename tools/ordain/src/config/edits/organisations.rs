@@ -12,6 +12,7 @@ use protos::wire::common::{Config, ConfigGroup};
 
 use super::super::super::{Failure, output};
 use super::super::file;
+use super::super::session::Session;
 use super::Edit;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -185,5 +186,18 @@ pub(in crate::config) struct SetEndpoints {
 impl Edit for SetEndpoints {
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         Ok(organisation::set_endpoints(config, &self.name, &self.addresses)?)
+    }
+
+    /// Only warnings: clients may use addresses that this host cannot reach.
+    async fn warnings(&self, session: &Session) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for address in &self.addresses {
+            if let Err(failure) = session.probe(address).await {
+                warnings.push(format!(
+                    "endpoint {address} cannot be reached from this host: {failure}"
+                ));
+            }
+        }
+        warnings
     }
 }

@@ -30,11 +30,12 @@ const LIST_ADMIN: &str = "list its admin listener in the connection file";
 /// maintenance mode on, the consensus type with the identities of the consenters, maintenance mode off. From the second one
 /// on, clients are refused until it is done. If the command is interrupted, run it again: it continues from there.
 ///
-/// The identity of the connection must be an administrator of an orderer organisation, since nobody else reads a channel in
-/// maintenance mode. There is no way back to Raft.
+/// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator if the
+/// connection file refers to one; otherwise give --msp and --msp-id. There is no way back to Raft.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain config migrate-to-bft -c connection.json --msp-id OrdererMSP --msp ordererorg/admin/msp --dry-run
+  ordain config migrate-to-bft -c connection.json --dry-run
+  ordain config migrate-to-bft -c connection.json
   ordain config migrate-to-bft -c connection.json --msp-id OrdererMSP --msp ordererorg/admin/msp")]
 pub(in crate::config) struct Args {
     /// A consenter's address in the config, its organisation, and its enrolment certificate (PEM). May be repeated [default: the

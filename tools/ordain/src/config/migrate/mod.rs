@@ -16,16 +16,17 @@ mod raft;
 use std::time::Duration;
 
 use client::config_edit::settings::set_maintenance;
-use client::config_update::UpdateEnvelope;
+use client::config_update::{OrderedUpdate, UpdateEnvelope};
 use configtx::Bundle;
 use configtx::orderer_config::{ConsensusState, ConsensusType};
 use protos::wire::common::Config;
+use serde_json::json;
 
 use super::super::connect::ConnectionArgs;
 use super::super::{Failure, consenters, output, prompt};
 use super::report::Report;
 use super::send::{self, SendArgs};
-use super::session::Session;
+use super::session::{Login, Session};
 use super::signers::{self, SignAs};
 use super::task;
 
@@ -41,8 +42,8 @@ const NOT_ORDERING: &str = "the type is BFT now, and a quorum must run it: resta
 
 #[derive(Debug, clap::Args)]
 struct MigrationArgs {
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the
-    /// identity of the connection].
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
+    /// connection file, and the administrators of its organisation and of the nodes if needed].
     #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
     sign_as: Vec<SignAs>,
     /// Verify everything, show the steps and exit.
@@ -52,7 +53,7 @@ struct MigrationArgs {
     #[arg(short, long)]
     yes: bool,
     /// How long to retry each update while the node cannot accept it yet, and then to wait for its block.
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = super::super::genesis::duration)]
+    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "60s", value_parser = super::super::genesis::duration)]
     wait_max: Duration,
     #[command(flatten)]
     connection: ConnectionArgs,
@@ -113,7 +114,7 @@ impl MigrationArgs {
             let instead = "give --yes to migrate without confirmation, or --dry-run to see the steps";
             prompt::require_terminal(self.yes, "submit", instead)?;
         }
-        let session = Session::open(self.connection).await?;
+        let session = Session::log_in(Login::resolve(self.connection)?.into_orderer()).await?;
         let current = session.config().await?.bundle;
         let migration = Migration {
             session,
@@ -127,17 +128,42 @@ impl MigrationArgs {
 }
 
 impl Migration {
-    /// Submits the steps, each once the one before is in a block.
     async fn run(&self, current: &Bundle, steps: &[Step]) -> Result<(), Failure> {
+        let ordered = self.submit_all(current, steps).await?;
+        let steps = steps.iter().enumerate().map(|(index, step)| {
+            let ordered = ordered.get(index).copied().flatten();
+            json!({
+                "description": step.description,
+                "block": ordered.map(|ordered| ordered.number.0),
+                "new_sequence": ordered.map(|ordered| ordered.sequence.0),
+            })
+        });
+        output::summary(&json!({
+            "channel": current.channel_id().as_str(),
+            "steps": steps.collect::<Vec<_>>(),
+            "submitted": !ordered.is_empty(),
+        }))
+    }
+
+    /// Submits the steps, each once the one before is in a block. Returns their blocks.
+    async fn submit_all(
+        &self,
+        current: &Bundle,
+        steps: &[Step],
+    ) -> Result<Vec<Option<OrderedUpdate>>, Failure> {
+        let mut ordered = Vec::new();
         if steps.is_empty() {
             let kind = &current.orderer().consensus_type.kind;
             eprintln!("nothing to change: the consensus type is {kind}");
-            return Ok(());
+            return Ok(ordered);
         }
         refuse_outsider(&self.session, current)?;
         self.rehearse(current, steps).await?;
         if self.dry_run {
-            return steps.iter().try_for_each(|step| output::line(&step.description));
+            steps
+                .iter()
+                .try_for_each(|step| output::step(&step.description))?;
+            return Ok(ordered);
         }
         if !self.yes {
             for step in steps {
@@ -146,15 +172,16 @@ impl Migration {
             send::confirm(&format!("do this to channel {}", current.channel_id()))?;
         }
         for step in steps {
-            self.submit(step).await.map_err(|failure| {
+            let block = self.submit(step).await.map_err(|failure| {
                 if step.is_in_maintenance {
                     failure.append(IN_MAINTENANCE)
                 } else {
                     failure
                 }
             })?;
+            ordered.push(block);
         }
-        Ok(())
+        Ok(ordered)
     }
 
     /// Makes and checks every update, so that clients are not refused for a migration that cannot finish.
@@ -182,17 +209,16 @@ impl Migration {
         let Some(mut update) = task::compute(current, &edited)? else {
             return Ok(None);
         };
-        let identities = task::identities(&self.sign_as, &self.session, current)?;
-        signers::sign(&mut update, &identities)?;
+        signers::sign_as(&mut update, &self.sign_as, &self.session, current)?;
         Report::new(current, &update)?.refuse_incomplete()?;
         Ok(Some(update))
     }
 
     /// Submits one update, made from the current config, and waits for its block.
-    async fn submit(&self, step: &Step) -> Result<(), Failure> {
+    async fn submit(&self, step: &Step) -> Result<Option<OrderedUpdate>, Failure> {
         let current = self.session.config().await?.bundle;
         let Some(update) = self.prepare(step, &current)? else {
-            return Ok(());
+            return Ok(None);
         };
         let next = consenters::applied(&current, &update);
         if let Some(next) = next.filter(|next| is_move_to_bft(&current, next)) {
@@ -209,12 +235,13 @@ impl Migration {
             }
         });
         let Some(ordered) = ordered? else {
-            return Ok(());
+            return Ok(None);
         };
-        output::line(format!(
+        output::step(format!(
             "{}: config {} is in block {}",
             step.description, ordered.sequence, ordered.number
-        ))
+        ))?;
+        Ok(Some(ordered))
     }
 }
 

@@ -12,15 +12,14 @@ use super::{MigrationArgs, Step, remaining};
 ///
 /// Submits three config updates, each once the one before is in a block: maintenance mode on, the consensus type with this
 /// node as the only consenter, maintenance mode off. In between, clients are refused. If the command is interrupted, run it
-/// again: it goes on from there. The consenter's TLS certificate is the one that the node shows on the connection, unless
+/// again: it continues from there. The consenter's TLS certificate is the one that the node shows on the connection, unless
 /// another one is given.
 ///
-/// The identity of the connection must be an administrator of an orderer organisation, since nobody else reads a channel in
-/// maintenance mode. Afterwards, ordain config add-consenter adds nodes.
+/// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator if the
+/// connection file refers to one; otherwise give --msp and --msp-id. Afterwards, ordain config add-consenter adds nodes.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
-  ordain config migrate-to-raft -c connection.json --msp-id OrdererMSP \\
-      --msp crypto/ordererOrganizations/example.com/users/Admin@example.com/msp")]
+  ordain config migrate-to-raft -c connection.json")]
 pub(in crate::config) struct Args {
     /// The node's address for other consenters [default: the one of the connection].
     #[arg(value_name = "HOST:PORT")]

@@ -14,8 +14,9 @@ mod update;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use client::connection_file::ConnectionFile;
+use serde_json::json;
 
+use super::session::Login;
 use super::signers::SignAs;
 use super::task;
 use crate::connect::NodeArgs;
@@ -23,18 +24,20 @@ use crate::{Failure, admin_tls, output, prompt};
 use node::Node;
 use update::Update;
 
-/// Put the new keys of nodes into all their channels, one node after the other.
+/// Rotate the keys of nodes: update all their channels, one node at a time.
 ///
-/// First put the renewed certificates and keys in place of the old ones, while the nodes run: they go on with the old keys. For each
-/// node the command waits until its channels can do without it, updates their configs, has it switch to the new TLS keys, and waits
-/// until it orders again. No restart is needed, except for a new enrolment key on a BFT channel: the command then asks for one.
+/// First replace the certificates and keys while the nodes run, for example with ordain crypto renew --new-key. The nodes keep using
+/// the old keys. For each node, the command waits until its channels have a quorum without it, updates their configs, switches the
+/// node to the new TLS keys, and waits until it orders again. Only a new enrolment key on a BFT channel needs a restart, which the
+/// command then asks for.
 ///
-/// If it is broken off, run it again. The connection file must name the nodes' admin listeners, and its identity must be allowed to
-/// read and write all their channels, as one of an orderer organisation is (--msp, --msp-id).
+/// If the command is interrupted, run it again. The connection file must list the nodes' admin listeners. The command connects as the
+/// nodes' administrator if the file refers to one; otherwise give --msp and --msp-id of an orderer organisation.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain config rotate -c connection.json --sign-as admin/msp --dry-run
-  ordain config rotate -c connection.json --sign-as admin/msp
+  ordain crypto renew --new-key orderer1 orderer2 orderer3
+  ordain config rotate --dry-run
+  ordain config rotate
 
   One node, where other organisations must sign too:
     ordain config rotate orderer0.example.com:7050 -c connection.json --sign-as admin/msp --output updates")]
@@ -42,8 +45,8 @@ pub(super) struct Args {
     /// Nodes, by their addresses in the connection file [default: all with an admin listener].
     #[arg(value_name = "HOST:PORT")]
     nodes: Vec<String>,
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the
-    /// identity of the connection file].
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
+    /// connection file, and the administrators of its organisation and of the nodes if needed].
     #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
     sign_as: Vec<SignAs>,
     /// Write the updates for the next node into this folder for others to sign, and submit nothing.
@@ -64,7 +67,7 @@ pub(super) struct Args {
 
 /// What all steps work with.
 struct Rotation {
-    file: ConnectionFile,
+    login: Login,
     sign_as: Vec<SignAs>,
     timeout: Duration,
 }
@@ -76,10 +79,11 @@ impl Args {
             let instead = "give --yes to rotate without confirmation, or --dry-run to see the steps";
             prompt::require_terminal(self.yes, "rotate", instead)?;
         }
+        let names_identity = self.connection.names_identity();
         let mut file = self.connection.resolve(None)?;
         file.admin_tls = admin_tls::of(&file, None).await?;
         let rotation = Rotation {
-            file,
+            login: Login::new(file, names_identity).into_orderer(),
             sign_as: self.sign_as,
             timeout: self.timeout,
         };
@@ -101,6 +105,16 @@ impl Args {
                 }
             }
         }
+        let steps = nodes.iter().map(|node| {
+            let channels: Vec<_> = node.outdated().map(|channel| channel.id.as_str()).collect();
+            json!({"address": node.address, "channels": channels})
+        });
+        output::summary(&json!({
+            "nodes": steps.collect::<Vec<_>>(),
+            "rotated": submits && !nodes.is_empty(),
+            "written": self.output.as_ref().filter(|_| !nodes.is_empty()).map(|folder| folder.to_string_lossy()),
+            "unchecked": unasked,
+        }))?;
         if unasked.is_empty() {
             return Ok(());
         }
@@ -121,8 +135,8 @@ impl Rotation {
     /// The nodes with something to do, in the order for it; and those that did not say.
     async fn survey(&self, named: &[String]) -> Result<(Vec<Node>, Vec<String>), Failure> {
         let (mut nodes, mut unasked) = (Vec::new(), Vec::new());
-        for (address, admin) in node::admins(&self.file, named)? {
-            match Node::ask(address.clone(), admin, &self.file).await {
+        for (address, admin) in node::admins(&self.login.file, named)? {
+            match Node::ask(address.clone(), admin, &self.login.file).await {
                 Ok(node) => nodes.extend(node.has_work().then_some(node)),
                 Err(failure) => {
                     let next = failure.next().map(|next| format!("; {next}"));
@@ -140,22 +154,22 @@ impl Rotation {
     async fn show_steps(&self, nodes: &[Node]) -> Result<bool, Failure> {
         let mut is_signed = true;
         for node in nodes {
-            output::line(&node.address)?;
+            output::step(&node.address)?;
             for channel in node.outdated() {
                 let Some(update) = Update::prepare(self, node, channel).await? else {
                     continue;
                 };
                 is_signed &= update.missing_signers.is_none();
-                output::line(format!("  {}", update.describe(channel)))?;
+                output::step(format!("  {}", update.describe(channel)))?;
             }
-            output::line(format!("  {}", node.last_step()))?;
+            output::step(format!("  {}", node.last_step()))?;
         }
         Ok(is_signed)
     }
 
     /// If a node may have stopped just now, waits until the channels to be updated no longer count it as active.
     async fn wait_out_lag(&self, nodes: &[Node]) -> Result<(), Failure> {
-        let Some(silent) = lag::silent_node(&self.file).await? else {
+        let Some(silent) = lag::silent_node(&self.login.file).await? else {
             return Ok(());
         };
         let mut longest = None;
@@ -199,7 +213,7 @@ impl Rotation {
             // Made anew, since the config may have changed during the wait.
             if let Some(update) = Update::prepare(self, node, channel).await? {
                 update.submit(node, channel, self.timeout).await?;
-                output::line(format!(
+                output::step(format!(
                     "{address}: the config of {} has its new keys",
                     channel.keys.name
                 ))?;
@@ -207,7 +221,7 @@ impl Rotation {
         }
         node.switch_keys().await?;
         node.wait_until_back(self.timeout).await?;
-        output::line(format!("{address}: takes part in its channels with the new keys"))
+        output::step(format!("{address}: takes part in its channels with the new keys"))
     }
 
     /// Only one node's: each update is for one version of a config.
@@ -220,7 +234,7 @@ impl Rotation {
             std::fs::create_dir_all(folder).map_err(|error| Failure::file(folder, &error))?;
             let path = folder.join(format!("{}.pb", update.envelope.channel()));
             task::write(&path, &update.envelope, &update.session)?;
-            output::line(format!("{}: {}", path.display(), update.describe(channel)))?;
+            output::step(format!("{}: {}", path.display(), update.describe(channel)))?;
             is_written = true;
         }
         let (address, folder) = (&node.address, folder.display());

@@ -159,7 +159,7 @@ impl Node {
     /// A restart takes up new TLS keys as well.
     pub(super) async fn switch_keys(&self) -> Result<(), Failure> {
         if self.keys.has_new_enrolment_key {
-            return output::line(format!("{}: restart it now", self.address));
+            return output::step(format!("{}: restart it now", self.address));
         }
         match self.keys.tls.as_ref().filter(|_| self.keys.has_new_tls_key) {
             Some(tls) => Ok(self.admin.switch_tls_keys(tls).await?),

@@ -46,11 +46,11 @@ impl Update {
     }
 
     async fn compute(rotation: &Rotation, node: &Node, channel: &Channel) -> Result<Option<Self>, Failure> {
-        let mut file = rotation.file.clone();
-        file.channel = channel.id.to_string();
+        let mut login = rotation.login.clone();
+        login.file.channel = channel.id.to_string();
         // The node itself stops serving the channel with this update.
-        file.orderers.sort_by_key(|one| one.address == node.address);
-        let session = Session::of_file(file).await?;
+        login.file.orderers.sort_by_key(|one| one.address == node.address);
+        let session = Session::log_in(login).await?;
         let current = session.config().await?.bundle;
         let edited = edit(&current, &node.keys, &channel.keys)?;
         let Some(mut envelope) = task::compute(&current, &edited)? else {
@@ -58,10 +58,7 @@ impl Update {
         };
         // The new keys are the node's own, so only the MSPs remain to be checked.
         consenters::check(&current, &envelope, None).await?;
-        signers::sign(
-            &mut envelope,
-            &task::identities(&rotation.sign_as, &session, &current)?,
-        )?;
+        signers::sign_as(&mut envelope, &rotation.sign_as, &session, &current)?;
         Ok(Some(Self {
             missing_signers: Report::new(&current, &envelope)?.missing_signers(),
             lag: lag::of(current.orderer()),

@@ -1,0 +1,114 @@
+//! Finds payment channels by partner or id, for the commands of `ordain-agent payment`.
+
+use cli::Failure;
+use services::Account;
+
+use super::Agent;
+use crate::api::v1::{ChannelRequest, Payment, PaymentChannel};
+
+pub(super) async fn list(api: &mut Agent, channel: &str) -> Result<Vec<PaymentChannel>, Failure> {
+    let request = ChannelRequest {
+        channel: channel.to_owned(),
+    };
+    let answer = api.list_payment_channels(request).await?;
+    Ok(answer.into_inner().payment_channels)
+}
+
+/// The payment channel with this id, id prefix or partner.
+pub(super) async fn find(api: &mut Agent, channel: &str, name: &str) -> Result<PaymentChannel, Failure> {
+    choose(list(api, channel).await?, name)
+}
+
+/// Of several with one partner, the only one that is open is meant.
+fn choose(mut channels: Vec<PaymentChannel>, name: &str) -> Result<PaymentChannel, Failure> {
+    // People write accounts with capital letters, which are a checksum.
+    let account = name.parse::<Account>().map(|account| account.to_string());
+    let is_with = |channel: &PaymentChannel| {
+        channel.partner_name == name || account.as_ref().is_ok_and(|account| channel.partner == *account)
+    };
+    channels.retain(|channel| is_with(channel) || channel.id.starts_with(name));
+    let is_open = |channel: &PaymentChannel| channel.stage == "open" && is_with(channel);
+    if channels.iter().filter(|channel| is_open(channel)).count() == 1 {
+        channels.retain(is_open);
+    }
+    let hint = "ordain-agent payment list shows the payment channels";
+    match (channels.pop(), channels.is_empty()) {
+        (Some(only), true) => Ok(only),
+        (None, _) => Err(Failure::new(format!("there is no payment channel {name}")).hint(hint)),
+        _ => Err(Failure::new(format!("{name} can be several payment channels; give the id")).hint(hint)),
+    }
+}
+
+/// A payment in `channel`, for people.
+pub(super) fn describe(channel: &PaymentChannel, payment: &Payment) -> String {
+    let only_asset = channel.balances.first().map_or("", |balance| &balance.asset);
+    let asset = if payment.asset.is_empty() {
+        only_asset
+    } else {
+        &payment.asset
+    };
+    let text = format!("a payment of {} {asset} to {}", payment.amount, partner(channel));
+    if payment.reference.is_empty() {
+        return text;
+    }
+    format!(
+        "{text}, '{}'",
+        String::from_utf8_lossy(&payment.reference).escape_debug()
+    )
+}
+
+/// The name from the settings, or else the account.
+pub(super) fn partner(channel: &PaymentChannel) -> &String {
+    match channel.partner_name.as_str() {
+        "" => &channel.partner,
+        _ => &channel.partner_name,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_payment_channel_is_found_by_partner_or_id() {
+        let channel = |id: &str, name: &str| PaymentChannel {
+            id: id.to_owned(),
+            partner_name: name.to_owned(),
+            ..PaymentChannel::default()
+        };
+        let all = || {
+            vec![
+                channel("ab01", "north"),
+                channel("ab02", "south"),
+                channel("cd03", "south"),
+            ]
+        };
+        for (name, id) in [("north", "ab01"), ("ab02", "ab02"), ("cd", "cd03")] {
+            assert_eq!(choose(all(), name).unwrap().id, id);
+        }
+        for name in ["south", "ab", "west"] {
+            choose(all(), name).unwrap_err();
+        }
+        let mut all = all();
+        all[2].stage = "open".to_owned();
+        assert_eq!(
+            choose(all, "south").unwrap().id,
+            "cd03",
+            "the other one is closing"
+        );
+    }
+
+    #[test]
+    fn a_partner_without_a_name_is_found_by_its_account_with_and_without_a_checksum() {
+        let account = Account([0xab; 32]);
+        let unnamed = PaymentChannel {
+            id: "cd01".to_owned(),
+            partner: account.to_string(),
+            partner_name: account.to_string(),
+            ..PaymentChannel::default()
+        };
+        for text in [account.to_string(), account.with_checksum()] {
+            assert_eq!(choose(vec![unnamed.clone()], &text).unwrap().id, "cd01");
+        }
+    }
+}

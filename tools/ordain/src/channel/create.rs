@@ -1,0 +1,223 @@
+//! `ordain channel create`
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use client::ConnectionFile;
+use client::genesis::write_block;
+use client::participation::{AdminClient, AdminError, BlockChoice};
+use configtx::Bundle;
+use configtx::block_verify::verify_content;
+use configtx::genesis::genesis_block_like;
+use configtx::orderer_config::ConsensusState;
+use configtx::validator::consenters::entries;
+use protos::{ChannelId, SealedBlock};
+use serde_json::json;
+
+use super::arguments::ChannelArgs;
+use super::{answer, join_checks};
+use crate::connect::connection_file;
+use crate::deliver::read_block;
+use crate::{Failure, admin_tls, membership, output};
+
+/// Create a channel with the nodes and organisations of an existing one, and join all nodes.
+///
+/// The new channel starts with a copy of the existing channel's current config: consenters, organisations, policies and batch
+/// settings. The command waits until the channel orders. Other commands then select it with --channel.
+///
+/// All nodes of the connection file must be running. If the command is interrupted, run it again. For a channel with other members,
+/// use ordain genesis and ordain channel join.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Examples:
+  ordain channel create payments
+  echo hello | ordain broadcast --channel payments
+  ordain channel create audit --from payments -c connection.json --json")]
+pub(super) struct Args {
+    #[command(flatten)]
+    channel: ChannelArgs,
+    /// Channel to copy the config from [default: the channel of the connection file].
+    #[arg(long, value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text))]
+    from: Option<ChannelId>,
+    /// File for the genesis block [default: CHANNEL.block].
+    #[arg(long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// How long to wait until the channel orders.
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = crate::genesis::duration)]
+    timeout: Duration,
+    /// Connection file (JSON) with the nodes' admin listeners [default: the file that `ORDAIN_CONNECTION` names, or
+    /// ./connection.json].
+    #[arg(short, long, value_name = "FILE", visible_alias = "config")]
+    connection: Option<PathBuf>,
+}
+
+/// A node of the connection file.
+struct Node {
+    address: String,
+    admin: AdminClient,
+    /// Whether it is a consenter of the existing channel.
+    is_consenter: bool,
+    /// Whether it has a channel with the new name.
+    has_joined: bool,
+}
+
+impl Args {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let channel = self.channel.id()?;
+        let file = connection_file(self.connection.as_deref(), &[])?.ok_or_else(|| {
+            Failure::usage("no connection file is given")
+                .hint("run the command in the network's folder, or give -c FILE")
+        })?;
+        let source = self.from.map_or_else(|| file.channel_id(), Ok)?;
+        let nodes = survey(&file, &source, &channel).await?;
+        let config = agreed_config(&nodes, &source).await?;
+        let genesis = match nodes.iter().find(|node| node.has_joined) {
+            Some(holder) => interrupted_genesis(holder, &nodes, &channel, &config).await?,
+            None => new_genesis(&config, &channel)?,
+        };
+        let members: Vec<_> = nodes.iter().filter(|node| node.is_consenter).collect();
+        let admins: Vec<_> = members.iter().map(|node| node.admin.clone()).collect();
+        join_checks::check(genesis.bytes(), &admins, Some(&file)).await?;
+        let path = self.output.unwrap_or_else(|| format!("{channel}.block").into());
+        save(&path, &genesis, &channel)?;
+        for node in members.iter().filter(|node| !node.has_joined) {
+            join(node, &genesis).await?;
+        }
+        let consenters = entries(&config).len();
+        if members.len() >= consenters {
+            membership::wait_for_start(&channel, &admins, consenters, self.timeout).await?;
+        } else {
+            output::warn(&[format!(
+                "the connection file lists only {} of the {consenters} consenters; join the others with ordain channel join --block {}",
+                members.len(),
+                path.display()
+            )]);
+        }
+        let addresses: Vec<_> = members.iter().map(|node| node.address.as_str()).collect();
+        output::result(
+            format_args!(
+                "created channel {channel} on {}\ngenesis block: {}",
+                addresses.join(", "),
+                path.display()
+            ),
+            &json!({"channel": channel.as_str(), "from": source.as_str(), "nodes": addresses, "genesis": path.to_string_lossy()}),
+        )
+    }
+}
+
+/// Fails if a node does not respond: it may already have a channel of this name, with another genesis block.
+async fn survey(
+    file: &ConnectionFile,
+    source: &ChannelId,
+    channel: &ChannelId,
+) -> Result<Vec<Node>, Failure> {
+    let mut nodes = Vec::new();
+    for (address, admin) in admin_tls::listeners(file).await? {
+        let info = async |channel| {
+            let response = async {
+                match admin.info(channel).await {
+                    Err(AdminError::Refused { status: 404, .. }) => Ok(None),
+                    response => response.map(Some),
+                }
+            };
+            let response = answer(&admin, response).await;
+            response.map_err(|failure| failure.append("; all nodes of the connection file must be running"))
+        };
+        let (existing, new) = (info(source).await?, info(channel).await?);
+        nodes.push(Node {
+            is_consenter: existing.is_some_and(|info| info.consensus_relation == "consenter"),
+            has_joined: new.is_some(),
+            address,
+            admin,
+        });
+    }
+    Ok(nodes)
+}
+
+/// The current config of `source`. All consenters must report the same one, since some may be Byzantine.
+async fn agreed_config(nodes: &[Node], source: &ChannelId) -> Result<Bundle, Failure> {
+    let mut blocks = Vec::new();
+    for node in nodes.iter().filter(|node| node.is_consenter) {
+        blocks.push(answer(&node.admin, node.admin.block(source, BlockChoice::Config)).await?);
+    }
+    let Some(first) = blocks.first() else {
+        return Err(
+            Failure::new(format!("no node of the connection file orders channel {source}"))
+                .hint("join it first with ordain channel join, or name another channel with --from"),
+        );
+    };
+    if blocks.iter().any(|block| block.hash() != first.hash()) {
+        return Err(
+            Failure::new(format!("the nodes report different configs of channel {source}"))
+                .hint("wait until ordain status shows no lag, and try again"),
+        );
+    }
+    let config = verified_config(first)?;
+    if config.orderer().consensus_type.state == ConsensusState::Maintenance {
+        return Err(Failure::new(format!("channel {source} is in maintenance mode"))
+            .hint("end it with ordain config maintenance off, or name another channel with --from"));
+    }
+    Ok(config)
+}
+
+fn verified_config(block: &SealedBlock) -> Result<Bundle, Failure> {
+    let block = block.decode()?;
+    verify_content(&block)?;
+    Ok(Bundle::from_block(&block)?)
+}
+
+fn new_genesis(config: &Bundle, channel: &ChannelId) -> Result<SealedBlock, Failure> {
+    let block = genesis_block_like(
+        config.config(),
+        channel.as_str(),
+        rand::random(),
+        SystemTime::now(),
+    );
+    Ok(SealedBlock::seal(&block)?)
+}
+
+/// The genesis block of an earlier run that joined only some of the nodes. Fails for any other existing channel.
+async fn interrupted_genesis(
+    holder: &Node,
+    nodes: &[Node],
+    channel: &ChannelId,
+    config: &Bundle,
+) -> Result<SealedBlock, Failure> {
+    let exists = || {
+        Failure::new(format!("channel {channel} already exists on {}", holder.address))
+            .hint("choose another name; ordain channel join adds nodes to an existing channel")
+    };
+    let is_complete = nodes.iter().all(|node| node.has_joined || !node.is_consenter);
+    if is_complete || !holder.is_consenter {
+        return Err(exists());
+    }
+    let block = answer(&holder.admin, holder.admin.block(channel, BlockChoice::Config)).await?;
+    let expected = verified_config(&new_genesis(config, channel)?)?;
+    if block.number().0 != 0 || verified_config(&block)?.config() != expected.config() {
+        return Err(exists());
+    }
+    Ok(block)
+}
+
+/// Replaces an existing file only if it is a block of an earlier channel with the same name.
+fn save(path: &Path, genesis: &SealedBlock, channel: &ChannelId) -> Result<(), Failure> {
+    let existing = read_block(path).and_then(|block| verified_config(&block));
+    if path.exists() && !existing.is_ok_and(|config| config.channel_id() == channel) {
+        return Err(Failure::new(format!(
+            "{} exists and is not a block of channel {channel}",
+            path.display()
+        ))
+        .hint("name another file with --output"));
+    }
+    Ok(write_block(path, &genesis.decode()?)?)
+}
+
+/// Nodes are joined in order and the first refusal ends the command, so two concurrent runs cannot mix their genesis blocks.
+async fn join(node: &Node, genesis: &SealedBlock) -> Result<(), Failure> {
+    let joined = answer(&node.admin, node.admin.join(genesis.bytes().clone())).await;
+    joined.map(drop).map_err(|failure| {
+        let message = format!("{} cannot join: {failure}", node.address);
+        failure
+            .with_message(message)
+            .append("; run the command again to continue")
+    })
+}
