@@ -41,6 +41,7 @@ pub fn command<P: CommandFactory>() -> Command {
 /// # Errors
 /// Returns the exit status after printing help, the version, or a usage error. That of a usage error is `usage_status`.
 pub fn parse<P: Parser>(usage_status: u8) -> Result<P, ExitCode> {
+    crate::pasted::warn_about_arguments();
     let arguments: Vec<_> = std::env::args_os().collect();
     let parsed = command::<P>()
         .try_get_matches_from(&arguments)
