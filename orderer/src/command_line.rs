@@ -230,9 +230,7 @@ fn lines(settings: &[Effective]) -> String {
 
 fn exit_status(error: &RunError) -> u8 {
     match error {
-        RunError::Tls { .. } | RunError::ClusterTls(_) | RunError::Listen { .. } | RunError::Task(_) => {
-            USAGE
-        }
+        RunError::Tls { .. } | RunError::ClusterTls(_) | RunError::Listen { .. } | RunError::Task(_) => USAGE,
         // Status 2 tells a service manager not to start the node again.
         _ if error.is_hsm_outage() => USAGE,
         _ => NODE_FAILURE,

@@ -163,7 +163,7 @@ fn accept(msps: &MspManager, signed: &[SignedData<'_>]) -> (Vec<AnyIdentity>, Op
 }
 
 /// The first identity of each signer, in order.
-fn distinct_signers(identities: Vec<AnyIdentity>) -> Vec<AnyIdentity> {
+pub(crate) fn distinct_signers(identities: Vec<AnyIdentity>) -> Vec<AnyIdentity> {
     if identities.len() < 2 {
         return identities;
     }

@@ -34,7 +34,7 @@ async fn measure(difficulty: u64) {
         folder.path().join("relays"),
     );
     let report = |what: &str, value: String, should_be| {
-        row(&format!("difficulty {difficulty}: {what}"), &value, should_be)
+        row(&format!("difficulty {difficulty}: {what}"), &value, should_be);
     };
 
     let (first, miner) = manager(&channel, &records, &files);

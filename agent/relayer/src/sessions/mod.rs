@@ -247,10 +247,12 @@ impl StartStop for LoggedSessions {
         let active = loaded.ok_or(RelayError::Cancelled)??;
         self.0.active.lock().await.extend(active);
         let shared = Arc::clone(&self.0);
-        self.0.tasks.spawn(supervisor::Task::scoped("relay sessions").run(async move {
-            let running = async { tokio::join!(shared.run(), shared.commit_at_each_block()) };
-            shared.over.run_until_cancelled(running).await;
-        }));
+        self.0
+            .tasks
+            .spawn(supervisor::Task::scoped("relay sessions").run(async move {
+                let running = async { tokio::join!(shared.run(), shared.commit_at_each_block()) };
+                shared.over.run_until_cancelled(running).await;
+            }));
         let shared = Arc::clone(&self.0);
         self.0.tasks.spawn(async move {
             shared.store_skipped_periodically().await;

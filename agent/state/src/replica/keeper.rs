@@ -41,7 +41,7 @@ use crate::store::{Store, StoreError, View};
 use crate::wire::replica::{Event, Outcome, Tip};
 use crate::wire::settlement::Revealed;
 use crate::wire::setup::{Setup, SetupMessage, setup_message};
-use crate::wire::swap_channel::SwapChannel;
+use crate::wire::swap_channel::{SwapChannel, SwapChannelMessage, swap_channel_message};
 
 /// Bytes of blocks that are folded in one go, and one block more. Those of tests are small.
 const PART_BYTES: usize = if cfg!(test) { 4 << 10 } else { 2 << 20 };

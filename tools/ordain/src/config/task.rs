@@ -8,7 +8,6 @@ use client::config_update::UpdateEnvelope;
 use client::doctor::policies::absolute_bytes_min;
 use configtx::bundle::BundleError;
 use configtx::compute_update::{ComputeUpdateError, compute_update};
-use configtx::identity::Msp;
 use configtx::{Bundle, StructureError};
 use protos::wire::common::Config;
 
