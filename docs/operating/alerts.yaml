@@ -44,6 +44,14 @@ groups:
           summary: "{{ $labels.instance }} cannot archive or prune channel {{ $labels.channel }}"
           runbook: troubleshoot.md#retentionstalled
 
+      - alert: ArchiveIncomplete
+        expr: ordain_ledger_archive_missing_blocks > 0
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: "The archive of {{ $labels.instance }} lacks {{ $value }} pruned blocks of channel {{ $labels.channel }}"
+          runbook: troubleshoot.md#archiveincomplete
+
       - alert: NoQuorum
         expr: max by (channel) (ordain_raft_quorum_have) < max by (channel) (ordain_raft_quorum_need)
         for: 30s
