@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use bytes::Bytes;
 use configtx::Bundle;
+use configtx::identity::{AnyIdentity, IdentityError};
 use protos::envelope::Opened;
 use protos::wire::common::{Block, BlockMetadataIndex, HeaderType};
 use sdk::deliver::DeliverService;
@@ -176,11 +177,11 @@ fn check_signature(opened: &Opened, config: &Bundle) -> Option<Check> {
     if creator.is_empty() {
         return None;
     }
-    let identity = match config.identify(&creator) {
+    let identity = match read_creator(&creator, config) {
         Ok(identity) => identity,
         Err(error) => return Some(Check::fails(super::block::sentence(error))),
     };
-    let (msp_id, subject) = (name(identity.msp_id()), name(identity.certificate().subject()));
+    let (msp_id, subject) = (name(identity.msp_id()), name(&identity.name().subject));
     Some(if identity.verify(&opened.payload, &opened.signature) {
         Check::passes(format!("Signed by {subject} of {msp_id}."))
     } else {
@@ -190,9 +191,39 @@ fn check_signature(opened: &Opened, config: &Bundle) -> Option<Check> {
     })
 }
 
+/// Anyone can sign with a pseudonym. Only the credential proof ties it to an organisation.
+fn read_creator(creator: &[u8], config: &Bundle) -> Result<AnyIdentity, IdentityError> {
+    let identity = config.msps().any_identity(creator)?;
+    if matches!(identity, AnyIdentity::Idemix(_)) {
+        identity.validate()?;
+        identity.check_pseudonym()?;
+    }
+    Ok(identity)
+}
+
 #[cfg(test)]
 mod tests {
+    use prost::Message as _;
+
     use super::*;
+
+    fn idemix_vector(file: &str) -> Bytes {
+        let path = format!("{}/../../tests/vectors/idemix/{file}", env!("CARGO_MANIFEST_DIR"));
+        std::fs::read(path).unwrap().into()
+    }
+
+    #[test]
+    fn idemix_signature_passes_only_with_its_proven_pseudonym() {
+        let config = Bundle::from_block(&Block::decode(idemix_vector("genesis.block")).unwrap()).unwrap();
+        let check = |file| check_signature(&Opened::open(idemix_vector(file)).unwrap(), &config).unwrap();
+        let member = check("message-member.pb");
+        assert!(member.ok && member.text.contains("IdemixMSP"), "{member:?}");
+        let mismatch = check("message-mismatch.pb");
+        assert!(
+            !mismatch.ok && mismatch.text.contains("another pseudonym"),
+            "{mismatch:?}"
+        );
+    }
 
     #[test]
     fn only_a_peer_says_what_is_valid() {
