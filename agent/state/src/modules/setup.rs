@@ -328,8 +328,20 @@ pub(crate) fn is_allowed(signed: &SignedSetup, channel: &ChannelTag, config: &Bu
         data,
         signature,
     });
-    let signatures: Vec<_> = signatures.collect();
-    config.policies().evaluate(POLICY, &signatures).is_ok()
+    satisfies_with_x509(POLICY, signatures, config)
+}
+
+/// Idemix signatures do not count: policies accept a proof that was copied to another pseudonym, and the orderers' intake rule
+/// against that does not see signatures inside a message.
+fn satisfies_with_x509<'a>(
+    policy: &str,
+    signatures: impl Iterator<Item = SignedData<'a>>,
+    config: &Bundle,
+) -> bool {
+    let x509: Vec<_> = signatures
+        .filter(|signed| config.identify(signed.identity).is_ok())
+        .collect();
+    config.policies().evaluate(policy, &x509).is_ok()
 }
 
 fn is_well_formed(setup: &Setup) -> bool {
@@ -456,4 +468,34 @@ pub fn tickers(setup: &Setup, config: &Bundle) -> BTreeSet<String> {
     }
     let organisations = config.orderer().organizations.values();
     organisations.map(|org| org.msp_id.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+    use protos::wire::common::{Block, ConfigUpdateEnvelope};
+
+    use super::{Bundle, Bytes, SignatureHeader, SignedData, satisfies_with_x509};
+
+    fn idemix_vector(file: &str) -> Bytes {
+        let path = format!("{}/../../tests/vectors/idemix/{file}", env!("CARGO_MANIFEST_DIR"));
+        std::fs::read(path).unwrap().into()
+    }
+
+    #[test]
+    fn signature_of_an_idemix_admin_does_not_count() {
+        let config = Bundle::from_block(&Block::decode(idemix_vector("genesis.block")).unwrap()).unwrap();
+        let update = ConfigUpdateEnvelope::decode(idemix_vector("update-admin.pb")).unwrap();
+        let admin = &update.signatures[0];
+        let header = SignatureHeader::decode(admin.signature_header.clone()).unwrap();
+        let data = [&admin.signature_header[..], &update.config_update[..]].concat();
+        let signed = SignedData {
+            identity: &header.creator,
+            data: &data,
+            signature: &admin.signature,
+        };
+        let policy = "/Channel/Application/IdemixOrg/Admins";
+        config.policies().evaluate(policy, &[signed]).unwrap();
+        assert!(!satisfies_with_x509(policy, std::iter::once(signed), &config));
+    }
 }
