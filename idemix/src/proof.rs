@@ -2,6 +2,7 @@
 
 use ark_ec::AffineRepr as _;
 use prost::Message as _;
+use prost::encoding::{DecodeContext, decode_key, skip_field};
 
 use crate::curve::{G1, Scalar};
 use crate::transcript::{SIGNATURE_LABEL, Transcript, commitment, hash_to_scalar};
@@ -11,11 +12,15 @@ use crate::{Error, IssuerKey, Pseudonym};
 /// One byte for each attribute: 1 if it is disclosed.
 const DISCLOSURE: [u8; 4] = [1, 1, 0, 0];
 
+/// The field `s_hidden` of a proof, and the number of its elements.
+const HIDDEN_TAG: u32 = 10;
+const HIDDEN_COUNT: usize = 2;
+
 impl IssuerKey {
     /// Verifies that the prover has a credential of this issuer for the OU `unit` and `role`. Returns the pseudonym that belongs
     /// to the credential's secret.
     pub fn verify_proof(&self, proof: &[u8], unit: &str, role: u8) -> Result<Pseudonym, Error> {
-        let proof = wire::Proof::decode(proof)?;
+        let proof = decode_proof(proof)?;
         check_revocation(&proof)?;
         let [s_enrolment, s_handle] = &proof.s_hidden[..] else {
             return Err(Error::Incomplete);
@@ -58,4 +63,37 @@ fn check_revocation(proof: &wire::Proof) -> Result<(), Error> {
     (algorithm == NO_REVOCATION)
         .then_some(())
         .ok_or(Error::Revocation)
+}
+
+/// Counts the hidden attributes first: an empty one takes 2 bytes on the wire and 24 in memory, and the sender is not
+/// authenticated yet.
+fn decode_proof(encoded: &[u8]) -> Result<wire::Proof, Error> {
+    let (mut rest, mut hidden) = (encoded, 0);
+    while !rest.is_empty() {
+        let (tag, wire_type) = decode_key(&mut rest)?;
+        skip_field(wire_type, tag, &mut rest, DecodeContext::default())?;
+        hidden += usize::from(tag == HIDDEN_TAG);
+        if hidden > HIDDEN_COUNT {
+            return Err(Error::Incomplete);
+        }
+    }
+    Ok(wire::Proof::decode(encoded)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Error, decode_proof};
+
+    #[test]
+    fn surplus_hidden_attributes_are_refused_before_decoding() {
+        let empty_attribute = [0x52_u8, 0];
+        assert_eq!(
+            decode_proof(&empty_attribute.repeat(2)).unwrap().s_hidden.len(),
+            2
+        );
+        assert_eq!(
+            decode_proof(&empty_attribute.repeat(3)).unwrap_err(),
+            Error::Incomplete
+        );
+    }
 }
