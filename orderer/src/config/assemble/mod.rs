@@ -215,7 +215,13 @@ fn parsed<T>(
     parse: impl FnOnce(&str) -> Result<T, &'static str>,
 ) -> Option<T> {
     let text = Some(assembly.values.text(key)).filter(|text| !text.is_empty())?;
-    let report = |expected| assembly.problem(key, format!("{key} is '{text}'; {expected}"));
+    // A URL may contain credentials.
+    let shown = if text.contains("://") {
+        "invalid".to_owned()
+    } else {
+        format!("'{text}'")
+    };
+    let report = |expected| assembly.problem(key, format!("{key} is {shown}; {expected}"));
     parse(text).map_err(report).ok()
 }
 

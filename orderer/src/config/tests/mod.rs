@@ -456,3 +456,17 @@ fn a_collector_of_spans_is_off_by_default_and_its_address_is_checked() {
         assert!(error.to_string().contains(told), "{error}");
     }
 }
+
+#[test]
+fn refused_archive_url_is_not_echoed() {
+    for url in [
+        "s3://key:sesame@blocks/a",
+        "s3://key:sesame/x@blocks",
+        "az://blocks/a?sig=sesame",
+        "https://key:sesame@host/blocks",
+    ] {
+        let message = refusal(&format!("FileLedger:\n  Archive: \"{url}\"\n"));
+        assert!(message.contains("FileLedger.Archive is invalid"), "{message}");
+        assert!(!message.contains("sesame"), "{message}");
+    }
+}
