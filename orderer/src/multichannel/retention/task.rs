@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use ledger::archive::AuditError;
 use protos::{BlockNumber, ChannelId};
 use sdk::Backoff;
+use supervisor::Task;
 use tokio::runtime::Handle;
 
 use super::scan::ArchiveScan;
@@ -32,10 +33,7 @@ pub fn start(manager: &Arc<Manager>, check_rate: u64) {
     };
     let (manager, runtime) = (Arc::downgrade(manager), Handle::current());
     let work = move || run(&manager, &runtime, pause, ArchiveScan::new(check_rate));
-    if let Err(error) = std::thread::Builder::new()
-        .name("retention".to_owned())
-        .spawn(work)
-    {
+    if let Err(error) = Task::permanent("retention").spawn_thread(work) {
         tracing::error!(target: LOGGER, "blocks are neither archived nor pruned: no thread could start: {error}");
     }
 }
