@@ -90,7 +90,9 @@ impl ChannelArchive {
 
     /// Lists the archive, and fails unless it is the ledger's. A ledger that has none yet adopts it: the archive gets a marker
     /// named by `random`, and the ledger a record of it. Gaps are no error here, so that new segments are archived in spite of them.
-    pub fn attach(&self, reader: &BlockReader, random: u64) -> Result<(), ArchiveError> {
+    ///
+    /// Returns the pruned blocks that this call assumes were never archived, because the ledger had no record.
+    pub fn attach(&self, reader: &BlockReader, random: u64) -> Result<BlockRanges, ArchiveError> {
         self.list(reader)?;
         let mut record = {
             let state = self.state();
@@ -99,14 +101,20 @@ impl ChannelArchive {
         };
         if record.archive.is_none() {
             if reader.first() == BlockNumber::GENESIS && closed(reader).is_empty() {
-                return Ok(());
+                return Ok(BlockRanges::default());
             }
             record.archive = Some(self.mark(random)?);
         }
-        if Record::load(reader.folder())?.as_ref() == Some(&record) {
-            return Ok(());
+        let stored = Record::load(reader.folder())?;
+        let assumed: BlockRanges = if stored.is_none() {
+            record.gaps.iter().cloned().collect()
+        } else {
+            BlockRanges::default()
+        };
+        if stored.as_ref() != Some(&record) {
+            self.save(reader, record)?;
         }
-        self.save(reader, record)
+        Ok(assumed)
     }
 
     /// Makes the archive the ledger's as it is now, and gives up the pruned blocks that it lacks. Returns those blocks.

@@ -238,6 +238,17 @@ fn archive_without_marker_is_adopted_unless_it_is_empty() {
 }
 
 #[test]
+fn adoption_reports_blocks_before_the_oldest_object_once() {
+    let pruned = Pruned::without_record();
+    pruned.delete(&pruned.prefix(0), ".json");
+    pruned.delete(&pruned.prefix(0), ".blocks");
+    let (archive, reader) = (archive_on(&pruned.stored), pruned.store.reader());
+    assert_eq!(archive.attach(&reader, 7).unwrap(), pruned.ranges(&[0]));
+    assert!(archive.attach(&reader, 7).unwrap().is_empty());
+    assert_eq!(archive.audit(pruned.first()), Ok(()));
+}
+
+#[test]
 fn adoption_reports_a_gap_and_finds_the_objects_before_it() {
     let pruned = Pruned::without_record();
     let mut other = store_with(&SimDisk::new(5), &chain(9, &[], 2));

@@ -89,8 +89,16 @@ impl Pruning {
         if is_dry_run {
             return archive.list(reader);
         }
-        archive.attach(reader, rand::random())?;
+        let assumed = archive.attach(reader, rand::random())?;
         drop(listing);
+        if !assumed.is_empty() {
+            let channel = reader.channel();
+            tracing::warn!(
+                target: LOGGER,
+                "channel {channel}: adopted an archive without {assumed}. That is expected after a join with --recent, or after \
+                 pruning without an archive; otherwise their objects are lost, and the node will not report or restore them"
+            );
+        }
         let mut faulty = archive.faulty();
         faulty.shuffle(&mut rand::rng());
         for segment in faulty {
