@@ -348,6 +348,19 @@ fn interrupted_channel_creation_continues_with_the_same_genesis_block() {
 }
 
 #[test]
+fn channel_creation_with_unlisted_consenters_is_refused() {
+    let mut network = Network::ordering(3, "");
+    network.write_connection_of(1, "first.json");
+    network.run("ordain channel create second; cp second.block original.block");
+    network.run("ordain channel remove second --yes -c first.json");
+    network.assert_fails(
+        "ordain channel create second -c first.json",
+        "only 1 of the 3 consenters",
+    );
+    network.run("cmp original.block second.block");
+}
+
+#[test]
 fn risky_config_changes_get_warnings() {
     let mut network = Network::ordering(1, "");
     let policy = "ordain config set-policy /Channel/Orderer/Admins \"OR('Org1MSP.admin')\" --dry-run";

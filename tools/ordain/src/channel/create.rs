@@ -25,8 +25,8 @@ use crate::{Failure, admin_tls, membership, output};
 /// The new channel starts with a copy of the existing channel's current config: consenters, organisations, policies and batch
 /// settings. The command waits until the channel orders. Other commands then select it with --channel.
 ///
-/// All nodes of the connection file must be running. If the command is interrupted, run it again. For a channel with other members,
-/// use ordain genesis and ordain channel join.
+/// The connection file must list all consenters, and all its nodes must be running. If the command is interrupted, run it again. For
+/// a channel with other members, use ordain genesis and ordain channel join.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel create payments
@@ -75,6 +75,8 @@ impl Args {
             None => new_genesis(&config, &channel)?,
         };
         let members: Vec<_> = nodes.iter().filter(|node| node.is_consenter).collect();
+        let consenters = entries(&config).len();
+        require_all_consenters(members.len(), consenters)?;
         let admins: Vec<_> = members.iter().map(|node| node.admin.clone()).collect();
         join_checks::check(genesis.bytes(), &admins, Some(&file)).await?;
         let path = self.output.unwrap_or_else(|| format!("{channel}.block").into());
@@ -82,16 +84,7 @@ impl Args {
         for node in members.iter().filter(|node| !node.has_joined) {
             join(node, &genesis).await?;
         }
-        let consenters = entries(&config).len();
-        if members.len() >= consenters {
-            membership::wait_for_start(&channel, &admins, consenters, self.timeout).await?;
-        } else {
-            output::warn(&[format!(
-                "the connection file lists only {} of the {consenters} consenters; join the others with ordain channel join --block {}",
-                members.len(),
-                path.display()
-            )]);
-        }
+        membership::wait_for_start(&channel, &admins, consenters, self.timeout).await?;
         let addresses: Vec<_> = members.iter().map(|node| node.address.as_str()).collect();
         output::result(
             format_args!(
@@ -131,6 +124,17 @@ async fn survey(
         });
     }
     Ok(nodes)
+}
+
+/// An unlisted consenter may already have a channel of this name, with another genesis block.
+fn require_all_consenters(listed: usize, consenters: usize) -> Result<(), Failure> {
+    if listed >= consenters {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "the connection file lists the admin listeners of only {listed} of the {consenters} consenters"
+    ))
+    .hint("list all of them, or create one block with ordain genesis and join each node with ordain channel join"))
 }
 
 /// The current config of `source`. All consenters must report the same one, since some may be Byzantine.
