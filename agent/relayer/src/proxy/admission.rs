@@ -186,6 +186,10 @@ impl Admission {
                 price: header.price,
             });
         }
+        // An oversized leaf cannot be proven, which would forfeit the bond.
+        if asked.payload_hash.len() != size_of::<Hash>() {
+            return Err(RelayError::Signature("its payload hash is not a SHA-256 hash"));
+        }
         if request
             .payload_hash
             .is_some_and(|payload_hash| asked.payload_hash != payload_hash[..])

@@ -128,6 +128,15 @@ async fn each_reason_to_refuse_a_request_has_its_name() {
 }
 
 #[tokio::test]
+async fn request_too_long_for_a_leaf_is_not_admitted() {
+    let setup = TestProxy::new().await;
+    let mut request = sign(&setup.channel.open(1000), 0, (GET, "/"), b"").request;
+    request.payload_hash = vec![1; services::modules::relay::LEAF_BYTES_MAX].into();
+    let signed = RelayRequest::sign(&application(), &TAG, request);
+    assert_eq!(setup.verify(&signed), Some("Signature"));
+}
+
+#[tokio::test]
 async fn what_is_wrong_with_the_disk_of_a_supplier_is_told_to_nobody_else() {
     let setup = TestProxy::new().await;
     let session = setup.channel.open(1000);
