@@ -112,10 +112,6 @@ impl AgentArgs {
         Ok(transport)
     }
 
-    pub(crate) async fn connect_to_relay(&self) -> Result<Relay, Failure> {
-        Ok(RelayClient::new(self.transport().await?))
-    }
-
     pub(crate) async fn connect_to_votes(&self) -> Result<Votes, Failure> {
         Ok(VotesClient::new(self.transport().await?))
     }

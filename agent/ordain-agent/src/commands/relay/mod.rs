@@ -77,9 +77,10 @@ enum Action {
 
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
-        let (mut api, channel) = (agent.connect_to_relay().await?, agent.channel());
+        let transport = agent.transport().await?;
+        let (mut api, channel) = (Relay::new(transport.clone()), agent.channel());
         match self.action {
-            Action::Service(args) => args.run(&mut api, channel).await,
+            Action::Service(args) => args.run(transport, channel).await,
             Action::Offer {
                 service,
                 url,

@@ -1,13 +1,24 @@
 //! `ordain-agent relay service`
 
+use std::collections::BTreeMap;
+
 use clap::Subcommand;
 use cli::{Failure, output};
+use prost::Message as _;
 use serde_json::{Value, json};
+use services::modules::relay::NAME;
+use tonic::transport::Channel;
 
 use super::Relay;
-use crate::api::v1::{ChannelRequest, MeteredService, ServiceOffer, SetServiceRequest};
+use crate::api::ModulesClient;
+use crate::api::v1::{
+    ChannelRequest, ListModuleRecordsRequest, MeteredService, ModuleRecord, ServiceOffer, SetServiceRequest,
+};
 use crate::commands::arguments;
 use crate::config::DIFFICULTY_METADATA;
+
+/// Prefix of the relay module's records of difficulties above 1.
+const DIFFICULTY_PREFIX: &[u8] = b"difficulty/";
 
 /// Set the price of a service, or list the services.
 #[derive(Debug, clap::Args)]
@@ -53,7 +64,8 @@ enum Action {
 }
 
 impl Args {
-    pub(super) async fn run(self, api: &mut Relay, channel: String) -> Result<(), Failure> {
+    pub(super) async fn run(self, transport: Channel, channel: String) -> Result<(), Failure> {
+        let mut api = Relay::new(transport.clone());
         match self.action {
             Action::Set {
                 service,
@@ -79,30 +91,79 @@ impl Args {
                 output::result(message, &result)
             }
             Action::List { json } => {
-                let answer = api.list_services(ChannelRequest { channel }).await?;
-                list(&answer.into_inner().services, json)
+                let request = ChannelRequest {
+                    channel: channel.clone(),
+                };
+                let services = api.list_services(request).await?.into_inner().services;
+                // A channel without the relay module rejects requests for its records.
+                let difficulties = if services.is_empty() {
+                    BTreeMap::new()
+                } else {
+                    read_difficulties(transport, channel).await?
+                };
+                list(&services, &difficulties, json)
             }
         }
     }
 }
 
-fn list(services: &[MeteredService], json: bool) -> Result<(), Failure> {
+/// Difficulties above 1, by service. One page of records covers all services that `ListServices` returns.
+async fn read_difficulties(transport: Channel, channel: String) -> Result<BTreeMap<String, u64>, Failure> {
+    let request = ListModuleRecordsRequest {
+        channel,
+        module: NAME.to_owned(),
+        prefix: DIFFICULTY_PREFIX.into(),
+        ..ListModuleRecordsRequest::default()
+    };
+    let page = ModulesClient::new(transport)
+        .list_module_records(request)
+        .await?
+        .into_inner();
+    Ok(page.records.iter().filter_map(decode_difficulty).collect())
+}
+
+fn decode_difficulty(record: &ModuleRecord) -> Option<(String, u64)> {
+    let name = record.key.strip_prefix(DIFFICULTY_PREFIX)?;
+    let difficulty = u64::decode(&record.value[..]).ok()?;
+    Some((String::from_utf8(name.to_vec()).ok()?, difficulty))
+}
+
+fn list(
+    services: &[MeteredService],
+    difficulties: &BTreeMap<String, u64>,
+    json: bool,
+) -> Result<(), Failure> {
+    let difficulty = |service: &MeteredService| difficulties.get(&service.name).copied().unwrap_or(1);
     if json {
-        let services: Vec<_> = services.iter().map(to_json).collect();
+        let services: Vec<_> = services
+            .iter()
+            .map(|service| to_json(service, difficulty(service)))
+            .collect();
         return output::json(&json!({"services": services}));
     }
     if services.is_empty() {
         return output::line("the channel has no services; ordain-agent relay service set makes one");
     }
-    let rows: Vec<_> = services.iter().flat_map(rows).collect();
+    let rows: Vec<_> = services
+        .iter()
+        .flat_map(|service| rows(service, difficulty(service)))
+        .collect();
     output::table(
-        ["service", "price", "bond", "asset", "supplier", "address"],
+        [
+            "service",
+            "price",
+            "bond",
+            "asset",
+            "supplier",
+            "address",
+            "difficulty",
+        ],
         &rows,
     )
 }
 
 /// One row for each supplier, or a single one without.
-fn rows(service: &MeteredService) -> Vec<[String; 6]> {
+fn rows(service: &MeteredService, difficulty: u64) -> Vec<[String; 7]> {
     let row = |supplier: &str, address: &str| {
         [
             service.name.clone(),
@@ -111,6 +172,7 @@ fn rows(service: &MeteredService) -> Vec<[String; 6]> {
             service.asset.clone(),
             supplier.to_owned(),
             address.to_owned(),
+            difficulty.to_string(),
         ]
     };
     if service.offers.is_empty() {
@@ -120,13 +182,14 @@ fn rows(service: &MeteredService) -> Vec<[String; 6]> {
     offers.map(|offer| row(&offer.supplier, &offer.address)).collect()
 }
 
-fn to_json(service: &MeteredService) -> Value {
+fn to_json(service: &MeteredService, difficulty: u64) -> Value {
     let offer = |offer: &ServiceOffer| json!({"supplier": offer.supplier, "address": offer.address});
     json!({
         "name": service.name,
         "asset": service.asset,
         "price": service.price,
         "bond": service.bond,
+        "difficulty": difficulty,
         "owner": service.owner,
         "offers": service.offers.iter().map(offer).collect::<Vec<_>>(),
     })
@@ -143,16 +206,25 @@ mod tests {
             price: 3,
             ..MeteredService::default()
         };
-        assert_eq!(rows(&service).len(), 1);
-        assert_eq!(rows(&service)[0][4], "-");
+        assert_eq!(rows(&service, 1).len(), 1);
+        assert_eq!(rows(&service, 1)[0][4], "-");
         service.offers = ["a", "b"]
             .map(|supplier| ServiceOffer {
                 supplier: supplier.to_owned(),
                 address: format!("https://{supplier}"),
             })
             .into();
-        let rows = rows(&service);
+        let rows = rows(&service, 16);
         assert_eq!(rows.len(), 2);
-        assert_eq!(rows[1][4..], ["b", "https://b"]);
+        assert_eq!(rows[1][4..], ["b", "https://b", "16"]);
+    }
+
+    #[test]
+    fn difficulty_record_names_its_service() {
+        let record = ModuleRecord {
+            key: "difficulty/weather".into(),
+            value: 16u64.encode_to_vec().into(),
+        };
+        assert_eq!(decode_difficulty(&record), Some(("weather".to_owned(), 16)));
     }
 }
