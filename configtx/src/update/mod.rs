@@ -111,6 +111,7 @@ impl Update {
     ///
     /// Policies govern only elements that exist, and a new element is lost unless an existing group changes to list it. So a large
     /// update is first decoded without its new elements. If the rest changes nothing, that is the result, with one lost element.
+    /// That result can differ from that of `apply`, so the caller must refuse an outcome with lost elements.
     pub fn read_and_apply(data: Bytes, current: &Bundle) -> Result<(Self, Outcome), UpdateError> {
         let signed = signed_part(&data)?;
         let is_large = check_elements(&signed, usize::MAX, SMALL_ELEMENTS_MAX).is_err();

@@ -207,8 +207,8 @@ pub fn validate(current: &Bundle, block: &Block) -> Result<Bundle, CommitError> 
         });
     }
     let update = open_update(&read.last_update.take().ok_or(CommitError::NoUpdate)?)?;
-    let (_, outcome) = Update::read_and_apply(update, current)?;
-    check_same(&outcome.config, &read.config)?;
+    // Not `read_and_apply`, which skips lost elements: they can be invalid, and one of them can fill empty mod policies.
+    check_same(&Update::read(update)?.apply(current)?.config, &read.config)?;
     let bundle = Bundle::from_config_block(read)?;
     bundle.check_supported()?;
     Ok(bundle)

@@ -1,7 +1,7 @@
 //! Large updates are authorised before they are decoded, and get the same result as small ones.
 
 use super::*;
-use crate::validator::{IntakeRefusal, ProposeError, propose_config_update, validate};
+use crate::validator::{CommitError, IntakeRefusal, ProposeError, propose_config_update, validate};
 use crate::{limits, testing};
 
 /// Adds more policies to the orderer group than intake accepts.
@@ -70,4 +70,18 @@ fn outline_merges_repeated_fields_like_the_decoder() {
         assert_eq!(outline.message, ConfigUpdate::decode(encoded).unwrap());
         assert_eq!(outline.skipped, None);
     }
+}
+
+#[test]
+fn large_update_with_invalid_lost_element_does_not_commit() {
+    let current = channel("raft-three");
+    let mut update = with_policies(&current, false);
+    let config = apply(&current, signed(&update, &[])).unwrap().config;
+    let lost = written_orderer(&mut update).policies.get_mut("P0").unwrap();
+    lost.version = 7;
+    let block = testing::config_block(current.channel_id().as_str(), &config, signed(&update, &[]));
+    assert!(matches!(
+        validate(&current, &block),
+        Err(CommitError::Update(UpdateError::NewVersion { found: 7, .. }))
+    ));
 }
