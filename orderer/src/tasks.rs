@@ -8,6 +8,9 @@ use logging::Excerpt;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+/// Keeps the lines of a report short, since some names come from clients.
+const NAME_CHARACTERS_MAX: usize = 100;
+
 /// Counts the running tasks of a node. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Tasks(Arc<Mutex<BTreeMap<Task, usize>>>);
@@ -24,7 +27,8 @@ pub struct RunningTask {
 
 impl Tasks {
     pub fn begin(&self, what: &'static str, of: &str) -> RunningTask {
-        let task = (what, String::from(Excerpt::name(of)));
+        let escaped = String::from(Excerpt::name(of));
+        let task: Task = (what, escaped.chars().take(NAME_CHARACTERS_MAX).collect());
         *self.0.lock().entry(task.clone()).or_default() += 1;
         RunningTask {
             tasks: self.clone(),
@@ -80,7 +84,7 @@ mod tests {
             described.starts_with("  2 deliver ch1\n  1 deliver xxx"),
             "{described}"
         );
-        assert!(described.len() < 350, "{described}");
+        assert!(described.len() < 200, "{described}");
         drop((one, long));
         assert_eq!(tasks.describe(), "  1 deliver ch1\n");
         drop(two);
