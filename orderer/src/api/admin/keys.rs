@@ -55,7 +55,8 @@ async fn serve(State(keys): State<Arc<dyn NodeKeys>>, request: Request) -> Respo
 
 async fn certificates(request: Request) -> Result<TlsCertificates, String> {
     let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
-    serde_json::from_slice(&body.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+    let body = body.map_err(|error| format!("cannot read it (at most {BODY_BYTES_MAX} bytes): {error}"))?;
+    serde_json::from_slice(&body).map_err(|error| error.to_string())
 }
 
 async fn answer(work: impl FnOnce() -> Result<Response<Body>, KeyError> + Send + 'static) -> Response<Body> {
@@ -66,5 +67,17 @@ async fn answer(work: impl FnOnce() -> Result<Response<Body>, KeyError> + Send +
         }
         Ok(Err(error)) => reply::error(StatusCode::CONFLICT, &error.to_string()),
         Err(error) => reply::error(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn oversized_body_is_refused_with_the_limit() {
+        let request = Request::new(Body::from(" ".repeat(BODY_BYTES_MAX + 1)));
+        let reason = certificates(request).await.err().unwrap();
+        assert!(reason.contains("at most 65536 bytes"), "{reason}");
     }
 }

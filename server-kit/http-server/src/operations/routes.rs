@@ -100,7 +100,10 @@ async fn set_logspec(shared: &Shared, request: Request) -> Response {
     let reading = axum::body::to_bytes(request.into_body(), SPEC_BYTES_MAX);
     let body = match tokio::time::timeout(BODY_TIME_MAX, reading).await {
         Ok(Ok(body)) => body,
-        Ok(Err(error)) => return reply::bad_request(&error.to_string()),
+        Ok(Err(error)) => {
+            let reason = format!("cannot read the body (at most {SPEC_BYTES_MAX} bytes): {error}");
+            return reply::bad_request(&reason);
+        }
         Err(_) => return reply::bad_request(&format!("the body has not come within {BODY_TIME_MAX:?}")),
     };
     let set = spec_of(&body).and_then(|spec| shared.loggers.set_spec(&spec));

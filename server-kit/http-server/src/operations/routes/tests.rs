@@ -218,6 +218,17 @@ async fn a_bad_logging_spec_is_refused_and_the_old_one_stays() {
     assert_eq!(spec, "{\"spec\":\"warn\"}\n");
 }
 
+#[tokio::test]
+async fn oversized_logging_spec_is_refused_with_the_limit() {
+    let request = Request::builder().method("PUT").uri("/logspec");
+    let request = request.body(Body::from(" ".repeat(65_537))).unwrap();
+    let world = World::new(false, None);
+    let reply = world.router.oneshot(request).await.unwrap();
+    assert_eq!(reply.status(), 400);
+    let body = reply.into_body().collect().await.unwrap().to_bytes();
+    assert!(String::from_utf8_lossy(&body).contains("at most 65536 bytes"));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_logging_spec_that_never_comes_is_not_waited_for() {
     let never = futures::stream::pending::<Result<Bytes, std::io::Error>>();
