@@ -2,7 +2,10 @@
 
 use protos::limits::{LimitError, check_elements, contents, list_limit};
 
-use crate::outline::{CHANNEL_GROUP, CONFIG, ENTRY_VALUE, GROUPS, POLICIES, READ_SET, VALUES, WRITE_SET};
+use crate::outline::{
+    CHANNEL_GROUP, CONFIG, ENTRY_VALUE, GROUPS, POLICIES, READ_SET, VALUES, WRITE_SET, group_fields,
+    has_mistyped_entry,
+};
 
 /// An organisation has about 120 elements if an update writes all of it, and 4 if the update only lists it.
 pub const UPDATE_ELEMENTS_MAX: usize = 100_000;
@@ -37,6 +40,8 @@ pub fn check_update_envelope(envelope: &[u8]) -> Result<(), LimitError> {
 
 /// The same for a serialized `common.ConfigUpdate`.
 pub fn check_update(update: &[u8]) -> Result<(), LimitError> {
+    let mistyped = usize::from(has_mistyped_entry(update));
+    LimitError::check(mistyped, 0, "map entries with a wrong wire type")?;
     check_elements(update, usize::MAX, UPDATE_ELEMENTS_MAX)?;
     let sets = contents(update, READ_SET).chain(contents(update, WRITE_SET));
     check_trees(sets, update.len())
@@ -68,8 +73,11 @@ struct TreeSize {
 
 impl TreeSize {
     fn add(&mut self, group: &[u8], level: usize) -> Result<(), LimitError> {
-        self.leaves += contents(group, VALUES).count() + contents(group, POLICIES).count();
-        for entry in contents(group, GROUPS) {
+        for field in group_fields(group).flatten() {
+            self.leaves += usize::from(matches!(field.number, VALUES | POLICIES));
+            let (GROUPS, Some(entry)) = (field.number, field.content) else {
+                continue;
+            };
             self.groups += 1;
             LimitError::check(level + 1, GROUP_LEVELS_MAX, "levels of groups")?;
             contents(entry, ENTRY_VALUE).try_for_each(|below| self.add(below, level + 1))?;

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
-use protos::limits::{Field, contents, fields};
+use protos::limits::{Field, contents, fields_with_maps};
 use protos::wire::common::{ConfigGroup, ConfigUpdate, ConfigValue, Envelope};
 
 use crate::keys::ORDERER;
@@ -21,6 +21,9 @@ pub(crate) const VALUES: u32 = 3;
 pub(crate) const POLICIES: u32 = 4;
 const ENTRY_KEY: u32 = 1;
 pub(crate) const ENTRY_VALUE: u32 = 2;
+
+/// The decoder rejects deeper messages.
+const DECODER_DEPTH_MAX: usize = 100;
 
 /// A message without the members that the template lacks.
 #[derive(Debug)]
@@ -65,7 +68,7 @@ pub fn config(envelope: &Bytes, template: &ConfigGroup) -> Result<Outline<Config
 /// A serialized `common.ConfigUpdate`, without its isolated data.
 pub fn update(encoded: &Bytes, template: &ConfigGroup) -> Result<Outline<ConfigUpdate>, DecodeError> {
     let (mut reader, mut update) = (Reader::new(encoded), ConfigUpdate::default());
-    for field in fields(encoded) {
+    for field in update_fields(encoded) {
         let field = field?;
         let (set, content) = match (field.number, field.content) {
             (READ_SET, Some(content)) => (&mut update.read_set, content),
@@ -84,6 +87,41 @@ pub fn update(encoded: &Bytes, template: &ConfigGroup) -> Result<Outline<ConfigU
         )?;
     }
     Ok(reader.finish(update))
+}
+
+fn update_fields(update: &[u8]) -> impl Iterator<Item = Result<Field<'_>, DecodeError>> {
+    fields_with_maps(update, &[ISOLATED_DATA])
+}
+
+pub(crate) fn group_fields(group: &[u8]) -> impl Iterator<Item = Result<Field<'_>, DecodeError>> {
+    fields_with_maps(group, &[GROUPS, VALUES, POLICIES])
+}
+
+/// Whether a serialized `common.ConfigUpdate` has a map entry with a wrong wire type. The decoder accepts such an entry, but it
+/// hides the following elements from a count without a schema.
+pub(crate) fn has_mistyped_entry(update: &[u8]) -> bool {
+    update_fields(update)
+        .flatten()
+        .any(|field| match (field.number, field.content) {
+            (READ_SET | WRITE_SET, Some(group)) => group_has_mistyped_entry(group, DECODER_DEPTH_MAX),
+            _ => is_mistyped(field),
+        })
+}
+
+fn group_has_mistyped_entry(group: &[u8], depth: usize) -> bool {
+    group_fields(group)
+        .flatten()
+        .any(|field| match (field.number, field.content) {
+            (GROUPS, Some(entry)) if depth > 0 && !is_mistyped(field) => {
+                contents(entry, ENTRY_VALUE).any(|below| group_has_mistyped_entry(below, depth - 1))
+            }
+            _ => is_mistyped(field),
+        })
+}
+
+fn is_mistyped(field: Field<'_>) -> bool {
+    // The wire type is in the low three bits of the key; 2 is length-delimited.
+    field.content.is_some() && field.encoded.first().is_some_and(|key| key & 7 != 2)
 }
 
 struct Reader<'a> {
@@ -117,7 +155,7 @@ impl<'a> Reader<'a> {
         template: &ConfigGroup,
         path: &str,
     ) -> Result<(), DecodeError> {
-        for field in fields(encoded) {
+        for field in group_fields(encoded) {
             let field = field?;
             let (GROUPS | VALUES | POLICIES, Some(entry)) = (field.number, field.content) else {
                 self.merge_field(group, field)?;

@@ -49,9 +49,17 @@ pub struct Field<'a> {
 }
 
 /// Iterates over the fields of `message`. An error is the last item.
-pub fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, DecodeError>> {
+pub fn fields(message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, DecodeError>> {
+    fields_with_maps(message, &[])
+}
+
+/// [`fields`] for a message with map fields. The decoder reads a map entry as length-delimited, whatever its wire type.
+pub fn fields_with_maps<'a>(
+    mut message: &'a [u8],
+    maps: &'static [u32],
+) -> impl Iterator<Item = Result<Field<'a>, DecodeError>> {
     std::iter::from_fn(move || {
-        let field = (!message.is_empty()).then(|| first_field(message))?;
+        let field = (!message.is_empty()).then(|| first_field(message, maps))?;
         message = field
             .as_ref()
             .map_or(&[], |field| &message[field.encoded.len()..]);
@@ -59,9 +67,12 @@ pub fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, Deco
     })
 }
 
-fn first_field(message: &[u8]) -> Result<Field<'_>, DecodeError> {
+fn first_field<'a>(message: &'a [u8], maps: &[u32]) -> Result<Field<'a>, DecodeError> {
     let mut rest = message;
-    let (number, wire_type) = decode_key(&mut rest)?;
+    let (number, mut wire_type) = decode_key(&mut rest)?;
+    if maps.contains(&number) {
+        wire_type = WireType::LengthDelimited;
+    }
     let after_key = rest;
     skip_field(wire_type, number, &mut rest, DecodeContext::default())?;
     let mut value = &after_key[..after_key.len() - rest.len()];

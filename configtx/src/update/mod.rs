@@ -114,7 +114,8 @@ impl Update {
     /// That result can differ from that of `apply`, so the caller must refuse an outcome with lost elements.
     pub fn read_and_apply(data: Bytes, current: &Bundle) -> Result<(Self, Outcome), UpdateError> {
         let signed = signed_part(&data)?;
-        let is_large = check_elements(&signed, usize::MAX, SMALL_ELEMENTS_MAX).is_err();
+        let is_large = check_elements(&signed, usize::MAX, SMALL_ELEMENTS_MAX).is_err()
+            || outline::has_mistyped_entry(&signed);
         let Some(root) = current.config().channel_group.as_ref().filter(|_| is_large) else {
             let update = Self::read(data)?;
             return update.apply(current).map(|outcome| (update, outcome));
