@@ -72,8 +72,8 @@ impl Job {
 impl LogWriter {
     pub(crate) fn start(log: Arc<dyn Wal>) -> Self {
         let (jobs, receiver) = mpsc::channel();
-        let thread = std::thread::Builder::new().name("raft-log".to_owned());
-        if let Err(error) = thread.spawn(move || run(&*log, &receiver)) {
+        let thread = supervisor::Task::scoped("raft-log");
+        if let Err(error) = thread.spawn_thread(move || run(&*log, &receiver)) {
             // The receiver is dropped, so every write fails.
             tracing::error!(%error, "cannot start the thread that writes the raft logs");
         }

@@ -419,8 +419,8 @@ impl Maintenance {
     fn start(self) -> Result<(mpsc::Sender<()>, JoinHandle<()>), LogError> {
         let (stop, stopped) = mpsc::channel();
         let folder = self.folder.clone();
-        let thread = std::thread::Builder::new().name("raft-log-purge".to_owned());
-        let thread = thread.spawn(move || {
+        let thread = supervisor::Task::scoped("raft-log-purge");
+        let thread = thread.spawn_thread(move || {
             for interval in 1_u64.. {
                 if stopped.recv_timeout(PURGE_INTERVAL) != Err(mpsc::RecvTimeoutError::Timeout) {
                     break;
