@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use protos::ChannelId;
 use serde::Serialize;
 use tokio::time::timeout;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::app::App;
 use crate::live;
@@ -24,6 +24,9 @@ const OTHERS_MAX: usize = 4;
 /// Timeout for a node's list of channels.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A channel, and the task that follows it.
+type OpenChannel = (Arc<App>, AbortOnDropHandle<()>);
+
 #[derive(Debug)]
 pub(crate) struct Channels {
     /// The channel of the connection file.
@@ -31,8 +34,8 @@ pub(crate) struct Channels {
     /// The folder for indexes.
     pub(crate) cache: PathBuf,
     connection: ConnectionFile,
-    /// Most recently used last. Dropping the guard stops following the channel.
-    others: Mutex<VecDeque<(Arc<App>, DropGuard)>>,
+    /// Most recently used last. Dropping the handle stops following the channel.
+    others: Mutex<VecDeque<OpenChannel>>,
 }
 
 #[derive(Debug, Serialize)]
@@ -67,10 +70,8 @@ impl Channels {
         if let Some(app) = touch(&mut others, &channel) {
             return Ok(app);
         }
-        let stop = CancellationToken::new();
         let following = live::run(Arc::clone(&app), self.cache.clone());
-        tokio::spawn(stop.clone().run_until_cancelled_owned(following));
-        others.push_back((Arc::clone(&app), stop.drop_guard()));
+        others.push_back((Arc::clone(&app), AbortOnDropHandle::new(tokio::spawn(following))));
         if others.len() > OTHERS_MAX {
             others.pop_front();
         }
@@ -121,8 +122,9 @@ impl Channels {
     }
 }
 
-/// Finds an open channel and marks it as the most recently used.
-fn touch(others: &mut VecDeque<(Arc<App>, DropGuard)>, channel: &ChannelId) -> Option<Arc<App>> {
+/// Finds an open channel and marks it as the most recently used. Closes channels whose task has panicked, so that they are opened again.
+fn touch(others: &mut VecDeque<OpenChannel>, channel: &ChannelId) -> Option<Arc<App>> {
+    others.retain(|(_, task)| !task.is_finished());
     let position = others
         .iter()
         .position(|(app, _)| app.source.channel() == channel)?;
