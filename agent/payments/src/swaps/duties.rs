@@ -74,12 +74,15 @@ pub(super) fn of_member(channel: &Channel, views: &Views) -> Duties {
     duties
 }
 
-/// Whether the member has to start the dispute on the ledger at `place`. The watcher copies a dispute of the other ledger.
+/// Whether the member has to start the dispute on the ledger at `place`, because the watcher cannot copy one from the other ledger.
 pub(super) fn must_close(channel: &Channel, views: &Views, place: usize) -> bool {
-    channel.record.is_closing
-        && views[1 - place]
-            .as_ref()
-            .is_none_or(|there| there.dispute().is_none())
+    // A final state needs no request to close. After a rollback the member may have a newer state, which needs one.
+    let is_copied = |dispute: &Dispute| {
+        dispute.closer.is_some()
+            || register(&channel.agreement, &channel.watched(), views, place, None).is_some()
+    };
+    let other = views[1 - place].as_ref().and_then(View::dispute);
+    channel.record.is_closing && !other.is_some_and(is_copied)
 }
 
 /// The member's request to close, unless the ledger at `place` has a dispute.

@@ -150,3 +150,15 @@ async fn dispute_that_ended_while_offline_is_recorded() {
     until(|| agent.swaps.list().is_empty()).await;
     agent.stop().await;
 }
+
+/// After a rollback Bob may have signed states beyond a final one.
+#[tokio::test]
+async fn older_final_state_on_one_ledger_closes_the_other() {
+    let mut market = Market::opened(bob());
+    let last = market.state_with(1, |state| state.r#final = true);
+    market.submit(0, market.close_with(last));
+    let agent = start(market, 2).await;
+    let closed = || agent.arbitrators[1].history().get(&agent.market.id()).unwrap();
+    until(|| closed().is_some_and(|closed| closed.version == 2)).await;
+    agent.stop().await;
+}
