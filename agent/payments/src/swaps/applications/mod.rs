@@ -63,7 +63,7 @@ impl MultiLedgerWatcher {
     }
 
     /// Stores a complete state of a multi-ledger channel, if both ledgers would still accept it. Any other state is not stored:
-    /// it might reach only one ledger.
+    /// it might reach only one ledger. The check is repeated after the write, so a state can be stored despite an error.
     pub async fn publish(
         &self,
         ct: Ct,
