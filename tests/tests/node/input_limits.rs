@@ -67,8 +67,8 @@ async fn capped_node() -> Network {
 fn update_envelope(network: &Network, update: &[u8], signatures: usize) -> Bytes {
     let data = [element(1, update), element(2, b"").repeat(signatures)].concat();
     let signer = network.signer();
-    let signed = signer.sign(HeaderType::ConfigUpdate, data.into(), [0; 24], SystemTime::now());
-    signed.bytes
+    let envelope = signer.sign(HeaderType::ConfigUpdate, data.into(), [0; 24], SystemTime::now());
+    envelope.bytes
 }
 
 /// Returns the reason for which the node refuses `envelope`.

@@ -75,10 +75,12 @@ impl Shared {
         may_open: bool,
     ) -> Result<bool, String> {
         let failed = |error: ChannelError| error.to_string();
-        self.asset.try_bind(&*self.channel).await.map_err(failed)?;
+        let bound = self.asset.try_bind(&*self.channel).await;
         self.refresh(now).await.map_err(failed)?;
         self.check_commitments().map_err(failed)?;
         self.doubt(now, challenged).map_err(failed)?;
+        // A failed binding stops new sessions, but must not delay challenges.
+        bound.map_err(failed)?;
         if !may_open || !self.needs_session(now) {
             return Ok(false);
         }

@@ -147,8 +147,8 @@ fn program_copies_a_final_state_to_the_other_ledger() {
                 .await
                 .unwrap()
         };
-        let (paid, code) = tokio::join!(watching, partner);
-        assert_eq!((paid.unwrap().unwrap(), code), (balances(2), services::Code::Ok));
+        let (payout, code) = tokio::join!(watching, partner);
+        assert_eq!((payout.unwrap().unwrap(), code), (balances(2), services::Code::Ok));
         for bank in banks {
             bank.stop().await;
         }

@@ -366,11 +366,11 @@ fn game_program_is_played_on_the_channel() {
             };
             bank.close_watched(&id, Some(closer)).await.unwrap();
         };
-        let (paid, ()) = tokio::join!(
+        let (payouts, ()) = tokio::join!(
             timeout(2 * TIMEOUT, futures::future::try_join_all(games)),
             dispute
         );
-        assert_eq!(paid.unwrap().unwrap(), [shares(100), shares(100)]);
+        assert_eq!(payouts.unwrap().unwrap(), [shares(100), shares(100)]);
         for member in [bank, south] {
             member.stop().await;
         }
