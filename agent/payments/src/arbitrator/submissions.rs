@@ -74,7 +74,7 @@ impl Submissions {
 async fn submit(submitter: Submitter, key: String, module: &str, message: impl Message) -> String {
     let code = submitter.submit_unrecorded(key.as_bytes(), module, &message);
     match code.await {
-        Ok(Code::Ok | Code::Same | Code::Late | Code::Unknown) => {
+        Ok(code) if is_done(module, code) => {
             tracing::info!("{key} is in a block");
             return key;
         }
@@ -83,4 +83,22 @@ async fn submit(submitter: Submitter, key: String, module: &str, message: impl M
     }
     sleep(PAUSE).await;
     key
+}
+
+/// Whether the message is no longer due. `UNKNOWN` means that a payment channel is paid out, but that swap channels are disabled.
+fn is_done(module: &str, code: Code) -> bool {
+    matches!(code, Code::Ok | Code::Same | Code::Late)
+        || (code == Code::Unknown && module == settlement::NAME)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn swap_message_to_a_disabled_module_counts_as_rejected() {
+        assert!(!is_done(swap_channel::NAME, Code::Unknown));
+        assert!(is_done(swap_channel::NAME, Code::Late));
+        assert!(is_done(settlement::NAME, Code::Unknown));
+    }
 }
