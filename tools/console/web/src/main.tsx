@@ -11,7 +11,7 @@ import { Header } from './header';
 import { type Live, useLive } from './live';
 import { Alert } from './parts';
 import { SearchPage } from './search';
-import { viewUrl } from './urls';
+import { ICON, viewUrl } from './urls';
 import './style.css';
 
 /** The index is always some blocks behind the newest one. */
@@ -70,5 +70,8 @@ function Status({ live: { overview, height, connected } }: { live: Live }) {
 }
 
 const NotFound = () => <Alert problem={new Problem('Page not found.', 'Choose a view from the navigation bar.')} />;
+
+// The browser would resolve the relative URL of index.html again after each navigation.
+document.querySelector('link[rel=icon]')?.setAttribute('href', ICON);
 
 render(<App />, document.body);

@@ -43,7 +43,7 @@ export async function openWindow(browser, options) {
   page.on('console', message => {
     // The page itself shows what the API refuses.
     const isRefusal = message.location().url.includes('/api/');
-    if (message.type() === 'error' && !isRefusal) errors.push(message.text());
+    if (message.type() === 'error' && !isRefusal) errors.push(`${message.text()} (${message.location().url})`);
   });
   return {
     page,

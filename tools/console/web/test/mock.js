@@ -101,7 +101,9 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
       const type = CONTENT_TYPES[file.split('.').pop() ?? ''];
       response.setHeader('Content-Type', type ?? '');
       const content = await readFile(new URL(`../dist/${file}`, import.meta.url), 'utf8');
-      response.end(file === 'index.html' ? content.replaceAll('="./', `="${prefix}/`) : content);
+      // Relative, as the console writes it when no proxy names a prefix.
+      const root = `./${'../'.repeat(pathname.split('/').length - 2)}`;
+      response.end(file === 'index.html' ? content.replaceAll('="./', `="${root}`) : content);
     }
   });
   await new Promise(resolve => server.listen(port, '127.0.0.1', () => resolve(undefined)));

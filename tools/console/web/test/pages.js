@@ -362,3 +362,11 @@ test('links and requests keep the path prefix and the chosen channel', () =>
     const download = await page.getByRole('link', { name: 'Download block' }).getAttribute('href');
     assert.equal(download, '/ledger/api/blocks/4710/bytes?channel=invoices.eu');
   }));
+
+test('the icon URL stays the same after a navigation', () =>
+  withPage({ channel: { prefix: '/ledger' } }, async ({ page }, mock) => {
+    await page.getByRole('link', { name: /^4,710/ }).click();
+    await page.waitForURL('**/ledger/blocks/4710');
+    const icon = await page.locator('link[rel=icon]').getAttribute('href');
+    assert.equal(new URL(icon ?? '', page.url()).href, `${mock.url}icon.svg`);
+  }));
