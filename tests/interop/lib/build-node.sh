@@ -5,6 +5,8 @@ set -euo pipefail
 tools=$1 result=$2
 npm pack --silent --pack-destination "$tools" ../../examples/node >/dev/null
 echo '{ "private": true }' >"$result/package.json"
+# npm keeps the locked versions of the packages that the tarball needs, and drops the other entries.
+cp ../../examples/node/package-lock.json "$result"
 npm install --prefix "$result" --no-audit --no-fund --ignore-scripts --loglevel=error "$tools"/ordain-client-*.tgz || exit 3
 cp ../../examples/node/hello.js "$result"
 cat >"$result/hello" <<'END'

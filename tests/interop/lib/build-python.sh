@@ -8,7 +8,10 @@ pip=("$PYTHON" -m pip --quiet --disable-pip-version-check)
 # pip builds it in place, and leaves files there.
 cp -r ../../examples/python "$tools/source"
 "${pip[@]}" wheel --no-deps --no-build-isolation --wheel-dir "$tools" "$tools/source"
-"${pip[@]}" install --no-warn-conflicts --target "$result/packages" "$tools"/ordain_client-*.whl || exit 3
+# The dependencies get the versions that build.sh installed for $PYTHON.
+"${pip[@]}" freeze >"$tools/constraints.txt"
+"${pip[@]}" install --no-warn-conflicts --constraint "$tools/constraints.txt" --target "$result/packages" \
+    "$tools"/ordain_client-*.whl || exit 3
 cp ../../examples/python/hello.py "$result"
 cat >"$result/python" <<'END'
 #!/bin/sh
