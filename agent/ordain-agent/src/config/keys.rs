@@ -8,7 +8,7 @@ const FILE: Kind = Kind::Path(Base::ConfigFile);
 const FILES: Kind = Kind::Paths(Base::ConfigFile);
 
 /// Number of keys in the sections `Channel` and `Relay`, which come first: each channel has its own.
-const OF_CHANNEL: usize = 46;
+const OF_CHANNEL: usize = 47;
 
 const KEYS: &[Key] = &[
     key("Channel.Connection", FILE, "connection.json"),

@@ -296,9 +296,9 @@ pub(super) fn hide_logins(mut settings: Vec<Effective>) -> Vec<Effective> {
         .iter_mut()
         .filter(|setting| setting.key == "Relay.Services")
     {
-        // The entries are quoted, and a valid URL has no quotes in its login.
-        let parts: Vec<_> = setting.value.split('"').map(redact).collect();
-        setting.value = parts.join("\"");
+        // A valid URL has no spaces, so this splits only between entries.
+        let parts: Vec<_> = setting.value.split(", ").map(redact).collect();
+        setting.value = parts.join(", ");
     }
     settings
 }
