@@ -337,6 +337,8 @@ fn members_with_short_timeouts() -> ClusterSpec {
     let mut spec = ClusterSpec::of(3);
     spec.variables = vec![("ORDERER_GENERAL_CLUSTER_RPCTIMEOUT".to_owned(), "1s".to_owned())];
     spec.options.election_tick = 50;
+    // Enough unacknowledged blocks to fill a consenter's window or the socket buffers.
+    spec.options.max_inflight_blocks = 64;
     spec
 }
 
