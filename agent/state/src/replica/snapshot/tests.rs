@@ -323,7 +323,8 @@ async fn events_of_an_ended_payment_channel_expire() {
     assert_eq!(closed, Code::Ok);
     chain.wait_until(2);
     assert_eq!(ended.conclude(&mut chain), Code::Ok);
-    for (beat, expected) in [(2, [3, 1, 1]), (4, [3, 0, 1]), (5, [0, 0, 1])] {
+    // A block has the beat before its own tick, so the block that ticks to 6 is the first one past beat 4.
+    for (beat, expected) in [(2, [3, 1, 1]), (5, [3, 0, 1]), (6, [0, 0, 1])] {
         chain.wait_until(beat);
         let network = Network::start(&chain).await;
         let ids = [ended.id(), sub_id(&ended.id(), &sub), open.id()];
