@@ -148,7 +148,10 @@ fn program_copies_a_final_state_to_the_other_ledger() {
                 .unwrap()
         };
         let (payout, code) = tokio::join!(watching, partner);
-        assert_eq!((payout.unwrap().unwrap(), code), (balances(2), services::Code::Ok));
+        assert_eq!(
+            (payout.unwrap().unwrap(), code),
+            (balances(2), services::Code::Ok)
+        );
         for bank in banks {
             bank.stop().await;
         }

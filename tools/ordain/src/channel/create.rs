@@ -1,7 +1,7 @@
 //! `ordain channel create`
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use client::ConnectionFile;
 use client::genesis::write_block;
@@ -19,6 +19,8 @@ use super::{answer, join_checks};
 use crate::connect::connection_file;
 use crate::deliver::read_block;
 use crate::{Failure, admin_tls, membership, output};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Create a channel with the nodes and organisations of an existing one, and join all nodes.
 ///
@@ -69,7 +71,7 @@ impl Args {
         })?;
         let source = self.from.map_or_else(|| file.channel_id(), Ok)?;
         let nodes = survey(&file, &source, &channel).await?;
-        let config = agreed_config(&nodes, &source).await?;
+        let config = agreed_config(&nodes, &source, self.timeout).await?;
         let genesis = match nodes.iter().find(|node| node.has_joined) {
             Some(holder) => interrupted_genesis(holder, &nodes, &channel, &config).await?,
             None => new_genesis(&config, &channel)?,
@@ -138,10 +140,14 @@ fn require_all_consenters(listed: usize, consenters: usize) -> Result<(), Failur
 }
 
 /// The current config of `source`. All consenters must report the same one, since some may be Byzantine.
-async fn agreed_config(nodes: &[Node], source: &ChannelId) -> Result<Bundle, Failure> {
-    let mut blocks = Vec::new();
-    for node in nodes.iter().filter(|node| node.is_consenter) {
-        blocks.push(answer(&node.admin, node.admin.block(source, BlockChoice::Config)).await?);
+async fn agreed_config(nodes: &[Node], source: &ChannelId, timeout: Duration) -> Result<Bundle, Failure> {
+    let differ = |blocks: &[SealedBlock]| blocks.windows(2).any(|pair| pair[0].hash() != pair[1].hash());
+    let start = Instant::now();
+    let mut blocks = config_blocks(nodes, source).await?;
+    // A node may lag just after a config update.
+    while differ(&blocks) && start.elapsed() < timeout {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        blocks = config_blocks(nodes, source).await?;
     }
     let Some(first) = blocks.first() else {
         return Err(
@@ -149,7 +155,7 @@ async fn agreed_config(nodes: &[Node], source: &ChannelId) -> Result<Bundle, Fai
                 .hint("join it first with ordain channel join, or name another channel with --from"),
         );
     };
-    if blocks.iter().any(|block| block.hash() != first.hash()) {
+    if differ(&blocks) {
         return Err(
             Failure::new(format!("the nodes report different configs of channel {source}"))
                 .hint("wait until ordain status shows no lag, and try again"),
@@ -161,6 +167,14 @@ async fn agreed_config(nodes: &[Node], source: &ChannelId) -> Result<Bundle, Fai
             .hint("end it with ordain config maintenance off, or name another channel with --from"));
     }
     Ok(config)
+}
+
+async fn config_blocks(nodes: &[Node], source: &ChannelId) -> Result<Vec<SealedBlock>, Failure> {
+    let mut blocks = Vec::new();
+    for node in nodes.iter().filter(|node| node.is_consenter) {
+        blocks.push(answer(&node.admin, node.admin.block(source, BlockChoice::Config)).await?);
+    }
+    Ok(blocks)
 }
 
 fn verified_config(block: &SealedBlock) -> Result<Bundle, Failure> {
