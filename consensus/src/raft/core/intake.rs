@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use protos::{ConfigSeq, Envelope};
 
-use super::backlog::BACKLOG_TIME;
 use super::event::ConfigInForce;
 use super::pending::Arrival;
 use super::{Notice, RaftCore, RunState, StepContext, VotingStatus};
@@ -51,28 +50,12 @@ impl RaftCore {
     }
 
     fn pending_bytes_max(&self) -> usize {
-        let limit = if self.is_single_voter() {
+        let most = if self.is_single_voter() {
             PENDING_ALONE_BYTES_MAX
         } else {
-            PENDING_BYTES_MAX.min(self.pending.limit.bytes_max())
+            PENDING_BYTES_MAX
         };
-        limit.max(self.two_batches())
-    }
-
-    /// The smallest limit: one batch is filled while another is replicated.
-    fn two_batches(&self) -> usize {
-        2 * self.config.batch.limits.preferred_max_bytes()
-    }
-
-    fn update_backlog_limit(&mut self) {
-        let (now, period) = (self.clock.now, self.clock.ticks_of(BACKLOG_TIME));
-        let is_old = self
-            .pending
-            .oldest_arrival()
-            .is_some_and(|since| now - since > period);
-        // A small backlog may be waiting for the batch timeout.
-        let is_late = is_old && self.pending.bytes() > self.two_batches();
-        self.pending.limit.tick(now, period, is_late);
+        most.max(2 * self.config.batch.limits.preferred_max_bytes())
     }
 
     pub fn intake(&self) -> Intake {
@@ -225,9 +208,8 @@ impl RaftCore {
         true
     }
 
-    /// Called each tick: limits the backlog and drops expired envelopes.
+    /// Called each tick: drops expired envelopes.
     pub(super) fn expire(&mut self, ctx: &mut StepContext<'_>) {
-        self.update_backlog_limit();
         let bound = self
             .clock
             .ticks_of(PENDING_TIME_MAX)

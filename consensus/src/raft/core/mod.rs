@@ -37,7 +37,6 @@ use protos::ChannelId;
 pub mod action;
 mod active;
 mod apply;
-mod backlog;
 mod candidates;
 mod compact;
 mod config_facts;

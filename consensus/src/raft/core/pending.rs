@@ -10,7 +10,6 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use protos::{BlockNumber, ConfigSeq, Envelope};
 
-use super::backlog::BacklogLimit;
 use super::config_facts::ConfigFacts;
 use crate::chain::SubmissionKind;
 use crate::ticket::TicketId;
@@ -48,7 +47,6 @@ pub(super) struct PendingQueue {
     by_hash: BTreeSet<(u64, Arrival)>,
     bytes: usize,
     hasher: FixedState,
-    pub(super) limit: BacklogLimit,
     /// Position from which envelopes must be revalidated.
     pub(super) recheck_from: Option<Arrival>,
     /// Number dropped since the start because of config changes.
@@ -63,7 +61,6 @@ impl PendingQueue {
             by_hash: BTreeSet::new(),
             bytes: 0,
             hasher: FixedState::with_seed(seed),
-            limit: BacklogLimit::default(),
             recheck_from: None,
             dropped: 0,
         }
@@ -89,11 +86,6 @@ impl PendingQueue {
     /// Position of the oldest envelope.
     pub(super) fn first(&self) -> Arrival {
         self.first
-    }
-
-    /// Tick at which the oldest envelope arrived.
-    pub(super) fn oldest_arrival(&self) -> Option<u64> {
-        self.get(self.first)?.since
     }
 
     /// Position of the next envelope.
@@ -232,7 +224,6 @@ impl PendingQueue {
             |waiting: &PendingEnvelope| waiting.forwarded_at.is_some_and(|at| at < number) && is_it(waiting);
         let found = places.find(|(_, place)| self.get(*place).is_some_and(may_be));
         let (_, place) = *found?;
-        self.limit.record_ordered(key.len());
         self.remove(place).map(|waiting| (place, waiting))
     }
 

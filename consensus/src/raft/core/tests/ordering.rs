@@ -371,16 +371,3 @@ fn a_lone_member_with_a_slow_ledger_soon_takes_nothing_more() {
     }
     assert_eq!(count, 16 + 8, "committed, and on their way to that");
 }
-
-#[test]
-fn stalled_backlog_shrinks_the_intake_limit() {
-    let mut world = World::running(&[1, 2, 3]);
-    let leader = world.leader().unwrap();
-    world.cut_off(leader);
-    for _ in 0..8 {
-        world.submit_as(leader, normal("x", 1 << 19, 0));
-    }
-    assert!(world.core(leader).accepts());
-    world.tick(3 * ELECTION);
-    assert!(!world.core(leader).accepts());
-}
