@@ -102,7 +102,9 @@ async fn start_bank(files: &[MemberFiles]) -> Member {
         interval_ms: 200,
         tickers: vec!["bank".to_owned()],
         windows: Some(Windows {
-            relay_session_ms: 6000,
+            payment_min_ms: 200,
+            payment_max_ms: 60_000,
+            relay_session_ms: 8000,
             relay_grace_ms: 1000,
             relay_claim_ms: 4000,
             relay_challenge_ms: 200,
