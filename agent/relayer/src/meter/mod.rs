@@ -2,7 +2,7 @@
 //!
 //! A request is served if the session's share covers one more, and each number only once. Pending requests count; a
 //! failed one releases its `Reservation`, so it can be sent again. After a restart the numbers are read from the log.
-//! [`skipped`] accounts for the relays of sampled sessions that are not in the log.
+//! `skipped` accounts for the relays of sampled sessions that are not in the log.
 
 mod skipped;
 
