@@ -17,7 +17,11 @@ const NUMBER: u64 = 1_000_000;
 /// How often the same request is sent.
 const AGAIN: usize = 5;
 /// Pages that explain the metrics of an agent.
-const PAGES: [&str; 3] = ["services/README.md", "services/closing.md", "services/relay.md"];
+const PAGES: [&str; 3] = [
+    "services/operations.md",
+    "services/closing.md",
+    "services/relay.md",
+];
 const DASHBOARD: &str = "operating/grafana-agent.json";
 
 impl Market {
