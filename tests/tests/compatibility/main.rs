@@ -1,11 +1,13 @@
-//! Checks the documentation against the repository. These tests only read text.
+//! Checks the documentation and the manifests against the repository. These tests only read text.
 //!
 //! | module | checks |
 //! |---|---|
 //! | `edges` | the dependency tables of `docs/architecture.md` |
+//! | `features` | the dependency features listed in `tests/features` |
 //! | `links` | links between pages and to files |
 //! | `troubleshoot` | the messages quoted in `docs/operating/troubleshoot.md` |
 
 mod edges;
+mod features;
 mod links;
 mod troubleshoot;

@@ -1,0 +1,3 @@
+//! Cargo only compiles build dependencies for a package that has a build script.
+
+fn main() {}
