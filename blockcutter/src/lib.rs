@@ -5,28 +5,27 @@
 //!    timer ──> Receiver::cut     ──> batch
 //! ```
 //!
-//! | module | holds |
+//! | Module | Contents |
 //! |---|---|
 //! | [`receiver`] | [`Receiver`], [`Ordered`], [`Batches`] |
-//! | [`limits`] | [`BatchLimits`], checked when made |
+//! | [`limits`] | [`BatchLimits`], validated on construction |
 //!
-//! What one call of [`Receiver::ordered`] does (`docs/spec/behaviour.md` §3; sizes are payload plus
-//! signature bytes; the first row that fits counts):
+//! The result of [`Receiver::ordered`] (`docs/spec/behaviour.md` §3). Sizes count payload and signature bytes, and the
+//! first matching row applies:
 //!
-//! | the envelope | nothing was pending | something was pending |
+//! | The envelope | Without a pending batch | With a pending batch |
 //! |---|---|---|
-//! | is larger than `preferred_max_bytes` | a batch of it alone | two batches: what was pending, then it alone |
-//! | would take pending above `preferred_max_bytes` | cannot be | a batch of what was pending; then as if nothing was |
-//! | is number `max_message_count` | a batch of it alone | a batch of all |
-//! | else | pending | pending |
+//! | is larger than `preferred_max_bytes` | its own batch | two batches: the pending one, then its own |
+//! | would grow the pending batch beyond `preferred_max_bytes` | not possible | the pending batch is cut, then the previous column applies |
+//! | reaches `max_message_count` | its own batch | one batch with all envelopes |
+//! | otherwise | stays pending | stays pending |
 //!
-//! Envelopes leave in the order they came, each once. Two envelopes that fill the preferred size exactly
-//! stay together.
+//! Each envelope is returned once, in arrival order. Two envelopes that fill the preferred size exactly stay together.
 //!
-//! Not here: the batch timer (the caller's; it runs exactly while [`Ordered::pending`] is true), config
-//! messages (the caller cuts, then orders them alone), and `absolute_max_bytes` (enforced at intake).
+//! The caller runs the batch timer while [`Ordered::pending`] is true, and cuts the pending batch before it orders a
+//! config message in its own block. Intake enforces `absolute_max_bytes`.
 
-// A module with parts is NAME/mod.rs.
+// A module with submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 pub mod limits;

@@ -8,7 +8,7 @@ pub struct BatchLimits {
     preferred_max_bytes: usize,
 }
 
-/// Which relation between the limits does not hold (`docs/spec/rules.md` §8.1).
+/// An invalid set of limits (`docs/spec/rules.md` §8.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LimitsError {
     /// No message would fit.
@@ -23,15 +23,13 @@ pub enum LimitsError {
     /// The preferred size is above the absolute one.
     #[error("preferred max bytes {preferred_max_bytes} is above absolute max bytes {absolute_max_bytes}")]
     PreferredAboveAbsolute {
-        /// The preferred size of a batch.
         preferred_max_bytes: u32,
-        /// The largest size of an envelope.
         absolute_max_bytes: u32,
     },
 }
 
 impl BatchLimits {
-    /// Checks the three numbers of a channel's `BatchSize`. Bytes count payload and signature.
+    /// Validates the three values of a channel's `BatchSize`. Sizes count payload and signature bytes.
     pub fn new(
         max_message_count: u32,
         absolute_max_bytes: u32,
@@ -59,17 +57,17 @@ impl BatchLimits {
         })
     }
 
-    /// Most envelopes in a batch.
+    /// The maximum number of envelopes in a batch.
     pub fn max_message_count(&self) -> usize {
         self.max_message_count
     }
 
-    /// Largest envelope the channel takes, in bytes. Enforced at intake, not by the receiver.
+    /// The maximum size of an envelope, in bytes. Enforced at intake, not by the receiver.
     pub fn absolute_max_bytes(&self) -> usize {
         self.absolute_max_bytes
     }
 
-    /// Largest batch of more than one envelope, in bytes.
+    /// The maximum size of a batch with more than one envelope, in bytes.
     pub fn preferred_max_bytes(&self) -> usize {
         self.preferred_max_bytes
     }
@@ -80,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_broken_relation_has_its_error() {
+    fn each_invalid_limit_returns_its_own_error() {
         assert_eq!(BatchLimits::new(0, 1, 1), Err(LimitsError::NoMessages));
         assert_eq!(BatchLimits::new(1, 0, 1), Err(LimitsError::NoAbsoluteBytes));
         assert_eq!(BatchLimits::new(1, 1, 0), Err(LimitsError::NoPreferredBytes));

@@ -1,4 +1,4 @@
-//! The pending batch and its bytes.
+//! Collects envelopes in the pending batch.
 
 use protos::Envelope;
 
@@ -6,11 +6,11 @@ use crate::limits::BatchLimits;
 
 /// The result of adding an envelope.
 #[derive(Debug, Default)]
-#[must_use = "the batches hold envelopes that are nowhere else"]
+#[must_use = "dropping the batches loses their envelopes"]
 pub struct Ordered {
     /// Complete batches, in order. None is empty.
     pub batches: Batches,
-    /// True while an incomplete batch is pending: the batch timer runs exactly then.
+    /// True while an incomplete batch is pending. The batch timer must run only during that time.
     pub pending: bool,
 }
 
@@ -22,12 +22,12 @@ pub struct Batches {
 }
 
 impl Batches {
-    /// How many batches there are: 0, 1 or 2.
+    /// The number of batches: 0, 1 or 2.
     pub fn len(&self) -> usize {
         usize::from(self.first.is_some()) + usize::from(self.second.is_some())
     }
 
-    /// True if no batch is complete, as is usual.
+    /// True if no batch is complete.
     pub fn is_empty(&self) -> bool {
         self.first.is_none()
     }
@@ -60,18 +60,17 @@ pub struct Receiver {
     limits: BatchLimits,
     pending: Vec<Envelope>,
     pending_bytes: usize,
-    /// Length of the last batch, to allocate the next one.
-    length_expected: usize,
+    /// The length of the last batch, used as the capacity of the next one.
+    next_capacity: usize,
 }
 
 impl Receiver {
-    /// A receiver with nothing pending.
     pub fn new(limits: BatchLimits) -> Self {
         Self {
             limits,
             pending: Vec::new(),
             pending_bytes: 0,
-            length_expected: 0,
+            next_capacity: 0,
         }
     }
 
@@ -93,11 +92,11 @@ impl Receiver {
     }
 
     /// Removes and returns the pending batch, which may be incomplete or empty.
-    #[must_use = "the batch holds envelopes that are nowhere else"]
+    #[must_use = "dropping the batch loses its envelopes"]
     pub fn cut(&mut self) -> Vec<Envelope> {
         self.pending_bytes = 0;
         if !self.pending.is_empty() {
-            self.length_expected = self.pending.len();
+            self.next_capacity = self.pending.len();
         }
         std::mem::take(&mut self.pending)
     }
@@ -115,7 +114,7 @@ impl Receiver {
     fn append(&mut self, envelope: Envelope) {
         if self.pending.capacity() == 0 {
             self.pending
-                .reserve(self.length_expected.min(self.limits.max_message_count()));
+                .reserve(self.next_capacity.min(self.limits.max_message_count()));
         }
         self.pending_bytes += envelope.size();
         self.pending.push(envelope);

@@ -1,8 +1,8 @@
 //! Transcripts of `testdata/`, and properties over random envelopes.
 //!
-//! A transcript is a list of steps, separated by blank lines: a command, `----`, the expected answer.
-//! Commands: `limits count=N absolute=N preferred=N`, `ordered NAME bytes=N`, `cut`. An answer has one
-//! line `batch NAMES` for each batch, then `pending NAMES` when something is.
+//! A transcript is a list of steps, separated by blank lines. Each step has a command, `----` and the expected output.
+//! Commands: `limits count=N absolute=N preferred=N`, `ordered NAME bytes=N`, `cut`. The output has one line
+//! `batch NAMES` for each batch, then `pending NAMES` if a batch is pending.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -34,7 +34,7 @@ fn names(batch: &[Envelope]) -> String {
     batch.iter().map(name).collect::<Vec<_>>().join(" ")
 }
 
-/// The number behind `key=` among `words`.
+/// The number after `key=` in `words`.
 fn number(words: &[&str], key: &str) -> u32 {
     let word = words
         .iter()
@@ -53,7 +53,7 @@ fn limits(words: &[&str]) -> BatchLimits {
     .unwrap()
 }
 
-/// Carries out one command and describes what came of it.
+/// Executes one command and returns its output.
 fn answer(receiver: &mut Receiver, command: &str) -> String {
     let words: Vec<_> = command.split_whitespace().collect();
     let batches: Vec<_> = match words[0] {
@@ -100,12 +100,12 @@ fn run_transcript(text: &str) {
 }
 
 #[test]
-fn a_full_count_is_cut() {
+fn batch_is_cut_at_max_message_count() {
     run_transcript(include_str!("../testdata/count.txt"));
 }
 
 #[test]
-fn preferred_bytes_are_kept_to() {
+fn batch_is_cut_at_preferred_max_bytes() {
     run_transcript(include_str!("../testdata/preferred_bytes.txt"));
 }
 
@@ -115,7 +115,7 @@ fn oversize_envelope_is_cut_alone() {
 }
 
 #[test]
-fn new_limits_count_from_the_next_envelope() {
+fn new_limits_apply_from_the_next_envelope() {
     run_transcript(include_str!("../testdata/limits_change.txt"));
 }
 
@@ -133,7 +133,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 0..200)
 }
 
-/// True when `batch` is one the limits allow.
+/// True if `batch` is within the limits.
 fn within(batch: &[Envelope], limits: BatchLimits) -> bool {
     let bytes: usize = batch.iter().map(Envelope::size).sum();
     batch.len() <= limits.max_message_count() && (batch.len() == 1 || bytes <= limits.preferred_max_bytes())
@@ -141,7 +141,7 @@ fn within(batch: &[Envelope], limits: BatchLimits) -> bool {
 
 proptest! {
     #[test]
-    fn every_envelope_leaves_once_in_order_within_the_limits(
+    fn every_envelope_is_batched_once_in_order_within_limits(
         steps in steps(),
         count in 1_u32..10,
         preferred in 1_u32..400,
