@@ -1,14 +1,19 @@
-//! The commands of `docs/operating/bft.md`, run as they stand there, on free ports.
+//! Runs the procedures of `docs/operating/bft.md`. `consenters.rs` runs those that need another network.
 
-use tests::fixture::page::{self, Shell};
-use tests::fixture::ports;
+use crate::runbook::Runbook;
 
 #[test]
-fn the_commands_of_the_page_replace_a_dead_leader_and_change_the_members() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let nodes = [(); 4].map(|()| format!("127.0.0.1:{}", ports::free()));
-    let mut shell = Shell::start(folder.path(), &[("NODES", nodes.join(","))]);
-    for step in page::read("operating/bft.md") {
-        shell.step(&step);
-    }
+fn bft_runbooks_survive_a_leader_crash_and_change_members() {
+    let mut book = Runbook::open("bft.md", 4);
+    book.follow("Create a BFT network", 0);
+
+    book.run("kill -9 $(cat orderer1.pid)");
+    book.run("echo 'without node 1' | ordain broadcast --acknowledge committed");
+    book.run("start_node 1");
+    book.verify("The leader fails", 2);
+
+    book.follow("Change the members", 2);
+    book.follow("Change the members", 3);
+    book.follow("What the options cost", 0);
+    book.finish();
 }

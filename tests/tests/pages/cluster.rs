@@ -1,15 +1,37 @@
-//! The commands of `docs/operating/cluster.md`, run as they stand there, on free ports.
+//! Runs the procedures of `docs/operating/cluster.md`.
 
-use tests::fixture::page::{self, Shell};
-use tests::fixture::ports;
+use crate::runbook::{Runbook, free_address};
 
 #[test]
-fn the_commands_of_the_page_make_and_change_a_cluster() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let nodes = [(); 3].map(|()| format!("127.0.0.1:{}", ports::free()));
-    let new = format!("127.0.0.1:{}", ports::free());
-    let mut shell = Shell::start(folder.path(), &[("NODES", nodes.join(",")), ("NODE4", new)]);
-    for step in page::read("operating/cluster.md") {
-        shell.step(&step);
-    }
+fn cluster_runbooks_survive_a_crash_and_change_members() {
+    let mut book = Runbook::open("cluster.md", 3);
+    book.follow("Create a cluster", 1);
+    book.follow("Create a cluster", 2);
+    book.verify("Create a cluster", 3);
+    book.follow("More channels", 0);
+    book.follow("New TLS keys", 0);
+
+    book.run("kill -9 $(cat orderer1.pid); on_node 2");
+    book.run("echo 'without node 1' | ordain broadcast --acknowledge committed --orderer $NODE");
+    book.run("start_node 1");
+    book.verify("When a node fails", 2);
+
+    book.run(&format!("NEW_NODE={}", free_address()));
+    book.follow("Add a new node", 1);
+    book.follow("Add a new node", 2);
+    book.follow("Add a new node", 3);
+    book.run("on_node 4; ordain channel info --admin $ADMIN | grep 'active: [1-4] [1-4] [1-4] [1-4]'");
+    book.verify("Add a new node", 4);
+
+    book.run("on_node 3");
+    book.follow("Remove a member", 1);
+    book.verify("Remove a member", 2);
+    book.follow("Add an existing node", 3);
+    book.verify("Add an existing node", 4);
+    book.run("await_info 'raft member 5'");
+
+    book.follow("Removing a channel", 2);
+    let listed = book.follow("Removing a channel", 3);
+    assert!(!listed.contains("mychannel"), "{listed}");
+    book.finish();
 }

@@ -1,29 +1,121 @@
-//! The commands of `docs/operating/backup.md`, `recover.md` and `retention.md`, run as they stand there.
+//! Runs the commands of `docs/operating/backup.md`, `recover.md` and `retention.md`.
 
 use tests::fixture::page::{self, Shell};
-use tests::fixture::ports;
 
-fn run(path: &str, variables: &[(&str, String)]) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let mut shell = Shell::start(folder.path(), variables);
-    for step in page::read(path) {
+use crate::runbook::{Runbook, free_address};
+
+const ALL: [u32; 3] = [1, 2, 3];
+/// Overwrites bytes in the middle of a file, which the envelopes of `ordain bench` have filled.
+const CORRUPT: &str = "corrupt() { printf CORRUPT | dd of=$1 bs=1 seek=100000 conv=notrunc 2> /dev/null; }";
+
+#[test]
+fn backup_runbook_creates_valid_incremental_backups() {
+    let mut book = Runbook::open("backup.md", 1);
+    book.run("start_network; ordain bench -n 500");
+    book.follow("Back up a channel", 1);
+    book.run("order");
+    let appended = book.follow("Back up a channel", 1);
+    assert!(appended.contains("mychannel: 1 block"), "{appended}");
+    book.follow("Back up a channel", 2);
+    book.run("BACKUP=$PWD/from-disk.blocks");
+    book.follow("Export from a data directory", 0);
+    book.finish();
+}
+
+#[test]
+fn recovery_runbooks_repair_each_injected_fault() {
+    let mut book = Runbook::open("recover.md", ALL.len());
+    book.run(CORRUPT);
+    book.run("start_network; ordain bench -n 500; on_node 3");
+    repair_corrupt_blocks(&mut book);
+    replace_corrupt_raft_log(&mut book);
+    replace_lost_disk(&mut book);
+    move_all_members(&mut book);
+    restore_all_members(&mut book);
+    book.run(&format!("NODES={}", free_address()));
+    recover_sole_member(&mut book);
+    book.finish();
+}
+
+fn repair_corrupt_blocks(book: &mut Runbook) {
+    let inject = "corrupt $DATA/chains/$CHANNEL/blocks-00000000000000000000.v1";
+    book.run("until ordain status --once > status.log; do sleep 0.2; done; order --orderer $NODE");
+    book.run("systemctl stop orderer");
+    book.run(inject);
+    book.follow_failing("Damaged blocks", 1, 2);
+    book.follow("Damaged blocks", 2);
+    book.verify("Damaged blocks", 3);
+
+    book.run("await_info 'active: [1-3] [1-3] [1-3]'; order --orderer $NODE; ordain backup -o $BACKUP --orderer $NODE");
+    book.run(inject);
+    book.follow("Replace the blocks with a backup", 1);
+    book.follow("Replace the blocks with a backup", 2);
+    book.follow("Replace the blocks with a backup", 3);
+    book.follow("Replace the blocks with a backup", 4);
+    book.verify("Replace the blocks with a backup", 5);
+
+    book.follow("Rejoin the channel", 1);
+    book.follow("Rejoin the channel", 2);
+    book.verify("Rejoin the channel", 3);
+    book.run("await_info 'active: [1-3] [1-3] [1-3]'");
+}
+
+fn replace_corrupt_raft_log(book: &mut Runbook) {
+    book.run("systemctl stop orderer; corrupt $DATA/etcdraft/wal/.raft-engine/*1.raftlog");
+    book.run("systemctl start orderer; await_info log");
+    book.follow("A lost raft log", 2);
+    book.follow("A lost raft log", 3);
+    book.verify("A lost raft log", 4);
+    book.run("await_info 'raft member 4'");
+}
+
+fn replace_lost_disk(book: &mut Runbook) {
+    book.run("BACKUP=$PWD/mychannel.blocks; ordain backup -o $BACKUP");
+    book.run("systemctl stop orderer; rm -r $DATA");
+    book.follow("A lost disk", 2);
+    book.follow("A lost disk", 3);
+    book.verify("A lost disk", 4);
+    book.follow("A lost disk", 5);
+    book.verify("A lost disk", 6);
+    book.run("await_info 'raft member 5'");
+}
+
+fn move_all_members(book: &mut Runbook) {
+    book.follow_on(&ALL, "Moved folders", 1);
+    book.run("for data in orderer?/data; do cp -a $data copy; rm -r $data; mv copy $data; done");
+    book.follow_on(&ALL, "Moved folders", 3);
+    book.verify("Moved folders", 4);
+}
+
+fn restore_all_members(book: &mut Runbook) {
+    book.run("ordain backup -o $BACKUP");
+    book.run("for node in 1 2 3; do on_node $node; systemctl stop orderer; rm -r $DATA; done; on_node 1");
+    let checked = book.follow("Everything is lost", 2);
+    assert!(
+        checked.contains("raft member 1 of [1, 2, 5], next id 6"),
+        "{checked}"
+    );
+    let (_, stopped_at) = checked.rsplit_once("--all-stopped-at ").expect("the option");
+    book.run(&format!("STOPPED_AT={stopped_at}"));
+    book.follow_on(&ALL, "Everything is lost", 3);
+    book.verify("Everything is lost", 4);
+    book.run("await_info 'active: [1-5] [1-5] [1-5]'");
+    book.run("for node in 1 2 3; do on_node $node; systemctl stop orderer; done");
+}
+
+fn recover_sole_member(book: &mut Runbook) {
+    book.run("start_network; order; systemctl stop orderer; rm -r $DATA/etcdraft");
+    book.run("systemctl start orderer; await_info accept-copy");
+    book.follow("The only member of a channel", 1);
+    book.follow("The only member of a channel", 2);
+    book.verify("The only member of a channel", 3);
+}
+
+#[test]
+fn retention_commands_prune_and_copy_a_channel() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let mut shell = Shell::start(folder.path(), &[("NODES", free_address())]);
+    for step in page::read("operating/retention.md") {
         shell.step(&step);
     }
-}
-
-#[test]
-fn the_commands_of_the_page_about_backups_make_copies_that_are_good() {
-    run("operating/backup.md", &[]);
-}
-
-#[test]
-fn the_commands_of_the_page_about_recovery_bring_back_what_was_lost() {
-    let node = format!("127.0.0.1:{}", ports::free());
-    run("operating/recover.md", &[("NODES", node)]);
-}
-
-#[test]
-fn the_commands_of_the_page_about_retention_prune_and_copy_a_channel() {
-    let node = format!("127.0.0.1:{}", ports::free());
-    run("operating/retention.md", &[("NODES", node)]);
 }

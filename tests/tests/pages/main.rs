@@ -12,6 +12,7 @@ mod migrate;
 mod monitor;
 mod operations;
 mod relay;
+mod runbook;
 mod services;
 mod start;
 mod upgrade;

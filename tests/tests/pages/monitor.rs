@@ -160,7 +160,7 @@ fn each_alert_leads_to_its_line_of_the_troubleshooting_page() {
 #[test]
 fn each_problem_that_readyz_can_tell_of_has_an_alert() {
     let page = read(OPERATIONS);
-    let table = page.split("| code | of | meaning | blocks |").nth(1);
+    let table = page.split("| Code | Scope | Meaning | Blocking |").nth(1);
     let rows = table.expect("the table of codes").lines().skip(2);
     let codes = rows.take_while(|row| row.starts_with('|'));
     let codes: BTreeSet<String> = codes

@@ -1,29 +1,70 @@
-//! The commands of `docs/operating/upgrade.md`, run as they stand there, on free ports: three nodes upgraded and taken back
-//! one after another, with a client at work.
+//! Runs the procedures of `docs/operating/upgrade.md` on three nodes while a client submits envelopes.
+//!
+//! Both packages stand for the current binary, so this tests the rolling restart and not a change of version.
 
-use tests::fixture::page::{self, Shell};
-use tests::fixture::ports;
+use crate::runbook::Runbook;
 
-/// Lines that the client of the page must have got through at least: it goes on while nodes are exchanged.
-const ACKNOWLEDGED_MIN: u64 = 20;
+const PACKAGES: &str = r#"
+touch new.deb previous.deb
+PACKAGE=new.deb PREVIOUS_PACKAGE=previous.deb
+dpkg() { test "$1" = --install && test -f "$2"; }
+"#;
+const START_CLIENT: &str = r#"
+touch acknowledged
+while [ ! -e enough ]; do
+    echo line | ordain broadcast --acknowledge committed >> acknowledged 2>> client.log || sleep 0.1
+done &
+CLIENT=$!
+await_progress() {
+    GOAL=$(($(wc -l < acknowledged) + 3))
+    until [ "$(wc -l < acknowledged)" -ge $GOAL ]; do sleep 0.2; done
+}
+await_progress
+"#;
+const LIST_LEADER_LAST: &str = r"
+for node in 1 2 3; do
+    on_node $node
+    echo $(ordain channel info --admin $ADMIN | grep -c ', leads in term') $node
+done | sort | cut -d ' ' -f 2
+";
+const CHECK_ACKNOWLEDGED: &str = r"
+touch enough
+wait $CLIENT
+for node in 1 2 3; do
+    on_node $node
+    order --orderer $NODE
+    ordain deliver --orderer $NODE --json > chain.json
+    for id in $(cat acknowledged); do grep -q $id chain.json; done
+done
+for node in 1 2 3; do on_node $node; systemctl stop orderer; done
+";
 
 #[test]
-fn the_commands_of_the_page_upgrade_a_cluster_and_take_it_back_while_a_client_goes_on() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let nodes = [(); 3].map(|()| format!("127.0.0.1:{}", ports::free()));
-    let mut shell = Shell::start(folder.path(), &[("NODES", nodes.join(","))]);
-    let printed: Vec<String> = page::read("operating/upgrade.md")
-        .iter()
-        .map(|step| shell.step(step))
-        .collect();
-    let last = printed.last().expect("the page has commands");
-    let acknowledged = last
-        .lines()
-        .find_map(|line| line.strip_suffix(" acknowledged"))
-        .and_then(|word| word.parse::<u64>().ok());
-    assert!(acknowledged >= Some(ACKNOWLEDGED_MIN), "{last}");
+fn rolling_upgrade_and_rollback_lose_no_acknowledged_envelope() {
+    let mut book = Runbook::open("upgrade.md", 3);
+    book.run("start_network");
+    book.run(PACKAGES);
+    book.run(START_CLIENT);
+    book.follow("Before the upgrade", 2);
+    book.verify("Before the upgrade", 3);
+    let nodes = book.run(LIST_LEADER_LAST);
+    for node in nodes.lines() {
+        book.run(&format!("on_node {node}"));
+        book.follow("Upgrade each node", 1);
+        book.follow("Upgrade each node", 2);
+        book.follow("Upgrade each node", 3);
+        book.verify("Upgrade each node", 4);
+        book.run("await_progress");
+    }
+    for node in nodes.lines() {
+        book.run(&format!("on_node {node}"));
+        book.follow("Roll back", 1);
+        book.verify("Roll back", 2);
+        book.run("await_progress");
+    }
+    book.run(CHECK_ACKNOWLEDGED);
     for node in 1..=3 {
-        let log = folder.path().join(format!("upgrade/orderer{node}/orderer.log"));
+        let log = book.folder().join(format!("net/orderer{node}/orderer.log"));
         let log = std::fs::read_to_string(log).expect("a log");
         let error = log.lines().find(|line| line.contains("ERRO"));
         assert_eq!(error, None, "node {node}");
@@ -33,4 +74,5 @@ fn the_commands_of_the_page_upgrade_a_cluster_and_take_it_back_while_a_client_go
             "node {node}"
         );
     }
+    book.finish();
 }

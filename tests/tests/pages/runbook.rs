@@ -1,0 +1,123 @@
+//! Runs the numbered steps of a runbook, while the test supplies the network and injects the faults.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use tests::fixture::page::{self, Shell, Step};
+use tests::fixture::ports;
+
+/// The conventions of `docs/operating/README.md`, for a network made by `ordain network init`.
+const CONVENTIONS: &str = include_str!("conventions.sh");
+/// The indentation of a code block inside a list item.
+const LIST_INDENT: &str = "   ";
+
+/// A heading and a step number. Commands before the first step have the number 0.
+type StepId = (String, u32);
+
+pub struct Runbook {
+    shell: Shell,
+    folder: tempfile::TempDir,
+    steps: BTreeMap<StepId, Vec<Step>>,
+    not_run: BTreeSet<StepId>,
+}
+
+impl Runbook {
+    /// Opens a page of `docs/operating`, and starts a shell in which `NODES` lists `nodes` free addresses.
+    pub fn open(name: &str, nodes: usize) -> Self {
+        let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operating");
+        let steps = numbered_steps(&fs::read_to_string(pages.join(name)).expect("the page"));
+        let addresses: Vec<_> = (0..nodes).map(|_| free_address()).collect();
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let mut runbook = Self {
+            shell: Shell::start(folder.path(), &[("NODES", addresses.join(","))]),
+            folder,
+            not_run: steps.keys().cloned().collect(),
+            steps,
+        };
+        runbook.run(CONVENTIONS);
+        runbook
+    }
+
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// Runs a command of the test, and returns its output.
+    pub fn run(&mut self, command: &str) -> String {
+        self.shell.step(&Step {
+            command: command.to_owned(),
+            output: None,
+        })
+    }
+
+    /// Runs a step of the page, which must succeed.
+    pub fn follow(&mut self, heading: &str, number: u32) -> String {
+        self.run_step(heading, number, str::to_owned)
+    }
+
+    /// Runs a step on each of `nodes`.
+    pub fn follow_on(&mut self, nodes: &[u32], heading: &str, number: u32) {
+        for node in nodes {
+            self.run(&format!("on_node {node}"));
+            self.follow(heading, number);
+        }
+    }
+
+    /// Runs a step that must exit with `status`.
+    pub fn follow_failing(&mut self, heading: &str, number: u32, status: u8) {
+        self.run_step(heading, number, |command| {
+            format!("STATUS=0\n{{ {command}\n}} || STATUS=$?\ntest $STATUS = {status}")
+        });
+    }
+
+    /// Repeats a verification step until all its commands succeed.
+    pub fn verify(&mut self, heading: &str, number: u32) -> String {
+        self.run_step(heading, number, |command| {
+            let all = command.trim().replace('\n', " && ");
+            format!("until {{ {all}; }} > verified.log 2>&1; do sleep 0.2; done; cat verified.log")
+        })
+    }
+
+    /// Asserts that the test has run every command of the page.
+    pub fn finish(self) {
+        assert!(self.not_run.is_empty(), "steps not run: {:?}", self.not_run);
+    }
+
+    fn run_step(&mut self, heading: &str, number: u32, wrap: impl Fn(&str) -> String) -> String {
+        let id = (heading.to_owned(), number);
+        self.not_run.remove(&id);
+        let blocks = self.steps.get(&id);
+        let blocks = blocks.unwrap_or_else(|| panic!("the page has no commands in {id:?}"));
+        let mut output = String::new();
+        for block in blocks {
+            output.push_str(&self.shell.step(&Step {
+                command: wrap(&block.command),
+                output: block.output.clone(),
+            }));
+        }
+        output
+    }
+}
+
+pub fn free_address() -> String {
+    format!("127.0.0.1:{}", ports::free())
+}
+
+/// The steps of a page that contain commands.
+fn numbered_steps(page: &str) -> BTreeMap<StepId, Vec<Step>> {
+    let mut texts: BTreeMap<StepId, String> = BTreeMap::new();
+    let mut id = StepId::default();
+    for line in page.lines() {
+        if let Some(heading) = line.strip_prefix("##") {
+            id = (heading.trim_start_matches(['#', ' ']).to_owned(), 0);
+        } else if let Some(number) = line.split_once(". ").and_then(|(start, _)| start.parse().ok()) {
+            id.1 = number;
+        }
+        let text = texts.entry(id.clone()).or_default();
+        text.push_str(line.strip_prefix(LIST_INDENT).unwrap_or(line));
+        text.push('\n');
+    }
+    let steps = texts.into_iter().map(|(id, text)| (id, page::steps(&text)));
+    steps.filter(|(_, blocks)| !blocks.is_empty()).collect()
+}
