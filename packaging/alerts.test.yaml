@@ -27,14 +27,14 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, channel: trade }
             exp_annotations:
-              summary: "Channel trade orders nothing: 0 of its members answer"
+              summary: "Channel trade has no quorum: 0 of its members respond"
               runbook: troubleshoot.md#noquorum
       - eval_time: 8m
         alertname: NodeDown
         exp_alerts:
           - exp_labels: { severity: critical, job: orderers, instance: c }
             exp_annotations:
-              summary: c does not answer
+              summary: c does not respond
               runbook: troubleshoot.md#nodedown
 
   - name: of five members one is gone
@@ -51,7 +51,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, channel: trade }
             exp_annotations:
-              summary: Only 4 members of channel trade answer its leader
+              summary: Only 4 members of channel trade respond to its leader
               runbook: troubleshoot.md#membermissing
 
   - name: a member does not order, and it is neither quarantined nor without a leader
@@ -71,7 +71,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, channel: x, instance: a }
             exp_annotations:
-              summary: a is a member of channel x and does not order it
+              summary: a is a member of channel x but is not ordering
               runbook: troubleshoot.md#notordering
 
   - name: a certificate expires, and has expired
@@ -85,7 +85,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, role: server_tls, instance: a }
             exp_annotations:
-              summary: The certificate server_tls of a expires in 12.5 days
+              summary: The server_tls certificate of a expires in 12.5 days
               runbook: troubleshoot.md#certificateexpires
       - { eval_time: 5h, alertname: CertificateExpires }
       - eval_time: 5h
@@ -93,5 +93,5 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, role: server_tls, instance: a }
             exp_annotations:
-              summary: The certificate server_tls of a has expired
+              summary: The server_tls certificate of a has expired
               runbook: troubleshoot.md#certificateexpired

@@ -1,165 +1,165 @@
-# Settings of an ordering node: every key there is, with the value it has when it is left out.
+# Settings of an ordering node. This file lists every key with its default value.
 #
-# Eight keys differ from that default, so that a packaged node finds its files; they are marked "packaged".
-# Each key can be set from the environment instead, which wins: General.ListenPort is ORDERER_GENERAL_LISTENPORT,
-# a list is written [a, b]. Where nothing stands behind a key, nothing is set.
-# docs/operating/configuration.md says how values are written and what relative paths are relative to.
+# Eight keys differ from their defaults so that a packaged node finds its files. They are marked "packaged".
+# Every key has an environment variable that overrides it: for example, General.ListenPort is ORDERER_GENERAL_LISTENPORT.
+# In a variable, write a list as [a, b]. A key without a value is unset.
+# See docs/operating/configuration.md for value formats and relative paths.
 
-# The listener for clients and, unless Cluster gives them one of their own, for the other orderers.
+# The listener for clients. Other orderers also use it, unless Cluster configures a separate listener.
 General:
-  # Loopback, so that nothing is open by accident; 0.0.0.0 for every interface.
+  # The default is loopback, so that the node is not exposed by accident. Use 0.0.0.0 for all interfaces.
   ListenAddress: 127.0.0.1
   ListenPort: 7050
 
   TLS:
-    # Production needs true. Without TLS anyone on the path reads and changes what clients send.
+    # Enable TLS in production. Without it, anyone on the network path can read and modify the traffic.
     Enabled: false
-    # packaged: the three files of this node, in a folder tls beside this file.
+    # packaged: this node's TLS files are in the directory tls next to this file.
     PrivateKey: tls/server.key
     Certificate: tls/server.crt
-    # Whom this node trusts when it dials other orderers.
+    # CAs that this node trusts when it connects to other orderers.
     RootCAs: [tls/ca.crt]
-    # Whether a client must show a certificate that one of ClientRootCAs or of the channels' organisations issued.
+    # Whether clients must present a certificate issued by ClientRootCAs or by an organisation of a channel.
     ClientAuthRequired: false
     ClientRootCAs: []
-    # Sets the clock of handshakes back, to get in once more after certificates have expired.
+    # Validates certificates as of this long ago, to regain access after they have expired.
     TLSHandshakeTimeShift: 0s
 
-  # Pings on idle connections.
+  # Keepalive pings on idle connections.
   Keepalive:
-    # A client that pings more often than this is sent away.
+    # A client that pings more often than this is disconnected.
     ServerMinInterval: 60s
-    # This node pings after so much silence, and hangs up if no answer comes within the timeout.
+    # The node pings a connection that has been idle for ServerInterval, and closes it after ServerTimeout without a response.
     ServerInterval: 2h
     ServerTimeout: 20s
 
-  # Pauses between attempts to reach another orderer that has been gone for a while: the first, the factor by which
-  # they grow, the longest. If one is set, the others are 1s, 1.6 and 2m.
+  # Backoff between attempts to reconnect to an orderer that has been unreachable for some time. If any of these keys
+  # is set, the others default to 1s, 1.6 and 2m.
   Backoff:
     BaseDelay: 0s
     Multiplier: 0
     MaxDelay: 0s
 
-  # The longest that a TLS handshake may take.
+  # Timeout for a TLS handshake.
   ConnectionTimeout: 5s
 
-  # The largest gRPC message that is taken, in bytes. Above AbsoluteMaxBytes of every channel.
+  # Maximum size of an incoming gRPC message, in bytes. It must exceed every channel's AbsoluteMaxBytes.
   MaxRecvMsgSize: 104857600
-  # Without effect: a block is sent whatever its size.
+  # No effect: a block is sent regardless of its size.
   MaxSendMsgSize: 104857600
 
-  # Envelopes a second that this node takes of all clients together; 0 for no limit. Those that are active, told apart
-  # by their TLS certificates, have equal shares; whoever is above its share waits. One that has been silent for the
-  # timeout has no share.
+  # Maximum number of envelopes per second from all clients together; 0 means unlimited. Active clients, identified by
+  # their TLS certificates, get equal shares, and a client that exceeds its share is delayed. A client is no longer
+  # active after InactivityTimeout without a request.
   Throttling:
     Rate: 0
     InactivityTimeout: 5s
 
-  # What each listener lets in.
+  # Limits that apply to each listener separately.
   Limits:
-    # Connections. One more is told so and closed.
+    # Maximum number of connections. An excess connection receives an error and is closed.
     Connections: 10000
-    # Handshakes under way; further connections wait.
+    # Maximum number of concurrent TLS handshakes. Further connections wait.
     Handshakes: 1024
-    # Calls under way on one connection; clients wait with any more.
+    # Maximum number of concurrent calls on one connection. Clients queue further calls.
     StreamsPerConnection: 1024
-    # How long a client may take for the head of a request that it has begun.
+    # Timeout for receiving the headers of a request.
     HeaderTime: 10s
 
-  # Intake stops before a disk with data of this node is full.
+  # Stops accepting envelopes before one of the node's disks is full.
   DiskGuard:
-    # Below this much room; 0 for no guard.
+    # Intake stops when the free space falls below this value. 0 disables the guard.
     MinFree: 100 MB
-    # It goes on with this much. Nothing: half as much again as the least.
+    # Intake resumes when the free space reaches this value. Default: 1.5 times MinFree.
     ResumeFree:
-    # How often the disks are looked at.
+    # How often the free space is checked.
     Interval: 1s
 
-  # How often the files of certificates, keys and authorities are looked at for changes; 0: only on SIGHUP.
+  # How often TLS certificate, key and CA files are checked for changes. With 0, they are reloaded only on SIGHUP.
   CertReloadInterval: 10s
 
   Broadcast:
-    # What SUCCESS means: "accepted" once the envelope is taken for ordering, "committed" once its block is durable
-    # and a majority has it. A stream may ask for either.
+    # When SUCCESS is returned: "accepted" once the envelope is accepted for ordering, or "committed" once its block is
+    # durable and committed by a quorum. Each stream can override this setting.
     Acknowledge: accepted
-    # How long an envelope waits while nobody leads. Nothing: one and a half election timeouts, 5 s at most.
+    # How long an envelope waits while there is no leader. Default: 1.5 election timeouts, at most 5 s.
     LeaderWait:
-    # Whether a block is cut at once when no other is in flight, and not after the channel's BatchTimeout.
+    # Whether to cut a block immediately when no other block is in flight, instead of waiting for BatchTimeout.
     CutWhenIdle: false
 
-  # The way of single envelopes, told to an OpenTelemetry collector. Nothing: told to nobody.
+  # Exports traces of individual envelopes to an OpenTelemetry collector. Disabled unless Endpoint is set.
   Tracing:
-    # OTLP over HTTP, for example http://127.0.0.1:4318
+    # The collector's OTLP/HTTP endpoint, for example http://127.0.0.1:4318
     Endpoint:
-    # The share of envelopes that is followed, 0 to 1.
+    # The fraction of envelopes that are traced, from 0 to 1.
     SampleRatio: 0.01
 
-  # This node among the orderers of its channels.
+  # Communication with the other orderers.
   Cluster:
-    # Messages to one other orderer that may wait.
+    # Capacity of the send queue for each orderer, in messages.
     SendBufferSize: 100
-    # What this node shows to the others; nothing: the pair of General.TLS.
+    # The TLS client certificate and key for connections to other orderers. Default: the files in General.TLS.
     ClientCertificate:
     ClientPrivateKey:
-    # A listener for the other orderers alone: all four, or none for the one above.
+    # A separate listener for other orderers. Set all four keys, or none to share the client listener.
     ListenPort: 0
     ListenAddress:
     ServerCertificate:
     ServerPrivateKey:
-    # Whom this node trusts among them, beside the TLS authorities that the channels name.
+    # CAs to trust for other orderers, in addition to the TLS CAs in the channel configs.
     RootCAs: []
-    # Longest for a connection, and for a call.
+    # Timeouts for establishing a connection and for a call.
     DialTimeout: 5s
     RPCTimeout: 7s
-    # Fetching blocks from others: bytes that may wait in memory, longest for one answer, pause after a failure,
-    # attempts at one orderer before the next, and "consensus" or "simple" for whose word is taken.
+    # Fetching blocks from other orderers: the buffer size in bytes, the timeout for one response, and the delay
+    # after a failure.
     ReplicationBufferSize: 20971520
     ReplicationPullTimeout: 5s
     ReplicationRetryTimeout: 5s
-    # Without effect: blocks that are missing are asked for until they are there.
+    # No effect: the node retries until it has fetched the missing blocks.
     ReplicationMaxRetries: 12
-    # Without effect; older files have it.
+    # No effect. Accepted for compatibility with older files.
     ReplicationBackgroundRefreshInterval:
-    # Without effect: blocks are fetched from several orderers and each is verified.
+    # No effect: blocks are fetched from several orderers, and every block is verified.
     ReplicationPolicy: consensus
-    # Warnings begin so long before a certificate expires.
+    # How long before a certificate expires the node starts to log warnings.
     CertExpirationWarningThreshold: 168h
     TLSHandshakeTimeShift: 0s
 
-  # Channels are joined through the admin listener. "none" is all that is left; the three below have no effect.
+  # Channels are joined through the admin listener, so only "none" is supported. The next three keys have no effect.
   BootstrapMethod: none
   BootstrapFile:
   GenesisMethod:
   GenesisFile:
 
-  # The node's signing certificate and key (folders signcerts and keystore in it), and its organisation.
+  # The node's MSP directory, with its certificate in signcerts and its key in keystore, and its organisation's MSP ID.
   LocalMSPDir: msp
   LocalMSPID: SampleOrg
 
-  # Without effect: these are profiles of a Go program.
+  # No effect: these keys configure Go's profiler.
   Profile:
     Enabled: false
     Address: 0.0.0.0:6060
 
-  # Where and how the signing key is held. SW: in a file. PKCS11: in an HSM (docs/operating/hsm.md).
+  # Where the signing key is stored: SW for a file, or PKCS11 for an HSM (see docs/operating/hsm.md).
   BCCSP:
     Default: SW
     SW:
       Hash: SHA2
       Security: 256
       FileKeyStore:
-        # Nothing: keystore in LocalMSPDir.
+        # Default: the directory keystore in LocalMSPDir.
         KeyStore:
     PKCS11:
-      # The vendor's library, and the label of the token.
+      # The vendor's PKCS#11 library, and the label of the token.
       Library:
       Label:
-      # Better from a file: {File: path}.
+      # Prefer reading the PIN from a file: {File: path}.
       Pin:
-      # The CKA_ID of the key, if it is not found by the certificate; or a list of SKI and ID.
+      # The key's CKA_ID, if the key cannot be found from the certificate. KeyIds is a list of SKI and ID pairs.
       AltID:
       KeyIds:
-      # Without effect, as all below.
+      # The remaining PKCS11 keys have no effect.
       Hash:
       Security: 0
       SoftwareVerify: false
@@ -168,47 +168,47 @@ General:
         KeyStore:
 
   Authentication:
-    # How far the time in a request to deliver may be from this node's clock.
+    # Maximum difference between the timestamp of a Deliver request and this node's clock.
     TimeWindow: 15m
-    # true lets identities with expired certificates in, to repair a channel.
+    # Set to true to accept identities with expired certificates while you repair a channel.
     NoExpirationChecks: false
 
-# Where blocks are kept. Made at the start, with the folders above it.
+# Block storage. The directory and its parents are created at startup.
 FileLedger:
   # packaged
   Location: /var/hyperledger/production/orderer
-  # Without effect.
+  # No effect.
   Prefix:
-  # How many bytes of blocks are read a second to find damage on the disk; 0: none.
+  # Bytes per second that the background scan reads to detect corrupt blocks. 0 disables the scan.
   CheckRate: 1 MB
-  # A file of blocks is closed at this size. Only closed files are archived and pruned.
+  # A block file is closed when it reaches this size. Only closed files are archived and pruned.
   SegmentSize: 64 MB
-  # How much of each channel stays on the disk at least: 30d, 500 GB or 100000 blocks. Empty: everything.
+  # The minimum that each channel keeps on disk, such as 30d, 500 GB or 100000 blocks. Default: all blocks.
   Retain:
-  # Where closed files are copied to, and pruned blocks are served from: a folder, or s3://, gs:// or
-  # az://BUCKET/PREFIX. See docs/operating/retention.md.
+  # The archive that stores closed block files and serves pruned blocks: a directory, or s3://, gs:// or az://
+  # followed by BUCKET/PREFIX. See docs/operating/retention.md.
   Archive:
 
-# Every request is written to a file of its own in these folders. For finding mistakes only.
+# If set, every request is written to a separate file in these directories. Use only for debugging.
 Debug:
   BroadcastTraceDir:
   DeliverTraceDir:
 
-# HTTP for supervision: /healthz, /version, /metrics, /logspec.
+# The HTTP listener for monitoring: /healthz, /readyz, /version, /metrics and /logspec.
 Operations:
-  # packaged; without it a free port of 127.0.0.1 is taken, which the log names.
+  # packaged. If this key is unset, the node picks a free port on 127.0.0.1 and logs it.
   ListenAddress: 127.0.0.1:8443
   TLS:
     Enabled: false
     PrivateKey:
     Certificate:
     RootCAs: []
-    # true asks everybody for a certificate; false only those who want /metrics and /logspec.
+    # If true, all routes require a client certificate. If false, only /metrics, /logspec and /readyz?verbose do.
     ClientAuthRequired: false
     ClientRootCAs: []
     TLSHandshakeTimeShift: 0s
 
-# "prometheus" is fetched from /metrics, "statsd" is sent to the address below, "disabled" is neither.
+# "prometheus" serves /metrics, "statsd" sends to the address below, and "disabled" exports nothing.
 Metrics:
   Provider: disabled
   Statsd:
@@ -217,7 +217,7 @@ Metrics:
     WriteInterval: 30s
     Prefix:
 
-# The REST interface through which channels are joined, listed, updated and removed.
+# The REST API for joining, listing, updating and removing channels.
 Admin:
   ListenAddress: 127.0.0.1:9443
   TLS:
@@ -225,24 +225,24 @@ Admin:
     PrivateKey:
     Certificate:
     RootCAs: []
-    # packaged: TLS without it is refused, since whoever reaches this listener may remove channels.
+    # packaged. This must be true if TLS is enabled, because any client of this listener can remove channels.
     ClientAuthRequired: true
     ClientRootCAs: []
     TLSHandshakeTimeShift: 0s
 
 ChannelParticipation:
-  # Without effect: the interface is always there.
+  # No effect: the API is always enabled.
   Enabled:
-  # The largest request: a config block must fit.
+  # Maximum size of a request. It must be large enough for a config block.
   MaxRequestBodySize: 1 MB
 
-# The raft log and its checkpoints. What this node has promised to the others is in WALDir: put it on a disk that
-# keeps what it has synced, and never restore an old copy of it.
+# The Raft log and its checkpoints. WALDir records this node's votes, so put it on a disk that honours fsync, and
+# never restore it from an old copy.
 Consensus:
   # packaged
   WALDir: /var/hyperledger/production/orderer/etcdraft/wal
   SnapDir: /var/hyperledger/production/orderer/etcdraft/snapshot
-  # A node that has heard of no leader for so long asks the others whether it was removed.
+  # After this long without a leader, the node asks the other orderers whether it has been removed.
   EvictionSuspicion: 10m
-  # Overrides TickInterval of every channel, on this node. Nothing: as the channels say.
+  # Overrides the TickInterval of every channel on this node. Default: each channel's own value.
   TickIntervalOverride:

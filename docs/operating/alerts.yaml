@@ -1,8 +1,8 @@
-# Alert rules for Prometheus, one for each problem that needs a person. Load them with `rule_files`; adjust the thresholds
-# to your network. `runbook` leads to the line of troubleshoot.md that says what to do.
+# Prometheus alert rules for the problems that require operator action. Load them with `rule_files`, and adjust the
+# thresholds to your network. Each `runbook` annotation links to the matching entry in troubleshoot.md.
 #
-# Other programs have some of these metrics too, so the rules about them ask for the job "orderers" of the scrape
-# configuration in metrics.md.
+# Other software exports some of the same metric names, so the rules for those metrics select the job "orderers", as in
+# the scrape configuration in metrics.md.
 groups:
   - name: orderers
     rules:
@@ -11,21 +11,21 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} does not respond"
           runbook: troubleshoot.md#nodedown
 
       - alert: ChannelQuarantined
         expr: ordain_channel_quarantined == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} has stopped channel {{ $labels.channel }}"
+          summary: "{{ $labels.instance }} has quarantined channel {{ $labels.channel }}"
           runbook: troubleshoot.md#channelquarantined
 
       - alert: IdentityRefused
         expr: ordain_channel_identity_refused == 1
         labels: { severity: critical }
         annotations:
-          summary: "channel {{ $labels.channel }} does not accept the MSP id or the certificate of {{ $labels.instance }}"
+          summary: "channel {{ $labels.channel }} does not accept the MSP ID or the certificate of {{ $labels.instance }}"
           runbook: troubleshoot.md#identityrefused
 
       - alert: BlockDamaged
@@ -33,7 +33,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot read a block of channel {{ $labels.channel }}, and no other node sends it"
+          summary: "{{ $labels.instance }} cannot read a block of channel {{ $labels.channel }}, and cannot fetch it from another node"
           runbook: troubleshoot.md#blockdamaged
 
       - alert: RetentionStalled
@@ -57,7 +57,7 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "Channel {{ $labels.channel }} orders nothing: {{ $value }} of its members answer"
+          summary: "Channel {{ $labels.channel }} has no quorum: {{ $value }} of its members respond"
           runbook: troubleshoot.md#noquorum
 
       - alert: NoLeader
@@ -81,7 +81,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Only {{ $value }} members of channel {{ $labels.channel }} answer its leader"
+          summary: "Only {{ $value }} members of channel {{ $labels.channel }} respond to its leader"
           runbook: troubleshoot.md#membermissing
 
       - alert: NotOrdering
@@ -89,7 +89,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} is a member of channel {{ $labels.channel }} and does not order it"
+          summary: "{{ $labels.instance }} is a member of channel {{ $labels.channel }} but is not ordering"
           runbook: troubleshoot.md#notordering
 
       - alert: RemovalUnfinished
@@ -97,7 +97,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has removed channel {{ $labels.channel }} only in part"
+          summary: "{{ $labels.instance }} has only partly removed channel {{ $labels.channel }}"
           runbook: troubleshoot.md#removalunfinished
 
       - alert: LeaderChangesOften
@@ -127,7 +127,7 @@ groups:
         expr: ordain_intake_paused == 1 or ordain_intake_stopped == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} accepts no envelopes: a disk is full"
+          summary: "{{ $labels.instance }} is not accepting envelopes: a disk is full"
           runbook: troubleshoot.md#intakepaused
 
       - alert: NewKeyPending
@@ -142,7 +142,7 @@ groups:
         expr: ordain_hsm_failing == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} writes no blocks: its HSM does not sign"
+          summary: "{{ $labels.instance }} cannot write blocks: its HSM is failing"
           runbook: troubleshoot.md#hsmfailing
 
       - alert: DiskLow
@@ -166,21 +166,21 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} needs {{ $value | humanizeDuration }} to write to its raft log"
+          summary: "{{ $labels.instance }} needs {{ $value | humanizeDuration }} to write to its Raft log"
           runbook: troubleshoot.md#slowlogdisk
 
       - alert: CertificateExpired
         expr: ordain_certificate_days_left <= 0
         labels: { severity: critical }
         annotations:
-          summary: "The certificate {{ $labels.role }} of {{ $labels.instance }} has expired"
+          summary: "The {{ $labels.role }} certificate of {{ $labels.instance }} has expired"
           runbook: troubleshoot.md#certificateexpired
 
       - alert: CertificateExpires
         expr: ordain_certificate_days_left > 0 and ordain_certificate_days_left < 30
         labels: { severity: warning }
         annotations:
-          summary: "The certificate {{ $labels.role }} of {{ $labels.instance }} expires in {{ $value | humanize }} days"
+          summary: "The {{ $labels.role }} certificate of {{ $labels.instance }} expires in {{ $value | humanize }} days"
           runbook: troubleshoot.md#certificateexpires
 
       - alert: OrderersRefuseEachOther
@@ -188,7 +188,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} refuses messages of another orderer: {{ $labels.reason }}"
+          summary: "{{ $labels.instance }} is rejecting messages from another orderer: {{ $labels.reason }}"
           runbook: troubleshoot.md#orderersrefuseeachother
 
       - alert: EnvelopesLost
@@ -203,7 +203,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} turns clients away: {{ $labels.reason }}"
+          summary: "{{ $labels.instance }} is rejecting client requests: {{ $labels.reason }}"
           runbook: troubleshoot.md#refusedforthisnode
 
       - alert: SlowOrdering
