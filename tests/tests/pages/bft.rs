@@ -14,6 +14,6 @@ fn bft_runbooks_survive_a_leader_crash_and_change_members() {
 
     book.follow("Change the members", 2);
     book.follow("Change the members", 3);
-    book.follow("What the options cost", 0);
+    book.follow("Tuning the options", 0);
     book.finish();
 }
