@@ -13,7 +13,7 @@ use std::io;
 
 use protos::{BlockNumber, Height, SealedBlock};
 
-use crate::disk::{Directory, clear};
+use crate::disk::{Directory, clear, replace};
 use crate::reader::ReadError;
 use crate::segment::record::Head;
 use crate::segment::recover::{Damage, ReadFault, read_head, read_record};
@@ -62,11 +62,12 @@ pub(crate) fn write(folder: &dyn Directory, block: &SealedBlock) -> io::Result<(
     let number = block.number();
     let head = Head::of(number, Height(number.0), block.bytes());
     let head = head.ok_or_else(|| io::Error::other("the block is too long"))?;
-    clear(folder, UNFINISHED);
-    let file = folder.create(UNFINISHED)?;
-    file.write_at(0, &[&head.encode(), block.bytes()])?;
-    file.sync()?;
-    folder.rename(UNFINISHED, &file_name(number))
+    replace(
+        folder,
+        UNFINISHED,
+        &file_name(number),
+        &[&head.encode(), block.bytes()],
+    )
 }
 
 /// Moves the mark from `old` to `new`, after the kept blocks are durable. Durable when it returns.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::manifest::ShortHash;
 use super::{ArchiveError, AuditError, BlockRanges};
-use crate::disk::{Directory, clear, read_exact_at};
+use crate::disk::{Directory, read_exact_at, replace};
 use crate::reader::{BlockReader, Segment};
 
 const FILE: &str = "archive.v1";
@@ -69,11 +69,7 @@ impl Record {
 
     /// Replaces the file atomically and durably.
     pub(crate) fn write(&self, folder: &dyn Directory) -> io::Result<()> {
-        clear(folder, UNFINISHED);
-        let file = folder.create(UNFINISHED)?;
-        file.write_at(0, &[&serde_json::to_vec(self)?])?;
-        file.sync()?;
-        folder.rename(UNFINISHED, FILE)?;
+        replace(folder, UNFINISHED, FILE, &[&serde_json::to_vec(self)?])?;
         folder.sync_dir()
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protos::ChannelId;
 
-use crate::disk::{Directory, clear};
+use crate::disk::{Directory, replace};
 
 /// Objects that never change, by channel and name. Calls block.
 pub trait ObjectStore: Send + Sync + fmt::Debug {
@@ -36,12 +36,7 @@ impl ObjectStore for FolderStore {
             folder.sync_dir()?;
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        let unfinished = format!("{name}.tmp");
-        clear(&*folder, &unfinished);
-        let file = folder.create(&unfinished)?;
-        let written = file.write_at(0, &[&bytes]).and_then(|()| file.sync());
-        written.inspect_err(|_| clear(&*folder, &unfinished))?;
-        folder.rename(&unfinished, name)?;
+        replace(&*folder, &format!("{name}.tmp"), name, &[&bytes])?;
         folder.sync_dir()
     }
 

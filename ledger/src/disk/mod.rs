@@ -116,6 +116,21 @@ pub(crate) fn clear(folder: &dyn Directory, name: &str) {
     let _ = folder.remove_file(name).or_else(|_| folder.remove_folder(name));
 }
 
+/// Replaces the file `name` atomically, by way of the file `temporary`. The new name is durable after the next
+/// [`sync_dir`](Directory::sync_dir), so that several files can share one.
+pub(crate) fn replace(
+    folder: &dyn Directory,
+    temporary: &str,
+    name: &str,
+    parts: &[&[u8]],
+) -> io::Result<()> {
+    clear(folder, temporary);
+    let file = folder.create(temporary)?;
+    let written = file.write_at(0, parts).and_then(|()| file.sync());
+    written.inspect_err(|_| clear(folder, temporary))?;
+    folder.rename(temporary, name)
+}
+
 /// True when the error says that the disk (or the quota on it) has no room left.
 pub fn is_disk_full(error: &io::Error) -> bool {
     matches!(

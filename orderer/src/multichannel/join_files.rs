@@ -3,15 +3,14 @@
 //! `pendingops/join/<channel>.join` is durable before anything else is done; what a crash leaves unfinished is finished at
 //! the next start. Operators may put such files there themselves (`docs/spec/dropin.md` §6).
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use bytes::Bytes;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::Block;
+use sdk::atomic_file::{AtomicFile, sync_parent};
 
 /// End of a join file's name.
 const SUFFIX: &str = ".join";
@@ -43,24 +42,14 @@ impl JoinFiles {
 
     /// Writes the file of `channel`, durably.
     pub(super) fn save(&self, channel: &ChannelId, join: &Bytes) -> io::Result<()> {
-        let temporary = self.folder.join(format!("{channel}{SUFFIX_TEMPORARY}"));
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&temporary)?;
-        file.write_all(join)?;
-        file.sync_all()?;
-        fs::rename(&temporary, self.path(channel))?;
-        self.sync()
+        AtomicFile::create(&self.path(channel), "~", 0o600)?.write(join)
     }
 
     /// Deletes the file of `channel`, if there is one.
     pub(super) fn remove(&self, channel: &ChannelId) -> io::Result<()> {
         match fs::remove_file(self.path(channel)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => self.sync(),
+            _ => sync_parent(&self.path(channel)),
         }
     }
 
@@ -86,10 +75,6 @@ impl JoinFiles {
 
     fn path(&self, channel: &ChannelId) -> PathBuf {
         self.folder.join(format!("{channel}{SUFFIX}"))
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        File::open(&self.folder)?.sync_all()
     }
 }
 

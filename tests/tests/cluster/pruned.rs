@@ -255,6 +255,19 @@ pub(crate) async fn a_newcomer_catches_up_past_pruned_members_from_the_complete_
     let told = ended_with(1, &cluster.ordain_at(0, &["backup", "-o", "whole"]));
     assert_has(&told, "has pruned block 2 ");
     let (_, from) = told.trim_end().rsplit_once("--from ").expect("a hint");
+    let connection = cluster
+        .connection_file_of("all", &[0, 1, 2])
+        .display()
+        .to_string();
+    let continued = ended_with(0, &cluster.ordain(&["backup", "-o", "whole", "-c", &connection]));
+    assert_has(&continued, "did not deliver block 2; continuing with ");
+    let hash = |output: &str| {
+        output
+            .split_once("newest hash ")
+            .map(|(_, rest)| rest[..64].to_owned())
+    };
+    let direct = ended_with(0, &cluster.ordain_at(2, &["backup", "-o", "direct"]));
+    assert_eq!(hash(&continued).expect("a hash"), hash(&direct).expect("a hash"));
     let part = ["backup", "-o", "part", "--from", from];
     ended_with(0, &cluster.ordain_at(0, &[&part[..], &["--to", "20"]].concat()));
     ended_with(0, &cluster.ordain_at(2, &part));

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use protos::{BlockNumber, SealedBlock};
+use sdk::blocks::Tip;
 use sdk::deliver::{Position, Resume, Seek};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 use transaction_index::{BlockSummary, FillError, TransactionIndex, fill, open_for};
 
 use crate::app::App;
-use crate::source::NodeHeight;
 use crate::view::block::BlockLine;
 
 /// Time without a block after which the other nodes are asked.
@@ -124,7 +124,7 @@ async fn follow(app: &App) {
 }
 
 /// Whether the best node lacks the newest known block, or has a different one.
-async fn is_replaced(app: &App, node: NodeHeight) -> bool {
+async fn is_replaced(app: &App, node: Tip) -> bool {
     let Some(known) = app.live.borrow().newest.clone() else {
         return false;
     };
@@ -137,14 +137,14 @@ async fn is_replaced(app: &App, node: NodeHeight) -> bool {
 }
 
 /// Receives new blocks until the stream ends. Returns whether there was any, or silence.
-async fn receive(app: &App, height: u64, newest: NodeHeight) -> bool {
+async fn receive(app: &App, height: u64, newest: Tip) -> bool {
     // Blocks that were missed meanwhile are left out: the page asks for them.
     let start = height.max(newest.height.saturating_sub(1));
     let seek = Seek {
         best_effort: !newest.is_fresh,
         ..Seek::follow(Position::Number(BlockNumber(start)))
     };
-    let Ok(reader) = app.source.reader(app.source.preferred()).await else {
+    let Ok(reader) = app.source.reader().await else {
         return false;
     };
     let mut blocks = reader.stream(seek, Resume::NEVER);
@@ -211,7 +211,7 @@ async fn fill_index(app: &App, cache: &Path) -> Result<(), FillError> {
     let has_height = |live: &LiveState| live.height > 0;
     // The sender lives as long as the app.
     drop(app.live.subscribe().wait_for(has_height).await);
-    let Ok(reader) = app.source.reader(app.source.preferred()).await else {
+    let Ok(reader) = app.source.reader().await else {
         sleep(PAUSE).await;
         return Ok(());
     };

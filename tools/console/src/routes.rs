@@ -192,7 +192,7 @@ async fn overview(Extension(app): Channel) -> Answer<Overview> {
         nodes: app.source.addresses(),
         program: cluster::program(&app).await,
         height: live.height,
-        identity: app.source.msp_id(),
+        identity: app.source.msp_id.clone(),
         index: live.index,
         stale: live.is_stale,
     }))

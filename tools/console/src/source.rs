@@ -1,22 +1,19 @@
 //! Blocks of the first node that has them. The last ones stay in memory, up to a number of bytes; older ones are fetched again.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use client::connection_file::ConnectionFileError;
-use futures::StreamExt as _;
 use futures::future::join_all;
-use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use protos::wire::common::Status;
 use protos::{BlockNumber, ChannelId, SealedBlock};
-use sdk::deliver::{BlockReader, DeliverError, DeliverService, DeliverStream, Position, Resume, Seek};
-use sdk::envelope::EnvelopeSigner;
-use sdk::{Client, Connection, ConnectionFile, Options, Target};
-use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
-use tokio::time::{Instant, timeout, timeout_at};
+use sdk::blocks::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, Tip};
+use sdk::connection::ConnectError;
+use sdk::deliver::{BlockReader, DeliverService, Position, Seek};
+use sdk::{Client, ConnectionFile, Options};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
 
 use crate::refusal::Refusal;
 use crate::view::Signer;
@@ -25,23 +22,17 @@ const CACHE_BYTES: usize = 32 << 20;
 const CACHE_BLOCKS: usize = 256;
 /// Blocks that are received at once: together with the cache, the two streams of `live` and what is made of a block, 200 MB.
 const FETCHES_MAX: usize = 3;
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 /// Longest time for a block.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
 /// Longest time for all nodes to name their newest block.
 const SURVEY_TIME_MAX: Duration = Duration::from_secs(4);
 
-const NOT_FOUND: i32 = Status::NotFound as i32;
-const UNAVAILABLE: i32 = Status::ServiceUnavailable as i32;
-
 #[derive(Debug)]
 pub(crate) struct Source {
-    /// At least one.
-    nodes: Vec<Node>,
-    signer: EnvelopeSigner,
+    nodes: BlockSource,
     pub(crate) service: DeliverService,
-    /// The node that is asked first.
-    preferred: AtomicUsize,
+    /// The organisation of the identity that reads.
+    pub(crate) msp_id: String,
     cache: Mutex<BlockCache>,
     fetches: Semaphore,
     /// Verifies blocks of BFT channels. None for peers.
@@ -49,26 +40,11 @@ pub(crate) struct Source {
     file: ConnectionFile,
 }
 
-#[derive(Debug)]
-struct Node {
-    target: Target,
-    /// Reconnects by itself.
-    connection: OnceCell<Connection>,
-}
-
-/// Height of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct NodeHeight {
-    /// It orders the channel, or is a peer. Others may lack blocks.
-    pub(crate) is_fresh: bool,
-    pub(crate) height: u64,
-}
-
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum SourceError {
     #[error("block {number} was not found on {nodes}")]
     Missing {
-        number: String,
+        number: u64,
         /// All that were asked, and why some did not answer.
         nodes: String,
     },
@@ -104,17 +80,13 @@ impl From<SourceError> for Refusal {
 
 impl Source {
     pub(crate) fn new(file: &ConnectionFile, service: DeliverService) -> Result<Self, ConnectionFileError> {
-        let node = |target| Node {
-            target,
-            connection: OnceCell::new(),
-        };
+        let (targets, signer) = (file.targets()?, file.signer()?);
         Ok(Self {
             client: Mutex::new(verifying_client(file, service)),
             file: file.clone(),
-            nodes: file.targets()?.into_iter().map(node).collect(),
-            signer: file.signer()?,
+            msp_id: Signer::of(signer.creator()).msp_id.unwrap_or_default(),
+            nodes: BlockSource::new(&targets, signer, service),
             service,
-            preferred: AtomicUsize::new(0),
             cache: Mutex::default(),
             fetches: Semaphore::new(FETCHES_MAX),
         })
@@ -127,35 +99,17 @@ impl Source {
     }
 
     pub(crate) fn channel(&self) -> &ChannelId {
-        self.signer.channel()
-    }
-
-    /// The organisation of the identity that reads.
-    pub(crate) fn msp_id(&self) -> String {
-        Signer::of(self.signer.creator()).msp_id.unwrap_or_default()
+        self.nodes.channel()
     }
 
     pub(crate) fn addresses(&self) -> Vec<String> {
-        self.nodes
-            .iter()
-            .map(|node| node.target.address.to_string())
-            .collect()
+        let address = |node| self.nodes.address(node).to_string();
+        self.nodes.nodes_from(0).map(address).collect()
     }
 
-    /// The node that is asked first.
-    pub(crate) fn preferred(&self) -> usize {
-        self.preferred.load(Ordering::Relaxed)
-    }
-
-    pub(crate) async fn reader(&self, place: usize) -> Result<BlockReader, String> {
-        let node = &self.nodes[place];
-        let connecting = node.connection.get_or_try_init(|| node.target.connect());
-        let connection = match timeout(CONNECT_TIME_MAX, connecting).await {
-            Ok(Ok(connection)) => connection.clone(),
-            Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err(format!("timed out connecting to {}", node.target.address)),
-        };
-        Ok(BlockReader::new(connection, self.signer.clone(), self.service))
+    /// Reads from the node that was [chosen](Self::choose).
+    pub(crate) async fn reader(&self) -> Result<BlockReader, ConnectError> {
+        self.nodes.reader(self.nodes.preferred()).await
     }
 
     pub(crate) async fn block(&self, number: u64) -> Result<SealedBlock, SourceError> {
@@ -167,9 +121,8 @@ impl Source {
         if let Some(block) = self.cached(number) {
             return Ok(block);
         }
-        let block = self
-            .fetch(Seek::one(Position::Number(BlockNumber(number))))
-            .await?;
+        let block = self.stream(number, number, false).next().await;
+        let block = block.map_err(|errors| self.error(number, &errors))?;
         self.cache.lock().insert(block.clone());
         Ok(block)
     }
@@ -204,11 +157,8 @@ impl Source {
     /// The same, bypassing the cache.
     pub(crate) async fn fetch_head(&self, number: u64) -> Result<SealedBlock, SourceError> {
         let _permit = self.fetches.acquire().await;
-        let seek = Seek {
-            headers_only: true,
-            ..Seek::one(Position::Number(BlockNumber(number)))
-        };
-        self.fetch(seek).await
+        let head = self.stream(number, number, true).next().await;
+        head.map_err(|errors| self.error(number, &errors))
     }
 
     /// Prepares to read consecutive blocks up to `last`, bypassing the cache.
@@ -225,92 +175,55 @@ impl Source {
         self.cache.lock().get(number)
     }
 
-    /// The block that `seek` names, from any node that has it.
-    async fn fetch(&self, seek: Seek) -> Result<SealedBlock, SourceError> {
+    fn stream(&self, first: u64, last: u64, headers_only: bool) -> FailoverStream {
+        let [first, last] = [first, last].map(|number| Position::Number(BlockNumber(number)));
         let seek = Seek {
+            stop: Some(last),
             best_effort: true,
-            ..seek
+            headers_only,
+            ..Seek::one(first)
         };
-        let (first, count) = (self.preferred(), self.nodes.len());
-        let (mut is_missing, mut answers) = (false, Vec::new());
-        for place in (0..count).map(|step| (first + step) % count) {
-            let address = &self.nodes[place].target.address;
-            let reader = match self.reader(place).await {
-                Ok(reader) => reader,
-                Err(error) => {
-                    answers.push(error);
-                    continue;
-                }
-            };
-            match reader.one(seek, ANSWER_TIME_MAX).await {
-                Ok(block) => return Ok(block),
-                Err(DeliverError::Refused { status: NOT_FOUND }) => {
-                    is_missing = true;
-                    answers.push(address.to_string());
-                }
-                Err(error) => answers.push(format!("{address}: {error}")),
-            }
-        }
-        let answers = answers.join("; ");
-        Err(match (is_missing, seek.start) {
-            (true, Position::Number(number)) => SourceError::Missing {
-                number: number.to_string(),
-                nodes: answers,
-            },
-            _ => SourceError::Unavailable(answers),
-        })
+        let timeouts = Timeouts {
+            block: ANSWER_TIME_MAX,
+            retry: Duration::ZERO,
+        };
+        self.nodes.stream(seek, timeouts)
     }
 
-    async fn newest_of(&self, place: usize) -> Result<NodeHeight, String> {
-        let reader = self.reader(place).await?;
-        let mut seek = Seek {
-            headers_only: true,
-            ..Seek::one(Position::Newest)
-        };
-        let mut answer = reader.one(seek, SURVEY_TIME_MAX).await;
-        let is_fresh = !matches!(answer, Err(DeliverError::Refused { status: UNAVAILABLE }));
-        if !is_fresh {
-            seek.best_effort = true;
-            answer = reader.one(seek, SURVEY_TIME_MAX).await;
+    fn error(&self, number: u64, errors: &ReadErrors) -> SourceError {
+        let texts = errors.iter().map(|(node, error)| match error {
+            ReadError::Connect(error) => error.to_string(),
+            ReadError::Deliver(_) if error.is_not_found() => self.nodes.address(*node).to_string(),
+            ReadError::Deliver(error) => format!("{}: {error}", self.nodes.address(*node)),
+        });
+        let nodes = texts.collect::<Vec<_>>().join("; ");
+        if errors.iter().any(|(_, error)| error.is_not_found()) {
+            SourceError::Missing { number, nodes }
+        } else {
+            SourceError::Unavailable(nodes)
         }
-        let block = answer.map_err(|error| error.to_string())?;
-        Ok(NodeHeight {
-            is_fresh,
-            height: block.height().0,
-        })
     }
 
     /// Heights of all nodes, in their order.
-    pub(crate) async fn survey(&self) -> Vec<Result<NodeHeight, String>> {
-        let ask = |place| async move {
-            let answer = timeout(SURVEY_TIME_MAX, self.newest_of(place)).await;
-            answer.unwrap_or_else(|_| Err(format!("no response within {} s", SURVEY_TIME_MAX.as_secs())))
+    pub(crate) async fn survey(&self) -> Vec<Result<Tip, String>> {
+        let ask = |node| async move {
+            let tip = timeout(SURVEY_TIME_MAX, self.nodes.tip(node)).await;
+            let tip = tip.map_err(|_| format!("no response within {} s", SURVEY_TIME_MAX.as_secs()))?;
+            tip.map_err(|error| error.to_string())
         };
-        join_all((0..self.nodes.len()).map(ask)).await
+        join_all(self.nodes.nodes_from(0).map(ask)).await
     }
 
-    /// Prefers the node with the most blocks of those that order the channel; at first the one that answers soonest.
-    pub(crate) async fn choose(&self, is_first: bool) -> Result<NodeHeight, SourceError> {
-        let deadline = Instant::now() + SURVEY_TIME_MAX;
-        let ask = |place| async move { (place, self.newest_of(place).await) };
-        let mut asked: FuturesUnordered<_> = (0..self.nodes.len()).map(ask).collect();
-        let (mut best, mut errors) = (None::<(NodeHeight, usize)>, Vec::new());
-        while let Ok(Some((place, answer))) = timeout_at(deadline, asked.next()).await {
-            match answer {
-                Ok(newest) => {
-                    best = best.max(Some((newest, place)));
-                    if is_first && newest.is_fresh {
-                        break;
-                    }
-                }
-                Err(error) => errors.push(error),
-            }
-        }
-        let Some((newest, place)) = best else {
-            return Err(SourceError::Unavailable(errors.join("; ")));
-        };
-        self.preferred.store(place, Ordering::Relaxed);
-        Ok(newest)
+    /// Prefers the node with the most blocks of those that order the channel; at first the one that responds soonest.
+    pub(crate) async fn choose(&self, is_first: bool) -> Result<Tip, SourceError> {
+        let grace = if is_first { Duration::ZERO } else { SURVEY_TIME_MAX };
+        let best = self.nodes.best_tip(SURVEY_TIME_MAX, grace).await;
+        let (tip, node) = best.map_err(|errors| {
+            let texts: Vec<_> = errors.iter().map(|(_, error)| error.to_string()).collect();
+            SourceError::Unavailable(texts.join("; "))
+        })?;
+        self.nodes.prefer(node);
+        Ok(tip)
     }
 }
 
@@ -325,34 +238,25 @@ fn verifying_client(file: &ConnectionFile, service: DeliverService) -> Option<Cl
     client.filter(|_| service == DeliverService::Orderer)
 }
 
-/// Consecutive blocks, streamed from the preferred node.
+/// Consecutive blocks from any node.
 pub(crate) struct BlockRange<'a> {
     source: &'a Source,
     last: u64,
-    stream: Option<DeliverStream>,
+    stream: Option<FailoverStream>,
     _permit: Option<SemaphorePermit<'a>>,
 }
 
 impl BlockRange<'_> {
-    /// Block `number`, which must follow that of the previous call. If the stream fails, it is requested from all nodes.
+    /// Block `number`, which must follow that of the previous call.
     pub(crate) async fn get(&mut self, number: u64) -> Result<SealedBlock, SourceError> {
-        let position = |number| Position::Number(BlockNumber(number));
-        if self.stream.is_none() {
-            let seek = Seek {
-                stop: Some(position(self.last)),
-                best_effort: true,
-                ..Seek::one(position(number))
-            };
-            let reader = self.source.reader(self.source.preferred()).await;
-            self.stream = reader.ok().map(|reader| reader.stream(seek, Resume::NEVER));
-        }
-        if let Some(stream) = &mut self.stream
-            && let Ok(Ok(Some(block))) = timeout(ANSWER_TIME_MAX, stream.next()).await
-        {
-            return Ok(block);
-        }
-        self.stream = None;
-        self.source.fetch(Seek::one(position(number))).await
+        let open = || self.source.stream(number, self.last, false);
+        let mut stream = self.stream.take().unwrap_or_else(open);
+        let block = stream
+            .next()
+            .await
+            .map_err(|errors| self.source.error(number, &errors))?;
+        self.stream = Some(stream);
+        Ok(block)
     }
 }
 

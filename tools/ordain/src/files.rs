@@ -1,12 +1,12 @@
 //! Reads and writes whole files, or standard input and output.
 
-use std::fs::{self, OpenOptions, Permissions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use sdk::atomic_file::AtomicFile;
 use serde_json::json;
 
 use super::{Failure, output};
@@ -124,31 +124,16 @@ fn try_replace(path: &Path, content: &[u8], new_mode: u32) -> io::Result<()> {
     } else {
         path.to_owned()
     };
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(format!(".{}.part", std::process::id()));
-    let part = path.with_file_name(name);
-    // Left by a killed process with the same process id.
-    let _ = fs::remove_file(&part);
-    let renamed = write_new(&part, content, existing, new_mode).and_then(|()| fs::rename(&part, &path));
-    if renamed.is_err() {
-        // The first error is the one to report.
-        let _ = fs::remove_file(&part);
+    let part = AtomicFile::create(&path, &format!(".{}.part", std::process::id()), new_mode)?;
+    if let Some(permissions) = existing {
+        part.file().set_permissions(permissions)?;
     }
-    renamed
-}
-
-fn write_new(path: &Path, content: &[u8], permissions: Option<Permissions>, mode: u32) -> io::Result<()> {
-    let mut options = OpenOptions::new();
-    let mut file = options.write(true).create_new(true).mode(mode).open(path)?;
-    if let Some(permissions) = permissions {
-        file.set_permissions(permissions)?;
-    }
-    file.write_all(content)?;
-    file.sync_all()
+    part.write(content)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs::Permissions;
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;

@@ -1,14 +1,17 @@
 //! `ordain find`
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use client::ConnectionFile;
-use client::deliver::{BlockReader, DeliverService};
+use client::deliver::{DeliverError, DeliverService};
+use sdk::blocks::BlockSource;
 use serde::Serialize;
-use transaction_index::{BlockSummary, IdPrefix, Location, Lookup, TransactionIndex, catch_up, open_for};
+use transaction_index::{
+    BlockSummary, FillError, IdPrefix, Location, Lookup, TransactionIndex, catch_up, open_for,
+};
 
-use super::connect::{ReadArgs, Wait, connect, connect_to_read, lenient_client};
+use super::connect::{ReadArgs, Wait, choose, lenient_client};
 use super::{Failure, output};
 
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
@@ -47,15 +50,10 @@ struct SearchHit {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let (file, service) = self.read.resolve()?;
-        let (targets, signer) = (file.targets()?, file.signer()?);
-        let reached = match service {
-            DeliverService::Orderer => connect_to_read(&targets, &signer).await?,
-            DeliverService::Peer => connect(&targets).await?,
-        };
-        let reader = BlockReader::new(reached.connection, signer, service);
+        let source = BlockSource::new(&file.targets()?, file.signer()?, service);
+        choose(&source).await?;
         let folder = self.cache.unwrap_or_else(transaction_index::default_folder);
-        let index = Arc::new(open_for(&reader, &folder).await?);
-        let place = search(&index, &reader, &self.id).await?;
+        let place = search(&source, &folder, &self.id).await?;
         if service == DeliverService::Orderer {
             let confirmed = confirm(&file, place, &self.id);
             Wait::default()
@@ -97,19 +95,37 @@ async fn confirm(file: &ConnectionFile, place: Location, id: &IdPrefix) -> Resul
     .hint("the node is faulty; ask another one with --orderer, and with an empty folder as --cache"))
 }
 
-/// Updates the index first: the chain may have been replaced, and a new block may make a prefix ambiguous.
-async fn search(
-    index: &Arc<TransactionIndex>,
-    reader: &BlockReader,
-    id: &IdPrefix,
-) -> Result<Location, Failure> {
-    let bar = cli::progress::bar(0, BAR);
-    let height = catch_up(index, reader, |next, height| {
+/// Updates the index from the first node that delivers all its blocks, and returns it with that node's height.
+async fn update(source: &BlockSource, folder: &Path) -> Result<(Arc<TransactionIndex>, u64), Failure> {
+    let (bar, mut errors) = (cli::progress::bar(0, BAR), Vec::<Failure>::new());
+    let progress = |next, height| {
         bar.set_length(height);
         bar.set_position(next);
-    })
-    .await?;
-    bar.finish_and_clear();
+    };
+    for node in source.nodes_from(source.preferred()) {
+        let Ok(reader) = source.reader(node).await else {
+            continue;
+        };
+        let updated = async {
+            let index = Arc::new(open_for(&reader, folder).await?);
+            let height = catch_up(&index, &reader, progress).await?;
+            bar.finish_and_clear();
+            Ok::<_, FillError>((index, height))
+        };
+        match updated.await {
+            Err(error @ (FillError::Silent | FillError::Deliver(DeliverError::Broken { .. }))) => {
+                errors.push(error.into())
+            }
+            outcome => return Ok(outcome?),
+        }
+    }
+    let unreachable = || Failure::new("no node can be reached any longer").hint("run the command again");
+    Err(errors.into_iter().next().unwrap_or_else(unreachable))
+}
+
+/// Updates the index first: the chain may have been replaced, and a new block may make a prefix ambiguous.
+async fn search(source: &BlockSource, folder: &Path, id: &IdPrefix) -> Result<Location, Failure> {
+    let (index, height) = update(source, folder).await?;
     match index.find_prefix(id, height)? {
         Lookup::Unique(location) => Ok(location),
         Lookup::Ambiguous => {

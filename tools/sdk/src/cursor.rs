@@ -1,15 +1,14 @@
 //! The position of an application in the chain, in a file that survives a crash.
 
-use std::ffi::OsString;
 use std::fmt::Write as _;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use protos::{ChannelId, SealedBlock};
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
+use crate::atomic_file::AtomicFile;
 
 /// The last transaction that an application has processed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,15 +97,7 @@ fn wrong(path: &Path, reason: &dyn std::fmt::Display) -> Error {
 }
 
 fn write(path: &Path, place: &Place) -> io::Result<()> {
-    let mut aside = OsString::from(path);
-    aside.push(".new");
-    let mut file = File::create(&aside)?;
-    file.write_all(&serde_json::to_vec(place)?)?;
-    file.sync_all()?;
-    fs::rename(&aside, path)?;
-    // The renaming is durable once the folder is synced.
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+    AtomicFile::create(path, ".new", 0o666)?.write(&serde_json::to_vec(place)?)
 }
 
 #[cfg(test)]

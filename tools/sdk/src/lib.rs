@@ -27,9 +27,11 @@
 //! | [`envelope`] | making and signing envelopes |
 //! | [`broadcast`] | submitting them to one node, many in flight |
 //! | [`deliver`] | fetching and following the blocks of one node |
+//! | [`blocks`] | the same from several nodes, with failover |
 //! | [`verify`] | a chain's links, data hashes and signatures, checked block by block |
 //! | [`history`] | the same for parts of a chain, and for blocks from before a migration to BFT |
 //! | [`msp_folder`] | the identity that an MSP folder holds |
+//! | [`atomic_file`] | crash-safe replacement of a file |
 //! | [`backoff`] | pauses between attempts |
 //! | `pkcs11` | with the feature `pkcs11`: keys in an HSM |
 //! | `participation`, `yaml` | with the feature `admin`: the admin API, and a type that tools for operators share |
@@ -41,8 +43,9 @@
 #![warn(missing_docs)]
 
 mod application;
+pub mod atomic_file;
 pub mod backoff;
-mod blocks;
+pub mod blocks;
 pub mod broadcast;
 mod channel;
 mod codec;

@@ -1,8 +1,7 @@
 //! `orderer ledger export`: writes the blocks of a channel to one portable file.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs;
 use std::io::{self, BufWriter, IsTerminal as _, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -10,6 +9,7 @@ use cli::Failure;
 use ledger::{Damage, Inspection};
 use protos::hash::Sha256;
 use protos::{BlockNumber, ChannelId, SealedBlock, block_file};
+use sdk::atomic_file::AtomicFile;
 use serde::Serialize;
 
 use super::archived::ArchivedBlocks;
@@ -184,29 +184,12 @@ fn into_file(
     bar: &indicatif::ProgressBar,
 ) -> Result<ExportReport, Failure> {
     let path = &arguments.output;
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(format!(".{}.part", std::process::id()));
-    let part = path.with_file_name(name);
     let failed = |error: io::Error| Failure::new(format!("cannot write {}: {error}", path.display()));
-    let file = create(&part).map_err(failed)?;
-    let done = copy(arguments, reading, file, bar).and_then(|(exported, file)| {
-        let moved = file.sync_all().and_then(|()| fs::rename(&part, path));
-        moved.map_err(failed)?;
-        Ok(exported)
-    });
-    if done.is_err() {
-        let _ = fs::remove_file(&part); // the first error is the one that counts
-    }
-    done
-}
-
-fn create(path: &Path) -> io::Result<File> {
-    OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(FILE_MODE)
-        .open(path)
+    let part =
+        AtomicFile::create(path, &format!(".{}.part", std::process::id()), FILE_MODE).map_err(failed)?;
+    let (exported, _) = copy(arguments, reading, part.file(), bar)?;
+    part.commit().map_err(failed)?;
+    Ok(exported)
 }
 
 fn copy<W: Write>(

@@ -10,11 +10,10 @@ mod review;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use std::{fs, io};
 
 use configtx::duration::GoDuration;
 use configtx::genesis::{
@@ -27,6 +26,7 @@ use protos::wire::common::implicit_meta_policy::Rule;
 use protos::wire::common::msp_role::MspRoleType as Role;
 use protos::wire::common::{Block, ConfigGroup, Policy};
 use protos::wire::orderer::BatchSize;
+use sdk::atomic_file::AtomicFile;
 
 pub(crate) use consensus::bft_options;
 pub use consensus::{BftConsenterSpec, ConsensusKind, ConsensusSpec, ConsenterSpec};
@@ -229,27 +229,7 @@ fn write_in_one_step(path: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
         fs::DirBuilder::new().recursive(true).mode(0o750).create(folder)?;
     }
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(".part");
-    let part = path.with_file_name(name);
-    let written = write_new(&part, content).and_then(|()| fs::rename(&part, path));
-    if written.is_err() {
-        // Best effort: the error that led here is the one to report.
-        let _ = fs::remove_file(&part);
-    }
-    written
-}
-
-fn write_new(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut options = fs::OpenOptions::new();
-    let mut file = options
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o640)
-        .open(path)?;
-    file.write_all(content)?;
-    file.sync_all()
+    AtomicFile::create(path, ".part", 0o640)?.write(content)
 }
 
 impl BatchSpec {

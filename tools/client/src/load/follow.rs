@@ -1,20 +1,26 @@
 //! Follows each channel of a run and searches its blocks for the sent envelopes.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use protos::{BlockNumber, SealedBlock};
+use sdk::blocks::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts};
+use sdk::deliver::{DeliverError, DeliverService, Position, Seek};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::source::{Orderers, Source, SourceError};
 use super::tally::Tally;
 use super::{LoadError, LoadSpec};
 use crate::verify::{ChainVerifier, VerifyError};
 
 /// Interval between checks for missing envelopes.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long to retry if there is no other orderer to continue with, or if no orderer orders the channel.
+const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How long to wait for the heights of the other orderers after the first response.
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Statistics of one chain, or of all.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,8 +40,8 @@ pub(super) struct FollowReport {
 
 /// Where to start in a channel.
 pub(super) struct Start {
-    orderers: Orderers,
-    first: BlockNumber,
+    orderers: BlockSource,
+    blocks: FailoverStream,
     verifier: Option<ChainVerifier>,
 }
 
@@ -45,27 +51,64 @@ pub(super) async fn starts(
     spec: &LoadSpec,
     mut verifier: Option<ChainVerifier>,
 ) -> Result<Vec<Start>, LoadError> {
+    let (targets, retry) = match spec.targets.split_first() {
+        None => return Err(LoadError::Empty),
+        Some((_, others)) if spec.fail_over && !others.is_empty() => (&spec.targets[..], spec.patience),
+        Some((first, _)) => (std::slice::from_ref(first), RETRY_TIMEOUT),
+    };
+    let timeouts = Timeouts {
+        block: Duration::MAX,
+        retry,
+    };
     let mut starts = Vec::new();
     for signer in spec.channels() {
-        let orderers = Orderers::new(spec, signer);
+        let orderers = BlockSource::new(targets, signer.clone(), DeliverService::Orderer);
         let verifier = verifier.take();
         // Always requested, so that a missing channel or an unreachable node is reported at once.
-        let newest = orderers.newest().await?;
+        let newest = newest(&orderers).await?;
+        let first = verifier.as_ref().map_or(newest.next(), ChainVerifier::next);
         starts.push(Start {
+            blocks: orderers.stream(Seek::follow(Position::Number(first)), timeouts),
             orderers,
-            first: verifier.as_ref().map_or(newest.next(), ChainVerifier::next),
             verifier,
         });
     }
     Ok(starts)
 }
 
+/// The newest block of the orderers that order the channel. Waits for an election.
+async fn newest(orderers: &BlockSource) -> Result<BlockNumber, LoadError> {
+    let began = Instant::now();
+    loop {
+        let error = match orderers.best_tip(RETRY_TIMEOUT, STRAGGLER_TIMEOUT).await {
+            Ok((tip, _)) if tip.is_fresh => return Ok(BlockNumber(tip.height.saturating_sub(1))),
+            Ok(_) => Some(DeliverError::Refused { status: 503 }.into()),
+            Err(errors) => errors.into_iter().map(|(_, error)| error).max_by_key(is_awaited),
+        };
+        match error.ok_or(LoadError::Empty)? {
+            error if is_awaited(&error) && began.elapsed() < RETRY_TIMEOUT => {
+                tokio::time::sleep(RETRY_DELAY).await
+            }
+            ReadError::Connect(error) => return Err(error.into()),
+            ReadError::Deliver(source) => {
+                let channel = orderers.channel().to_string();
+                return Err(LoadError::Deliver { channel, source });
+            }
+        }
+    }
+}
+
+/// An unreachable orderer is reported immediately.
+fn is_awaited(error: &ReadError) -> bool {
+    error.is_transient() && !matches!(error, ReadError::Connect(_))
+}
+
 /// One for each channel.
 pub(super) struct Followers(Vec<Follower>);
 
 impl Followers {
-    pub(super) fn start(starts: Vec<Start>, tally: &Arc<Tally>, patience: Duration) -> Self {
-        let start = |(channel, start_at)| Follower::start(start_at, channel, tally.clone(), patience);
+    pub(super) fn start(starts: Vec<Start>, tally: &Arc<Tally>) -> Self {
+        let start = |(channel, start_at)| Follower::start(start_at, channel, tally.clone());
         Self(starts.into_iter().enumerate().map(start).collect())
     }
 
@@ -98,7 +141,7 @@ impl Followers {
 }
 
 struct Follower {
-    orderers: Orderers,
+    orderers: BlockSource,
     channel: usize,
     tally: Arc<Tally>,
     latest: watch::Receiver<ChainStats>,
@@ -107,8 +150,8 @@ struct Follower {
 
 #[derive(Debug, thiserror::Error)]
 enum FollowError {
-    #[error(transparent)]
-    Source(#[from] SourceError),
+    #[error("{}", .0.iter().map(|(_, error)| error.to_string()).collect::<Vec<_>>().join("; "))]
+    Read(ReadErrors),
     #[error("block {number} does not verify: {source}")]
     Verify {
         number: BlockNumber,
@@ -117,13 +160,12 @@ enum FollowError {
 }
 
 impl Follower {
-    fn start(start_at: Start, channel: usize, tally: Arc<Tally>, patience: Duration) -> Self {
+    fn start(start_at: Start, channel: usize, tally: Arc<Tally>) -> Self {
         let Start {
             orderers,
-            first,
+            blocks,
             verifier,
         } = start_at;
-        let source = Source::new(orderers.clone(), first, patience);
         let (updates, latest) = watch::channel(ChainStats::default());
         let notes = Notes {
             channel,
@@ -135,7 +177,7 @@ impl Follower {
             channel,
             tally,
             latest,
-            task: tokio::spawn(follow(source, verifier, notes)),
+            task: tokio::spawn(follow(blocks, verifier, notes)),
         }
     }
 
@@ -144,7 +186,7 @@ impl Follower {
     async fn finish(mut self, patience: Duration) -> FollowReport {
         let failure = self.read_to_end(patience).await;
         self.task.abort();
-        let channel = self.orderers.signer.channel();
+        let channel = self.orderers.channel();
         FollowReport {
             seen: *self.latest.borrow(),
             whole: failure.is_none(),
@@ -162,7 +204,7 @@ impl Follower {
         if let WaitOutcome::Ended(error) = self.wait(patience, complete).await {
             return Some(error);
         }
-        let tip = match tokio::time::timeout(patience, self.orderers.newest()).await {
+        let tip = match tokio::time::timeout(patience, newest(&self.orderers)).await {
             Ok(Ok(tip)) => tip,
             Ok(Err(error)) => return Some(error.to_string()),
             Err(_) => return Some(format!("no newest block within {patience:?}")),
@@ -219,11 +261,15 @@ struct Notes {
     updates: watch::Sender<ChainStats>,
 }
 
-async fn follow(mut source: Source, mut verifier: Option<ChainVerifier>, notes: Notes) -> FollowError {
+async fn follow(
+    mut blocks: FailoverStream,
+    mut verifier: Option<ChainVerifier>,
+    notes: Notes,
+) -> FollowError {
     loop {
-        let block = match source.next().await {
+        let block = match blocks.next().await {
             Ok(block) => block,
-            Err(error) => return error.into(),
+            Err(errors) => return FollowError::Read(errors),
         };
         if let Err(source) = verifier
             .as_mut()

@@ -12,7 +12,7 @@
 //! | `prepare` | signing |
 //! | `send`, `leg` | the broadcast streams, in a closed loop or at a given rate, with failover |
 //! | `singles` | one stream for each envelope |
-//! | `follow`, `source` | the deliver streams, with failover |
+//! | `follow` | the deliver streams, with failover |
 //! | `tally` | the times of each envelope |
 //! | `count` | counting the envelopes in a ledger |
 //! | `report` | the verdict and the numbers |
@@ -33,7 +33,6 @@ mod read;
 mod report;
 mod send;
 mod singles;
-mod source;
 mod spec;
 mod tally;
 
@@ -151,7 +150,7 @@ impl Load {
         let (envelopes, signing_time) = prepare::envelopes(spec, progress).await?;
         let channels = spec.channel_of_signers();
         let tally = Arc::new(tally::Tally::new(envelopes, channels, progress.clone()));
-        let followers = follow::Followers::start(starts, &tally, spec.patience);
+        let followers = follow::Followers::start(starts, &tally);
         Ok(Self {
             spec: spec.clone(),
             tally,

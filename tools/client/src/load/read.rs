@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use protos::{BlockNumber, SealedBlock};
 use serde::Serialize;
 
+use super::Progress;
 use super::report::per_second;
-use super::{Progress, source};
 use crate::connection::{ConnectError, Connection, Target};
 use crate::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
 use crate::envelope::EnvelopeSigner;
@@ -96,9 +96,13 @@ impl Chain {
     /// Connects, and asks for the newest block.
     pub async fn open(spec: ReadSpec) -> Result<Self, ReadError> {
         let connection = spec.target.connect().await?;
-        let newest = source::newest(&connection, &spec.signer, true)
-            .await
-            .map_err(|error| deliver_error(&spec, error))?;
+        let seek = Seek {
+            best_effort: true,
+            ..Seek::one(Position::Newest)
+        };
+        let mut stream = DeliverStream::new(&connection, spec.signer.clone(), seek, Resume::default());
+        let newest = stream.next().await.map_err(|error| deliver_error(&spec, error))?;
+        let newest = newest.map_or(BlockNumber::GENESIS, |block| block.number());
         Ok(Self {
             spec,
             connection,

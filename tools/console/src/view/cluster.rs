@@ -9,6 +9,7 @@ use client::doctor::{Finding, Severity, channel, nodes, policies};
 use client::participation::{AdminError, ChannelInfo};
 use client::status::{ChannelStatus, ClusterStatus, NodeAccess, NodeStatus, cluster_status};
 use client::tls::ClientTls;
+use sdk::blocks::Tip;
 use sdk::deliver::DeliverService;
 use serde::Serialize;
 use tokio::time::timeout;
@@ -16,7 +17,6 @@ use tokio::time::timeout;
 use super::name;
 use crate::app::App;
 use crate::refusal::Refusal;
-use crate::source::NodeHeight;
 
 /// Lifetime of cached findings, which need a connection to each consenter.
 const FINDINGS_TTL: Duration = Duration::from_secs(30);
@@ -169,7 +169,7 @@ fn of_channel<'a>(node: &'a NodeStatus, channel: &str) -> Option<&'a ChannelStat
 
 fn node_views(
     addresses: &[String],
-    answers: &[Result<NodeHeight, String>],
+    answers: &[Result<Tip, String>],
     status: &ClusterStatus,
     channel: &str,
 ) -> Vec<NodeView> {
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn heights_and_lags_are_known_without_any_listener() {
         let addresses = ["a:1", "b:1", "c:1"].map(str::to_owned);
-        let newest = |is_fresh, height| Ok(NodeHeight { is_fresh, height });
+        let newest = |is_fresh, height| Ok(Tip { is_fresh, height });
         let answers = [newest(true, 7), newest(false, 5), Err("refused".to_owned())];
         let status = ClusterStatus {
             verdict: Verdict::Well,

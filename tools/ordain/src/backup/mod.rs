@@ -3,23 +3,27 @@
 mod migrated;
 mod pruned;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use client::backup::BlockCopy;
-use client::connection::Connection;
 use client::connection_file::ConnectionFile;
-use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
-use client::envelope::EnvelopeSigner;
+use client::deliver::{DeliverService, Position, Seek};
 use protos::{BlockNumber, SealedBlock};
+use sdk::blocks::{BlockSource, FailoverStream, Timeouts};
 use serde::Serialize;
 
-use super::connect::{ConnectionArgs, Wait, connect_to_read};
+use super::connect::{ConnectionArgs, Wait, choose};
 use super::deliver::read_block;
 use super::{Failure, output};
 use migrated::ProvenBlocks;
 
 /// The copy is synced after so many bytes, which bounds what a crash can cost.
 const SYNC_BYTES: u64 = 32 << 20;
+/// The time without a block after which another node is tried, if there is one.
+const BLOCK_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long to retry while no node can be read from.
+const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 
 /// Copy a channel's blocks into a file, or update such a copy, while the nodes run.
@@ -30,7 +34,8 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 /// the channel may copy it. While no node orders the channel, the blocks that there are are copied. `orderer ledger import` loads the copy into the data folder of a node; the file has the
 /// format of Fabric's block files.
 ///
-/// A node serves pruned blocks from its archive. If it cannot, the command fails and names the first block that it has, for --from.
+/// If a node fails or lacks a block, the command continues with the next node of the connection file. A node serves pruned blocks
+/// from its archive. If no node can, the command fails and names the first available block, for --from.
 #[derive(Debug, clap::Args)]
 // Elsewhere -o is the orderer; one letter cannot be both.
 #[command(mut_arg("orderer", |orderer| orderer.short(None)))]
@@ -75,20 +80,28 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let file = self.connection.resolve()?;
         let genesis = file.genesis.as_deref().map(read_block).transpose()?;
-        let mut copy = open(&self.output, BlockNumber(self.from), &file, genesis.as_ref()).await?;
+        let nodes = Nodes::new(&file)?;
+        let mut copy = if self.from == 0 {
+            BlockCopy::open(&self.output)?
+        } else {
+            // A copy that begins with a later block is verified by the channel's configs.
+            choose(&nodes.source).await?;
+            let configs = nodes
+                .configs(&nodes.one(Position::Newest).await?, genesis.as_ref())
+                .await?;
+            BlockCopy::open_from(&self.output, BlockNumber(self.from), configs)?
+        };
         if copy.cut_bytes() > 0 {
             eprintln!(
                 "removed {} bytes of an incomplete block from an earlier run",
                 copy.cut_bytes()
             );
         }
-        let node = Node::connect(&file).await?;
-        let newest = node.one(Position::Newest).await?;
-        node.check_same(&mut copy, &newest).await?;
+        choose(&nodes.source).await?;
+        let newest = nodes.one(Position::Newest).await?;
+        nodes.check_same(&mut copy, &newest).await?;
         let last = self.to.map_or(newest.number(), BlockNumber).min(newest.number());
-        let added = node
-            .copy(&mut copy, (last, newest.number()), genesis.as_ref())
-            .await?;
+        let added = nodes.copy(&mut copy, last, genesis.as_ref()).await?;
         let Some(newest) = copy.newest() else {
             return Err(Failure::new(format!(
                 "there is no block from {} to {last}",
@@ -101,7 +114,7 @@ impl Args {
             added,
             bytes: copy.bytes(),
             newest_hash: hex::encode(newest.hash()),
-            node: node.name,
+            node: nodes.source.address(nodes.source.preferred()).to_string(),
         };
         if self.json {
             return output::json(&result);
@@ -120,62 +133,65 @@ impl Args {
     }
 }
 
-/// A copy that begins with a later block is verified by the channel's configs, which a node is asked for.
-async fn open(
-    path: &Path,
-    first: BlockNumber,
-    file: &ConnectionFile,
-    genesis: Option<&SealedBlock>,
-) -> Result<BlockCopy, Failure> {
-    if first == BlockNumber::GENESIS {
-        return Ok(BlockCopy::open(path)?);
-    }
-    let node = Node::connect(file).await?;
-    let configs = node.configs(&node.one(Position::Newest).await?, genesis).await?;
-    Ok(BlockCopy::open_from(path, first, configs)?)
-}
-
-/// The node that the blocks come from.
-struct Node {
-    connection: Connection,
-    signer: EnvelopeSigner,
-    name: String,
-    /// For all nodes of the connection file.
+/// The nodes that the blocks come from.
+struct Nodes {
+    source: BlockSource,
+    timeouts: Timeouts,
+    /// Proves the blocks from before a migration to BFT.
     client: sdk::Client,
 }
 
-impl Node {
-    /// The first node of the connection file that orders the channel, or else the one with the most blocks.
-    async fn connect(file: &ConnectionFile) -> Result<Self, Failure> {
-        let signer = file.signer()?;
-        let reached = connect_to_read(&file.targets()?, &signer).await?;
+impl Nodes {
+    fn new(file: &ConnectionFile) -> Result<Self, Failure> {
+        let (signer, targets) = (file.signer()?, file.targets()?);
         Ok(Self {
-            connection: reached.connection,
-            signer,
-            name: reached.address.to_string(),
+            source: BlockSource::new(&targets, signer, DeliverService::Orderer),
+            timeouts: Timeouts {
+                block: if targets.len() > 1 {
+                    BLOCK_TIMEOUT
+                } else {
+                    Duration::MAX
+                },
+                retry: RETRY_TIMEOUT,
+            },
             client: sdk::Client::new(file, sdk::Options::default())?,
         })
     }
 
-    fn stream(&self, seek: Seek) -> DeliverStream {
-        let seek = Seek {
-            best_effort: true,
-            ..seek
-        };
-        DeliverStream::new(&self.connection, self.signer.clone(), seek, Resume::default())
+    fn stream(&self, mut seek: Seek) -> FailoverStream {
+        seek.best_effort = true;
+        self.source.stream(seek, self.timeouts)
     }
 
     async fn one(&self, position: Position) -> Result<SealedBlock, Failure> {
-        Ok(self.ask(position).await??)
+        let mut stream = self.stream(Seek::one(position));
+        self.next(&mut stream, position, &mut Wait::default()).await
     }
 
-    async fn ask(&self, position: Position) -> Result<Result<SealedBlock, DeliverError>, Failure> {
-        let mut stream = self.stream(Seek::one(position));
-        let answer = format_args!("an answer from {}", self.name);
-        let block = Wait::default().until(answer, stream.next()).await?;
-        block
-            .transpose()
-            .ok_or_else(|| Failure::new("the node sent no block"))
+    /// Receives the block at `position`, and reports if it comes from another node than the previous block.
+    async fn next(
+        &self,
+        stream: &mut FailoverStream,
+        position: Position,
+        wait: &mut Wait,
+    ) -> Result<SealedBlock, Failure> {
+        let from = self.source.address(stream.node());
+        let block = match wait
+            .until(format_args!("a block from {from}"), stream.next())
+            .await?
+        {
+            Ok(block) => block,
+            Err(errors) => return Err(self.explain(errors, position).await),
+        };
+        let now = self.source.address(stream.node());
+        if now != from {
+            eprintln!(
+                "{from} did not deliver block {}; continuing with {now}",
+                block.number()
+            );
+            self.source.prefer(stream.node());
+        }
+        Ok(block)
     }
 
     /// Checks that the newest common block is the same in the copy and on the node.
@@ -187,10 +203,7 @@ impl Node {
         let here = if common == newest.number() {
             *newest.hash()
         } else {
-            match self.ask(Position::Number(common)).await? {
-                Ok(block) => *block.hash(),
-                Err(error) => return Err(self.explain(error, common, newest.number()).await),
-            }
+            *self.one(Position::Number(common)).await?.hash()
         };
         if copy.hash_of(common)? == Some(here) {
             return Ok(());
@@ -203,11 +216,11 @@ impl Node {
         )
     }
 
-    /// Copies blocks up to `last` of a chain that ends with `newest`, and returns how many were added.
+    /// Copies blocks up to `last`, and returns how many were added.
     async fn copy(
         &self,
         copy: &mut BlockCopy,
-        (last, newest): (BlockNumber, BlockNumber),
+        last: BlockNumber,
         genesis: Option<&SealedBlock>,
     ) -> Result<u64, Failure> {
         let first = copy.next();
@@ -216,22 +229,17 @@ impl Node {
         }
         let bar = cli::progress::bar(last.0 - first.0 + 1, BAR);
         let mut stream = self.stream(Seek::range(Position::Number(first), Position::Number(last)));
-        let (mut added, mut synced, mut wait) = (0, copy.bytes(), Wait::default());
+        let (mut synced, mut wait) = (copy.bytes(), Wait::default());
         let mut proven = ProvenBlocks::Unopened(self.client.clone());
-        loop {
-            let next = copy.next();
-            let what = format_args!("block {next} from {}", self.name);
-            let block = match wait.until(what, stream.next()).await? {
-                Ok(Some(block)) => block,
-                Ok(None) => break,
-                Err(error) => return Err(self.explain(error, next, newest).await),
-            };
+        while copy.next() <= last {
+            let block = self
+                .next(&mut stream, Position::Number(copy.next()), &mut wait)
+                .await?;
             check_genesis(genesis, &block)?;
             if !copy.needs_quorum() {
                 proven.check(&block).await?;
             }
             copy.append(&block)?;
-            added += 1;
             bar.inc(1);
             if copy.bytes() - synced >= SYNC_BYTES {
                 sync(copy)?;
@@ -240,7 +248,7 @@ impl Node {
         }
         sync(copy)?;
         bar.finish_and_clear();
-        Ok(added)
+        Ok(last.0 - first.0 + 1)
     }
 }
 

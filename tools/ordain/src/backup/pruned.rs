@@ -1,21 +1,18 @@
 //! Copies from a node that has pruned the channel.
 
-use client::deliver::{DeliverError, Position, Seek};
+use client::deliver::{Position, Resume, Seek};
 use client::verify::ChainVerifier;
-use protos::wire::common::Status;
 use protos::{BlockNumber, SealedBlock, block};
+use sdk::blocks::{ReadError, ReadErrors};
 
-use super::{Node, check_genesis};
+use super::{Nodes, check_genesis};
 use crate::Failure;
+use crate::connect::unreachable;
 
 /// A node that serves so many blocks in a row serves all behind them. Of the pruned ones it has only some.
 const ROW_BLOCKS: u64 = 64;
 
-fn is_not_found(error: &DeliverError) -> bool {
-    matches!(error, DeliverError::Refused { status } if *status == Status::NotFound as i32)
-}
-
-impl Node {
+impl Nodes {
     /// All config blocks up to `newest`, each verified under the one before it. No node prunes the blocks that this takes.
     pub(super) async fn configs(
         &self,
@@ -39,40 +36,49 @@ impl Node {
         Ok(configs)
     }
 
-    /// The failure for `error`, which the request for block `wanted` has met. Names the first block that the node serves.
-    pub(super) async fn explain(
-        &self,
-        error: DeliverError,
-        wanted: BlockNumber,
-        newest: BlockNumber,
-    ) -> Failure {
-        if !is_not_found(&error) {
-            return error.into();
-        }
-        let (mut missing, mut first) = (wanted.0, newest.0);
-        while missing + 1 < first {
-            let middle = missing + (first - missing) / 2;
-            match self.serves(middle, newest.0.min(middle + ROW_BLOCKS)).await {
-                Ok(()) => first = middle,
-                Err(error) if is_not_found(&error) => missing = middle,
-                Err(error) => return error.into(),
-            }
-        }
+    /// The failure if no node delivers the block at `position`. If it is pruned, names the first block that the node serves.
+    pub(super) async fn explain(&self, errors: ReadErrors, position: Position) -> Failure {
+        let (Some((node, _)), Position::Number(wanted)) =
+            (errors.first().filter(|(_, error)| error.is_not_found()), position)
+        else {
+            return unreachable(errors.into_iter().map(|(_, error)| error).collect());
+        };
+        let first = match self.first_served(*node, wanted.0).await {
+            Ok(first) => first,
+            Err(error) => return error.into(),
+        };
         let what = format!(
             "{} has pruned block {wanted} and cannot read it from an archive; it serves the blocks from {first} on",
-            self.name
+            self.source.address(*node)
         );
         Failure::new(what).hint(format!(
             "name a node that has them with --orderer beside -c, or begin a copy under another name with --from {first}"
         ))
     }
 
-    async fn serves(&self, first: u64, last: u64) -> Result<(), DeliverError> {
+    /// The first block after `missing` from which `node` serves all blocks.
+    async fn first_served(&self, node: usize, mut missing: u64) -> Result<u64, ReadError> {
+        let newest = self.source.tip(node).await?.height.saturating_sub(1);
+        let mut first = newest;
+        while missing + 1 < first {
+            let middle = missing + (first - missing) / 2;
+            match self.serves(node, middle, newest.min(middle + ROW_BLOCKS)).await {
+                Ok(()) => first = middle,
+                Err(error) if error.is_not_found() => missing = middle,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(first)
+    }
+
+    async fn serves(&self, node: usize, first: u64, last: u64) -> Result<(), ReadError> {
         let [first, last] = [first, last].map(|number| Position::Number(BlockNumber(number)));
-        let mut stream = self.stream(Seek {
+        let seek = Seek {
             headers_only: true,
+            best_effort: true,
             ..Seek::range(first, last)
-        });
+        };
+        let mut stream = self.source.reader(node).await?.stream(seek, Resume::default());
         while stream.next().await?.is_some() {}
         Ok(())
     }

@@ -1,22 +1,14 @@
 //! Connects to orderers of the connection file.
 
-use std::cmp::Reverse;
 use std::fmt::Display;
-use std::time::Duration;
 
 use client::connection::{self, Address, ConnectError, Connection, Target};
-use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use client::deliver::DeliverService;
 use client::envelope::EnvelopeSigner;
-use protos::BlockNumber;
-use tokio::time::timeout;
+use sdk::blocks::{BlockSource, Tip};
 
 use super::Wait;
 use crate::Failure;
-
-/// How long an orderer may take to name its newest block.
-const NEWEST_BLOCK_TIMEOUT: Duration = Duration::from_secs(5);
-/// `SERVICE_UNAVAILABLE`: the orderer does not order the channel at the moment.
-const UNAVAILABLE: i32 = 503;
 
 pub(crate) struct ConnectedOrderer {
     /// Index in the connection file.
@@ -51,26 +43,59 @@ pub(crate) async fn connect(targets: &[Target]) -> Result<ConnectedOrderer, Fail
     })
 }
 
-/// Connects to the first orderer that orders the channel. If none does, to the one with the most blocks, and prints that newer
-/// ones may exist. Ask it with `best_effort`.
+/// Connects to the orderer that [`choose`] finds.
 pub(crate) async fn connect_to_read(
     targets: &[Target],
     signer: &EnvelopeSigner,
 ) -> Result<ConnectedOrderer, Failure> {
-    let names: Vec<String> = targets.iter().map(|target| target.address.to_string()).collect();
+    choose(&BlockSource::new(
+        targets,
+        signer.clone(),
+        DeliverService::Orderer,
+    ))
+    .await
+}
+
+/// Prefers the first node that orders the channel. If none does, prefers the one with the most blocks, and prints that newer
+/// blocks may exist. Read with `best_effort`.
+pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Failure> {
+    let names: Vec<String> = source
+        .nodes_from(0)
+        .map(|node| source.address(node).to_string())
+        .collect();
+    let (mut errors, mut skipped) = (Vec::<ConnectError>::new(), Vec::new());
+    let survey = async {
+        let mut best: Option<(Option<Tip>, usize, Connection)> = None;
+        for node in source.nodes_from(0) {
+            let connection = match source.connect(node).await {
+                Ok(connection) => connection,
+                Err(error) => {
+                    skipped.push(names[node].as_str());
+                    errors.push(error);
+                    continue;
+                }
+            };
+            // A node that refuses is the last choice. The request that follows reports its reason.
+            let tip = source.tip(node).await.ok();
+            if best.as_ref().is_none_or(|(best, ..)| tip > *best) {
+                best = Some((tip, node, connection));
+            }
+            if tip.is_some_and(|tip| tip.is_fresh) {
+                break;
+            }
+        }
+        best
+    };
     let what = format!("an answer from {}", names.join(" or "));
-    let found = Wait::default().until(what, survey(targets, signer)).await?;
-    let ChosenOrderer {
-        place,
-        connection,
-        newest,
-        skipped,
-    } = found.map_err(unreachable)?;
-    let (address, channel) = (&targets[place].address, signer.channel());
+    let best = Wait::default().until(what, survey).await?;
+    let (tip, place, connection) = best.ok_or_else(|| unreachable(errors))?;
+    source.prefer(place);
+    let (address, channel) = (source.address(place), source.channel());
     if !skipped.is_empty() {
         eprintln!("cannot reach {}; using {address}", skipped.join(", "));
     }
-    if let TipStatus::Stale(number) = newest {
+    let stale = tip.filter(|tip| !tip.is_fresh);
+    if let Some(number) = stale.map(|tip| tip.height.saturating_sub(1)) {
         eprintln!(
             "no node orders {channel} at the moment; {address} has the blocks up to {number}, and there may be newer ones"
         );
@@ -79,87 +104,8 @@ pub(crate) async fn connect_to_read(
         place,
         address: address.clone(),
         connection,
-        is_stale: matches!(newest, TipStatus::Stale(_)),
+        is_stale: stale.is_some(),
     })
-}
-
-/// An orderer to read from.
-struct ChosenOrderer {
-    place: usize,
-    connection: Connection,
-    newest: TipStatus,
-    /// The orderers that could not be reached.
-    skipped: Vec<String>,
-}
-
-/// What an orderer says of its newest block, the least useful first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum TipStatus {
-    /// It does not say. The request that follows will tell why.
-    Refused,
-    /// It does not order the channel.
-    Stale(BlockNumber),
-    Fresh,
-}
-
-async fn survey(targets: &[Target], signer: &EnvelopeSigner) -> Result<ChosenOrderer, Vec<ConnectError>> {
-    let (mut best, mut errors, mut skipped) = (None, Vec::new(), Vec::new());
-    for (place, target) in targets.iter().enumerate() {
-        let connection = match target.connect().await {
-            Ok(connection) => connection,
-            Err(error) => {
-                skipped.push(target.address.to_string());
-                errors.push(error);
-                continue;
-            }
-        };
-        let newest = newest(&connection, signer).await;
-        let rank = (newest, Reverse(place));
-        if best.as_ref().is_none_or(|(before, _)| rank > *before) {
-            best = Some((rank, connection));
-        }
-        if newest == TipStatus::Fresh {
-            break;
-        }
-    }
-    let Some(((newest, Reverse(place)), connection)) = best else {
-        return Err(errors);
-    };
-    Ok(ChosenOrderer {
-        place,
-        connection,
-        newest,
-        skipped,
-    })
-}
-
-async fn newest(connection: &Connection, signer: &EnvelopeSigner) -> TipStatus {
-    match newest_block(connection, signer, false).await {
-        Ok(_) => TipStatus::Fresh,
-        Err(Some(DeliverError::Refused { status: UNAVAILABLE })) => {
-            let stale = newest_block(connection, signer, true).await;
-            stale.map_or(TipStatus::Refused, TipStatus::Stale)
-        }
-        Err(_) => TipStatus::Refused,
-    }
-}
-
-/// The error is none if there was no answer in time.
-async fn newest_block(
-    connection: &Connection,
-    signer: &EnvelopeSigner,
-    best_effort: bool,
-) -> Result<BlockNumber, Option<DeliverError>> {
-    let seek = Seek {
-        headers_only: true,
-        best_effort,
-        ..Seek::one(Position::Newest)
-    };
-    let mut stream = DeliverStream::new(connection, signer.clone(), seek, Resume::NEVER);
-    let Ok(answer) = timeout(NEWEST_BLOCK_TIMEOUT, stream.next()).await else {
-        return Err(None);
-    };
-    answer?.map(|block| block.number()).ok_or(None)
 }
 
 /// The orderers that can be reached, at least one. Prints the others. A single orderer is not tried, as there is no

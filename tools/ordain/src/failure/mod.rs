@@ -68,6 +68,7 @@ pub(crate) fn explain(error: &(dyn Error + 'static)) -> Option<Failure> {
         .or_else(|| error.downcast_ref().map(configtx_yaml))
         .or_else(|| error.downcast_ref().map(connection_file))
         .or_else(|| error.downcast_ref().map(deliver))
+        .or_else(|| error.downcast_ref().map(node))
         .or_else(|| error.downcast_ref().map(client_library))
         .or_else(|| error.downcast_ref().map(read))
         .or_else(|| error.downcast_ref().map(verify))
@@ -191,6 +192,13 @@ fn deliver(error: &DeliverError) -> Failure {
             "is the node still running? --from continues from any block",
         )),
         _ => failure,
+    }
+}
+
+fn node(error: &sdk::blocks::ReadError) -> Failure {
+    match error {
+        sdk::blocks::ReadError::Connect(error) => connect(error),
+        sdk::blocks::ReadError::Deliver(error) => deliver(error),
     }
 }
 

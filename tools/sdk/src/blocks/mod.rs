@@ -1,8 +1,10 @@
-//! Delivers the verified blocks of a channel in order, each once, from any of its orderers.
+//! Reads the blocks of a channel in order, each once, from any of its nodes.
 //!
-//! A task reads ahead, so callers may drop the future of a call without losing a block.
+//! [`Blocks`] verifies them, and is for applications. A task reads ahead, so callers may drop the future of a call without losing a
+//! block. [`BlockSource`] is for tools that verify blocks themselves, or that read from peers.
 
 mod check;
+mod source;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,6 +25,7 @@ use crate::cursor::Place;
 use crate::deliver::{DeliverStream, Position, Resume, Seek};
 use crate::{Backoff, Error};
 use check::BlockVerifier;
+pub use source::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, Tip};
 
 /// Blocks that are read ahead. With the usual settings a block has 10 MB at most, and mostly far less.
 const AHEAD_MAX: usize = 4;
