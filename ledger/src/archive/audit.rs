@@ -64,6 +64,15 @@ struct PrunedChain<'a> {
     folder: &'a dyn Directory,
     first: Boundary,
     kept: Vec<BlockNumber>,
+    /// The closed segments from `first` on.
+    on_disk: Vec<Span>,
+}
+
+impl PrunedChain<'_> {
+    fn newest_kept_in(&self, span: &Span) -> Option<BlockNumber> {
+        let mut kept = self.kept.iter().copied();
+        kept.rfind(|number| span.blocks().contains(&number.0))
+    }
 }
 
 impl ChannelArchive {
@@ -84,8 +93,9 @@ impl ChannelArchive {
             folder: inspection.folder(),
             first: (first, hash.unwrap_or_default()),
             kept: inspection.kept().iter().copied().collect(),
+            on_disk: Vec::new(),
         };
-        self.compare(&chain, &[], false)
+        self.compare(&chain, false)
     }
 
     /// Lists the archive, and fails unless it is the ledger's. A ledger that has none yet adopts it: the archive gets a marker
@@ -167,6 +177,8 @@ impl ChannelArchive {
             .as_ref()
             .ok_or(ArchiveError::Missing(segment.first))?;
         self.bytes(&binding.marker, 0..1)?;
+        // An earlier attempt may have given the segment up, and then failed to prune it.
+        record.remove_gaps_from(segment.first);
         for boundary in [segment.first, segment.end] {
             record.add_hash(boundary, &hash_before(reader, boundary)?);
         }
@@ -195,33 +207,27 @@ impl ChannelArchive {
     }
 
     fn list_open(&self, reader: &BlockReader, searches_gaps: bool) -> Result<(), ArchiveError> {
-        let first = reader.first();
+        let (first, on_disk) = (reader.first(), closed(reader).into_iter());
         let chain = PrunedChain {
             folder: reader.folder(),
             first: (first, self.short_hash_before(reader, first)?),
             kept: reader.kept(),
+            on_disk: on_disk
+                .filter_map(|segment| self.span(reader, segment).ok())
+                .collect(),
         };
-        let on_disk = closed(reader).into_iter();
-        let on_disk: Vec<_> = on_disk
-            .filter_map(|segment| self.span(reader, segment).ok())
-            .collect();
-        self.compare(&chain, &on_disk, searches_gaps)
+        self.compare(&chain, searches_gaps)
     }
 
     /// With `searches_gaps`, also looks for unknown objects among the blocks that were given up.
-    fn compare(
-        &self,
-        chain: &PrunedChain<'_>,
-        on_disk: &[Span],
-        searches_gaps: bool,
-    ) -> Result<(), ArchiveError> {
+    fn compare(&self, chain: &PrunedChain<'_>, searches_gaps: bool) -> Result<(), ArchiveError> {
         let names = self.archive.store.list(&self.channel);
         let listing = Listing::new(names.map_err(|source| self.store_error("list", "", source))?);
         let (first, loaded) = (chain.first.0, Record::load(chain.folder));
         let mut record = loaded.clone().ok().flatten().unwrap_or_default();
         record.add_hash(first, &chain.first.1.to_bytes());
         let mut spans = self.pruned_spans(chain, &listing, &mut record, searches_gaps);
-        let archived = on_disk.iter().filter_map(|span| listing.find(span));
+        let archived = chain.on_disk.iter().filter_map(|span| listing.find(span));
         spans.extend(archived.map(|span| (span.segment.first, span)));
         if loaded == Ok(None) && !spans.is_empty() {
             // Without a record, a late join cannot be told from the loss of the oldest objects.
@@ -287,11 +293,22 @@ impl ChannelArchive {
             let known = known.filter_map(|number| Some((number, record.short_hash_before(number)?)));
             listing.leading_to([chain.first].into_iter().chain(known))
         };
-        let found = resolve(record);
-        let skipped = record.gaps.iter().filter(|_| !searches_gaps).cloned();
-        let gaps = BlockRanges::before(chain.first.0, found.values().map(Span::blocks).chain(skipped));
-        for gap in gaps.ranges() {
+        let gaps = |record: &Record| {
+            let skipped = record.gaps.iter().filter(|_| !searches_gaps).cloned();
+            BlockRanges::before(
+                chain.first.0,
+                resolve(record).values().map(Span::blocks).chain(skipped),
+            )
+        };
+        for gap in gaps(record).ranges() {
             self.search_gap(chain, listing, record, gap);
+        }
+        let has_chain =
+            !resolve(record).is_empty() || chain.on_disk.iter().any(|span| listing.find(span).is_some());
+        if has_chain && listing.is_one_chain() {
+            for gap in gaps(record).ranges() {
+                adopt_isolated(chain, listing, record, gap);
+            }
         }
         let spans = resolve(record);
         for (number, hash) in spans.values().flat_map(|span| [span.start(), span.end()]) {
@@ -303,16 +320,12 @@ impl ChannelArchive {
     /// Finds spans in `gap` whose boundaries were never recorded, as in an adopted archive: those that contain one of the ledger's
     /// kept blocks, and their successors.
     fn search_gap(&self, chain: &PrunedChain<'_>, listing: &Listing, record: &mut Record, gap: &Range<u64>) {
-        let is_unknown = |record: &Record, span: &Span| {
-            let Segment { first, end } = span.segment;
-            gap.start <= first.0 && end.0 < gap.end && record.short_hash_before(end).is_none()
-        };
         for span in listing.spans() {
-            if !is_unknown(record, span) || !self.has_kept_block(chain, span) {
+            if !is_unknown(record, gap, span) || !self.has_kept_block(chain, span) {
                 continue;
             }
             let mut next = Some(*span);
-            while let Some(span) = next.filter(|span| is_unknown(record, span)) {
+            while let Some(span) = next.filter(|span| is_unknown(record, gap, span)) {
                 record.add_hash(span.segment.end, &span.last.to_bytes());
                 next = listing.only_successor(&span);
             }
@@ -321,14 +334,32 @@ impl ChannelArchive {
 
     /// Compares the newest kept block within `span`: chains that share a genesis block differ only after it.
     fn has_kept_block(&self, chain: &PrunedChain<'_>, span: &Span) -> bool {
-        let number = chain
-            .kept
-            .iter()
-            .rfind(|number| span.blocks().contains(&number.0));
-        let Some(kept) = number.and_then(|number| kept::read(chain.folder, *number).ok()) else {
+        let number = chain.newest_kept_in(span);
+        let Some(kept) = number.and_then(|number| kept::read(chain.folder, number).ok()) else {
             return false;
         };
         let part = self.fetch(span, kept.number());
         part.is_ok_and(|blocks| blocks.iter().any(|block| block.hash() == kept.hash()))
+    }
+}
+
+/// Whether `span` is within `gap`, and no known hash says whether it belongs to the chain.
+fn is_unknown(record: &Record, gap: &Range<u64>, span: &Span) -> bool {
+    let Segment { first, end } = span.segment;
+    gap.start <= first.0 && end.0 < gap.end && record.short_hash_before(end).is_none()
+}
+
+/// Adopts the spans in `gap` that missing objects separate from every known hash. Only for an archive without a trace of another
+/// chain. A span that could be compared and still was not found is such a trace.
+fn adopt_isolated(chain: &PrunedChain<'_>, listing: &Listing, record: &mut Record, gap: &Range<u64>) {
+    let overlaps = |span: &&Span| span.segment.first.0 < gap.end && gap.start < span.segment.end.0;
+    let spans: Vec<_> = listing.spans().filter(overlaps).collect();
+    if spans
+        .iter()
+        .all(|span| is_unknown(record, gap, span) && chain.newest_kept_in(span).is_none())
+    {
+        for span in spans {
+            record.add_hash(span.segment.end, &span.last.to_bytes());
+        }
     }
 }

@@ -63,6 +63,12 @@ impl Listing {
         self.spans.values()
     }
 
+    /// Whether all spans fit into one chain: none overlap, and adjacent ones link.
+    pub(super) fn is_one_chain(&self) -> bool {
+        let mut pairs = self.spans().zip(self.spans().skip(1));
+        pairs.all(|(span, next)| span.segment.end < next.segment.first || span.end() == next.start())
+    }
+
     /// The span that continues `span`, unless there are none or several.
     pub(super) fn only_successor(&self, span: &Span) -> Option<Span> {
         let later = self.spans.range((span.end(), Boundary::default())..);

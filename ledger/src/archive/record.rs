@@ -93,6 +93,14 @@ impl Record {
         self.gaps = gaps.ranges().to_vec();
     }
 
+    /// Forgets the gaps from block `first` on.
+    pub(super) fn remove_gaps_from(&mut self, first: BlockNumber) {
+        self.gaps.retain_mut(|gap| {
+            gap.end = gap.end.min(first.0);
+            gap.start < gap.end
+        });
+    }
+
     /// Remembers the hash of the block before `number`, unless at least as many bytes of it are known.
     pub(super) fn add_hash(&mut self, number: BlockNumber, hash: &[u8]) {
         let known = self.hashes.entry(number.0).or_default();

@@ -264,6 +264,51 @@ fn adoption_reports_a_gap_and_finds_the_objects_before_it() {
 }
 
 #[test]
+fn adoption_finds_the_objects_between_two_gaps() {
+    let pruned = Pruned::without_record();
+    for segment in [2, 5] {
+        pruned.delete(&pruned.prefix(segment), ".json");
+    }
+    let (archive, gaps) = (pruned.attached(), pruned.ranges(&[2, 5]));
+    assert_eq!(archive.missing(pruned.first()), gaps);
+    assert_eq!(pruned.unreadable(&archive), gaps);
+    for lost in archive.lost(pruned.first()) {
+        pruned.restore(&archive, lost, &pruned.blocks).unwrap();
+    }
+    assert_eq!(pruned.attached().audit(pruned.first()), Ok(()));
+}
+
+#[test]
+fn adoption_takes_no_objects_of_another_chain_between_two_gaps() {
+    let pruned = Pruned::without_record();
+    for segment in 2..=5 {
+        pruned.delete(&pruned.prefix(segment), ".json");
+    }
+    let mut other = store_with(&SimDisk::new(5), &chain(40, &[], 2));
+    archive_and_prune(&mut other, &archive_on(&pruned.stored), 0).unwrap();
+    for segment in [2, 5] {
+        pruned.delete(&pruned.prefix(segment), ".json");
+    }
+    assert_eq!(
+        pruned.attached().missing(pruned.first()),
+        pruned.ranges(&[2, 3, 4, 5])
+    );
+}
+
+#[test]
+fn segment_archived_after_a_failed_prune_is_no_gap() {
+    let mut pruned = Pruned::new();
+    let segment = pruned.store.reader().segments()[0];
+    pruned
+        .attached()
+        .give_up(&pruned.store.reader(), segment)
+        .unwrap();
+    archive_and_prune(&mut pruned.store, &archive_on(&pruned.stored), usize::MAX).unwrap();
+    pruned.delete(&format!("{:020}-", segment.first.0), ".blocks");
+    assert_eq!(pruned.attached().lost(pruned.first()), [segment]);
+}
+
+#[test]
 fn blocks_pruned_without_an_archive_are_not_expected_in_it() {
     let mut store = store_with(&SimDisk::new(1), &chain(30, &[], 1));
     let (reader, segment) = (store.reader(), store.reader().segments()[0]);
