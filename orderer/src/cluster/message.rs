@@ -5,6 +5,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use consensus::transport::{ClusterMessage, ForwardMark};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
+use protos::limits::LimitError;
 use protos::wire::orderer::cluster_node_service_step_request::Payload as NodePayload;
 use protos::wire::orderer::step_request::Payload;
 use protos::wire::orderer::{
@@ -50,14 +51,20 @@ struct OrderRequest {
 pub(super) enum MessageError {
     #[error("message does not decode: {0}")]
     Decode(#[from] prost::DecodeError),
+    #[error("message {0}")]
+    Limit(#[from] LimitError),
     #[error("message is neither a Submit nor a Consensus request")]
     NeitherKind,
 }
+
+/// The metadata of a Raft message lists consenter IDs, each of which can take eight times its size when it is decoded.
+const METADATA_BYTES_MAX: usize = 1 << 20;
 
 /// Decodes one `StepRequest`: its channel and message. The message shares the memory of `bytes`.
 pub(super) fn decode(bytes: Bytes) -> Result<(String, ClusterMessage), MessageError> {
     match StepRequest::decode(bytes)?.payload {
         Some(Payload::ConsensusRequest(request)) => {
+            LimitError::check(request.metadata.len(), METADATA_BYTES_MAX, "bytes of metadata")?;
             let message = ClusterMessage::Consensus {
                 payload: request.payload,
                 metadata: request.metadata,

@@ -245,6 +245,8 @@ fn commands_limit_files_and_flags() {
         ordain(folder.path(), &encode)
     });
     assert_boundary("limit of 256 MiB", sizes);
+    let zeros = |more| format!("[{}0]{}", "0,".repeat((2 << 20) - 2), " ".repeat(1 + more)).into_bytes();
+    assert_boundary("limit of 4 MiB", run(&["deliver", "-c", "input"], &zeros));
     // The unknown key ends the command before it generates keys.
     let users = [100_000, 100_001].map(|users| format!("A:a.example:users={users}:unknown=1"));
     assert_boundary(

@@ -18,6 +18,7 @@
 //!
 //! [`ConnectionFile::read`] also accepts Fabric's [connection profiles](crate::connection_profile).
 
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
@@ -167,10 +168,24 @@ pub(crate) fn io_error(path: &Path) -> impl FnOnce(io::Error) -> ConnectionFileE
     move |source| ConnectionFileError::Io { path, source }
 }
 
+/// Reads a connection file or a profile. The limit allows for the inline certificates of thousands of nodes.
+pub(crate) fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
+    const BYTES_MAX: usize = 4 << 20;
+    let mut text = Vec::new();
+    fs::File::open(path)?
+        .take(BYTES_MAX as u64 + 1)
+        .read_to_end(&mut text)?;
+    if text.len() > BYTES_MAX {
+        let reason = format!("it exceeds the limit of {} MiB", BYTES_MAX >> 20);
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
+    }
+    Ok(text)
+}
+
 impl ConnectionFile {
     /// Reads `path`, and makes relative paths in it relative to the working directory.
     pub fn read(path: &Path) -> Result<Self, ConnectionFileError> {
-        let text = fs::read(path).map_err(io_error(path))?;
+        let text = read_limited(path).map_err(io_error(path))?;
         if let Some(profile) = ConnectionProfile::parse(path, &text)? {
             return profile.connection_file(None);
         }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use protos::ConsenterId;
+use protos::limits::{LIST_ELEMENTS_FLOOR, LimitError, check_elements, contents, list_limit};
 use protos::wire::common::Block;
 use protos::wire::raftpb::{self, ConfChange, ConfChangeType, EntryType};
 use raft::eraftpb::MessageType;
@@ -12,6 +13,11 @@ use crate::raft::node::Node;
 
 /// Above the limit of the cluster service, so it only matters if that is misconfigured.
 const MESSAGE_BYTES_MAX: usize = 128 << 20;
+
+/// The size of an entry without data: its type, term and index are required fields.
+const ENTRY_BYTES_MIN: usize = 8;
+/// Enough for 90,000 voters.
+const SNAPSHOT_METADATA_BYTES_MAX: usize = 1 << 20;
 
 /// Terms and indexes of a running cluster stay far below; above, additions could overflow.
 const NUMBER_MAX: u64 = 1 << 62;
@@ -24,6 +30,8 @@ const TERM_JUMP_MAX: u64 = 1 << 32;
 pub(in crate::raft) enum Refusal {
     #[error("message is {bytes} bytes, at most {MESSAGE_BYTES_MAX} are allowed")]
     TooLarge { bytes: usize },
+    #[error("message {0}")]
+    Limit(#[from] LimitError),
     #[error("message does not decode: {0}")]
     Decode(#[from] prost::DecodeError),
     #[error("message claims to be from {claimed}, but its sender is {from}")]
@@ -89,6 +97,7 @@ pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> 
         let bytes = payload.len();
         return Err(Refusal::TooLarge { bytes });
     }
+    check_limits(payload)?;
     let mut message = raftpb::Message::decode(payload.clone())?;
     check_addresses(from, &message, node)?;
     let (kind, class) = classify(message.r#type)?;
@@ -115,6 +124,23 @@ pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> 
     };
     check_leader(from, &incoming, node)?;
     Ok(incoming)
+}
+
+/// Bounds the memory that decoding takes. Every message of an honest member passes.
+fn check_limits(message: &[u8]) -> Result<(), LimitError> {
+    // Field numbers of `raftpb.Message`, and below of its `Entry` and `Snapshot`.
+    let (entries, snapshots) = (|| contents(message, 7), || contents(message, 9));
+    let entries_max = LIST_ELEMENTS_FLOOR.max(message.len() / ENTRY_BYTES_MIN);
+    LimitError::check(entries().count(), entries_max, "entries")?;
+    let metadata = snapshots().flat_map(|snapshot| contents(snapshot, 2));
+    LimitError::check(
+        metadata.map(<[u8]>::len).sum(),
+        SNAPSHOT_METADATA_BYTES_MAX,
+        "bytes of snapshot metadata",
+    )?;
+    let blocks = entries().flat_map(|entry| contents(entry, 4));
+    let mut blocks = blocks.chain(snapshots().flat_map(|snapshot| contents(snapshot, 1)));
+    blocks.try_for_each(|block| check_elements(block, 2, list_limit(block.len())))
 }
 
 fn check_addresses(from: ConsenterId, message: &raftpb::Message, node: &Node) -> CheckResult {

@@ -134,6 +134,43 @@ fn step(node: &mut Node, from: ConsenterId, message: &raftpb::Message) -> Result
     Ok(())
 }
 
+#[test]
+fn lists_in_a_message_are_limited_before_decoding() {
+    let is_limited =
+        |bytes: Vec<u8>| matches!(read(PEER, &bytes.into(), &follower()), Err(Refusal::Limit(_)));
+    let floor = protos::limits::LIST_ELEMENTS_FLOOR;
+    for more in [0, 1] {
+        let with_block = message(Type::App, |append| {
+            let mut block = block::next(BlockNumber(1), &[], vec![Bytes::new(); floor - 1 + more]);
+            (block.header, block.metadata) = (None, None);
+            append.entries.push(Entry {
+                data: Some(block.encode_to_vec().into()),
+                ..Entry::default()
+            });
+        });
+        let with_voters = message(Type::Snap, |snap| {
+            // Two bytes for each voter, and ten for the other fields.
+            let conf_state = Some(ConfState {
+                voters: vec![1; (1 << 19) - 5 + more],
+                ..ConfState::default()
+            });
+            let snapshot = snap.snapshot.insert(Snapshot::default());
+            snapshot.metadata.insert(SnapshotMetadata::default()).conf_state = conf_state;
+        });
+        let empty_entries = [0x3a, 0x00].repeat(floor + more);
+        let inputs = [
+            empty_entries,
+            with_block.encode_to_vec(),
+            with_voters.encode_to_vec(),
+        ];
+        assert_eq!(inputs.map(is_limited), [more == 1; 3]);
+    }
+    let smallest_entries = message(Type::App, |append| {
+        append.entries = vec![Entry::default(); 2 * floor]
+    });
+    assert!(!is_limited(smallest_entries.encode_to_vec()));
+}
+
 fn refusal(message: &raftpb::Message) -> String {
     step(&mut follower(), PEER, message).unwrap_err().to_string()
 }

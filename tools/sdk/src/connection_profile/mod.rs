@@ -7,8 +7,8 @@ mod material;
 #[cfg(test)]
 mod tests;
 
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use serde_json::Value;
 
@@ -75,7 +75,9 @@ impl ConnectionProfile {
     /// None if `path` is not a readable profile.
     pub(crate) fn read(path: &Path) -> Option<Self> {
         // Reading a pipe would consume it.
-        let text = path.is_file().then(|| fs::read(path).ok())??;
+        let text = path
+            .is_file()
+            .then(|| crate::connection_file::read_limited(path).ok())??;
         Self::parse(path, &text).ok()?
     }
 
