@@ -128,6 +128,7 @@ impl RunError {
 /// Runs the node until a signal ends it or a background task fails. The operations listener changes `loggers`.
 pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
     file_modes::keep_private();
+    sdk::pkcs11::spawn_threads_with(|name, work| supervisor::Task::scoped(name).spawn_thread(work));
     let files_max = open_files::raise_bound();
     tracing::debug!(target: LOGGER, "at most {files_max:?} files may be open");
     let runtime = tokio::runtime::Builder::new_multi_thread()

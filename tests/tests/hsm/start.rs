@@ -1,8 +1,9 @@
 //! How a node finds its key, and what it says if it cannot.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
+use std::{fs, thread};
 
 use client::crypto::KeyType;
 use tests::fixture::binaries;
@@ -184,4 +185,19 @@ fn a_key_on_p384_signs_but_not_for_another_certificate() {
     );
     let other = check(&hsm, &network, &[("ORDERER_GENERAL_BCCSP_PKCS11_ALTID", "large")]);
     assert_contains(&other, "signs with another key than that of the certificate");
+}
+
+/// Servers rely on this to supervise the threads.
+#[test]
+fn signing_threads_are_started_by_the_registered_spawner() {
+    static STARTED: Mutex<Vec<&str>> = Mutex::new(Vec::new());
+    sdk::pkcs11::spawn_threads_with(|name, work| {
+        STARTED.lock().unwrap().push(name);
+        thread::Builder::new().spawn(work)
+    });
+    let (hsm, (_, _network, msp)) = (SoftHsm::behind_proxy(0), node());
+    hsm.take_key(&msp);
+    hsm.name_in(&msp, PIN);
+    sdk::msp_folder::signing_identity(&msp, "OrdererMSP").unwrap();
+    assert_eq!(*STARTED.lock().unwrap(), ["pkcs11-sign"]);
 }

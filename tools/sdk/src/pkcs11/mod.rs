@@ -29,6 +29,7 @@ use configtx::identity::{Certificate, SigningIdentity};
 pub(crate) use config::read_file;
 pub use config::{Pin, Pkcs11Config};
 pub use error::Pkcs11Error;
+pub use pool::{ThreadSpawner, spawn_threads_with};
 pub use token::check_label;
 
 /// The identity of `certificate`, whose private key is in the token. Signs once, to prove that it is the right key.

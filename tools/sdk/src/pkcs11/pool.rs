@@ -5,9 +5,9 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::{Duration, Instant};
-use std::{fmt, thread};
+use std::{fmt, io, thread};
 
 use configtx::identity::{ExternalKey, SignError};
 use parking_lot::{Condvar, Mutex};
@@ -28,6 +28,17 @@ const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
 pub(super) const PROBE: &[u8] = b"does the token sign?";
 
 type Observer = Box<dyn Fn(Duration) + Send + Sync>;
+
+/// Runs a function on a new thread with the given name.
+pub type ThreadSpawner = fn(&'static str, Box<dyn FnOnce() + Send>) -> io::Result<thread::JoinHandle<()>>;
+
+static SPAWNER: OnceLock<ThreadSpawner> = OnceLock::new();
+
+/// Starts all further HSM threads of this process with `spawner`, so that a server can detect their panics. Only the first call
+/// has an effect.
+pub fn spawn_threads_with(spawner: ThreadSpawner) {
+    SPAWNER.get_or_init(|| spawner);
+}
 
 /// Starts threads as they are needed. They end when it is dropped.
 pub(super) struct SessionPool(Arc<Shared>);
@@ -175,10 +186,13 @@ impl Shared {
         Ok((state.taken, state.taken + state.jobs.len()))
     }
 
-    fn spawn(self: &Arc<Self>, name: &str, run: fn(&Arc<Self>)) -> Result<(), Pkcs11Error> {
+    fn spawn(self: &Arc<Self>, name: &'static str, run: fn(&Arc<Self>)) -> Result<(), Pkcs11Error> {
         let shared = Arc::clone(self);
-        let builder = thread::Builder::new().name(name.to_owned());
-        let spawned = builder.spawn(move || run(&shared));
+        let work = move || run(&shared);
+        let spawned = match SPAWNER.get() {
+            Some(spawn) => spawn(name, Box::new(work)),
+            None => thread::Builder::new().name(name.to_owned()).spawn(work),
+        };
         spawned.map(drop).map_err(|error| Pkcs11Error::Failed {
             label: self.token.label().to_owned(),
             reason: format!("cannot start a thread: {error}"),
