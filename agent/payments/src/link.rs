@@ -234,4 +234,19 @@ mod tests {
         );
         assert!(first.is_err() && second.is_err());
     }
+
+    #[tokio::test]
+    async fn frame_above_the_limit_is_refused_by_its_length() {
+        let (channel, alice, bob) = (ChannelTag([1; 32]), key(1), key(2));
+        for more in [0, 1] {
+            let (here, there) = tokio::io::duplex(64 << 10);
+            let (to_bob, to_alice) = tokio::join!(meet(here, &alice, &channel, false), meet(there, &bob, &channel, false));
+            let (mut stream, (_, mut incoming)) = (to_bob.unwrap().into_stream(), to_alice.unwrap().split());
+            let length = u32::try_from(FRAME_BYTES_MAX + more).unwrap();
+            stream.write_all(&[&length.to_be_bytes()[..], b"incomplete"].concat()).await.unwrap();
+            drop(stream);
+            let error = incoming.messages().await.unwrap_err();
+            assert_eq!(error.kind() == io::ErrorKind::InvalidData, more == 1, "{error}");
+        }
+    }
 }

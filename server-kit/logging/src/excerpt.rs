@@ -112,6 +112,9 @@ mod tests {
         let name = "é".repeat(NAME_BYTES_MAX / 2);
         assert_eq!(Excerpt::name(&name).to_string(), name);
         assert!(Excerpt::name(name + "x").to_string().contains("bytes omitted]"));
+        let message = "x".repeat(MESSAGE_BYTES_MAX);
+        assert_eq!(Excerpt::message(&message).to_string(), message);
+        assert!(Excerpt::message(message + "x").to_string().contains("[1 bytes omitted]"));
     }
 
     #[test]

@@ -138,6 +138,9 @@ mod tests {
         let (limiter, now) = (ClientErrorLimiter::default(), Instant::now());
         let logged = (0..1000).filter_map(|n| limiter.admit_at(&format!("ch{n}"), "unknown", now));
         assert_eq!(logged.count(), 100);
+        let limiter = ClientErrorLimiter::default();
+        let of_one_kind = (0..6).filter_map(|_| limiter.admit_at("ch", "unknown", now));
+        assert_eq!(of_one_kind.count(), 5);
     }
 
     #[test]

@@ -118,6 +118,16 @@ fn an_alias_bomb_is_refused() {
 }
 
 #[test]
+fn size_and_depth_are_accepted_up_to_their_limits() {
+    let largest = "x".repeat(BYTES_MAX - NODE_BYTES);
+    parsed(&largest);
+    assert!(refused(&(largest + "x")).contains("larger than"));
+    let nested = |levels| "- ".repeat(levels) + "x";
+    parsed(&nested(DEPTH_MAX));
+    assert!(refused(&nested(DEPTH_MAX + 1)).contains("nested"));
+}
+
+#[test]
 fn deep_nesting_is_refused_also_by_aliases() {
     assert!(refused(&"[".repeat(100)).contains("nested"));
     assert!(refused(&"- ".repeat(1000)).contains("nested"));

@@ -1,4 +1,6 @@
 //! The worst input just below and just above the limits of `docs/operating/limits.md`, under a memory cap.
+//!
+//! `faults/wire.rs` covers the sizes of gRPC messages and envelopes. The other limits have tests beside the code that checks them.
 
 use std::fs;
 use std::path::Path;
@@ -154,6 +156,23 @@ async fn admin_api_limits_entries_and_body_size() {
         join(vec![0; 1 << 20]).await,
     ];
     assert_boundary("request body too large", sizes);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deliver_requests_and_grpc_headers_are_limited() {
+    let network = capped_node().await;
+    let connection = RawConnection::open(&network).await;
+    let deliver = async |bytes| {
+        let outcome = connection.send(Rpc::Deliver, framed(&vec![0x0a; bytes])).await;
+        outcome.status.message().to_owned()
+    };
+    assert_boundary("vs. 262144", [deliver(256 << 10).await, deliver((256 << 10) + 1).await]);
+    // HTTP/2 counts 273 bytes for the other headers and the slash.
+    for (bytes, status) in [((16 << 10) - 280, 200), ((16 << 10) - 270, 431)] {
+        let call = connection.call_path(&format!("/{}", "x".repeat(bytes))).await;
+        let (_sender, response) = call.split();
+        assert_eq!(response.http_status().await, status);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

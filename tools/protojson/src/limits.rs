@@ -130,4 +130,15 @@ mod tests {
         assert!(check_fields(&kind, &unterminated).is_err());
         assert!(check_fields(&kind, &[&unterminated[..], &[0x1c]].concat()).is_err());
     }
+
+    #[test]
+    fn output_limit_is_128_mib_or_eight_times_the_input() {
+        for (input, limit) in [(0, 128 << 20), (20 << 20, 160 << 20)] {
+            let budget = OutputBudget::for_input(input);
+            budget.used.set(limit);
+            assert!(budget.check("common.Block").is_ok());
+            budget.used.set(limit + 1);
+            assert!(budget.check("common.Block").is_err());
+        }
+    }
 }

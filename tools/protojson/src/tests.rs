@@ -277,6 +277,7 @@ fn depth_is_bounded_in_both_directions() {
     let deepest = nested_envelopes(DEPTH_MAX / 2 - 1);
     let text = shown("common.Envelope", &deepest);
     assert_eq!(encode("common.Envelope", &text, STRICT), Ok(deepest));
+    assert!(decode("common.Envelope", &nested_envelopes(DEPTH_MAX / 2), STRICT).is_err());
     let deeper = nested_envelopes(2000);
     let refused = decode("common.Envelope", &deeper, STRICT)
         .unwrap_err()

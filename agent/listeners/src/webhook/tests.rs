@@ -92,8 +92,8 @@ async fn requests_that_may_not_are_refused_with_the_reason() {
     let mut forged = signed(&event("1", "7", false));
     *forged.body_mut() = Body::from(event("1", "8", false));
     assert_eq!(send(&router, forged).await.0, 401);
-    let long = event("1", &"7".repeat(BODY_BYTES_MAX), false);
-    assert_eq!(send(&router, signed(&long)).await.0, 413);
+    assert_eq!(send(&router, signed(&" ".repeat(BODY_BYTES_MAX))).await.0, 400);
+    assert_eq!(send(&router, signed(&" ".repeat(BODY_BYTES_MAX + 1))).await.0, 413);
     let other = json!({"key": "1", "type": "validator_join", "text": "me"}).to_string();
     let (status, error) = send(&router, signed(&other)).await;
     assert!(

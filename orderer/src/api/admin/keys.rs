@@ -76,8 +76,10 @@ mod tests {
 
     #[tokio::test]
     async fn oversized_body_is_refused_with_the_limit() {
-        let request = Request::new(Body::from(" ".repeat(BODY_BYTES_MAX + 1)));
-        let reason = certificates(request).await.err().unwrap();
-        assert!(reason.contains("at most 65536 bytes"), "{reason}");
+        for more in [0, 1] {
+            let request = Request::new(Body::from(" ".repeat(BODY_BYTES_MAX + more)));
+            let reason = certificates(request).await.err().unwrap();
+            assert_eq!(reason.contains("at most 65536 bytes"), more == 1, "{reason}");
+        }
     }
 }

@@ -95,6 +95,15 @@ fn the_modules_that_come_with_the_agent_can_be_read_and_take_no_messages() {
             module: asset::NAME.to_owned(),
             data: AssetMessage { kind }.encode_to_vec().into(),
         };
+        for more in [0, 1] {
+            // The field's key and length take five bytes.
+            let large = SubmitMessageRequest {
+                data: vec![0; (4 << 20) - 5 + more].into(),
+                ..SubmitMessageRequest::default()
+            };
+            let refused = client.submit_message(large).await.unwrap_err();
+            assert_eq!(refused.message().contains("4194304"), more == 1, "{refused}");
+        }
         let refused = client.submit_message(issue).await.unwrap_err();
         assert_eq!(refused.code(), tonic::Code::PermissionDenied);
 

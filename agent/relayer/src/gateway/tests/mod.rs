@@ -157,6 +157,17 @@ async fn any_http_client_uses_a_metered_service_unchanged() {
 }
 
 #[tokio::test]
+async fn request_is_refused_only_above_the_configured_size() {
+    let market = Market::new(1).await;
+    let relays = market.relays(|settings| settings.body_bytes_max = 1000);
+    let url = format!("http://{}/echo", relays.serve(&listener()).await.unwrap());
+    for (bytes, status) in [(1000, StatusCode::OK), (1001, StatusCode::PAYLOAD_TOO_LARGE)] {
+        assert_eq!(ask((POST, &url), vec![0; bytes], None).await.unwrap().status(), status);
+    }
+    relays.stop().await.unwrap();
+}
+
+#[tokio::test]
 async fn requests_are_spread_over_the_suppliers_of_a_session() {
     // The choice is random, and a supplier counts as slow until it has answered several times.
     const REQUESTS: u64 = 600;
