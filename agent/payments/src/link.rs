@@ -240,10 +240,16 @@ mod tests {
         let (channel, alice, bob) = (ChannelTag([1; 32]), key(1), key(2));
         for more in [0, 1] {
             let (here, there) = tokio::io::duplex(64 << 10);
-            let (to_bob, to_alice) = tokio::join!(meet(here, &alice, &channel, false), meet(there, &bob, &channel, false));
+            let (to_bob, to_alice) = tokio::join!(
+                meet(here, &alice, &channel, false),
+                meet(there, &bob, &channel, false)
+            );
             let (mut stream, (_, mut incoming)) = (to_bob.unwrap().into_stream(), to_alice.unwrap().split());
             let length = u32::try_from(FRAME_BYTES_MAX + more).unwrap();
-            stream.write_all(&[&length.to_be_bytes()[..], b"incomplete"].concat()).await.unwrap();
+            stream
+                .write_all(&[&length.to_be_bytes()[..], b"incomplete"].concat())
+                .await
+                .unwrap();
             drop(stream);
             let error = incoming.messages().await.unwrap_err();
             assert_eq!(error.kind() == io::ErrorKind::InvalidData, more == 1, "{error}");

@@ -193,8 +193,12 @@ fn block_is_refused_only_above_64_signatures() {
     let bundle = bundle("ecdsa/blocks/bft-four.block");
     let verify = |count| {
         let mut block = block("ecdsa/blocksigs/bft-three.block");
-        rewrite_slot(&mut block, |slot| slot.signatures.resize(count, slot.signatures[0].clone()));
-        verify_signatures(&block, &bundle).map(drop).map_err(|error| error.to_string())
+        rewrite_slot(&mut block, |slot| {
+            slot.signatures.resize(count, slot.signatures[0].clone())
+        });
+        verify_signatures(&block, &bundle)
+            .map(drop)
+            .map_err(|error| error.to_string())
     };
     assert_eq!(verify(64), Ok(()));
     assert!(verify(65).unwrap_err().contains("at most 64"));

@@ -51,8 +51,6 @@ struct OrderRequest {
 pub(super) enum MessageError {
     #[error("message does not decode: {0}")]
     Decode(#[from] prost::DecodeError),
-    #[error("message {0}")]
-    Limit(#[from] LimitError),
     #[error("message is neither a Submit nor a Consensus request")]
     NeitherKind,
 }
@@ -60,17 +58,18 @@ pub(super) enum MessageError {
 /// The metadata of a Raft message lists consenter IDs, each of which can take eight times its size when it is decoded.
 const METADATA_BYTES_MAX: usize = 1 << 20;
 
+fn consensus_message(payload: Bytes, metadata: Bytes) -> Result<ClusterMessage, prost::DecodeError> {
+    LimitError::check(metadata.len(), METADATA_BYTES_MAX, "bytes of metadata")?;
+    Ok(ClusterMessage::Consensus { payload, metadata })
+}
+
 /// Decodes one `StepRequest`: its channel and message. The message shares the memory of `bytes`.
 pub(super) fn decode(bytes: Bytes) -> Result<(String, ClusterMessage), MessageError> {
     match StepRequest::decode(bytes)?.payload {
-        Some(Payload::ConsensusRequest(request)) => {
-            LimitError::check(request.metadata.len(), METADATA_BYTES_MAX, "bytes of metadata")?;
-            let message = ClusterMessage::Consensus {
-                payload: request.payload,
-                metadata: request.metadata,
-            };
-            Ok((request.channel, message))
-        }
+        Some(Payload::ConsensusRequest(request)) => Ok((
+            request.channel,
+            consensus_message(request.payload, request.metadata)?,
+        )),
         Some(Payload::SubmitRequest(request)) => {
             let message = ClusterMessage::Submit {
                 envelope: Envelope::from_received(request.payload)?,
@@ -86,10 +85,9 @@ pub(super) fn decode(bytes: Bytes) -> Result<(String, ClusterMessage), MessageEr
 /// Decodes one `ClusterNodeServiceStepRequest` behind the first.
 pub(super) fn decode_node(bytes: Bytes) -> Result<ClusterMessage, MessageError> {
     match ClusterNodeServiceStepRequest::decode(bytes.clone())?.payload {
-        Some(NodePayload::NodeConrequest(request)) => Ok(ClusterMessage::Consensus {
-            payload: request.payload,
-            metadata: request.metadata,
-        }),
+        Some(NodePayload::NodeConrequest(request)) => {
+            Ok(consensus_message(request.payload, request.metadata)?)
+        }
         Some(NodePayload::NodeTranrequest(_)) => {
             let request = OrderStep::decode(bytes)?.request.unwrap_or_default();
             // It may wait for long, and must not keep in memory what a liar has put around it.
@@ -357,5 +355,20 @@ mod tests {
             decode(Bytes::from_static(&[0xff])),
             Err(MessageError::Decode(_))
         ));
+    }
+
+    #[test]
+    fn metadata_is_refused_only_above_its_limit() {
+        for more in [0, 1] {
+            let request = protos::wire::orderer::ConsensusRequest {
+                metadata: vec![8; METADATA_BYTES_MAX + more].into(),
+                ..Default::default()
+            };
+            let payload = Some(Payload::ConsensusRequest(request));
+            assert_eq!(
+                decode(StepRequest { payload }.encode_to_vec().into()).is_err(),
+                more == 1
+            );
+        }
     }
 }

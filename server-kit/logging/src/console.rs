@@ -387,4 +387,13 @@ mod tests {
         );
         assert_eq!(counts(Box::new(BrokenOutput)), [("info", 2, 0), ("warn", 1, 0)]);
     }
+
+    #[test]
+    fn message_and_field_are_truncated_only_above_64_kib() {
+        for more in [0, 1] {
+            let long = "x".repeat((64 << 10) + more);
+            let text = printed("info", false, |_| tracing::info!(field = long.as_str(), "{long}"));
+            assert_eq!(text.matches("bytes omitted]").count(), 2 * more);
+        }
+    }
 }

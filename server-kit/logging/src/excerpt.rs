@@ -114,7 +114,11 @@ mod tests {
         assert!(Excerpt::name(name + "x").to_string().contains("bytes omitted]"));
         let message = "x".repeat(MESSAGE_BYTES_MAX);
         assert_eq!(Excerpt::message(&message).to_string(), message);
-        assert!(Excerpt::message(message + "x").to_string().contains("[1 bytes omitted]"));
+        assert!(
+            Excerpt::message(message + "x")
+                .to_string()
+                .contains("[1 bytes omitted]")
+        );
     }
 
     #[test]

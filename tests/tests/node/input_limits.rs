@@ -166,7 +166,10 @@ async fn deliver_requests_and_grpc_headers_are_limited() {
         let outcome = connection.send(Rpc::Deliver, framed(&vec![0x0a; bytes])).await;
         outcome.status.message().to_owned()
     };
-    assert_boundary("vs. 262144", [deliver(256 << 10).await, deliver((256 << 10) + 1).await]);
+    assert_boundary(
+        "vs. 262144",
+        [deliver(256 << 10).await, deliver((256 << 10) + 1).await],
+    );
     // HTTP/2 counts 273 bytes for the other headers and the slash.
     for (bytes, status) in [((16 << 10) - 280, 200), ((16 << 10) - 270, 431)] {
         let call = connection.call_path(&format!("/{}", "x".repeat(bytes))).await;

@@ -558,7 +558,8 @@ async fn upload_is_refused_only_above_ten_mebibytes() {
     let browser = Browser::open(CHANNEL, chain(&[&[b"a"]]), Faults::default()).await;
     for more in [0, 1] {
         let mut upload = request("/api/config/explain", &browser.cookie);
-        (*upload.method_mut(), *upload.body_mut()) = (axum::http::Method::POST, vec![0; (10 << 20) + more].into());
+        (*upload.method_mut(), *upload.body_mut()) =
+            (axum::http::Method::POST, vec![0; (10 << 20) + more].into());
         let status = browser.router.clone().oneshot(upload).await.unwrap().status();
         assert_eq!(status == StatusCode::PAYLOAD_TOO_LARGE, more == 1, "{status}");
     }

@@ -93,7 +93,10 @@ async fn requests_that_may_not_are_refused_with_the_reason() {
     *forged.body_mut() = Body::from(event("1", "8", false));
     assert_eq!(send(&router, forged).await.0, 401);
     assert_eq!(send(&router, signed(&" ".repeat(BODY_BYTES_MAX))).await.0, 400);
-    assert_eq!(send(&router, signed(&" ".repeat(BODY_BYTES_MAX + 1))).await.0, 413);
+    assert_eq!(
+        send(&router, signed(&" ".repeat(BODY_BYTES_MAX + 1))).await.0,
+        413
+    );
     let other = json!({"key": "1", "type": "validator_join", "text": "me"}).to_string();
     let (status, error) = send(&router, signed(&other)).await;
     assert!(

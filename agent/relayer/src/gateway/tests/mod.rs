@@ -162,7 +162,10 @@ async fn request_is_refused_only_above_the_configured_size() {
     let relays = market.relays(|settings| settings.body_bytes_max = 1000);
     let url = format!("http://{}/echo", relays.serve(&listener()).await.unwrap());
     for (bytes, status) in [(1000, StatusCode::OK), (1001, StatusCode::PAYLOAD_TOO_LARGE)] {
-        assert_eq!(ask((POST, &url), vec![0; bytes], None).await.unwrap().status(), status);
+        assert_eq!(
+            ask((POST, &url), vec![0; bytes], None).await.unwrap().status(),
+            status
+        );
     }
     relays.stop().await.unwrap();
 }

@@ -224,7 +224,16 @@ async fn oversized_logging_spec_is_refused_with_the_limit() {
     let request = request.body(Body::from(" ".repeat(65_537))).unwrap();
     let world = World::new(false, None);
     let largest = Request::put("/logspec").body(Body::from(" ".repeat(65_536 - 15) + r#"{"spec":"warn"}"#));
-    assert_eq!(world.router.clone().oneshot(largest.unwrap()).await.unwrap().status(), 204);
+    assert_eq!(
+        world
+            .router
+            .clone()
+            .oneshot(largest.unwrap())
+            .await
+            .unwrap()
+            .status(),
+        204
+    );
     let reply = world.router.oneshot(request).await.unwrap();
     assert_eq!(reply.status(), 400);
     let body = reply.into_body().collect().await.unwrap().to_bytes();
