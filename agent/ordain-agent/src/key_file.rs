@@ -1,6 +1,6 @@
 //! The file with the account's key: the seed as 64 hexadecimal digits. Anyone who can read it can spend the money.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -57,23 +57,13 @@ pub(crate) fn create(path: &Path) -> Result<AccountKey, KeyFileError> {
     let written = options.open(path).and_then(|mut file| {
         writeln!(file, "{}", hex::encode(key.seed()))?;
         file.sync_all()?;
-        sync_folders(path)
+        // The folder may be new too, and the account may receive money immediately.
+        path.ancestors()
+            .take(2)
+            .try_for_each(sdk::atomic_file::sync_parent)
     });
     written.map_err(io_error(path))?;
     Ok(key)
-}
-
-/// Makes a new file survive a power cut, with its folder, which may be new too: money may come to the account at once.
-fn sync_folders(path: &Path) -> io::Result<()> {
-    for folder in path.ancestors().skip(1).take(2) {
-        let is_here = folder.as_os_str().is_empty();
-        match File::open(if is_here { Path::new(".") } else { folder }) {
-            // Not readable, so it was there before: its own entry needs no sync.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(()),
-            opened => opened?.sync_all()?,
-        }
-    }
-    Ok(())
 }
 
 /// Creates a folder that others cannot read. An existing one stays unchanged.

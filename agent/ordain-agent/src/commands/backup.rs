@@ -217,7 +217,7 @@ async fn restore_records(backup: &Path, own: &Path) -> Result<(), Failure> {
     let restored = own.with_extension("restored");
     copy(backup, &restored)?;
     mark_restored(&Store::create(&restored)?).await?;
-    fs::rename(&restored, own).map_err(|error| Failure::file(own, &error))
+    sdk::atomic_file::rename(&restored, own).map_err(|error| Failure::file(own, &error))
 }
 
 #[cfg(test)]

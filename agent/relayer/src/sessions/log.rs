@@ -57,7 +57,7 @@ impl Log {
             .truncate(false)
             .open(path)?;
         if is_new {
-            sync_folder(path)?;
+            sdk::atomic_file::sync_parent(path)?;
         }
         Ok(Self {
             end: file.metadata()?.len(),
@@ -119,12 +119,6 @@ impl Log {
 
 fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "a record is damaged")
-}
-
-/// Makes the directory entry of a new file durable.
-pub(super) fn sync_folder(path: &Path) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 /// The content's length in a record's head, if it is valid.

@@ -41,10 +41,7 @@ fn open_whole(
             fs::remove_file(&new)?;
         }
         drop(open(&new)?);
-        fs::rename(&new, path)?;
-        // Records are durable only in a file whose name is.
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        File::open(folder.unwrap_or(Path::new(".")))?.sync_all()?;
+        sdk::atomic_file::rename(&new, path)?;
     }
     open(path)
 }

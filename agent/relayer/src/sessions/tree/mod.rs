@@ -21,7 +21,7 @@ use services::Account;
 use services::wire::relay::{self as wire, SessionHeader};
 use smst::{Leaf, LeafProof, Root, Spec, SumTree};
 
-use super::log::{Log, sync_folder};
+use super::log::Log;
 
 pub use contract::{SessionTree, SessionTrees};
 
@@ -290,8 +290,7 @@ impl LoggedTree {
                 }
                 file.sync()?;
             }
-            fs::rename(&new, &path)?;
-            sync_folder(&path)
+            sdk::atomic_file::rename(&new, &path)
         };
         write().map_err(|error| wrong(&path, error))
     }

@@ -206,13 +206,7 @@ impl Import {
         if let Some(replaced) = &replaced {
             fs::rename(&self.target, replaced).map_err(failed)?;
         }
-        fs::rename(&self.staged, &self.target).map_err(failed)?;
-        let folder = self
-            .target
-            .parent()
-            .filter(|folder| !folder.as_os_str().is_empty());
-        let folder = fs::File::open(folder.unwrap_or(Path::new(".")));
-        folder.and_then(|folder| folder.sync_all()).map_err(failed)?;
+        sdk::atomic_file::rename(&self.staged, &self.target).map_err(failed)?;
         Ok(replaced)
     }
 }
