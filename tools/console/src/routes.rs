@@ -237,12 +237,7 @@ async fn envelope_list(
     query: Parameters<EnvelopeParameters>,
 ) -> Answer<block::EnvelopePage> {
     let (number, query) = (numbers(path)?, parameters(query)?);
-    let block = app
-        .source
-        .block(number)
-        .await?
-        .decode()
-        .map_err(Refusal::unreadable)?;
+    let block = app.source.decoded(number).await?;
     Ok(Json(block::page(&app, &block, query.from)))
 }
 

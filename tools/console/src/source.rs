@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use client::connection_file::ConnectionFileError;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 use sdk::blocks::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, Tip};
 use sdk::connection::ConnectError;
@@ -125,6 +126,10 @@ impl Source {
         let block = block.map_err(|errors| self.error(number, &errors))?;
         self.cache.lock().insert(block.clone());
         Ok(block)
+    }
+
+    pub(crate) async fn decoded(&self, number: u64) -> Result<Block, Refusal> {
+        self.block(number).await?.decode().map_err(Refusal::unreadable)
     }
 
     /// Checks that no single node has forged `block`, together with the config that it is verified by, if the channel is of type BFT.

@@ -1,16 +1,17 @@
 //! `sdk::Client` against orderers that misbehave as told.
 
+mod common;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
-use client::crypto::{self, KeyType, OrgKind, OrgSpec};
+use common::file;
 use fakeorderer::{CHANNEL, FakeOrderer, Faults};
 use futures_util::future::join_all;
 use protos::SealedBlock;
-use sdk::connection_file::{ConnectionFile, IdentityFiles, OrdererAddresses};
 use sdk::{Client, Error, Options, Start};
 use tempfile::TempDir;
 
@@ -27,29 +28,6 @@ const OPTIONS: Options = Options {
 fn nobody() -> SocketAddr {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap()
-}
-
-/// A connection file, with the identity that it names beside it.
-fn file(folder: &Path, orderers: &[SocketAddr]) -> ConnectionFile {
-    let org = OrgSpec::new(OrgKind::Peer, "org1.test", KeyType::Ed25519).with_users(1);
-    let made = crypto::make(&folder.join("crypto"), &[org], SystemTime::now()).unwrap();
-    let address = |address: &SocketAddr| OrdererAddresses {
-        address: address.to_string(),
-        ..OrdererAddresses::default()
-    };
-    ConnectionFile {
-        channel: CHANNEL.to_owned(),
-        genesis: None,
-        identity: IdentityFiles {
-            msp_id: "Org1MSP".to_owned(),
-            msp: made[0].user_msp("User1@org1.test"),
-        },
-        identities: Vec::new(),
-        tls: None,
-        admin_tls: None,
-        operations_tls: None,
-        orderers: orderers.iter().map(address).collect(),
-    }
 }
 
 fn client(orderers: &[SocketAddr]) -> Client {

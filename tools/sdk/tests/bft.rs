@@ -1,19 +1,20 @@
 //! What a client believes of a BFT channel's orderers, of which one lies.
 
+mod common;
+
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use client::crypto::{self, KeyType, OrgKind, OrgSpec};
 use fakeorderer::{FakeOrderer, Faults, SignedChain};
 use prost::Message as _;
 use protos::envelope::Opened;
 use protos::wire::common::{HeaderType, Metadata};
 use protos::{BlockNumber, SealedBlock};
+use sdk::ConnectionFile;
 use sdk::broadcast::{Acknowledge, BroadcastGroup, BroadcastOptions};
 use sdk::connection::Target;
-use sdk::connection_file::{ConnectionFile, IdentityFiles, OrdererAddresses};
 use sdk::deliver::{DeliverStream, Position, Resume, Seek};
 use sdk::{Client, Error, Options};
 use tokio::time::timeout;
@@ -64,12 +65,6 @@ fn client(folder: &Path, orderers: &[SocketAddr], genesis: Option<&SealedBlock>)
 }
 
 fn file(folder: &Path, orderers: &[SocketAddr], genesis: Option<&SealedBlock>) -> ConnectionFile {
-    let org = OrgSpec::new(OrgKind::Peer, "org1.test", KeyType::Ed25519).with_users(1);
-    let made = crypto::make(&folder.join("crypto"), &[org], SystemTime::now()).unwrap();
-    let address = |address: &SocketAddr| OrdererAddresses {
-        address: address.to_string(),
-        ..OrdererAddresses::default()
-    };
     let genesis = genesis.map(|block| {
         let path = folder.join("genesis.block");
         std::fs::write(&path, block.bytes()).unwrap();
@@ -78,15 +73,7 @@ fn file(folder: &Path, orderers: &[SocketAddr], genesis: Option<&SealedBlock>) -
     ConnectionFile {
         channel: CHANNEL.to_owned(),
         genesis,
-        identity: IdentityFiles {
-            msp_id: "Org1MSP".to_owned(),
-            msp: made[0].user_msp("User1@org1.test"),
-        },
-        identities: Vec::new(),
-        tls: None,
-        admin_tls: None,
-        operations_tls: None,
-        orderers: orderers.iter().map(address).collect(),
+        ..common::file(folder, orderers)
     }
 }
 

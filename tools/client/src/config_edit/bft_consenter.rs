@@ -54,17 +54,7 @@ pub fn add(
 
 /// Removes a consenter.
 pub fn remove(config: Config, address: &Address) -> Result<Config, EditError> {
-    change(config, |members| {
-        let index = members.find(address)?;
-        if members.list.len() == 1 {
-            return Err(EditError::LastConsenter {
-                path: members.path.clone(),
-                address: address.to_string(),
-            });
-        }
-        members.list.remove(index);
-        Ok(())
-    })
+    change(config, |members| members.remove(address))
 }
 
 /// Changes a consenter's address, its certificates, or both. Its id stays.

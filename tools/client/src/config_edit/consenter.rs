@@ -86,17 +86,7 @@ pub fn remove_consenter(mut config: Config, address: &Address) -> Result<Config,
     if is_bft(&mut config)? {
         return bft_consenter::remove(config, address);
     }
-    change(config, |members| {
-        let index = members.find(address)?;
-        if members.list.len() == 1 {
-            return Err(EditError::LastConsenter {
-                path: members.path.clone(),
-                address: address.to_string(),
-            });
-        }
-        members.list.remove(index);
-        Ok(())
-    })
+    change(config, |members| members.remove(address))
 }
 
 /// Replaces a consenter by another node: its address, its certificates, or both. Its position and its raft id stay.

@@ -59,6 +59,18 @@ impl<C: Endpoint> ConsenterList<C> {
         })
     }
 
+    pub(super) fn remove(&mut self, address: &Address) -> Result<(), EditError> {
+        let index = self.find(address)?;
+        if self.list.len() == 1 {
+            return Err(EditError::LastConsenter {
+                path: self.path.clone(),
+                address: address.to_string(),
+            });
+        }
+        self.list.remove(index);
+        Ok(())
+    }
+
     pub(super) fn check_certificate(&self, member: &C, pem: &Bytes) -> Result<(), EditError> {
         let read = Certificate::from_pem(pem).map(drop);
         read.map_err(|source| EditError::Certificate {

@@ -152,12 +152,7 @@ pub(crate) async fn envelope(app: &App, number: u64, index: usize) -> Result<Env
 
 /// The serialized envelope, and its block.
 pub(crate) async fn entry(app: &App, number: u64, index: usize) -> Result<(Block, Bytes), Refusal> {
-    let block = app
-        .source
-        .block(number)
-        .await?
-        .decode()
-        .map_err(Refusal::unreadable)?;
+    let block = app.source.decoded(number).await?;
     let entries = block.data.as_ref().map_or(&[][..], |data| &data.data[..]);
     let count = entries.len();
     let entry = entries.get(index).cloned().ok_or_else(|| {
