@@ -17,7 +17,7 @@ const RECORDS: &[u8] = b"preimage/";
 /// Preimages of the member's own payments. They claim no money, so they are never held in memory.
 const RECEIPTS: &[u8] = b"receipt/";
 /// Preimages in memory, which a failing disk cannot hide. Further ones are read from the store.
-const CACHED_MAX: usize = if cfg!(test) { 64 } else { 100_000 };
+const CACHED_MAX: usize = 100_000;
 
 /// The secret behind a hash lock.
 pub type Preimage = [u8; 32];
@@ -38,6 +38,7 @@ struct Shared {
 /// The preimages that were learnt or read last.
 #[derive(Default)]
 struct Cache {
+    capacity: usize,
     preimages: BTreeMap<Hash, Preimage>,
     /// Oldest first.
     order: VecDeque<Hash>,
@@ -49,7 +50,7 @@ impl Cache {
     fn insert(&mut self, hash: Hash, preimage: Preimage) {
         self.preimages.insert(hash, preimage);
         self.order.push_back(hash);
-        if self.order.len() > CACHED_MAX
+        if self.order.len() > self.capacity
             && let Some(oldest) = self.order.pop_front()
         {
             self.is_partial |= self.preimages.remove(&oldest).is_some();
@@ -64,11 +65,16 @@ pub fn hash(preimage: &Preimage) -> Hash {
 
 impl Preimages {
     pub fn open(store: Store) -> Result<Self, StoreError> {
-        let records = store.view()?.scan(RECORDS, &after_prefix(RECORDS), CACHED_MAX);
+        Self::with_capacity(store, CACHED_MAX)
+    }
+
+    fn with_capacity(store: Store, capacity: usize) -> Result<Self, StoreError> {
+        let records = store.view()?.scan(RECORDS, &after_prefix(RECORDS), capacity);
         let records = records.map_err(|error| store.error(error.to_string()))?;
         let preimages = records.iter().filter_map(|(_, value)| value[..].try_into().ok());
         let mut known = Cache {
-            is_partial: records.len() == CACHED_MAX,
+            capacity,
+            is_partial: records.len() == capacity,
             ..Cache::default()
         };
         preimages.for_each(|preimage| known.insert(hash(&preimage), preimage));
@@ -226,13 +232,13 @@ mod tests {
     #[tokio::test]
     async fn preimages_beyond_the_cache_are_read_from_the_store() {
         let store = Store::on(InMemoryBackend::new(), Path::new("own")).unwrap();
-        let first = Preimages::open(store.clone()).unwrap();
+        let first = Preimages::with_capacity(store.clone(), 64).unwrap();
         for byte in 0..100 {
             first.learn([byte; 32]).await.unwrap();
         }
-        for preimages in [first, Preimages::open(store).unwrap()] {
+        for preimages in [first, Preimages::with_capacity(store, 64).unwrap()] {
             assert!((0..100).all(|byte| preimages.get(&hash(&[byte; 32])) == Some([byte; 32])));
-            assert_eq!(preimages.0.known.lock().preimages.len(), CACHED_MAX);
+            assert_eq!(preimages.0.known.lock().preimages.len(), 64);
         }
     }
 }

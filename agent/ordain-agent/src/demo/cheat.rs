@@ -18,7 +18,6 @@ use services::wire::settlement::{
 };
 use tokio::time::timeout;
 
-use super::payments::PaymentsDemo;
 use super::{DemoNetwork, MEMBERS, TIMEOUT};
 
 /// Events read at a time.
@@ -27,7 +26,7 @@ const EVENTS_MAX: usize = 1000;
 /// Returns whether a guard has answered with the newest state. Only the bank's agent can: the shop's is off, and so
 /// is the customer's, which would defend the newest state too.
 pub(super) async fn cheat(
-    demo: &PaymentsDemo,
+    network: &DemoNetwork,
     bank: &Member,
     id: &Bytes,
     old: Option<Signed>,
@@ -46,19 +45,12 @@ pub(super) async fn cheat(
     let message = SettlementMessage {
         kind: Some(settlement_message::Kind::Register(register)),
     };
-    send(
-        &demo.network.files(MEMBERS[1]).connection,
-        settlement::NAME,
-        &message,
-    )
-    .await?;
-    demo.network
-        .print("the customer cheats: a program of its own closes the payment channel with an old state");
+    send(&network.files(MEMBERS[1]).connection, settlement::NAME, &message).await?;
+    network.print("the customer cheats: a program of its own closes the payment channel with an old state");
     let versions = timeout(TIMEOUT, until_paid(bank, id, next_event)).await;
     let versions = versions.map_err(|_| Failure::new("the payment channel is not paid out"))?;
     let [(shown, first), (refuted, answer), ..] = versions[..] else {
-        demo.network
-            .print("nobody has answered, and the old state counts");
+        network.print("nobody has answered, and the old state counts");
         return Ok(false);
     };
     let text = format!(
@@ -68,9 +60,8 @@ pub(super) async fn cheat(
             blocks => format!("{blocks} blocks"),
         }
     );
-    demo.network.print(&text);
-    demo.network
-        .print("the window is over, and the newest state is paid out");
+    network.print(&text);
+    network.print("the window is over, and the newest state is paid out");
     Ok(refuted > shown)
 }
 

@@ -17,6 +17,7 @@ mod payments;
 mod relay;
 mod report;
 mod route;
+mod steps;
 mod swap;
 
 use std::collections::BTreeMap;

@@ -1,25 +1,17 @@
 //! The steps of the default demo.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use cli::Failure;
 use indicatif::HumanCount;
-use services::account::ChannelTag;
-use services::fold::Code;
-use services::member::{Member, Opening, PaymentError};
-use services::modules::setup;
+use services::member::{Member, PaymentError};
 use services::wire::payments::Pay;
-use services::wire::setup::asset::Source;
-use services::wire::setup::{Asset, Issuer, Setup, SignedSetup, Windows};
-use tokio::time::{sleep, timeout};
+use services::wire::setup::Windows;
 
-use super::{ASSET, DemoNetwork, MEMBERS, POLL_INTERVAL, TIMEOUT, cheat, report, route};
+use super::steps::{expect, open, setup};
+use super::{ASSET, DemoNetwork, MEMBERS, cheat, report, route};
 
-/// Interval between beats; short, for a demo.
-const INTERVAL: Duration = Duration::from_millis(200);
-/// How long a member has to answer an old state.
-const WINDOW: Duration = Duration::from_secs(2);
 const PAYMENTS_PER_CALL: u64 = 250;
 const CALLERS: u64 = 8;
 /// Paid to the bank in one payment.
@@ -28,14 +20,14 @@ const RATE: u64 = 12_345;
 const ISSUED_MIN: u64 = 100_000;
 
 pub(super) struct PaymentsDemo {
-    pub(super) network: DemoNetwork,
-    pub(super) payments: u64,
+    network: DemoNetwork,
+    payments: u64,
 }
 
 /// The agents that run all the time.
-pub(super) struct Agents {
-    pub(super) bank: Member,
-    pub(super) customer: Member,
+struct Agents {
+    bank: Member,
+    customer: Member,
 }
 
 impl PaymentsDemo {
@@ -56,13 +48,13 @@ impl PaymentsDemo {
             .await?;
         let old = self.pay_the_shop(&agents, &id).await?;
         self.settle_with_the_bank(&agents).await?;
-        let (shop, courier) = route::pay(&self.network, &agents, shop).await?;
+        let (shop, courier) = route::pay(&self.network, &agents.bank, &agents.customer, shop).await?;
         shop.stop().await;
         self.network
             .print("the shop closes for the night: its application and its agent are off");
         let Agents { bank, customer } = agents;
         customer.stop().await;
-        let is_refuted = cheat::cheat(&self, &bank, &id, old).await?;
+        let is_refuted = cheat::cheat(&self.network, &bank, &id, old).await?;
         let customer = self.network.start(MEMBERS[1]).await?;
         let shop = self.network.start(MEMBERS[2]).await?;
         self.network.print("the agents of shop and customer are back");
@@ -149,59 +141,6 @@ impl PaymentsDemo {
     }
 }
 
-pub(super) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// The bank's asset and short dispute windows, signed by all members. `relay` has the windows of metered services.
-pub(super) fn setup(
-    network: &DemoNetwork,
-    channel: &ChannelTag,
-    relay: Windows,
-) -> Result<SignedSetup, Failure> {
-    let issuer = Issuer {
-        organisation: MEMBERS[0].to_owned(),
-        limit: u64::MAX,
-    };
-    let setup = Setup {
-        interval_ms: millis(INTERVAL),
-        // The only member whose agent is always up.
-        tickers: vec![MEMBERS[0].to_owned()],
-        windows: Some(Windows {
-            payment_min_ms: millis(INTERVAL),
-            payment_max_ms: millis(TIMEOUT),
-            ..relay
-        }),
-        assets: vec![Asset {
-            name: ASSET.to_owned(),
-            unit: "EUR 0.01".to_owned(),
-            source: Some(Source::Issuer(issuer)),
-        }],
-        ..setup::defaults()
-    };
-    network.sign(channel, &setup)
-}
-
-/// Opens a payment channel funded by `payer` alone, once the partner's agent is connected.
-pub(super) async fn open(payer: &Member, partner: &str, own: u64) -> Result<Bytes, Failure> {
-    let opening = Opening {
-        partner: partner.to_owned(),
-        asset: ASSET.to_owned(),
-        own,
-        theirs: 0,
-        window: WINDOW,
-    };
-    let opened = timeout(TIMEOUT, async {
-        loop {
-            match payer.payments().open(opening.clone()).await {
-                Err(PaymentError::NoPartner { .. }) => sleep(POLL_INTERVAL).await,
-                opened => return opened,
-            }
-        }
-    });
-    opened.await.map_err(Failure::new)?.map_err(Failure::new)
-}
-
 /// Makes `count` payments of one cent.
 async fn pay(customer: &Member, id: &Bytes, count: u64) -> Result<(), Failure> {
     let share = move |caller: u64| count / CALLERS + u64::from(caller < count % CALLERS);
@@ -229,11 +168,4 @@ async fn pay(customer: &Member, id: &Bytes, count: u64) -> Result<(), Failure> {
         paid.map_err(Failure::new)?.map_err(Failure::new)?;
     }
     Ok(())
-}
-
-pub(super) fn expect(code: Code) -> Result<(), Failure> {
-    match code {
-        Code::Ok => Ok(()),
-        code => Err(Failure::new(format!("the channel has answered {code}"))),
-    }
 }

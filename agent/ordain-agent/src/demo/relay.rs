@@ -36,7 +36,7 @@ use services::wire::setup::Windows;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use super::payments::{expect, millis, setup};
+use super::steps::{expect, millis, setup};
 use super::{ASSET, DemoNetwork, MEMBERS, TIMEOUT, report};
 use crate::config::{GatewayConfig, RelayConfig};
 use crate::server::relay::{Counts, Gateways, Miner};

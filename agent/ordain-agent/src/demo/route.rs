@@ -16,7 +16,7 @@ use services::member::Member;
 use services::modules::settlement::payment_channel;
 use tokio::time::{sleep, timeout};
 
-use super::payments::{Agents, expect, open};
+use super::steps::{expect, open};
 use super::{ASSET, DemoNetwork, MEMBERS, POLL_INTERVAL, TIMEOUT, report};
 
 /// Paid to the courier.
@@ -29,10 +29,10 @@ const ARRIVAL_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Returns the restarted shop and the courier.
 pub(super) async fn pay(
     network: &DemoNetwork,
-    agents: &Agents,
+    bank: &Member,
+    customer: &Member,
     shop: Member,
 ) -> Result<(Member, Member), Failure> {
-    let Agents { bank, customer } = agents;
     let courier = network.start(MEMBERS[3]).await?;
     let issued = bank.issue(ASSET, shop.account(), FLOAT).await;
     expect(issued.map_err(Failure::new)?)?;

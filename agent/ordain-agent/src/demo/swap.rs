@@ -21,7 +21,7 @@ use services::wire::swap_channel::{Register, SwapChannel, SwapChannelMessage};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use super::payments::{expect, millis};
+use super::steps::{expect, millis};
 use super::{DemoNetwork, MEMBERS, POLL_INTERVAL, TIMEOUT, cheat, explain, join, start_node};
 
 const BANK: &str = MEMBERS[0];

@@ -22,9 +22,8 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::clock::BeatDelay;
-use super::metrics::Metrics;
 use super::pending::PendingPayments;
-use super::relay::Relay;
+use super::relay::{self, Relay};
 use super::sums::SumsCheck;
 use super::voting;
 use crate::config::{ChannelConfig, Config};
@@ -38,6 +37,13 @@ const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct Program<'a> {
     pub(crate) rules: &'a Rules,
     pub(crate) arbitrator: &'a Extensions,
+}
+
+/// The metrics that the tasks of one channel increment.
+pub(super) struct Counters {
+    pub(super) sent: Counter,
+    pub(super) received: Counter,
+    pub(super) relay: relay::Counts,
 }
 
 #[derive(Default)]
@@ -68,7 +74,7 @@ impl Channels {
         config: &Config,
         key: &AccountKey,
         program: Program<'_>,
-        metrics: &Metrics,
+        counters: impl Fn(&str) -> Counters,
     ) -> Result<Self, Failure> {
         let mut channels = Self::default();
         let mut ledgers = Vec::new();
@@ -82,7 +88,7 @@ impl Channels {
                 );
             }
             let folder = config.folder.join(&name);
-            match Channel::start(settings, &folder, key, program, &name, metrics).await {
+            match Channel::start(settings, &folder, key, program, &name, &counters).await {
                 Ok(channel) => {
                     tracing::info!("channel {name} is followed as {}", channel.member.organisation());
                     ledgers.push(SwapLedger::new(
@@ -168,7 +174,7 @@ impl Channel {
         key: &AccountKey,
         program: Program<'_>,
         name: &str,
-        metrics: &Metrics,
+        counters: impl Fn(&str) -> Counters,
     ) -> Result<Self, String> {
         key_file::create_folder(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         let relay = &settings.relay;
@@ -188,15 +194,19 @@ impl Channel {
         Task::permanent("beat monitor").spawn(Arc::clone(&owed).follow(member.replica().clone()));
         Task::permanent("balance audit")
             .spawn(Arc::clone(&sums).follow(member.replica().clone(), name.to_owned()));
-        let received = metrics.received.with(&[name]);
+        let Counters {
+            sent,
+            received,
+            relay: counts,
+        } = counters(name);
         Task::permanent("payment metrics").spawn(count_received(member.payments().received(), received));
-        let relay = Relay::start(&member, folder, relay, metrics.relay.counts(name)).await;
+        let relay = Relay::start(&member, folder, relay, counts).await;
         Ok(Self {
             member,
             owed,
             sums,
             relay,
-            sent: metrics.sent.with(&[name]),
+            sent,
             pending: Arc::default(),
             guard_for,
         })

@@ -7,7 +7,7 @@ use metrics::registry::Registry;
 use metrics::{Counter, Gauge, grpc, text};
 use services::modules::setup;
 
-use super::channels::{Channel, Channels};
+use super::channels::{Channel, Channels, Counters};
 use super::closed;
 use super::findings::Snapshot;
 use super::relay;
@@ -20,9 +20,9 @@ pub(crate) struct Metrics {
     process: Process,
     pub(crate) grpc: grpc::Families,
     /// Payments made through the API, by channel.
-    pub(crate) sent: Family<Counter>,
+    sent: Family<Counter>,
     /// Payments from partners.
-    pub(crate) received: Family<Counter>,
+    received: Family<Counter>,
     height: Family<Gauge>,
     beat: Family<Gauge>,
     behind: Family<Gauge>,
@@ -33,7 +33,7 @@ pub(crate) struct Metrics {
     balance: Family<Gauge>,
     differs: Family<Gauge>,
     /// Metered services.
-    pub(super) relay: relay::Families,
+    relay: relay::Families,
     /// Votes and listeners.
     voting: Gauges,
     closed: closed::Gauges,
@@ -107,6 +107,14 @@ impl Metrics {
             voting: Gauges::new(registry),
             closed: closed::Gauges::new(registry),
             registry: std::mem::take(registry),
+        }
+    }
+
+    pub(super) fn counters(&self, channel: &str) -> Counters {
+        Counters {
+            sent: self.sent.with(&[channel]),
+            received: self.received.with(&[channel]),
+            relay: self.relay.counts(channel),
         }
     }
 

@@ -14,6 +14,7 @@
 //! | `checks` | what is refused before the channel sees it |
 //! | `service`, `status`, `streams`, `orders`, `pay`, `payments`, `contracts`, `votes` | the calls of the API |
 //! | `closed`, `modules`, `watcher` | closed payment channels; modules and payment channels of applications |
+//! | `parse` | accounts and ids in requests |
 //! | `pending` | payments whose callers have gone |
 //! | `partners` | what is wrong between the agent, its partners and guards |
 //! | [`relay`] | metered services, with their calls |
@@ -37,6 +38,7 @@ mod metrics;
 mod modules;
 mod operations;
 mod orders;
+mod parse;
 mod partners;
 mod pay;
 mod payments;
@@ -116,7 +118,7 @@ async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> 
     let operations = start_operations(&config.operations, &watched, logging).await?;
     let key = owner::read_key(config)?;
     let metrics = Arc::new(Metrics::new());
-    let channels = Arc::new(Channels::start(config, &key, program, &metrics).await?);
+    let channels = Arc::new(Channels::start(config, &key, program, |name| metrics.counters(name)).await?);
     watched.serving(Arc::clone(&channels));
     expose(&operations, &metrics, &channels);
     let (health, stop) = (HealthReporter::new(), CancellationToken::new());

@@ -13,7 +13,7 @@ use services::wire::payments::Pay;
 use tonic::Status;
 
 use super::channels::Channels;
-use super::service::id;
+use super::parse::id;
 use crate::api::v1::{PayRequest, PayResponse, PayResult, Payment};
 
 /// Payments in one message.

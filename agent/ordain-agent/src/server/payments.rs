@@ -4,8 +4,8 @@ use services::member::{AssetBalance, PaymentChannelInfo};
 use tonic::Status;
 
 use super::channels::{Channel, Channels};
+use super::parse::id;
 use super::pending::PENDING_MAX;
-use super::service::id;
 use crate::api::v1::{
     Done, OpenSubChannelRequest, OpenSubChannelResponse, PayInvoiceRequest, PayInvoiceResponse, Payment,
     PaymentChannel, PaymentChannelBalance, RequestPaymentRequest, RequestPaymentResponse, SubChannel,

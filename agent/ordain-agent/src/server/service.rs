@@ -3,11 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use prost::Message as _;
-use services::Account;
 use services::member::Opening;
 use services::modules::{asset, setup, voter_delay};
 use services::wire::asset::Total;
@@ -18,6 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::channels::Channels;
 use super::orders::Kind;
+use super::parse::{account, id};
 use super::pay::PayCall;
 use super::{checks, contracts, orders, payments, receipts, status, streams};
 use crate::api::v1::agent_server::Agent;
@@ -351,39 +350,4 @@ impl Agent for Service {
 fn done<E: std::fmt::Display>(judged: Result<services::Code, E>) -> Answer<Done> {
     accept(judged.map_err(failed)?)?;
     Ok(Response::new(Done {}))
-}
-
-fn account(text: &str, own: Account) -> Result<Account, Status> {
-    if text.is_empty() {
-        return Ok(own);
-    }
-    let account = text.parse::<Account>();
-    account.map_err(|error| Status::invalid_argument(format!("account is '{text}': {error}")))
-}
-
-/// Parses the id of a payment channel or sub-channel.
-pub(super) fn id(text: &str) -> Result<Bytes, Status> {
-    let id = hex::decode(text).ok().filter(|id| id.len() == 32);
-    let what = || format!("id is '{text}'; a payment channel's has 64 hexadecimal digits");
-    id.map(Bytes::from)
-        .ok_or_else(|| Status::invalid_argument(what()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn accounts_and_ids_are_read_or_refused_with_their_form() {
-        let own = Account([7; 32]);
-        assert_eq!(account("", own).unwrap(), own);
-        assert_eq!(account(&own.to_string(), Account([8; 32])).unwrap(), own);
-        let refused = account("bob", own).unwrap_err();
-        assert_eq!(refused.code(), tonic::Code::InvalidArgument);
-        assert!(refused.message().contains("'bob'"), "{refused}");
-        assert_eq!(id(&hex::encode([5; 32])).unwrap(), vec![5; 32]);
-        for text in ["", "05", "zz"] {
-            assert!(id(text).unwrap_err().message().contains("64 hexadecimal"));
-        }
-    }
 }

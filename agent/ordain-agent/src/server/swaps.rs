@@ -9,8 +9,8 @@ use tonic::{Request, Response, Status};
 
 use super::channels::{Channel, Channels};
 use super::contracts::millis;
+use super::parse::id;
 use super::receipts;
-use super::service::id;
 use crate::api::v1::{self, Done, swaps_server};
 use crate::format::short;
 use crate::refusal::failed;

@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 
 use super::channels::Channels;
 use super::modules;
-use super::service::id;
+use super::parse::id;
 use super::streams::until_stopped;
 use crate::api::v1::watcher_server::Watcher;
 use crate::api::v1::{

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use prost::Message as _;
 
-use super::log::{self, ArbitratorLog, LogError, StoreLog};
-use super::resolver::{ContractResolver, ResolverError, ResolverKit, decode_resolver};
+use super::contract_resolver::ContractResolver;
+use super::error::{LogError, ResolverError};
+use super::log::{self, ArbitratorLog, StoreLog};
+use super::resolver::{ResolverKit, decode_resolver};
 use super::{ArbitratorState, Parts};
 use crate::watch::Ct;
 use crate::wire::arbitrator::CustomContract;
@@ -146,7 +148,7 @@ pub(super) fn custom_contract(bytes: &[u8]) -> Result<Option<CustomContract>, Lo
 
 /// The factory of a resolver, with the kit of its payment channel.
 #[derive(Clone)]
-pub(super) struct Origin {
+struct Origin {
     factory: Arc<dyn ResolverFactory>,
     kit: ResolverKit,
 }
@@ -161,14 +163,18 @@ impl Origin {
 
     /// What the factory and its resolvers are given.
     fn kit(&self) -> ResolverKit {
+        let origin = self.clone();
         ResolverKit {
-            checkpoint: self.kit.checkpoint.of(self.clone()),
+            checkpoint: self
+                .kit
+                .checkpoint
+                .wrapping(Arc::new(move |resolver| origin.wrap(resolver))),
             ..self.kit.clone()
         }
     }
 
     /// The form in which a log takes a resolver of this factory.
-    pub(super) fn wrap(&self, resolver: &dyn ContractResolver) -> Box<dyn ContractResolver> {
+    fn wrap(&self, resolver: &dyn ContractResolver) -> Box<dyn ContractResolver> {
         self.resolver(CustomContract {
             factory: self.factory.name().to_owned(),
             key: resolver.resolver_key().into(),

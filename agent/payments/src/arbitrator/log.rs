@@ -12,30 +12,19 @@ use async_trait::async_trait;
 use prost::Message as _;
 
 use super::ArbitratorState;
-use super::resolver::ContractResolver;
+use super::contract_resolver::ContractResolver;
+use super::error::LogError;
 pub use crate::wire::arbitrator::CommitSet;
 use state::fold::state::{Record, after_prefix};
 use state::fold::{Source as _, Writes};
 use state::modules::settlement::states::Id;
-use state::store::{Store, StoreError};
+use state::store::Store;
 
 const RECORDS: &[u8] = b"arb/";
 const ID_BYTES: usize = 32;
 const STATE: &[u8] = b"state/";
 const LOCKS: &[u8] = b"locks";
 const OPEN: &[u8] = b"open/";
-
-/// Why a log cannot be read or written.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum LogError {
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// A record of an unknown format.
-    #[error(
-        "a record about the end of a payment channel cannot be read; run the version of the program that wrote it"
-    )]
-    Unreadable,
-}
 
 /// The log of one payment channel. Each write is atomic, and durable when it returns.
 #[async_trait]

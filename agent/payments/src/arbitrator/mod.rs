@@ -14,7 +14,9 @@
 //! | `machine`, `contract`, `decisions` | what comes next: pure |
 //! | `watcher` | what the ordering channel says |
 //! | `log` | what must last |
-//! | `resolver`, `submissions` | what is done about contracts, and sent |
+//! | `contract_resolver`, `resolver`, `drive` | the resolver trait, its built-in implementation, and the loop that runs one |
+//! | `submissions` | pending messages |
+//! | `error` | errors of logs and resolvers |
 //! | `clock`, `times` | who is woken when |
 //! | `overview` | what is open, for people |
 //! | `history` | how payment channels have ended |
@@ -27,7 +29,10 @@
 mod channel;
 mod clock;
 mod contract;
+mod contract_resolver;
 mod decisions;
+mod drive;
+mod error;
 mod extensions;
 mod history;
 mod log;
@@ -67,12 +72,14 @@ pub use async_trait::async_trait;
 pub use clock::{Alarm, BeatStream};
 #[allow(deprecated, reason = "earlier names stay")]
 pub use contract::{ChannelStatus, Standing};
+pub use contract_resolver::ContractResolver;
+pub use error::{LogError, ResolverError};
 pub use extensions::{DisputedChannel, Extensions, LogStorage, ResolverFactory};
 pub use history::{CLOSED_KEPT, CloseHistory};
-pub use log::{ArbitratorLog, CommitSet, LogError, StoreLog};
+pub use log::{ArbitratorLog, CommitSet, StoreLog};
 pub use machine::ArbitratorState;
 pub use overview::OpenContract;
-pub use resolver::{Checkpoint, ContractResolver, ResolverError, ResolverKit, decode_resolver};
+pub use resolver::{Checkpoint, ResolverKit, decode_resolver};
 pub use watcher::{CloseEvent, StateReader};
 
 /// Queue of one payment channel's task.

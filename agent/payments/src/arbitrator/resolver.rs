@@ -1,23 +1,16 @@
-//! Resolvers: each resolves one contract, and can be restarted at any point.
-//!
-//! ```text
-//! log ──decode_resolver──> resolve ──> ended: out of the log
-//!  ^                        │   └────> another one takes over: swapped in the log first
-//!  └── after a failure or a panic, with longer and longer pauses
-//! ```
+//! The built-in resolver, and the dependencies of all resolvers.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use futures::FutureExt as _;
 use prost::Message as _;
 use tokio::time::timeout;
 
 use super::clock::BeatStream;
 use super::contract::{Action, HashFacts};
-use super::extensions::{Extensions, Origin};
-use super::log::{ArbitratorLog, LogError};
+use super::contract_resolver::ContractResolver;
+use super::error::{LogError, ResolverError};
+use super::log::ArbitratorLog;
 use super::times::BACKOFF;
 use super::{PaymentChannels, StateReader};
 use crate::preimages::{Hash, Preimages};
@@ -26,24 +19,9 @@ use crate::watch::channel::submission_key;
 use crate::wire::arbitrator::{Contract, ContractKind};
 use state::fold::Code;
 use state::modules::settlement;
-use state::modules::settlement::states::Id;
 use state::store::StoreError;
 use state::submit::Submitter;
 use state::wire::settlement::SettlementMessage;
-
-/// Resolves one contract, or hands over to another resolver. It can be dropped at any point and resumed from its
-/// encoding.
-#[async_trait]
-pub trait ContractResolver: Send + Sync {
-    /// Key of the contract within its payment channel, equal for all its resolvers.
-    fn resolver_key(&self) -> Vec<u8>;
-    /// Whether the contract is resolved.
-    fn is_resolved(&self) -> bool;
-    /// Encodes the resolver for [`decode_resolver`], or for the [`ResolverFactory`](super::ResolverFactory) that has made it.
-    fn encode(&self) -> Vec<u8>;
-    /// Runs until the contract is resolved. `Some`: the resolver that takes over.
-    async fn resolve(&mut self, ct: Ct) -> Result<Option<Box<dyn ContractResolver>>, ResolverError>;
-}
 
 /// Dependencies of resolvers. Cheap to clone.
 #[derive(Clone)]
@@ -66,41 +44,28 @@ pub struct ResolverKit {
 pub struct Checkpoint {
     log: Arc<dyn ArbitratorLog>,
     /// None for the built-in resolvers.
-    origin: Option<Arc<Origin>>,
+    wrap: Option<Arc<Wrap>>,
 }
 
-/// Why a contract is not resolved yet. The resolver is tried again.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum ResolverError {
-    /// The replica or the disk.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// The ordering channel has rejected a message.
-    #[error("the ordering channel has answered {code} to {message}")]
-    Refused { code: Code, message: String },
-    /// Cancelled by the caller. What was durable by then stays.
-    #[error("the call was ended by its caller")]
-    Cancelled,
-}
+/// Converts a custom resolver to the form in which the log stores it.
+type Wrap = dyn Fn(&dyn ContractResolver) -> Box<dyn ContractResolver> + Send + Sync;
 
 impl Checkpoint {
     pub fn new(log: Arc<dyn ArbitratorLog>) -> Self {
-        Self { log, origin: None }
+        Self { log, wrap: None }
     }
 
     /// The same for the resolvers of a factory.
-    pub(super) fn of(&self, origin: Origin) -> Self {
+    pub(super) fn wrapping(&self, wrap: Arc<Wrap>) -> Self {
         Self {
             log: Arc::clone(&self.log),
-            origin: Some(Arc::new(origin)),
+            wrap: Some(wrap),
         }
     }
 
     /// Stores the current encoding of a resolver.
     pub async fn write(&self, resolver: &dyn ContractResolver) -> Result<(), LogError> {
-        let wrapped = self.origin.as_ref().map(|origin| origin.wrap(resolver));
+        let wrapped = self.wrap.as_ref().map(|wrap| wrap(resolver));
         let resolver = match &wrapped {
             Some(wrapped) => &**wrapped,
             None => resolver,
@@ -230,61 +195,5 @@ impl ContractResolver for Resolver {
     async fn resolve(&mut self, ct: Ct) -> Result<Option<Box<dyn ContractResolver>>, ResolverError> {
         let resolved = ct.run_until_cancelled(self.go_on()).await;
         resolved.unwrap_or(Err(ResolverError::Cancelled))
-    }
-}
-
-/// Resolves a contract of the payment channel `id` and removes it from the log. Returns earlier only if `ct` is
-/// cancelled.
-pub(super) async fn drive(id: Id, mut contract: Vec<u8>, kit: ResolverKit, extensions: Extensions, ct: Ct) {
-    let mut backoff = BACKOFF;
-    let id = hex::encode(id);
-    loop {
-        let resolving = AssertUnwindSafe(resolve(&contract, &kit, &extensions, &ct)).catch_unwind();
-        match resolving.await {
-            Ok(Ok((key, next))) => {
-                // Retried until stored, so the old resolver never runs again.
-                while let Err(error) = note(&kit, &key, next.as_deref()).await {
-                    tracing::warn!("payment channel {id}: a contract is not written down yet: {error}");
-                    backoff.wait().await;
-                }
-                let Some(next) = next else {
-                    return;
-                };
-                contract = next.encode();
-                backoff.reset();
-            }
-            Ok(Err(ResolverError::Cancelled)) => return,
-            Ok(Err(error)) => {
-                tracing::warn!("payment channel {id}: a contract has not ended, and is tried again: {error}");
-                backoff.wait().await;
-            }
-            Err(_) => {
-                tracing::error!(
-                    "payment channel {id}: the resolver of a contract has panicked; it starts again"
-                );
-                backoff.wait().await;
-            }
-        }
-    }
-}
-
-type ResolverStep = (Vec<u8>, Option<Box<dyn ContractResolver>>);
-
-/// Returns the key of the contract, and the resolver that takes over.
-async fn resolve(
-    contract: &[u8],
-    kit: &ResolverKit,
-    extensions: &Extensions,
-    ct: &Ct,
-) -> Result<ResolverStep, ResolverError> {
-    let mut resolver = extensions.decode(contract, kit)?;
-    let next = resolver.resolve(ct.clone()).await?;
-    Ok((resolver.resolver_key(), next))
-}
-
-async fn note(kit: &ResolverKit, key: &[u8], next: Option<&dyn ContractResolver>) -> Result<(), LogError> {
-    match next {
-        Some(next) => kit.log.swap_contract(key, next).await,
-        None => kit.log.resolve_contract(key).await,
     }
 }

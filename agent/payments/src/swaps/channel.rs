@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 
-use super::duties::{View, Views};
+use super::view::{View, Views};
 use crate::wire::swaps::{Offer, Record, Update, Watched};
 use state::account::{Account, AccountKey};
 use state::modules::settlement::states::other;

@@ -3,51 +3,16 @@
 use bytes::Bytes;
 
 use super::channel::Channel;
+use super::view::{View, Views};
 use crate::wire::swaps::Watched;
 use state::account::AccountKey;
 use state::modules::swap_channel::{Agreement, CLOSE, WAIVE};
 use state::wire::settlement::{Closer, Part, Signed};
 use state::wire::swap_channel::swap_channel_message::Kind;
-use state::wire::swap_channel::{Dispute, Register, SwapChannel, Waive};
-
-/// What one ledger has of a swap channel.
-#[derive(Clone, Debug)]
-pub(super) struct View {
-    pub(super) beat: u64,
-    pub(super) channel: Option<SwapChannel>,
-}
-
-/// None for a ledger that cannot be read.
-pub(super) type Views = [Option<View>; 2];
+use state::wire::swap_channel::{Dispute, Register, Waive};
 
 /// Messages, each with the place of its ledger.
 pub(super) type Duties = Vec<(usize, Kind)>;
-
-impl View {
-    /// Stays when the money is paid out.
-    pub(super) fn dispute(&self) -> Option<&Dispute> {
-        self.channel.as_ref()?.dispute.as_ref()
-    }
-
-    pub(super) fn registered(&self) -> Option<&Signed> {
-        self.channel.as_ref()?.registered()
-    }
-
-    pub(super) fn is_closed(&self) -> bool {
-        self.channel.as_ref().is_some_and(|channel| channel.is_closed)
-    }
-
-    pub(super) fn are_funded(views: &Views) -> bool {
-        let is_funded = |view: &Self| view.channel.is_some() && !view.is_closed();
-        views.iter().all(|view| view.as_ref().is_some_and(is_funded))
-    }
-
-    pub(super) fn are_closed(views: &Views) -> bool {
-        views
-            .iter()
-            .all(|view| view.as_ref().is_some_and(Self::is_closed))
-    }
-}
 
 /// A watcher refutes old states and keeps both ledgers in sync. It has no key, so it closes nothing by itself.
 pub(super) fn of_watcher(agreement: &Agreement, watched: &Watched, views: &Views) -> Duties {

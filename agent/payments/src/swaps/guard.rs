@@ -1,7 +1,7 @@
 //! Swap channels that this agent stores for other members and for applications, so that the watcher defends them.
 
 use super::confirm::Undefended;
-use super::duties::View;
+use super::view::View;
 use super::{GuardedId, SwapLedger, Swaps};
 use crate::wire::swaps::{Guarded, Stored, Watched};
 use state::account::Account;

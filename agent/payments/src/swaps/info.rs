@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::channel::Channel;
-use super::duties::View;
+use super::view::View;
 use super::{Entry, SwapError, SwapLedger, Swaps};
 use crate::wire::swaps::Offer;
 use state::account::Account;

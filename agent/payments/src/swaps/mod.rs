@@ -9,6 +9,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `channel` | what a member signs; no I/O |
+//! | `view` | the state of a swap channel on its ledgers |
 //! | `duties` | what members and guards send to the ledgers; no I/O |
 //! | `calls`, `opening`, `info`, `error` | what users ask for, and are told |
 //! | `peers` | messages to and from partners and guards |
@@ -35,6 +36,7 @@ mod peers;
 mod records;
 #[cfg(test)]
 mod tests;
+mod view;
 mod watcher;
 
 use std::collections::BTreeMap;
@@ -53,7 +55,6 @@ use crate::watch::Ct;
 use crate::wire::swaps::{Guarded, Update};
 pub use applications::{MultiLedgerEvent, MultiLedgerWatcher};
 use channel::Channel;
-use duties::{View, Views};
 pub use error::SwapError;
 pub use info::{Amount, Exchange, Holding, Stage, SwapChannelInfo};
 pub use opening::SwapOpening;
@@ -65,6 +66,7 @@ use state::modules::clock;
 use state::modules::settlement::states::Id;
 use state::modules::swap_channel::{self, Agreement};
 use state::replica::Position;
+use view::{View, Views};
 #[cfg(test)]
 pub(crate) use {confirm::Undefended, guard::Refusal};
 

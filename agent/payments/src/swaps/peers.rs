@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::calls::now_ms;
-use super::duties::View;
+use super::view::View;
 use super::{Entry, POLL_INTERVAL, SwapLedger, Swaps};
 use crate::WithoutGuard;
 use crate::arbitrator::WeakArbitrator;

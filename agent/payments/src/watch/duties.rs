@@ -17,14 +17,20 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use crate::wire::guard::Watched;
-use state::fold::StateTx;
-use state::modules::clock;
+use state::fold::{StateTx, beats};
 use state::modules::settlement::states::{canonical, channel_id, sub_id};
 use state::modules::settlement::{is_closed, is_forced, payment_channel, revealed_at};
+use state::modules::{clock, setup};
+use state::replica::gate::{DELAY, DELAY_BEATS_MIN};
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{
     Conclude, Dispute, LedgerState, Lock, Params, Register, Reveal, ShownSub, SubState,
 };
+
+/// Longest delay from submitting a message to its block, in beats of this channel.
+pub fn delay(state: &StateTx<'_>) -> u64 {
+    beats(&setup::current(state), DELAY).max(DELAY_BEATS_MIN.into())
+}
 
 /// What a guard has to do for a payment channel.
 #[derive(Debug, Default, PartialEq)]

@@ -20,11 +20,7 @@ const LEFT: u64 = 10;
 /// At least this many beats before the end.
 const BEATS_LEFT_MIN: u64 = 2;
 /// Pause after a supplier has refused a request in a session.
-const REFUSAL_BACKOFF: Duration = if cfg!(test) {
-    Duration::from_millis(200)
-} else {
-    Duration::from_mins(1)
-};
+pub(super) const REFUSAL_BACKOFF: Duration = Duration::from_mins(1);
 
 /// How long a supplier may take to commit in a sampled session before other suppliers are tried.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);

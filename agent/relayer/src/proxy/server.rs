@@ -26,7 +26,7 @@ use crate::web::listener::{Answer, Listener, ListenerSettings};
 use crate::web::{Body, FlushCallback, drop_connection_headers, has_body, text};
 
 /// How long a back end may take to read the rest of a request after its response.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// By service.
 pub(super) type BackEnds = BTreeMap<String, BackEnd>;

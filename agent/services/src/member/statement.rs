@@ -14,8 +14,8 @@ use state::modules::asset;
 use state::wire::asset::Booked;
 use state::wire::replica::Event;
 
-/// Events of a part, which are read at a time.
-const PART_EVENTS: usize = if cfg!(test) { 3 } else { 10_000 };
+/// Events that are read at a time.
+const PART_EVENTS: usize = 10_000;
 
 /// A line of a statement.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,19 +31,21 @@ impl Member {
     pub fn statement(&self, account: Account, from: i64, until: i64) -> Result<Vec<Booking>, MemberError> {
         let mut bookings = Vec::new();
         let read = |first, max| self.0.replica.events(first, max);
-        self.0.event_dates.read(from..until, read, |sent_at, event| {
-            if event.kind != "Booked" || event.module != asset::NAME {
-                return;
-            }
-            let booked = Booked::decode(event.data).unwrap_or_default();
-            if booked.account == account.0[..] {
-                bookings.push(Booking {
-                    block: event.block,
-                    sent_at,
-                    booked,
-                });
-            }
-        })?;
+        self.0
+            .event_dates
+            .read(from..until, PART_EVENTS, read, |sent_at, event| {
+                if event.kind != "Booked" || event.module != asset::NAME {
+                    return;
+                }
+                let booked = Booked::decode(event.data).unwrap_or_default();
+                if booked.account == account.0[..] {
+                    bookings.push(Booking {
+                        block: event.block,
+                        sent_at,
+                        booked,
+                    });
+                }
+            })?;
         Ok(bookings)
     }
 }
@@ -68,10 +70,12 @@ struct DateSpan {
 }
 
 impl EventDates {
-    /// Calls `found` with each event that has a date in `dates`, in their order. `events` reads some from a number on.
+    /// Calls `found` with each event that has a date in `dates`, in their order. `events` reads from an event number on.
+    /// `part_events` must be the same in all calls.
     fn read<E>(
         &self,
         dates: Range<i64>,
+        part_events: usize,
         events: impl Fn(u64, usize) -> Result<Vec<(u64, Event)>, E>,
         mut found: impl FnMut(i64, Event),
     ) -> Result<(), E> {
@@ -84,8 +88,8 @@ impl EventDates {
                 at = part.end;
                 continue;
             }
-            let mut some = events(at.next_event, PART_EVENTS)?;
-            let is_full = some.len() == PART_EVENTS;
+            let mut some = events(at.next_event, part_events)?;
+            let is_full = some.len() == part_events;
             // Pruning may have shrunk a known part since.
             some.retain(|(number, _)| known.is_none_or(|part| *number < part.end.next_event));
             let (mut earliest, mut latest) = (i64::MAX, i64::MIN);
@@ -143,7 +147,7 @@ mod tests {
             let events = all.iter().filter(|(number, _)| *number >= first);
             Ok::<_, Infallible>(events.take(max).cloned().collect())
         };
-        let Ok(()) = known.read(dates, some, |date, _| found.push(date));
+        let Ok(()) = known.read(dates, 3, some, |date, _| found.push(date));
         (found, reads.get())
     }
 

@@ -21,7 +21,7 @@ pub(super) const EVENTS_CURSOR: &[u8] = b"t";
 /// The same including bookings.
 pub(super) const BOOKINGS_CURSOR: &[u8] = b"u";
 /// Records that are read, and deleted in one write.
-const PAGE: usize = if cfg!(test) { 3 } else { 10_000 };
+const PAGE: usize = 10_000;
 /// Each run reads all outcomes.
 const INTERVAL: Duration = Duration::from_mins(10);
 
@@ -63,11 +63,20 @@ impl Replica {
 
     /// Deletes the history that is older than `retention` allows.
     pub async fn prune(&self, retention: Retention) -> Result<(), StoreError> {
+        self.prune_in_pages(retention, PAGE).await
+    }
+
+    pub(super) async fn prune_in_pages(
+        &self,
+        retention: Retention,
+        page_size: usize,
+    ) -> Result<(), StoreError> {
         let height = self.position.borrow().height;
         let first_kept = |blocks: Option<u64>| height.checked_sub(blocks?).filter(|first| *first > 0);
         if let Some(first) = first_kept(retention.events) {
-            self.prune_events(EVENTS_CURSOR, first, is_booking).await?;
-            self.prune_outcomes(first).await?;
+            self.prune_events(EVENTS_CURSOR, first, page_size, is_booking)
+                .await?;
+            self.prune_outcomes(first, page_size).await?;
         }
         // Other events never go earlier than their own limit says.
         let both = retention.bookings.zip(retention.events);
@@ -76,7 +85,8 @@ impl Replica {
             self.store
                 .write(Writes::from([number_record(BOOKINGS_FROM, from)]))
                 .await?;
-            self.prune_events(BOOKINGS_CURSOR, first, |_| false).await?;
+            self.prune_events(BOOKINGS_CURSOR, first, page_size, |_| false)
+                .await?;
         }
         Ok(())
     }
@@ -87,11 +97,12 @@ impl Replica {
         &self,
         cursor: &[u8],
         first_kept: u64,
+        page_size: usize,
         stays: fn(&Event) -> bool,
     ) -> Result<(), StoreError> {
         let (mut next, mut dated) = (self.number(cursor)?, None);
         loop {
-            let mut page = self.events(next, PAGE)?;
+            let mut page = self.events(next, page_size)?;
             page.retain(|(_, event)| event.block < first_kept);
             let Some((last, _)) = page.last() else {
                 return Ok(());
@@ -114,10 +125,10 @@ impl Replica {
         }
     }
 
-    async fn prune_outcomes(&self, first_kept: u64) -> Result<(), StoreError> {
+    async fn prune_outcomes(&self, first_kept: u64, page_size: usize) -> Result<(), StoreError> {
         let mut from = vec![OUTCOMES];
         loop {
-            let page = self.scan(&from, &[OUTCOMES + 1], PAGE)?;
+            let page = self.scan(&from, &[OUTCOMES + 1], page_size)?;
             let Some((last, _)) = page.last() else {
                 return Ok(());
             };

@@ -43,8 +43,7 @@ use crate::wire::settlement::Revealed;
 use crate::wire::setup::{Setup, SetupMessage, setup_message};
 use crate::wire::swap_channel::{SwapChannel, SwapChannelMessage, swap_channel_message};
 
-/// Bytes of blocks that are folded in one go, and one block more. Those of tests are small.
-const PART_BYTES: usize = if cfg!(test) { 4 << 10 } else { 2 << 20 };
+const PART_BYTES: usize = 2 << 20;
 
 /// How far the fold has come.
 pub(super) const TIP: &[u8] = b"r";
@@ -108,6 +107,8 @@ pub struct BlockApplier {
     /// Who this agent is: it keeps the outcome of its own messages.
     own: Bytes,
     pub(super) changes: RecentChanges,
+    /// A part of the blocks, which is folded and written together, ends with the block that reaches this size.
+    pub(super) part_bytes: usize,
 }
 
 /// How far blocks were folded.
@@ -190,12 +191,12 @@ impl DecodedBlock {
 }
 
 /// Blocks that are folded in one go, so that those before them can be written meanwhile.
-fn parts(blocks: Vec<SealedBlock>) -> Vec<Vec<SealedBlock>> {
+fn parts(blocks: Vec<SealedBlock>, part_bytes: usize) -> Vec<Vec<SealedBlock>> {
     let mut parts: Vec<Vec<SealedBlock>> = Vec::new();
     let mut bytes = 0;
     for block in blocks {
         let length = block.bytes().len();
-        if let Some(part) = parts.last_mut().filter(|_| bytes < PART_BYTES) {
+        if let Some(part) = parts.last_mut().filter(|_| bytes < part_bytes) {
             part.push(block);
         } else {
             bytes = 0;
@@ -232,6 +233,7 @@ impl BlockApplier {
             at,
             own,
             changes: RecentChanges::default(),
+            part_bytes: PART_BYTES,
         })
     }
 
@@ -265,7 +267,7 @@ impl BlockApplier {
             at: self.at.clone(),
             stopped: None,
         };
-        for part in parts(blocks) {
+        for part in parts(blocks, self.part_bytes) {
             let (written, next) = tokio::join!(self.write(&last), self.fold_behind(&last, part));
             written?;
             self.at = last.at;

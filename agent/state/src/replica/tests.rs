@@ -42,10 +42,12 @@ fn chain() -> Chain {
     chain
 }
 
-/// As it is when an agent starts.
+/// Folds in small parts, so that one call writes several.
 fn keeper(store: &Store, rules: Rules) -> BlockApplier {
     let own = signer("bank").creator().clone();
-    BlockApplier::open(store.clone(), &MATERIAL.genesis, rules, own).unwrap()
+    let mut applier = BlockApplier::open(store.clone(), &MATERIAL.genesis, rules, own).unwrap();
+    applier.part_bytes = 4 << 10;
+    applier
 }
 
 /// Folds the blocks that are missing, so many at a time.

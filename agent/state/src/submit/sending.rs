@@ -14,12 +14,8 @@ use crate::modules::{RulesVersion, setup};
 use crate::receipt::Receipt;
 use crate::wire::replica::Submission;
 
-/// After an orderer has refused a message. It is signed anew: the certificate or the config may be another one by then.
-const PAUSE: Duration = if cfg!(test) {
-    Duration::from_millis(500)
-} else {
-    Duration::from_secs(5)
-};
+/// Delay after an orderer has refused a message. It is then signed again, since the certificate or the config may have changed.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Until a message is sent again while the replica is behind, and could not see it if it were in a block.
 const RESEND_PAUSE_WHILE_BEHIND: Duration = Duration::from_mins(1);
 /// Between two looks at an HSM that fails.
@@ -69,12 +65,12 @@ impl Submitter {
                     progress.was_sent.store(true, Ordering::Relaxed);
                     progress.is_sent.store(false, Ordering::Relaxed);
                 }
-                Err(sdk::Error::Unavailable { .. }) => sleep(PAUSE).await,
+                Err(sdk::Error::Unavailable { .. }) => sleep(RETRY_DELAY).await,
                 Err(error) => {
                     tracing::warn!("a message for module {} is not taken: {error}", submission.module);
                     *progress.refusal.lock() = Some(error.to_string());
                     self.change_orderer(sent_at);
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                     submission = self.sign_anew(key, submission, progress).await;
                     continue;
                 }

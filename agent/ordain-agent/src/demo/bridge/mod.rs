@@ -20,7 +20,7 @@ use services::wire::setup::asset::Source;
 use services::wire::setup::{Asset, Outside, Setup, Voter};
 use tokio::time::{sleep, timeout};
 
-use super::payments::expect;
+use super::steps::expect;
 use super::{DemoNetwork, MEMBERS, POLL_INTERVAL, TIMEOUT};
 pub(super) use anvil::Anvil;
 use anvil::Wallet;

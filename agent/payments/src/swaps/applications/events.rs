@@ -12,7 +12,7 @@ use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 
 use super::MultiLedgerWatcher;
-use crate::swaps::duties::{View, Views};
+use crate::swaps::view::{View, Views};
 use crate::watch::{LateRefutation, PaymentChannelId};
 use crate::wire::swaps::Watched;
 use state::modules::swap_channel::Agreement;

@@ -5,7 +5,7 @@ use rand::RngExt as _;
 use rand::rngs::StdRng;
 
 use crate::swaps::channel::Channel;
-use crate::swaps::duties::View;
+use crate::swaps::view::View;
 use crate::wire::swaps::Update;
 use state::account::AccountKey;
 use state::modules::swap_channel::testing::{agreement, closer, key_of, signed_params};

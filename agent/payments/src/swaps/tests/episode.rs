@@ -6,7 +6,8 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::adversary::Adversary;
 use crate::swaps::channel::Channel;
-use crate::swaps::duties::{self, Duties, View, Views};
+use crate::swaps::duties::{self, Duties};
+use crate::swaps::view::{View, Views};
 use crate::wire::swaps::{Offer, Record, Watched};
 use state::modules::settlement::states::other;
 use state::modules::swap_channel::testing::{agreement, key_of, say, signed_params, skip_to};

@@ -1,7 +1,7 @@
 //! Two honest members: they always come to one state, and go on from it.
 
 use crate::swaps::channel::Channel;
-use crate::swaps::duties::{View, Views};
+use crate::swaps::view::{View, Views};
 use crate::wire::swaps::{Offer, Record};
 use state::modules::swap_channel::testing::{agreement, key_of, signed_params};
 use state::wire::settlement::Part;

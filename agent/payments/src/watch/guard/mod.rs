@@ -23,6 +23,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
 
 use super::channel::submission_key;
+pub use super::duties::delay;
 use super::duties::{Duties, duties};
 use super::event::read_new;
 use super::local::{FamilyId, Watcher};
@@ -31,7 +32,6 @@ use agenda::Agenda;
 use state::fold::{Code, StateTx, beats};
 use state::modules::{RulesVersion, clock, settlement, setup};
 use state::replica::Replica;
-use state::replica::gate::{DELAY, DELAY_BEATS_MIN};
 use state::store::StoreError;
 use state::submit::Submitter;
 use state::wire::clock::{ClockMessage, Wake, clock_message};
@@ -195,11 +195,6 @@ impl Guard {
             Err(_) => self.under_way.clear(),
         }
     }
-}
-
-/// Longest delay from submitting a message to its block, in beats of this channel.
-pub fn delay(state: &StateTx<'_>) -> u64 {
-    beats(&setup::current(state), DELAY).max(DELAY_BEATS_MIN.into())
 }
 
 /// The duties for these payment channels.

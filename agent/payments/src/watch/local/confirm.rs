@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::watch::duties::has_ended;
-use crate::watch::guard::delay;
+use crate::watch::duties::{delay, has_ended};
 use state::fold::StateTx;
 use state::modules::clock;
 use state::modules::settlement::payment_channel;

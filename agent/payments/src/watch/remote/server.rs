@@ -20,7 +20,7 @@ use state::modules::settlement::states::{channel_id, sub_id};
 /// Requests of a connection that run at the same time, so they share syncs of the disk.
 const TOGETHER_MAX: usize = 64;
 /// Most payment channels of each organisation, so that none takes the room of another one.
-const GUARDED_MAX: usize = if cfg!(test) { 3 } else { 100_000 };
+const GUARDED_MAX: usize = 100_000;
 /// How long a client that is refused keeps its connection.
 const REFUSAL_TIME: Duration = Duration::from_mins(1);
 
@@ -30,6 +30,7 @@ struct Client {
     guard: Watcher,
     /// None: it speaks for all of its organisation.
     account: Option<AccountRecords>,
+    guarded_max: usize,
 }
 
 impl Client {
@@ -76,8 +77,22 @@ pub async fn serve<S>(stream: S, owner: &str, guard: &Watcher) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
 {
-    let guard = guard.of(owner);
-    serve_client(stream, Client { guard, account: None }).await
+    serve_with_limit(stream, guard.of(owner), GUARDED_MAX).await
+}
+
+pub(super) async fn serve_with_limit<S>(stream: S, guard: Watcher, guarded_max: usize) -> io::Result<()>
+where
+    S: AsyncRead + AsyncWrite,
+{
+    serve_client(
+        stream,
+        Client {
+            guard,
+            account: None,
+            guarded_max,
+        },
+    )
+    .await
 }
 
 /// The same for one account of the organisation, with records that its other accounts cannot read, change or delete.
@@ -89,6 +104,7 @@ where
     let client = Client {
         guard: records.watcher.clone(),
         account: Some(records),
+        guarded_max: GUARDED_MAX,
     };
     serve_client(stream, client).await
 }
@@ -159,7 +175,7 @@ async fn take(client: &Client, kind: Kind, parent: Bytes) -> Result<Option<Watch
             let text = "the guard takes payment channels of an agent's own account only";
             return Err(Refusal::failed(text));
         }
-        Kind::Start(watched) => start(guard, watched, parent).await?,
+        Kind::Start(watched) => start(client, watched, parent).await?,
         Kind::Add(watched) => add(guard, watched).await?,
         Kind::Stop(id) => client.stop(id).await?,
         Kind::Read(id) => return Ok(guard.kept(&id).await),
@@ -168,7 +184,8 @@ async fn take(client: &Client, kind: Kind, parent: Bytes) -> Result<Option<Watch
     Ok(None)
 }
 
-async fn start(guard: &Watcher, mut watched: Watched, parent: Bytes) -> Result<(), Refusal> {
+async fn start(client: &Client, mut watched: Watched, parent: Bytes) -> Result<(), Refusal> {
+    let (guard, max) = (&client.guard, client.guarded_max);
     let (sub, state) = match watched.subs.pop() {
         Some(shown) => (shown.sub, shown.state),
         None => (None, watched.ledger),
@@ -180,9 +197,9 @@ async fn start(guard: &Watcher, mut watched: Watched, parent: Bytes) -> Result<(
     };
     // An agent names all that it has after each start, and goes on with those that are here.
     let is_here = guard.kept(&channel_id(&first.params)).await.is_some();
-    if !is_here && guard.count() >= GUARDED_MAX {
+    if !is_here && guard.count() >= max {
         let text = format!(
-            "the guard has {GUARDED_MAX} payment channels of this organisation, and takes no more; name another one"
+            "the guard has {max} payment channels of this organisation, and takes no more; name another one"
         );
         return Err(Refusal::failed(text));
     }

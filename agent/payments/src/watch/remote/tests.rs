@@ -35,25 +35,33 @@ fn guard() -> local::Watcher {
     local::Watcher::open(store(), TAG, "guard", events, registerer).unwrap()
 }
 
+/// Runs `server` on the other end of each connection.
+fn connect_to<F>(server: impl Fn(DuplexStream) -> F + Send + 'static) -> Connect
+where
+    F: Future<Output = io::Result<()>> + Send + 'static,
+{
+    Box::new(move || {
+        let (near, far) = duplex(PIPE_BYTES);
+        tokio::spawn(server(far));
+        async move { Ok(near) }.boxed()
+    })
+}
+
 /// Connects as an agent of the organisation `north`.
 fn connect(guard: &local::Watcher) -> Connect {
     let guard = guard.clone();
-    Box::new(move || {
-        let (near, far) = duplex(PIPE_BYTES);
+    connect_to(move |far| {
         let guard = guard.clone();
-        tokio::spawn(async move { serve(far, "north", &guard).await });
-        async move { Ok(near) }.boxed()
+        async move { serve(far, "north", &guard).await }
     })
 }
 
 /// The same as an agent of this account.
 fn connect_as(guard: &local::Watcher, account: Account) -> Connect {
     let guard = guard.clone();
-    Box::new(move || {
-        let (near, far) = duplex(PIPE_BYTES);
+    connect_to(move |far| {
         let guard = guard.clone();
-        tokio::spawn(async move { serve_account(far, "north", account, &guard).await });
-        async move { Ok(near) }.boxed()
+        async move { serve_account(far, "north", account, &guard).await }
     })
 }
 
@@ -204,7 +212,9 @@ async fn colleague_cannot_stop_the_guards_own_record() {
 #[tokio::test]
 async fn an_organisation_that_has_all_its_places_at_a_guard_keeps_them() {
     let (mut states, guard) = (States::new(), guard());
-    let (client, _, _) = client(connect(&guard));
+    let (client, _, _) = client(connect_to(move |far| {
+        server::serve_with_limit(far, guard.of("north"), 3)
+    }));
     for nonce in 0..4 {
         states.pair.params.nonce = vec![nonce].into();
         let first = states.first(None);
@@ -219,10 +229,8 @@ async fn an_organisation_that_has_all_its_places_at_a_guard_keeps_them() {
 #[tokio::test]
 async fn who_is_not_guarded_is_told_why() {
     let states = States::new();
-    let (client, _, _) = client(Box::new(|| {
-        let (near, far) = duplex(PIPE_BYTES);
-        tokio::spawn(async move { refuse(far, "the certificate is of no organisation").await });
-        async move { Ok(near) }.boxed()
+    let (client, _, _) = client(connect_to(|far| {
+        refuse(far, "the certificate is of no organisation")
     }));
     assert_eq!(client.trouble(), None);
     let started = client

@@ -236,6 +236,9 @@ async fn a_supplier_that_takes_no_requests_gets_no_further_session() {
     assert!(refused.contains("OverShare"), "{refused}");
     get(&relays, "/echo").await.unwrap_err();
     market.channel.set_stake(account, BOND, 0);
+    tokio::time::pause();
+    tokio::time::advance(super::session::REFUSAL_BACKOFF).await;
+    tokio::time::resume();
     let is_served = async || get(&relays, "/echo").await == Ok(StatusCode::OK);
     wait_until("it is asked again", is_served).await;
     assert_eq!(market.channel.opened(), 1);

@@ -357,11 +357,11 @@ async fn pruning_keeps_bookings_by_default_and_the_hash_always() {
         events: Some(2),
         ..Retention::default()
     };
-    replica.prune(retention).await.unwrap();
+    replica.prune_in_pages(retention, 3).await.unwrap();
     // The last tick before the limit may date a later booking.
     assert_eq!((counts(), replica.bookings_from().unwrap()), ([4, 2, 1, 1], 0));
     retention.bookings = Some(1);
-    replica.prune(retention).await.unwrap();
+    replica.prune_in_pages(retention, 3).await.unwrap();
     let first = replica.position().borrow().height - 2;
     assert_eq!((count("Booked"), replica.bookings_from().unwrap()), (0, first));
     let records = network.records();

@@ -1,0 +1,20 @@
+//! The interface of built-in and custom resolvers.
+
+use async_trait::async_trait;
+
+use super::error::ResolverError;
+use crate::watch::Ct;
+
+/// Resolves one contract, or hands over to another resolver. It can be dropped at any point and resumed from its
+/// encoding.
+#[async_trait]
+pub trait ContractResolver: Send + Sync {
+    /// Key of the contract within its payment channel, equal for all its resolvers.
+    fn resolver_key(&self) -> Vec<u8>;
+    /// Whether the contract is resolved.
+    fn is_resolved(&self) -> bool;
+    /// Encodes the resolver for [`decode_resolver`](super::decode_resolver), or for the [`ResolverFactory`](super::ResolverFactory) that has made it.
+    fn encode(&self) -> Vec<u8>;
+    /// Runs until the contract is resolved. `Some`: the resolver that takes over.
+    async fn resolve(&mut self, ct: Ct) -> Result<Option<Box<dyn ContractResolver>>, ResolverError>;
+}
