@@ -40,13 +40,30 @@ async fn until(time: Option<Instant>) {
 }
 
 impl Shared {
+    /// Challenges have a loop of their own, since opening a session can wait for the freshness gate, the disk or an orderer.
     pub(super) async fn keep(self: &Arc<Self>) {
-        let (mut challenged, mut backoff) = (ChallengedClaims::new(), BACKOFF);
+        tokio::join!(self.keep_opening(), self.keep_challenging());
+    }
+
+    async fn keep_challenging(self: &Arc<Self>) {
+        let mut challenged = ChallengedClaims::new();
+        loop {
+            let now = self.channel.now();
+            if let Err(error) = self.refresh().and_then(|()| self.doubt(now, &mut challenged)) {
+                let service = &self.settings.service;
+                tracing::warn!("cannot check the claims for {service}; retrying at the next block: {error}");
+            }
+            self.channel.beyond(now.height).await;
+        }
+    }
+
+    async fn keep_opening(&self) {
+        let mut backoff = BACKOFF;
         let mut next_try: Option<Instant> = None;
         loop {
             let now = self.channel.now();
             next_try = next_try.filter(|at| *at > Instant::now());
-            match self.look(now, &mut challenged, next_try.is_none()).await {
+            match self.open_if_needed(next_try.is_none()).await {
                 Ok(true) => {
                     backoff.reset();
                     continue; // there is a new session
@@ -68,27 +85,32 @@ impl Shared {
     }
 
     /// Opens a session if one is needed. Returns whether it was opened, or why it could not be.
-    async fn look(
-        self: &Arc<Self>,
-        now: ChainPosition,
-        challenged: &mut ChallengedClaims,
-        may_open: bool,
-    ) -> Result<bool, String> {
+    async fn open_if_needed(&self, may_open: bool) -> Result<bool, String> {
         let failed = |error: ChannelError| error.to_string();
-        let bound = self.asset.try_bind(&*self.channel).await;
-        self.refresh(now).await.map_err(failed)?;
-        self.check_commitments().map_err(failed)?;
-        self.doubt(now, challenged).map_err(failed)?;
-        // A failed binding stops new sessions, but must not delay challenges.
-        bound.map_err(failed)?;
+        let had_asset = self.asset.chosen().is_some();
+        self.asset.try_bind(&*self.channel).await.map_err(failed)?;
+        if !had_asset && self.asset.chosen().is_some() {
+            // Sessions that were loaded before the binding are marked as being in another asset.
+            self.sessions.send_replace(Vec::new());
+        }
+        self.refresh().map_err(failed)?;
+        let now = self.channel.now();
         if !may_open || !self.needs_session(now) {
             return Ok(false);
         }
+        numbers::forget_old(&self.records, now.beat)
+            .await
+            .map_err(failed)?;
         self.open().await
     }
 
+    fn refresh(&self) -> Result<(), ChannelError> {
+        self.load_sessions()?;
+        self.check_commitments()
+    }
+
     /// Updates the account's sessions for this service from the channel.
-    async fn refresh(&self, now: ChainPosition) -> Result<(), ChannelError> {
+    fn load_sessions(&self) -> Result<(), ChannelError> {
         let all = self.channel.sessions_of(self.account)?.into_iter();
         let own: Vec<SessionHeader> = all
             .filter(|header| {
@@ -113,7 +135,7 @@ impl Shared {
         }
         sessions.sort_by_key(|session| session.header.start);
         self.sessions.send_replace(sessions);
-        numbers::forget_old(&self.records, now.beat).await
+        Ok(())
     }
 
     /// Releases the requests that wait for suppliers which have now committed.

@@ -64,3 +64,39 @@ async fn challenge_threshold_applies_only_to_its_asset() {
         assert_eq!(relays.sessions().unwrap()[0].is_doubted, is_doubted, "{asset}");
     }
 }
+
+/// Starts a gateway without a binding, as after an upgrade, whose replica is not current. Its account has an open session.
+async fn unbound_with_session() -> (Market, Relays, SessionHeader) {
+    let market = Market::new(1).await;
+    let earlier = market.relays(|_| {});
+    get(&earlier, "/echo").await.unwrap();
+    earlier.stop().await.unwrap();
+    let binding = format!("relay/asset/buyer/{SERVICE}").into_bytes();
+    market.records.write([(binding, None)].into()).await.unwrap();
+    market.channel.set_replaying(true);
+    let relays = market.relays(|_| {});
+    (market, relays, session(&earlier))
+}
+
+#[tokio::test]
+async fn claim_is_challenged_while_the_binding_waits_for_the_gate() {
+    let (market, relays, session) = unbound_with_session().await;
+    let supplier = market.suppliers[0].account;
+    claim(&market, &session, supplier, 1000);
+    market.channel.set_beat(session.claim_end + 1);
+    let challenges = || market.channel.claimed_by(&session, supplier).unwrap().challenges;
+    wait_until("the claim is challenged", async || !challenges().is_empty()).await;
+    assert_eq!(relays.asset().bound(), None);
+}
+
+#[tokio::test]
+async fn session_loaded_before_the_binding_is_used_after_it() {
+    let (market, relays, _) = unbound_with_session().await;
+    wait_until("the session is loaded", async || {
+        relays.sessions().unwrap().len() == 1
+    })
+    .await;
+    market.channel.set_replaying(false);
+    assert_eq!(get(&relays, "/echo").await, Ok(StatusCode::OK));
+    assert_eq!(market.channel.opened(), 1);
+}
