@@ -199,3 +199,47 @@ async fn a_payment_channel_that_cannot_be_closed_holds_up_no_other_one() {
     }
     bob.life.end().await;
 }
+
+#[tokio::test]
+async fn shared_guard_record_is_deleted_only_after_the_payout() {
+    let (mut chain, pair) = opened();
+    let (orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[]).await;
+    let shared = bob.guard.of("north");
+    let first = crate::watch::SignedState {
+        params: pair.params.clone(),
+        sub: None,
+        state: None,
+    };
+    drop(
+        shared
+            .start_watching_ledger_channel(Ct::new(), first)
+            .await
+            .unwrap(),
+    );
+    let guard = bob.guard.confirming(&bob.payments.0.replica, bob.payments.gate());
+    let connect = move || {
+        let ((near, far), guard) = (tokio::io::duplex(1 << 16), guard.clone());
+        tokio::spawn(async move { remote::serve_account(far, "north", alice().account(), &guard).await });
+        async move { Ok::<_, std::io::Error>(near) }
+    };
+    let (store, events) = (open(&Disk::default()), mocks::EventSubscriber::default());
+    let client = remote::Watcher::new("guard", store, events, connect);
+    client.stop_watching(Ct::new(), pair.id()).await.unwrap();
+    assert!(shared.kept(&pair.id()).await.is_some());
+
+    let known = chain.blocks.len();
+    assert_eq!(
+        pair.register(&mut chain, Some(Part::Leader), None, Vec::new()),
+        Code::Ok
+    );
+    chain.wait_until(W + 1);
+    assert_eq!(pair.conclude(&mut chain), Code::Ok);
+    for block in &chain.blocks[known..] {
+        orderer.append(block.clone());
+    }
+    until(|| bob.payments.0.replica.position().borrow().height >= chain.height).await;
+    client.stop_watching(Ct::new(), pair.id()).await.unwrap();
+    assert_eq!(shared.count(), 0);
+    bob.life.end().await;
+}

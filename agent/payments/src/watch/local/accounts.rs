@@ -27,7 +27,7 @@ pub(in crate::watch) struct AccountRecords {
 impl AccountRecords {
     pub(in crate::watch) fn new(guard: &Watcher, organisation: &str, account: Account) -> Self {
         Self {
-            watcher: guard.of(&format!("{organisation}{SEPARATOR}{account}")),
+            watcher: account_watcher(guard, organisation, account),
             account,
             legacy: guard.of(organisation),
             colleague: guard.account.filter(|_| *guard.owner == *organisation),
@@ -67,11 +67,38 @@ impl AccountRecords {
         Ok(())
     }
 
-    /// Deletes the legacy record if `id` is its payment channel.
+    /// Whether the partner cannot need a legacy record: it has its own copy, or the payment channel has ended. The record does
+    /// not say which parts have used it.
+    async fn is_obsolete(&self, id: &PaymentChannelId, legacy: &Watched) -> bool {
+        let Some(params) = &legacy.params else {
+            return false;
+        };
+        let partner = [&params.leader, &params.follower]
+            .into_iter()
+            .filter_map(|account| Account::from_bytes(account).ok())
+            .find(|account| *account != self.account);
+        if let Some(partner) = partner
+            && account_watcher(&self.legacy, &self.legacy.owner, partner)
+                .kept(id)
+                .await
+                .is_some()
+        {
+            return true;
+        }
+        match &self.legacy.confirmer {
+            Some(confirmer) => confirmer.sees_end(params).await,
+            None => false,
+        }
+    }
+
+    /// Deletes the legacy record if `id` is its payment channel and the record is obsolete.
     pub(in crate::watch) async fn delete_legacy(&self, id: &PaymentChannelId) -> Result<(), StoreError> {
-        let Some((key, _)) = self.legacy_record(id).filter(|(key, _)| key.channel == *id) else {
+        let Some((key, record)) = self.legacy_record(id).filter(|(key, _)| key.channel == *id) else {
             return Ok(());
         };
+        if !self.is_obsolete(id, &record).await {
+            return Ok(());
+        }
         let shared = &self.legacy.shared;
         let mut entry = shared.slots.enter(&key).await;
         shared.keep(&key, None, Some(id)).await?;
@@ -99,6 +126,10 @@ impl AccountRecords {
         }
         own
     }
+}
+
+fn account_watcher(guard: &Watcher, organisation: &str, account: Account) -> Watcher {
+    guard.of(&format!("{organisation}{SEPARATOR}{account}"))
 }
 
 fn has_part(watched: &Watched, account: Account) -> bool {

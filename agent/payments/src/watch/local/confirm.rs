@@ -17,6 +17,9 @@ use state::wire::settlement::Params;
 /// How long a confirmation waits for the gate, which needs one block after a start.
 const GATE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long the replica may take to reach the payout that a client has seen already.
+const END_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Why a state or preimage is not confirmed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Undefended {
@@ -48,6 +51,18 @@ impl Confirmer {
         });
         self.gate.check_within(left?.ok_or(Undefended::Ended)?)?;
         Ok(())
+    }
+
+    /// Whether the payment channel has ended. Waits briefly for further blocks if it has not.
+    pub(super) async fn sees_end(&self, params: &Params) -> bool {
+        let (id, mut position) = (channel_id(params), self.replica.position());
+        let ended = async {
+            while !self.replica.read(|state| has_ended(state, &id, params)).ok()? {
+                position.changed().await.ok()?;
+            }
+            Some(())
+        };
+        matches!(timeout(END_TIMEOUT, ended).await, Ok(Some(())))
     }
 
     /// Preimages decide locks after the dispute window too, so only the gate matters for them.

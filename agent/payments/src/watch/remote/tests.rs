@@ -192,6 +192,17 @@ async fn record_of_an_organisation_is_adopted_by_each_partner() {
 }
 
 #[tokio::test]
+async fn shared_record_survives_a_stop_by_one_partner() {
+    let (states, guard) = (States::new(), guard());
+    let (earlier, first) = (guard.of("north"), states.first(Some(states.ledger(1))));
+    let started = earlier.start_watching_ledger_channel(Ct::new(), first).await;
+    drop(started.unwrap());
+    let [of_alice, of_bob] = [alice(), bob()].map(|key| client(connect_as(&guard, key.account())).0);
+    of_alice.stop_watching(Ct::new(), states.id()).await.unwrap();
+    assert_eq!(kept_state(&of_bob, states.id()).await, Some(states.ledger(1)));
+}
+
+#[tokio::test]
 async fn colleague_cannot_stop_the_guards_own_record() {
     let states = States::new();
     let guard = guard().of("north").with_account(bob().account());
