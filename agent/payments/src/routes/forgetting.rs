@@ -11,6 +11,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use prost::Message as _;
+
 use super::{LOCK_TIME_MAX, invoice_key};
 use crate::Payments;
 use crate::preimages::{Hash, Preimage, hash};
@@ -21,6 +23,9 @@ use state::store::StoreError;
 
 /// Index of hashes by the beat from which on they get no new locks: `forget/{beat}{hash}`.
 const UNUSED: &[u8] = b"forget/";
+/// The beat in index entries that were written while the replica's beat may have been old, as during a rebuild. Their value is
+/// the additional retention in seconds.
+const UNDATED: u64 = u64::MAX;
 /// How long they are kept after that beat: longer than any lock lasts, even one that was signed while the preimage was
 /// written.
 const RETENTION: Duration = LOCK_TIME_MAX.saturating_add(Duration::from_hours(24));
@@ -40,23 +45,48 @@ impl Payments {
     /// Stores a preimage for as long as it may be needed.
     pub(crate) async fn learn(&self, preimage: Preimage) -> Result<(), StoreError> {
         let hash = hash(&preimage);
-        let entry = |beat| Writes::from([(unused_key(beat, &hash), Some(Vec::new()))]);
         // Without an incoming lock the preimage is the receipt of this member's own payment.
         if self.has_incoming(&hash) {
-            let now = self.0.replica.position().borrow().beat;
-            self.0.preimages.learn_with(preimage, entry(now)).await?;
+            let entry = self.index_entry(&hash, Duration::ZERO);
+            self.0.preimages.learn_with(preimage, entry).await?;
         } else {
-            let writes = entry(self.receipt_expiry()?);
-            self.0.preimages.store_receipt(preimage, writes).await?;
+            let entry = self.index_entry(&hash, RECEIPT_RETENTION);
+            self.0.preimages.store_receipt(preimage, entry).await?;
         }
         self.0.locks.look_again(&hash);
         Ok(())
     }
 
-    fn receipt_expiry(&self) -> Result<u64, StoreError> {
-        let expiry =
-            |state: &StateTx<'_>| clock::beat(state) + beats(&setup::current(state), RECEIPT_RETENTION);
-        self.0.replica.read(expiry)
+    /// The index entry of a hash that is kept `extra` longer than [`RETENTION`]. Storing a preimage must not wait for the gate.
+    fn index_entry(&self, hash: &Hash, extra: Duration) -> Writes {
+        let (beat, value) = match self.gate().check().map(|_current| self.beat_after(extra)) {
+            Ok(Ok(beat)) => (beat, Vec::new()),
+            _ => (UNDATED, extra.as_secs().encode_to_vec()),
+        };
+        Writes::from([(unused_key(beat, hash), Some(value))])
+    }
+
+    fn beat_after(&self, duration: Duration) -> Result<u64, StoreError> {
+        let beat = |state: &StateTx<'_>| clock::beat(state) + beats(&setup::current(state), duration);
+        self.0.replica.read(beat)
+    }
+
+    /// Starts the retention of undated entries once the replica has the newest beat.
+    async fn date_entries(&self) -> Result<(), StoreError> {
+        let (store, prefix) = (&self.0.store, unused_key(UNDATED, &[]));
+        let undated = store.view()?.scan(&prefix, &after_prefix(&prefix), TOGETHER_MAX);
+        let undated = undated.map_err(|error| store.error(error.to_string()))?;
+        if undated.is_empty() {
+            return Ok(());
+        }
+        self.gate().synced().await;
+        let mut writes = Writes::new();
+        for (entry, value) in undated {
+            let beat = self.beat_after(Duration::from_secs(store.decode(&entry, &value)?))?;
+            writes.insert(unused_key(beat, &entry[prefix.len()..]), Some(Vec::new()));
+            writes.insert(entry, None);
+        }
+        store.write(writes).await
     }
 
     /// Earlier versions stored receipts among the other preimages, without an index entry. Their retention starts now.
@@ -74,7 +104,7 @@ impl Payments {
             .iter()
             .filter_map(|(entry, _)| entry.last_chunk().copied())
             .collect();
-        let (expiry, mut after) = (self.receipt_expiry()?, None);
+        let (expiry, mut after) = (self.beat_after(RECEIPT_RETENTION)?, None);
         loop {
             let mut page = self.0.preimages.list(after, TOGETHER_MAX)?;
             let Some(last) = page.last() else {
@@ -115,6 +145,7 @@ impl Payments {
 
     /// Removes entries that are old enough at beat `now`, except for those with a lock.
     pub async fn forget_until(&self, now: u64) -> Result<(), StoreError> {
+        self.date_entries().await?;
         let kept = self
             .0
             .replica

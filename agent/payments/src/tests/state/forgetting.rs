@@ -120,3 +120,25 @@ async fn new_and_old_receipts_expire_after_two_years() {
     }
     bob.life.end().await;
 }
+
+#[tokio::test]
+async fn receipt_stored_during_a_rebuild_is_kept_for_two_years() {
+    let mut chain = Chain::with(Rules::default(), |setup| setup.interval_ms = DAY_MS);
+    let seen = chain.sealed();
+    chain.wait_until(20);
+    let (_orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, seen, &[]).await;
+    let payments = &bob.payments;
+    assert_eq!(payments.0.replica.position().borrow().beat, 0);
+    payments.learn(SECRET).await.unwrap();
+    payments.ready().await;
+    for (day, is_kept) in [(759, true), (760, false)] {
+        payments.forget_until(day).await.unwrap();
+        assert_eq!(
+            payments.preimages().get(&hash(&SECRET)).is_some(),
+            is_kept,
+            "day {day}"
+        );
+    }
+    bob.life.end().await;
+}
