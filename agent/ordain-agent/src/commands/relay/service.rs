@@ -7,6 +7,7 @@ use cli::{Failure, output};
 use prost::Message as _;
 use serde_json::{Value, json};
 use services::modules::relay::NAME;
+use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
 use super::Relay;
@@ -48,9 +49,10 @@ enum Action {
         /// What a supplier loses that claims requests which there were not.
         #[arg(long, value_name = "AMOUNT", value_parser = arguments::amount)]
         bond: u64,
-        /// Count one request in this many, at this many times the price, for buyers that accept sampling.
-        #[arg(long, value_name = "NUMBER", default_value_t = 1)]
-        difficulty: u64,
+        /// Count one request in this many, at this many times the price, for buyers that accept sampling. By default the service
+        /// keeps its difficulty, which is 1 for a new service.
+        #[arg(long, value_name = "NUMBER")]
+        difficulty: Option<u64>,
     },
     /// Show the services of the channel, and who serves them.
     #[command(after_long_help = "Examples:
@@ -75,7 +77,7 @@ impl Args {
                 difficulty,
             } => {
                 let message = format!("a request of {service} costs {price} {asset}");
-                let result = json!({"name": service, "asset": asset, "price": price, "bond": bond});
+                let mut result = json!({"name": service, "asset": asset, "price": price, "bond": bond});
                 let request = SetServiceRequest {
                     channel,
                     service,
@@ -84,10 +86,13 @@ impl Args {
                     bond,
                 };
                 let mut request = tonic::Request::new(request);
-                request
-                    .metadata_mut()
-                    .insert(DIFFICULTY_METADATA, difficulty.into());
-                api.set_service(request).await?;
+                if let Some(difficulty) = difficulty {
+                    request
+                        .metadata_mut()
+                        .insert(DIFFICULTY_METADATA, difficulty.into());
+                }
+                let response = api.set_service(request).await?;
+                result["difficulty"] = reported_difficulty(response.metadata()).into();
                 output::result(message, &result)
             }
             Action::List { json } => {
@@ -105,6 +110,14 @@ impl Args {
             }
         }
     }
+}
+
+/// The difficulty in a response of `SetService`. Agents without sampling report none.
+fn reported_difficulty(metadata: &MetadataMap) -> u64 {
+    let text = metadata
+        .get(DIFFICULTY_METADATA)
+        .and_then(|text| text.to_str().ok());
+    text.and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
 /// Difficulties above 1, by service. One page of records covers all services that `ListServices` returns.
@@ -217,6 +230,14 @@ mod tests {
         let rows = rows(&service, 16);
         assert_eq!(rows.len(), 2);
         assert_eq!(rows[1][4..], ["b", "https://b", "16"]);
+    }
+
+    #[test]
+    fn set_reports_the_difficulty_of_the_response() {
+        let mut metadata = MetadataMap::new();
+        assert_eq!(reported_difficulty(&metadata), 1);
+        metadata.insert(DIFFICULTY_METADATA, 16.into());
+        assert_eq!(reported_difficulty(&metadata), 16);
     }
 
     #[test]

@@ -71,18 +71,26 @@ impl Relay for Service {
     async fn set_service(&self, request: Request<SetServiceRequest>) -> Answer<Done> {
         let member = &self.channels.get(&request.get_ref().channel)?.member;
         let rules = member.replica().position().borrow().rules;
-        let difficulty = difficulty(request.metadata(), rules)?;
+        let service = &request.get_ref().service;
+        let current = member.replica().read(|state| module::difficulty(state, service));
+        let difficulty = difficulty(request.metadata(), rules, current.map_err(failed)?)?;
         let request = request.into_inner();
         let set = |number| SampledService {
-            difficulty,
+            // All rules versions accept 0.
+            difficulty: if difficulty > 1 { difficulty } else { 0 },
             number,
             service: request.service,
             asset: request.asset,
             price: request.price,
             bond: request.bond,
         };
-        self.order(&request.channel, SET_SERVICE, set, Kind::SetService)
-            .await
+        let mut response = self
+            .order(&request.channel, SET_SERVICE, set, Kind::SetService)
+            .await?;
+        response
+            .metadata_mut()
+            .insert(DIFFICULTY_METADATA, difficulty.into());
+        Ok(response)
     }
 
     async fn list_services(&self, request: Request<ChannelRequest>) -> Answer<ListServicesResponse> {
@@ -231,13 +239,13 @@ fn to_api(session: Session) -> RelaySession {
     }
 }
 
-/// The difficulty in the metadata of `SetService`. 0 if every request counts, which all rules accept.
-fn difficulty(metadata: &MetadataMap, rules: RulesVersion) -> Result<u64, Status> {
+/// The difficulty in the metadata of `SetService`, or else the current one.
+fn difficulty(metadata: &MetadataMap, rules: RulesVersion, current: u64) -> Result<u64, Status> {
     let Some(text) = metadata.get(DIFFICULTY_METADATA) else {
-        return Ok(0);
+        return Ok(current);
     };
     match text.to_str().ok().and_then(|text| text.parse().ok()) {
-        Some(1) => Ok(0),
+        Some(1) => Ok(1),
         Some(difficulty @ 2..=DIFFICULTY_MAX) if rules >= RulesVersion::V3 => Ok(difficulty),
         Some(2..=DIFFICULTY_MAX) => Err(Status::failed_precondition(
             "cannot set a difficulty: sampling needs version 3 of the channel's rules; see ordain-agent setup make --rules newest",
@@ -297,14 +305,19 @@ mod tests {
     }
 
     #[test]
+    fn request_without_a_difficulty_keeps_the_current_one() {
+        assert_eq!(difficulty(&MetadataMap::new(), RulesVersion::V3, 16).unwrap(), 16);
+    }
+
+    #[test]
     fn difficulty_needs_a_valid_number_and_version_3() {
         let read = |text: &str, rules| {
             let mut metadata = MetadataMap::new();
             metadata.insert(DIFFICULTY_METADATA, text.parse().unwrap());
-            difficulty(&metadata, rules).map_err(|status| status.code())
+            difficulty(&metadata, rules, 8).map_err(|status| status.code())
         };
         assert_eq!(read("16", RulesVersion::V3), Ok(16));
-        assert_eq!(read("1", RulesVersion::V2), Ok(0));
+        assert_eq!(read("1", RulesVersion::V2), Ok(1));
         assert_eq!(read("16", RulesVersion::V1), Err(tonic::Code::FailedPrecondition));
         for text in ["0", "10001", "many"] {
             assert_eq!(read(text, RulesVersion::V3), Err(tonic::Code::InvalidArgument));
