@@ -101,11 +101,18 @@ impl Swaps {
     }
 
     /// Ends a swap channel alone. Returns when that is durable. The arbitrators of both ledgers then start the dispute, after which the
-    /// money is paid out.
+    /// money is paid out. While the disk is full, the dispute starts before the call returns.
     pub async fn close(&self, id: &Id) -> Result<(), SwapError> {
-        self.request(id, |entry| {
-            entry.channel.record.is_closing = true;
-            Ok(())
+        let (swaps, id) = (self.clone(), id.clone());
+        self.detached(async move {
+            let closing = swaps.change(&id, |entry| {
+                entry.channel.record.is_closing = true;
+                Ok(())
+            });
+            tokio::select! {
+                result = closing => result,
+                never = swaps.close_unrecorded(&id) => match never {},
+            }
         })
         .await
     }

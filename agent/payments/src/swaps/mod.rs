@@ -131,6 +131,8 @@ struct Shared {
     handles: Mutex<BTreeMap<Id, Ct>>,
     /// Held while a record is changed and written. The watcher never waits for it, so a full disk holds up no answer to an old state.
     turn: tokio::sync::Mutex<()>,
+    /// The swap channel whose new state is being written.
+    signing: Mutex<Option<Id>>,
     revision: AtomicU64,
     started: Instant,
     changed: watch::Sender<()>,
@@ -176,6 +178,7 @@ impl Swaps {
             guarded: Mutex::default(),
             handles: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
+            signing: Mutex::default(),
             revision: AtomicU64::new(0),
             started: Instant::now(),
             changed: watch::Sender::new(()),

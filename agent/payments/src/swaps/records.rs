@@ -148,8 +148,13 @@ impl Swaps {
             agreement, record, ..
         } = &entry.channel;
         if entry.is_closed || *record != before.channel.record {
+            let old = &before.channel.record;
+            let has_new_state = (&record.newest, &record.pending) != (&old.newest, &old.pending);
+            *self.0.signing.lock() = has_new_state.then(|| id.clone());
             let record = (!entry.is_closed).then(|| record.clone());
-            self.write_own(agreement, record).await?;
+            let written = self.write_own(agreement, record).await;
+            *self.0.signing.lock() = None;
+            written?;
         }
         let mut own = self.0.own.lock();
         let is_closed = entry.is_closed;

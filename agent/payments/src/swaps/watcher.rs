@@ -4,13 +4,15 @@
 //! one that stalls holds up nothing on the other.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Swaps;
 use super::duties::{self, Duties};
+use super::{POLL_INTERVAL, Swaps};
 use crate::watch::channel::swap_submission_key;
 use state::account::ChannelTag;
 use state::fold::Code;
@@ -64,6 +66,27 @@ impl Swaps {
             (agreement, duties)
         });
         own.chain(guarded).collect()
+    }
+
+    /// Starts the dispute while a close waits for the disk. That is as safe as a close by the partner, so a restart may forget it.
+    pub(super) async fn close_unrecorded(&self, id: &Id) -> Infallible {
+        loop {
+            sleep(POLL_INTERVAL).await;
+            // A state that becomes durable between the ends of the two disputes would count on one ledger alone.
+            if self.0.signing.lock().as_ref() == Some(id) {
+                continue;
+            }
+            let Ok(channel) = self.follow(id).map(|entry| entry.borrow().channel.clone()) else {
+                continue;
+            };
+            let views = self.views(&channel.agreement);
+            let requests = (0..2).filter_map(|place| {
+                let kind = Some(duties::close_request(&channel, &self.0.key, &views, place)?);
+                let tag = channel.agreement.tags()[place];
+                Some(async move { self.submit(&tag, id, &SwapChannelMessage { kind }).await })
+            });
+            join_all(requests).await;
+        }
     }
 
     async fn submit(&self, tag: &ChannelTag, id: &Id, message: &SwapChannelMessage) {

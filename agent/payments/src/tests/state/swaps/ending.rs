@@ -162,3 +162,18 @@ async fn older_final_state_on_one_ledger_closes_the_other() {
     until(|| closed().is_some_and(|closed| closed.version == 2)).await;
     agent.stop().await;
 }
+
+#[tokio::test]
+async fn close_starts_both_disputes_while_the_disk_is_full() {
+    let agent = start(Market::opened(bob()), 2).await;
+    agent.members.iter().for_each(|member| member.own_file.fill());
+    let (swaps, id) = (agent.swaps.clone(), agent.market.id());
+    let closing = tokio::spawn(async move { swaps.close(&id).await });
+    agent.until_registered(2).await;
+    assert!(!closing.is_finished(), "the close is not durable");
+    agent.members.iter().for_each(|member| member.own_file.free());
+    timeout(TIMEOUT, closing).await.unwrap().unwrap().unwrap();
+    agent.end_dispute();
+    assert_history(&agent, [CloseKind::Local; 2], 2).await;
+    agent.stop().await;
+}
