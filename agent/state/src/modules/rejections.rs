@@ -175,6 +175,15 @@ mod tests {
     }
 
     #[test]
+    fn rejected_orders_of_an_account_cost_one_record() {
+        let mut chain = Chain::new(Rules::default());
+        let before = chain.state.len();
+        let orders = (0..5).map(|number| transfer(&chain, &key(1), number)).collect();
+        assert_eq!(chain.send(orders), [Code::Poor; 5]);
+        assert_eq!(chain.state.len(), before + 1);
+    }
+
+    #[test]
     fn forged_order_uses_up_no_number() {
         let mut chain = Chain::new(Rules::default());
         let before = chain.state.clone();
