@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
 use state::fold::state::after_prefix;
-use state::fold::{Source as _, Writes, key};
+use state::fold::{Writes, key};
 use state::store::{Store, StoreError};
 
 const RECORDS: &[u8] = b"preimage/";
@@ -69,8 +69,7 @@ impl Preimages {
     }
 
     fn with_capacity(store: Store, capacity: usize) -> Result<Self, StoreError> {
-        let records = store.view()?.scan(RECORDS, &after_prefix(RECORDS), capacity);
-        let records = records.map_err(|error| store.error(error.to_string()))?;
+        let records = store.scan(RECORDS, &after_prefix(RECORDS), capacity)?;
         let preimages = records.iter().filter_map(|(_, value)| value[..].try_into().ok());
         let mut known = Cache {
             capacity,
@@ -122,8 +121,7 @@ impl Preimages {
     /// At most `max` stored preimages that are not marked as receipts, by their hashes from `after` on, exclusive.
     pub(crate) fn list(&self, after: Option<Hash>, max: usize) -> Result<Vec<Preimage>, StoreError> {
         let from = after.map_or_else(|| RECORDS.to_vec(), |hash| key(&[RECORDS, &hash, &[0]]));
-        let records = self.0.store.view()?.scan(&from, &after_prefix(RECORDS), max);
-        let records = records.map_err(|error| self.0.store.error(error.to_string()))?;
+        let records = self.0.store.scan(&from, &after_prefix(RECORDS), max)?;
         Ok(records
             .into_iter()
             .filter_map(|(_, value)| value.try_into().ok())
@@ -176,11 +174,7 @@ impl Preimages {
     }
 
     fn read(&self, area: &[u8], hash: &Hash) -> Option<Preimage> {
-        let store = &self.0.store;
-        let value = store.view().and_then(|view| {
-            let value = view.get(&key(&[area, hash]));
-            value.map_err(|error| store.error(error.to_string()))
-        });
+        let value = self.0.store.get(&key(&[area, hash]));
         let value = value.inspect_err(|error| tracing::error!("a preimage cannot be read: {error}"));
         value.ok()??.try_into().ok()
     }

@@ -136,9 +136,7 @@ impl ReceivedLog {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], max: usize) -> Result<Vec<Record>, StoreError> {
-        let store = &self.0.store;
-        let records = store.view()?.scan(from, to, max);
-        records.map_err(|error| store.error(error.to_string()))
+        self.0.store.scan(from, to, max)
     }
 }
 
@@ -157,8 +155,7 @@ impl Payments {
     /// Payments in a payment channel that was not open when they came.
     pub(super) fn early_payments(&self, id: &Id) -> Result<Vec<ReceivedPayment>, StoreError> {
         let (store, key) = (&self.0.store, early_key(id));
-        let found = store.view()?.get(&key);
-        let found = found.map_err(|error| store.error(error.to_string()))?;
+        let found = store.get(&key)?;
         found.map_or(Ok(Vec::new()), |value| decode(store, &key, &value))
     }
 }

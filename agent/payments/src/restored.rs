@@ -24,8 +24,7 @@ use crate::watch::{Ct, remote};
 use crate::wire::guard::Watched;
 use crate::wire::payments::{Newest, Pair as Record};
 use state::account::Account;
-use state::fold::state::after_prefix;
-use state::fold::{Source as _, Writes};
+use state::fold::Writes;
 use state::modules::settlement::states::{Id, canonical};
 use state::store::{Store, StoreError};
 use state::wire::settlement::LedgerState;
@@ -41,10 +40,8 @@ const REFUSED_TIME_MAX: Duration = Duration::from_hours(1);
 /// Marks a member's own records (`own.redb`) as restored from a backup. To be called before an agent uses
 /// them.
 pub async fn mark_restored(store: &Store) -> Result<(), StoreError> {
-    let area = record_key(&[]);
-    let records = store.view()?.scan(&area, &after_prefix(&area), usize::MAX);
     let mut writes = Writes::new();
-    for (key, value) in records.map_err(|error| store.error(error.to_string()))? {
+    for (key, value) in store.scan_prefix(&record_key(&[]))? {
         let record: Record = store.decode(&key, &value)?;
         // Where nothing more was signed, nothing can be lost.
         if !record.is_over {

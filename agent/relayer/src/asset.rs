@@ -12,7 +12,7 @@ use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use services::fold::{Source as _, Writes};
+use services::fold::Writes;
 use services::store::Store;
 use tokio::time::sleep;
 
@@ -127,8 +127,7 @@ impl ServiceAsset {
         let Shared {
             records, key, bound, ..
         } = &*self.0;
-        let stored = records.view()?.get(key);
-        let stored = stored.map_err(|error| records.error(error.to_string()))?;
+        let stored = records.get(key)?;
         let stored = stored.map(String::from_utf8).transpose();
         if let Some(asset) = stored.map_err(|error| records.unreadable(key, &error))? {
             bound.get_or_init(|| asset);

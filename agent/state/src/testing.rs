@@ -327,6 +327,13 @@ impl Chain {
         );
     }
 
+    /// Submits a setup and adds an empty block, in which it takes effect unless it names a later one.
+    pub fn activate(&mut self, setup: &Setup) -> Code {
+        let codes = self.send(vec![self.signed_setup(setup)]);
+        self.send(Vec::new());
+        codes[0]
+    }
+
     /// All blocks from the first one on, as an orderer has them.
     pub fn sealed(&self) -> Vec<SealedBlock> {
         let mut blocks = vec![MATERIAL.genesis.clone()];
@@ -440,4 +447,15 @@ pub fn tick_for(beat: u64) -> ClockMessage {
     ClockMessage {
         kind: Some(clock_message::Kind::Tick(tick)),
     }
+}
+
+/// Polls until a condition holds, and panics after 30 seconds.
+pub async fn until(holds: impl Fn() -> bool) {
+    let polling = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let held = tokio::time::timeout(Duration::from_secs(30), polling).await;
+    held.expect("the condition holds in time");
 }

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 
 use super::events::Events;
 use super::{EventError, EventStore};
-use state::fold::{Source as _, Writes, key};
+use state::fold::{Writes, key};
 use state::life::Ct;
 use state::store::Store;
 
@@ -77,7 +77,6 @@ impl EventStore for ListenerStore {
     }
 
     async fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EventError> {
-        let found = self.store.view()?.get(&self.record(key)?);
-        Ok(found.map_err(|error| self.store.error(error.to_string()))?)
+        Ok(self.store.get(&self.record(key)?)?)
     }
 }

@@ -52,10 +52,7 @@ impl CloseHistory {
     /// The records from number `first` on, at most `max`.
     pub fn list(&self, first: u64, max: usize) -> Result<Vec<ClosedChannel>, StoreError> {
         let store = &self.0.store;
-        let records = store
-            .view()?
-            .scan(&record_key(first), &after_prefix(RECORDS), max);
-        let records = records.map_err(|error| store.error(error.to_string()))?;
+        let records = store.scan(&record_key(first), &after_prefix(RECORDS), max)?;
         let decode = |(key, value): &(Vec<u8>, Vec<u8>)| store.decode(key, value);
         records.iter().map(decode).collect()
     }

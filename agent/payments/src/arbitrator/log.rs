@@ -15,8 +15,8 @@ use super::ArbitratorState;
 use super::contract_resolver::ContractResolver;
 use super::error::LogError;
 pub use crate::wire::arbitrator::CommitSet;
-use state::fold::state::{Record, after_prefix};
-use state::fold::{Source as _, Writes};
+use state::fold::Writes;
+use state::fold::state::Record;
 use state::modules::settlement::states::Id;
 use state::store::Store;
 
@@ -68,14 +68,8 @@ impl StoreLog {
     }
 
     fn scan(&self, area: &[u8]) -> Result<Vec<Record>, LogError> {
-        let prefix = self.key(&[area]);
-        scan(&self.store, &prefix)
+        Ok(self.store.scan_prefix(&self.key(&[area]))?)
     }
-}
-
-fn scan(store: &Store, prefix: &[u8]) -> Result<Vec<Record>, LogError> {
-    let records = store.view()?.scan(prefix, &after_prefix(prefix), usize::MAX);
-    Ok(records.map_err(|error| store.error(error.to_string()))?)
 }
 
 #[async_trait]
@@ -90,8 +84,7 @@ impl ArbitratorLog for StoreLog {
     }
 
     fn has_entered(&self, state: ArbitratorState) -> Result<bool, LogError> {
-        let record = self.store.view()?.get(&self.key(&[STATE, &[number(state)]]));
-        let record = record.map_err(|error| self.store.error(error.to_string()))?;
+        let record = self.store.get(&self.key(&[STATE, &[number(state)]]))?;
         Ok(record.is_some())
     }
 
@@ -116,8 +109,7 @@ impl ArbitratorLog for StoreLog {
     }
 
     fn fetch_commit_set(&self) -> Result<Option<CommitSet>, LogError> {
-        let record = self.store.view()?.get(&self.key(&[LOCKS]));
-        let record = record.map_err(|error| self.store.error(error.to_string()))?;
+        let record = self.store.get(&self.key(&[LOCKS]))?;
         let locks = record.map(|value| CommitSet::decode(&value[..]));
         locks.transpose().map_err(|_| LogError::Unreadable)
     }
@@ -160,7 +152,7 @@ fn number(state: ArbitratorState) -> u8 {
 
 /// The payment channels that have a log.
 pub(super) fn on_record(store: &Store) -> Result<BTreeSet<Id>, LogError> {
-    let records = scan(store, RECORDS)?;
+    let records = store.scan_prefix(RECORDS)?;
     Ok(records.iter().filter_map(|(key, _)| id(key)).collect())
 }
 

@@ -17,7 +17,7 @@ use super::{LOCK_TIME_MAX, invoice_key};
 use crate::Payments;
 use crate::preimages::{Hash, Preimage, hash};
 use state::fold::state::{Record, after_prefix};
-use state::fold::{Source as _, StateTx, Writes, beats, key};
+use state::fold::{StateTx, Writes, beats, key};
 use state::modules::{clock, setup};
 use state::store::StoreError;
 
@@ -74,8 +74,7 @@ impl Payments {
     /// Starts the retention of undated entries once the replica has the newest beat.
     async fn date_entries(&self) -> Result<(), StoreError> {
         let (store, prefix) = (&self.0.store, unused_key(UNDATED, &[]));
-        let undated = store.view()?.scan(&prefix, &after_prefix(&prefix), TOGETHER_MAX);
-        let undated = undated.map_err(|error| store.error(error.to_string()))?;
+        let undated = store.scan(&prefix, &after_prefix(&prefix), TOGETHER_MAX)?;
         if undated.is_empty() {
             return Ok(());
         }
@@ -92,15 +91,12 @@ impl Payments {
     /// Earlier versions stored receipts among the other preimages, without an index entry. Their retention starts now.
     pub(crate) async fn index_old_receipts(&self) -> Result<(), StoreError> {
         let store = &self.0.store;
-        let scan = |prefix: &[u8]| {
-            let records = store.view()?.scan(prefix, &after_prefix(prefix), usize::MAX);
-            records.map_err(|error| store.error(error.to_string()))
-        };
-        if !scan(RECEIPTS_INDEXED)?.is_empty() || self.0.preimages.list(None, 1)?.is_empty() {
+        if store.get(RECEIPTS_INDEXED)?.is_some() || self.0.preimages.list(None, 1)?.is_empty() {
             return Ok(());
         }
         self.gate().opened().await;
-        let indexed: BTreeSet<Hash> = scan(UNUSED)?
+        let indexed: BTreeSet<Hash> = store
+            .scan_prefix(UNUSED)?
             .iter()
             .filter_map(|(entry, _)| entry.last_chunk().copied())
             .collect();
@@ -155,8 +151,7 @@ impl Payments {
         };
         let (mut from, end) = (UNUSED.to_vec(), unused_key(last + 1, &[]));
         loop {
-            let old = self.0.store.view()?.scan(&from, &end, TOGETHER_MAX);
-            let old = old.map_err(|error| self.0.store.error(error.to_string()))?;
+            let old = self.0.store.scan(&from, &end, TOGETHER_MAX)?;
             let Some((newest, _)) = old.last() else {
                 return Ok(());
             };

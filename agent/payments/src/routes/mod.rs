@@ -36,7 +36,7 @@ use crate::watch::guard::delay;
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{AddLock, Receivable, Verdict};
 use state::account::Account;
-use state::fold::{Source as _, Writes, beats, key};
+use state::fold::{Writes, beats, key};
 use state::modules::settlement::payment_channel;
 use state::modules::settlement::states::Id;
 use state::modules::{clock, setup};
@@ -207,10 +207,7 @@ impl Payments {
 
     /// This member's invoice with a hash.
     pub(super) fn receivable(&self, hash: &Hash) -> Result<Option<Receivable>, StoreError> {
-        let (store, key) = (&self.0.store, invoice_key(hash));
-        let found = store.view()?.get(&key);
-        let found = found.map_err(|error| store.error(error.to_string()))?;
-        found.map(|value| store.decode(&key, &value)).transpose()
+        self.0.store.read(&invoice_key(hash))
     }
 }
 

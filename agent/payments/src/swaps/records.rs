@@ -12,8 +12,7 @@ use super::channel::Channel;
 use super::{Entry, SwapError, Swaps};
 use crate::wire::swaps::{Record, Stored};
 use state::account::Account;
-use state::fold::state::after_prefix;
-use state::fold::{Source as _, Writes};
+use state::fold::Writes;
 use state::modules::settlement::states::Id;
 use state::modules::swap_channel::Agreement;
 use state::store::{Store, StoreError};
@@ -28,13 +27,11 @@ fn key(id: &Id, account: Option<Account>) -> Vec<u8> {
 
 /// Whether `id` is a swap channel of the member with this account.
 pub(crate) fn has_record(store: &Store, id: &Id, account: Account) -> Result<bool, StoreError> {
-    let record = store.view()?.get(&key(id, Some(account)));
-    Ok(record.map_err(|error| store.error(error.to_string()))?.is_some())
+    Ok(store.get(&key(id, Some(account)))?.is_some())
 }
 
 fn read_all(store: &Store) -> Result<Vec<(Vec<u8>, Stored)>, StoreError> {
-    let records = store.view()?.scan(PREFIX, &after_prefix(PREFIX), usize::MAX);
-    let records = records.map_err(|error| store.error(error.to_string()))?;
+    let records = store.scan_prefix(PREFIX)?;
     let decode = |(key, value): (Vec<u8>, Vec<u8>)| store.decode(&key, &value).map(|stored| (key, stored));
     records.into_iter().map(decode).collect()
 }

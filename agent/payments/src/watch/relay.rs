@@ -7,7 +7,7 @@ use prost::Message as _;
 use super::late::{LateRefutation, Report};
 use super::{AdjudicatorEvent, AdjudicatorEventKind, AdjudicatorSub, Ct, WatchError};
 use crate::wire::guard::Cursor;
-use state::fold::{Source as _, Writes};
+use state::fold::Writes;
 use state::store::{Store, StoreError};
 
 /// Events for one client.
@@ -27,9 +27,7 @@ pub(crate) struct Relay {
 
 /// Reads the cursor at key `record`. The default is the first event.
 pub(crate) fn cursor(store: &Store, record: &[u8]) -> Result<Cursor, StoreError> {
-    let found = store.view()?.get(record);
-    let found = found.map_err(|error| store.error(error.to_string()))?;
-    found.map_or_else(|| Ok(Cursor::default()), |value| store.decode(record, &value))
+    Ok(store.read(record)?.unwrap_or_default())
 }
 
 impl Relay {

@@ -161,8 +161,7 @@ pub(super) async fn forget_old(records: &Store, beat: u64) -> Result<(), Channel
     let is_old = |value: &[u8]| read(value).is_none_or(|(_, last_beat)| last_beat < beat);
     let mut writes = Writes::new();
     for [from, to] in [NUMBERS, SIGNED] {
-        let found = records.view()?.scan(from, to, usize::MAX);
-        let found = found.map_err(|error| ChannelError(error.to_string()))?;
+        let found = records.scan(from, to, usize::MAX)?;
         let old = found.into_iter().filter(|(_, value)| is_old(value));
         writes.extend(old.map(|(key, _)| (key, None)));
     }

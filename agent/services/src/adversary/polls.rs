@@ -103,8 +103,7 @@ fn channel(voters: &[(&str, u64)]) -> Chain {
     for voter in &mut setup.voters {
         voter.organisation.push_str(".admin");
     }
-    assert_eq!(chain.send(vec![chain.signed_setup(&setup)]), [Code::Ok]);
-    chain.send(Vec::new());
+    assert_eq!(chain.activate(&setup), Code::Ok);
     chain
 }
 

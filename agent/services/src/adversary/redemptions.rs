@@ -44,7 +44,7 @@ static ADDRESSES: LazyLock<[Address; 4]> =
 static FUNDED: LazyLock<Chain> = LazyLock::new(|| {
     let mut chain = Chain::bare(Rules::default());
     let first = next(&chain, &ORGS);
-    assert_eq!(order(&mut chain, &first), Code::Ok);
+    assert_eq!(chain.activate(&first), Code::Ok);
     for number in 1..=2 {
         let credit = CreditAccount {
             account: key(number).account().to_bytes(),
@@ -62,14 +62,6 @@ fn next(chain: &Chain, voters: &[&str]) -> Setup {
     let mut next = next_setup(chain, &voters);
     next.modules.push(setup::smallest_redemption(ETHER, SMALLEST));
     next
-}
-
-/// Has a setup ordered, and makes the block from which on it holds.
-fn order(chain: &mut Chain, setup: &Setup) -> Code {
-    let message = chain.signed_setup(setup);
-    let codes = chain.send(vec![message]);
-    chain.send(Vec::new());
-    codes[0]
 }
 
 struct Episode {
@@ -145,7 +137,7 @@ impl Episode {
         }
         if self.random.random_bool(0.15) {
             let next = next(&self.chain, &self.present());
-            let code = order(&mut self.chain, &next);
+            let code = self.chain.activate(&next);
             holds(code == Code::Ok, "those who are there can be the voters")?;
         }
         Ok(())
@@ -160,7 +152,7 @@ impl Episode {
     fn leave_out_votes(&mut self) -> Result<bool, String> {
         let mut next = next(&self.chain, &self.present());
         next.modules.retain(|module| module.name != resolution::NAME);
-        let is_out = order(&mut self.chain, &next) == Code::Ok;
+        let is_out = self.chain.activate(&next) == Code::Ok;
         let left = asset::sums(&self.chain.state).map_or(0, |sums| sums[ETHER].0);
         holds(
             !is_out || (left == 0 && self.unpaid().is_empty()),

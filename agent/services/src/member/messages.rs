@@ -107,9 +107,7 @@ impl Member {
 
     /// A record of any module, encoded.
     pub fn module_record(&self, module: &str, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        let state = &self.0.state;
-        let value = state.view()?.get(&record_key(module, key));
-        value.map_err(|error| state.error(error.to_string()))
+        self.0.state.get(&record_key(module, key))
     }
 
     /// The state of any module as it is now, for its records whose keys begin with `prefix` and are `first` or higher.

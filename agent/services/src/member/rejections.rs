@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::orders::ORDER;
 use super::{Member, MemberError};
-use state::fold::{Code, Source as _, Writes};
+use state::fold::{Code, Writes};
 use state::modules::{RulesVersion, asset, relay, setup};
 use state::store::StoreError;
 use state::wire::asset::{AssetMessage, Transfer, asset_message};
@@ -76,12 +76,7 @@ impl Member {
     }
 
     fn recorded_order(&self) -> Result<Option<u64>, StoreError> {
-        let store = &self.0.store;
-        let value = store
-            .view()?
-            .get(EXPOSED)
-            .map_err(|error| store.error(error.to_string()))?;
-        value.map(|value| store.decode(EXPOSED, &value)).transpose()
+        self.0.store.read(EXPOSED)
     }
 
     /// The number of a rejected order that any member can still replay.

@@ -42,9 +42,7 @@ fn channel(tickers: &[&str]) -> Chain {
     let mut setup = chain.setup();
     list(&mut setup, FRAGILE);
     setup.tickers = tickers.iter().map(|name| (*name).to_owned()).collect();
-    let message = chain.signed_setup(&setup);
-    assert_eq!(chain.send(vec![message]), [Code::Ok]);
-    chain.send(Vec::new());
+    assert_eq!(chain.activate(&setup), Code::Ok);
     chain
 }
 

@@ -108,13 +108,6 @@ mod tests {
     use crate::wire::resolution::{Outcome, ValidatorJoin};
     use crate::wire::setup::Outside;
 
-    fn order(chain: &mut Chain, setup: &Setup) -> Code {
-        let message = chain.signed_setup(setup);
-        let codes = chain.send(vec![message]);
-        chain.send(Vec::new());
-        codes[0]
-    }
-
     /// The next setup of a channel whose two voters hold ether.
     fn next(chain: &Chain) -> Setup {
         next_setup(chain, &[("bank", 1), ("north", 1)])
@@ -140,7 +133,7 @@ mod tests {
         for (contract, code) in [(7, Code::Bad), (8, Code::Ok)] {
             let mut next = next(&chain);
             add_asset(&mut next, "twin", contract);
-            assert_eq!(order(&mut chain, &next), code);
+            assert_eq!(chain.activate(&next), code);
         }
     }
 
@@ -150,11 +143,11 @@ mod tests {
         let mut shared = next(&chain);
         add_asset(&mut shared, "twin", 7);
         RulesVersion::V1.name_in(&mut shared);
-        assert_eq!(order(&mut chain, &shared), Code::Ok, "the first rules allow it");
+        assert_eq!(chain.activate(&shared), Code::Ok, "the first rules allow it");
         for _ in 0..2 {
             let mut raised = next(&chain);
             add_asset(&mut raised, "twin", 7);
-            assert_eq!(order(&mut chain, &raised), Code::Ok);
+            assert_eq!(chain.activate(&raised), Code::Ok);
         }
     }
 
@@ -167,7 +160,7 @@ mod tests {
         for (asset, code) in [("nothing", Code::Bad), (ETHER, Code::Ok)] {
             let mut next = next(&chain);
             next.modules.push(setup::smallest_redemption(asset, 10));
-            assert_eq!(order(&mut chain, &next), code, "{asset}");
+            assert_eq!(chain.activate(&next), code, "{asset}");
         }
         assert_eq!(redeem(&mut chain, &key(1), 9), Code::Bad);
         assert_eq!(redeem(&mut chain, &key(1), 10), Code::Ok);
@@ -219,10 +212,10 @@ mod tests {
         let mut full_list = next(&chain);
         full_list.voters = voters_with_keys(RELEASE_KEYS_MAX);
         RulesVersion::V1.name_in(&mut full_list);
-        assert_eq!(order(&mut chain, &full_list), Code::Ok);
+        assert_eq!(chain.activate(&full_list), Code::Ok);
         let mut raised = next(&chain);
         raised.voters.clear();
-        assert_eq!(order(&mut chain, &raised), Code::Ok);
+        assert_eq!(chain.activate(&raised), Code::Ok);
         let join = ValidatorJoin {
             organisation: "south".to_owned(),
             power: 1,

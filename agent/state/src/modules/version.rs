@@ -189,8 +189,7 @@ mod tests {
         known.sequence += 1;
         known.from_block += 1;
         RulesVersion::V2.name_in(&mut known);
-        assert_eq!(chain.send(vec![chain.signed_setup(&known)]), [Code::Ok]);
-        chain.send(Vec::new());
+        assert_eq!(chain.activate(&known), Code::Ok);
         let both = vec![chain.signed_body(extended(&next(&chain))), wake(6)];
         assert_eq!(chain.send(both), [Code::Bad, Code::Bad]);
     }

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::Replica;
 use super::keeper::{OUTCOMES, event_key, subject};
-use crate::fold::{Source as _, Writes};
+use crate::fold::Writes;
 use crate::modules::asset;
 use crate::store::StoreError;
 use crate::wire::replica::{Event, Outcome};
@@ -128,7 +128,7 @@ impl Replica {
     async fn prune_outcomes(&self, first_kept: u64, page_size: usize) -> Result<(), StoreError> {
         let mut from = vec![OUTCOMES];
         loop {
-            let page = self.scan(&from, &[OUTCOMES + 1], page_size)?;
+            let page = self.store.scan(&from, &[OUTCOMES + 1], page_size)?;
             let Some((last, _)) = page.last() else {
                 return Ok(());
             };
@@ -148,9 +148,7 @@ impl Replica {
     }
 
     fn number(&self, key: &[u8]) -> Result<u64, StoreError> {
-        let value = self.store.view()?.get(key);
-        let value = value.map_err(|error| self.store.error(error.to_string()))?;
-        value.map_or(Ok(0), |value| self.store.decode(key, &value))
+        Ok(self.store.read(key)?.unwrap_or(0))
     }
 }
 

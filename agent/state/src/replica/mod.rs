@@ -224,7 +224,7 @@ impl Replica {
 
     /// Events from `first` on, at most `max`.
     pub fn events(&self, first: u64, max: usize) -> Result<Vec<(u64, Event)>, StoreError> {
-        let records = self.scan(&event_key(first), &[EVENTS + 1], max)?;
+        let records = self.store.scan(&event_key(first), &[EVENTS + 1], max)?;
         let read = |(key, value): (Vec<u8>, Vec<u8>)| {
             let number = key.get(1..).and_then(|number| number.try_into().ok());
             let number = number.ok_or_else(|| self.store.unreadable(&key, &"its key is none"))?;
@@ -237,7 +237,10 @@ impl Replica {
     /// channel tells costs nothing here.
     pub fn events_about(&self, id: &[u8], first: u64, max: usize) -> Result<Vec<(u64, Event)>, StoreError> {
         let mut events = Vec::new();
-        for (key, _) in self.scan(&about_key(id, first), &about_key(id, u64::MAX), max)? {
+        for (key, _) in self
+            .store
+            .scan(&about_key(id, first), &about_key(id, u64::MAX), max)?
+        {
             if let Some(number) = key.last_chunk() {
                 events.extend(self.events(u64::from_be_bytes(*number), 1)?);
             }
@@ -252,25 +255,12 @@ impl Replica {
 
     /// What became of a message of this agent, once it is in a block.
     pub fn outcome(&self, tx_id: &TxId) -> Result<Option<Outcome>, StoreError> {
-        self.record(&[&[OUTCOMES], &tx_id.as_bytes()[..]].concat())
+        self.store.read(&[&[OUTCOMES], &tx_id.as_bytes()[..]].concat())
     }
 
     /// The event with which the dispute of a swap channel began. None also if this replica has not folded that block itself.
     pub fn swap_closing(&self, id: &[u8]) -> Result<Option<Event>, StoreError> {
-        self.record(&swap_closing_key(id))
-    }
-
-    fn record<M: prost::Message + Default>(&self, key: &[u8]) -> Result<Option<M>, StoreError> {
-        let record = self.scan(key, &[key, &[0]].concat(), 1)?.pop();
-        record
-            .map(|(key, value)| self.store.decode(&key, &value))
-            .transpose()
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], max: usize) -> Result<Vec<Record>, StoreError> {
-        let view: View = self.store.view()?;
-        let records = view.scan(from, to, max);
-        records.map_err(|error| self.store.error(error.to_string()))
+        self.store.read(&swap_closing_key(id))
     }
 }
 

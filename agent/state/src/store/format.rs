@@ -30,8 +30,7 @@ pub(super) fn check(store: &Store) -> Result<(), StoreError> {
 }
 
 fn of(store: &Store) -> Result<u64, StoreError> {
-    let value = store.view()?.get(KEY);
-    let Some(value) = value.map_err(|error| store.error(error.to_string()))? else {
+    let Some(value) = store.get(KEY)? else {
         return Ok(1);
     };
     let number = value

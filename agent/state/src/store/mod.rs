@@ -180,6 +180,30 @@ impl Store {
         }
     }
 
+    /// The current value of a record. Reads that must be consistent with each other use one [`view`](Self::view).
+    pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.view()?
+            .get(key)
+            .map_err(|error| self.error(error.to_string()))
+    }
+
+    /// The current value of a record, decoded.
+    pub fn read<M: Message + Default>(&self, key: &[u8]) -> Result<Option<M>, StoreError> {
+        self.get(key)?.map(|value| self.decode(key, &value)).transpose()
+    }
+
+    /// At most `max` records with keys in `from..to`.
+    pub fn scan(&self, from: &[u8], to: &[u8], max: usize) -> Result<Vec<Record>, StoreError> {
+        self.view()?
+            .scan(from, to, max)
+            .map_err(|error| self.error(error.to_string()))
+    }
+
+    /// All records whose keys start with `prefix`.
+    pub fn scan_prefix(&self, prefix: &[u8]) -> Result<Vec<Record>, StoreError> {
+        self.scan(prefix, &crate::fold::state::after_prefix(prefix), usize::MAX)
+    }
+
     /// Why writes wait, if they do.
     pub fn trouble(&self) -> Option<String> {
         self.shared.trouble.lock().clone()

@@ -24,8 +24,7 @@ use sdk::{Client, SignError};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::fold::state::after_prefix;
-use crate::fold::{Code, Source as _, Writes};
+use crate::fold::{Code, Writes};
 use crate::life::TaskGroup;
 use crate::receipt::{self, Receipt};
 use crate::replica::Replica;
@@ -123,9 +122,7 @@ impl Submitter {
             probes: Once::new(),
         }));
         let prefix = submitter.record(b"");
-        let view = submitter.0.store.view()?;
-        let left = view.scan(&prefix, &after_prefix(&prefix), usize::MAX);
-        for (key, value) in left.map_err(|error| submitter.0.store.error(error.to_string()))? {
+        for (key, value) in submitter.0.store.scan_prefix(&prefix)? {
             let submission = submitter.0.store.decode(&key, &value)?;
             submitter.drive(key[prefix.len()..].to_vec(), submission, true, true);
         }
@@ -140,11 +137,7 @@ impl Submitter {
         module: &str,
         message: &impl prost::Message,
     ) -> Result<Code, StoreError> {
-        let end = self.joined(key).unwrap_or_else(|| {
-            let submission = self.sign(module.to_owned(), message.encode_to_vec().into());
-            self.drive(key.to_vec(), submission, true, false)
-        });
-        self.wait(end).await
+        self.wait(self.join_or_start(key, module, message, true)).await
     }
 
     /// The same for a message that follows from other records and the state, so that its sender makes it again after a restart. It is
@@ -155,11 +148,7 @@ impl Submitter {
         module: &str,
         message: &impl prost::Message,
     ) -> Result<Code, StoreError> {
-        let end = self.joined(key).unwrap_or_else(|| {
-            let submission = self.sign(module.to_owned(), message.encode_to_vec().into());
-            self.drive(key.to_vec(), submission, false, false)
-        });
-        self.wait(end).await
+        self.wait(self.join_or_start(key, module, message, false)).await
     }
 
     /// The replica's freshness gate. From the first call on, this submitter sends the gate's probes.
@@ -232,8 +221,18 @@ impl Submitter {
         messages.collect()
     }
 
-    fn joined(&self, key: &[u8]) -> Option<watch::Receiver<Option<End>>> {
-        self.0.open.lock().get(key).map(|open| open.end.clone())
+    fn join_or_start(
+        &self,
+        key: &[u8],
+        module: &str,
+        message: &impl prost::Message,
+        is_recorded: bool,
+    ) -> watch::Receiver<Option<End>> {
+        let pending = self.0.open.lock().get(key).map(|open| open.end.clone());
+        pending.unwrap_or_else(|| {
+            let submission = self.sign(module.to_owned(), message.encode_to_vec().into());
+            self.drive(key.to_vec(), submission, is_recorded, false)
+        })
     }
 
     async fn wait(&self, mut end: watch::Receiver<Option<End>>) -> Result<Code, StoreError> {

@@ -52,9 +52,7 @@ impl Channel {
     /// Where these organisations vote.
     async fn new(faults: Faults, voters: &[(&str, u64)]) -> Self {
         let mut chain = Chain::bare(Rules::default());
-        let message = chain.signed_setup(&Self::setup(&chain, 1, voters));
-        assert_eq!(chain.send(vec![message]), [Code::Ok]);
-        chain.send(Vec::new());
+        assert_eq!(chain.activate(&Self::setup(&chain, 1, voters)), Code::Ok);
         let (orderer, address) = FakeOrderer::start_with_blocks(faults, CHANNEL, chain.sealed()).await;
         Self {
             chain,

@@ -107,7 +107,7 @@ fn balances(chain: &Chain) -> [u64; 2] {
 
 /// A payment of 4 from Alice to Bob until beat 40, in the state with which he closes at beat 0.
 fn closed() -> (Chain, Pair) {
-    let (mut chain, pair) = channel();
+    let (mut chain, pair) = opened();
     let mut ledger = pair.state(2, 6, 10);
     ledger.locks.push(lock(Part::Leader, 4, [7; 32], 40));
     let closed = pair.register(&mut chain, Some(Part::Follower), Some(&ledger), vec![]);
@@ -131,7 +131,7 @@ fn a_payment_whose_preimage_is_known_is_revealed_once_its_state_counts_and_then_
 
 #[test]
 fn a_payment_that_runs_out_within_the_window_is_revealed_before_that() {
-    let (mut chain, pair) = channel();
+    let (mut chain, pair) = opened();
     chain.wait_until(10);
     let mut ledger = pair.state(2, 6, 10);
     ledger.locks.push(lock(Part::Leader, 4, [7; 32], 17));

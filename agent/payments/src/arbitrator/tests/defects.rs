@@ -183,7 +183,7 @@ async fn nothing_is_written_after_a_payment_channel_was_called_resolved() {
 /// Only what a partner owes closes a payment channel, never that a message does not get through.
 #[test]
 fn a_reveal_that_does_not_get_through_is_repeated_and_closes_nothing() {
-    let (mut chain, pair) = channel();
+    let (mut chain, pair) = opened();
     let ledger = locked(&pair);
     let known = |_: &Hash| HashFacts {
         preimage: Some([7; 32]),
@@ -201,7 +201,7 @@ fn a_reveal_that_does_not_get_through_is_repeated_and_closes_nothing() {
 
 #[test]
 fn a_partner_that_does_not_settle_or_cancel_in_time_has_its_payment_channel_closed() {
-    let (mut chain, pair) = channel();
+    let (mut chain, pair) = opened();
     let ledger = locked(&pair);
     let look = |chain: &Chain, revealed: Option<u64>| {
         let times = chain.read(|state| Times::read(state, W));

@@ -32,25 +32,14 @@ use state::crash;
 use state::crash::disk::Disk;
 use state::fold::Code;
 use state::modules::settlement::states::LEDGER_STATE;
-use state::modules::settlement::testing::{Pair, alice, bob, lock};
+use state::modules::settlement::testing::{Pair, alice, bob, lock, opened};
 use state::modules::{Rules, asset, settlement};
-use state::testing::{Chain, EURO, MATERIAL, client, envelope, tick};
+use state::testing::{Chain, EURO, MATERIAL, client, envelope, tick, until};
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{LedgerState, Part, Register, SettlementMessage};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(1);
-
-/// Alice and Bob have 40 each, and 10 each in a payment channel in which she leads.
-fn channel() -> (Chain, Pair) {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), 50);
-    }
-    let pair = Pair::new(&chain, [alice(), bob()]);
-    assert_eq!(pair.open(&mut chain), Code::Ok);
-    (chain, pair)
-}
 
 /// State 3: Alice pays 4 to Bob until beat 20, for the preimage 7, and he pays 3 to her until beat 24, for the preimage 8.
 fn locked(pair: &Pair) -> LedgerState {
@@ -142,7 +131,7 @@ struct World {
 
 impl World {
     async fn new() -> Self {
-        let (chain, pair) = channel();
+        let (chain, pair) = opened();
         let (orderer, address) =
             FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
         Self {
@@ -182,15 +171,6 @@ impl World {
             self.settle(agent).await;
         }
     }
-}
-
-async fn until(holds: impl Fn() -> bool) {
-    let waiting = async {
-        while !holds() {
-            sleep(PAUSE).await;
-        }
-    };
-    assert!(timeout(TIMEOUT, waiting).await.is_ok(), "it takes too long");
 }
 
 /// Bob's agent, as far as the arbitrator needs it. No guard helps it.

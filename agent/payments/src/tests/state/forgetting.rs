@@ -82,9 +82,7 @@ async fn an_invoice_that_nobody_pays_is_forgotten() {
         interval_ms: DAY_MS,
         ..chain.setup()
     };
-    let setup = chain.signed_setup(&setup);
-    assert_eq!(chain.send(vec![setup]), [Code::Ok]);
-    chain.send(Vec::new());
+    assert_eq!(chain.activate(&setup), Code::Ok);
     let (orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[]).await;
     let payments = &bob.payments;

@@ -29,11 +29,11 @@ use ::state::account::AccountKey;
 use ::state::crash::disk::Trouble;
 use ::state::fold::{Code, Writes};
 use ::state::modules::settlement::states::Id;
-use ::state::modules::settlement::testing::{W, carol};
+use ::state::modules::settlement::testing::{W, carol, opened, signed};
 use ::state::replica::{BlockApplier, Replica};
 use ::state::store::Store;
 use ::state::submit::Submitter;
-use ::state::testing::{EURO, MATERIAL, client};
+use ::state::testing::{EURO, MATERIAL, client, until};
 
 const SECRET: Preimage = [7; 32];
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -184,32 +184,6 @@ impl Bob {
         }
         true
     }
-}
-
-async fn until(holds: impl Fn() -> bool) {
-    let waiting = async {
-        while !holds() {
-            sleep(POLL_INTERVAL).await;
-        }
-    };
-    timeout(TIMEOUT, waiting).await.expect("it comes to that");
-}
-
-/// Alice and Bob have money, and have signed a payment channel in which she leads.
-fn signed() -> (Chain, Pair) {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), 50);
-    }
-    let pair = Pair::new(&chain, [alice(), bob()]);
-    (chain, pair)
-}
-
-/// It stands in a block.
-fn opened() -> (Chain, Pair) {
-    let (mut chain, pair) = signed();
-    assert_eq!(pair.open(&mut chain), Code::Ok);
-    (chain, pair)
 }
 
 /// The follower's record of a payment channel in which nothing was paid.

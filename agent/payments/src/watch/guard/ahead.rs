@@ -143,6 +143,7 @@ fn register(message: Message) -> Option<Register> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
     use std::path::Path;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
@@ -155,25 +156,23 @@ mod tests {
 
     use super::*;
     use crate::watch::channel::Events;
-    use crate::watch::{Ct, SignedState, Watcher as _, guard};
+    use crate::watch::{AdjudicatorSub, Ct, SignedState, StatesPub, Watcher as _, guard};
     use state::crash::disk::{Disk, Trouble};
     use state::fold::{BlockCtx, Code, Module, StateTx};
     use state::life::TaskGroup;
     use state::modules::Rules;
     use state::modules::settlement::payment_channel;
     use state::modules::settlement::states::LEDGER_STATE;
-    use state::modules::settlement::testing::{Pair, alice, bob};
+    use state::modules::settlement::testing::{Pair, alice, bob, opened};
     use state::store::Store;
     use state::submit::Submitter;
-    use state::testing::{Chain, MATERIAL, client, signer};
+    use state::testing::{Chain, MATERIAL, client, signer, until};
     use state::wire::settlement::{LedgerState, Part, Signed};
 
     const SLOW: &str = "slow";
     /// Of a message of that module, while it is slow. All of them together take much longer than the fold may be busy.
     const WORK: Duration = Duration::from_millis(20);
     const MESSAGES: usize = 1000;
-    const TIMEOUT: Duration = Duration::from_secs(30);
-    const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
     /// Rules that keep the fold busy while a test wants that.
     struct Slow(Arc<AtomicBool>);
@@ -199,9 +198,7 @@ mod tests {
             name: SLOW.to_owned(),
             version: 1,
         });
-        let setup = chain.signed_setup(&setup);
-        assert_eq!(chain.send(vec![setup]), [Code::Ok]);
-        chain.send(Vec::new());
+        assert_eq!(chain.activate(&setup), Code::Ok);
         for key in [alice(), bob()] {
             chain.issue(key.account(), 50);
         }
@@ -217,17 +214,63 @@ mod tests {
         (chain, pair)
     }
 
-    async fn until(holds: impl Fn() -> bool) {
-        let held = async {
-            while !holds() {
-                sleep(POLL_INTERVAL).await;
-            }
-        };
-        timeout(TIMEOUT, held).await.expect("it comes to that");
-    }
-
     fn store() -> Store {
         Store::on(InMemoryBackend::new(), Path::new("store")).unwrap()
+    }
+
+    /// A replica, and a guard that has state 10.
+    struct Agent {
+        life: TaskGroup,
+        replica: Replica,
+        newest: Signed,
+        states: StatesPub,
+        _events: AdjudicatorSub,
+    }
+
+    impl Agent {
+        async fn start(orderer: SocketAddr, rules: Rules, [state, own]: [Store; 2], pair: &Pair) -> Self {
+            let (life, client) = (TaskGroup::default(), client(&[orderer]));
+            let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &life).unwrap();
+            let submitter = Submitter::start(client, replica.clone(), own.clone(), life.clone()).unwrap();
+            let (events, tag) = (Events::new(replica.clone()), *replica.channel());
+            let watcher = Watcher::open(own, tag, "bank", events, submitter.clone()).unwrap();
+            let newest = pair.sign(LEDGER_STATE, &pair.state(10, 5, 15));
+            let first = SignedState {
+                params: pair.params.clone(),
+                sub: None,
+                state: Some(newest.clone()),
+            };
+            let (states, events) = watcher
+                .start_watching_ledger_channel(Ct::new(), first)
+                .await
+                .unwrap();
+            life.spawn(guard::run(watcher, replica.clone(), submitter, "bank"));
+            Self {
+                life,
+                replica,
+                newest,
+                states,
+                _events: events,
+            }
+        }
+
+        fn height(&self) -> u64 {
+            self.replica.position().borrow().height
+        }
+
+        async fn until_refuted(&self, orderer: &FakeOrderer) {
+            let is_newest = |register: Register| register.ledger.as_ref() == Some(&self.newest);
+            until(|| {
+                orderer
+                    .blocks()
+                    .iter()
+                    .rev()
+                    .take(20)
+                    .flat_map(registers)
+                    .any(is_newest)
+            })
+            .await;
+        }
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -240,40 +283,19 @@ mod tests {
         is_slow.store(true, Ordering::Relaxed);
 
         let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
-        let (life, client) = (TaskGroup::default(), client(&[address]));
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules(), store(), &life).unwrap();
-        let submitter = Submitter::start(client, replica.clone(), store(), life.clone()).unwrap();
-        let events = Events::new(replica.clone());
-        let tag = *replica.channel();
-        let watcher = Watcher::open(store(), tag, "bank", events, submitter.clone()).unwrap();
-        let newest = pair.sign(LEDGER_STATE, &pair.state(10, 5, 15));
-        let first = SignedState {
-            params: pair.params.clone(),
-            sub: None,
-            state: Some(newest.clone()),
-        };
-        let started = watcher.start_watching_ledger_channel(Ct::new(), first).await;
-        let _ends = started.unwrap();
-        let guarded = replica.clone();
-        life.spawn(async move { guard::run(watcher, guarded, submitter, "bank").await });
-
-        let is_answer = |register: &Register| register.ledger.as_ref() == Some(&newest);
-        let is_answered = || {
-            orderer.blocks()[count..]
-                .iter()
-                .flat_map(registers)
-                .any(|seen| is_answer(&seen))
-        };
-        until(is_answered).await;
-        let height = replica.position().borrow().height;
-        assert!(height < count as u64 - 1, "the fold was there already");
+        let agent = Agent::start(address, rules(), [store(), store()], &pair).await;
+        agent.until_refuted(&orderer).await;
+        assert!(agent.height() < count as u64 - 1, "the fold was there already");
         is_slow.store(false, Ordering::Relaxed);
         let stands = || -> Option<LedgerState> {
-            let channel = replica.read(|state| payment_channel(state, &pair.id())).unwrap();
+            let channel = agent
+                .replica
+                .read(|state| payment_channel(state, &pair.id()))
+                .unwrap();
             channel?.dispute?.ledger
         };
         until(|| stands().is_some_and(|ledger| ledger.version == 10)).await;
-        life.end().await;
+        agent.life.end().await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -289,84 +311,40 @@ mod tests {
             chain.send(Vec::new());
         }
         let (orderer, address) = FakeOrderer::start_with_blocks(faults, CHANNEL, chain.sealed()).await;
-        let (life, client) = (TaskGroup::default(), client(&[address]));
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules(), store(), &life).unwrap();
-        let submitter = Submitter::start(client, replica.clone(), store(), life.clone()).unwrap();
-        let (events, tag) = (Events::new(replica.clone()), *replica.channel());
-        let watcher = Watcher::open(store(), tag, "bank", events, submitter.clone()).unwrap();
-        let newest = pair.sign(LEDGER_STATE, &pair.state(10, 5, 15));
-        let first = SignedState {
-            params: pair.params.clone(),
-            sub: None,
-            state: Some(newest.clone()),
-        };
-        let _ends = watcher
-            .start_watching_ledger_channel(Ct::new(), first)
-            .await
-            .unwrap();
-        let guarded = replica.clone();
-        life.spawn(async move { guard::run(watcher, guarded, submitter, "bank").await });
-        until(|| {
-            let blocks = orderer.blocks();
-            let mut seen = blocks.iter().rev().take(20).flat_map(registers);
-            seen.any(|register| register.ledger.as_ref() == Some(&newest))
-        })
-        .await;
-        assert!(replica.position().borrow().height <= 2);
-        life.end().await;
+        let agent = Agent::start(address, rules(), [store(), store()], &pair).await;
+        agent.until_refuted(&orderer).await;
+        assert!(agent.height() <= 2);
+        agent.life.end().await;
     }
 
     /// After the window the old state would win.
     #[tokio::test(flavor = "multi_thread")]
     async fn an_old_state_is_answered_while_the_disk_is_full() {
-        let mut chain = Chain::new(Rules::default());
-        for key in [alice(), bob()] {
-            chain.issue(key.account(), 50);
-        }
-        let pair = Pair::new(&chain, [alice(), bob()]);
-        assert_eq!(pair.open(&mut chain), Code::Ok);
+        let (mut chain, pair) = opened();
         let (orderer, address) =
             FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
-        let (life, client) = (TaskGroup::default(), client(&[address]));
         let disks = [Disk::default(), Disk::default()];
-        let [state, own] = disks.each_ref().map(|disk| {
+        let stores = disks.each_ref().map(|disk| {
             let disk = disk.clone();
             let open = move || Builder::new().create_with_backend(disk.clone());
             Store::reopening(open, Path::new("store")).unwrap()
         });
-        let (genesis, rules) = (&MATERIAL.genesis, Rules::default());
-        let replica = Replica::start(client.clone(), genesis, rules, state, &life).unwrap();
-        let submitter = Submitter::start(client, replica.clone(), own.clone(), life.clone()).unwrap();
-        let (events, tag) = (Events::new(replica.clone()), *replica.channel());
-        let watcher = Watcher::open(own, tag, "bank", events, submitter.clone()).unwrap();
-        let newest = pair.sign(LEDGER_STATE, &pair.state(10, 5, 15));
-        let first = SignedState {
-            params: pair.params.clone(),
-            sub: None,
-            state: Some(newest.clone()),
-        };
-        let started = watcher.start_watching_ledger_channel(Ct::new(), first).await;
-        let (states, _events) = started.unwrap();
-        until(|| replica.position().borrow().height == chain.height).await;
-        let guarded = replica.clone();
-        life.spawn(async move { guard::run(watcher, guarded, submitter, "bank").await });
-
+        let agent = Agent::start(address, Rules::default(), stores, &pair).await;
+        until(|| agent.height() == chain.height).await;
         for disk in &disks {
             disk.fail(Some(Trouble::Full));
         }
         // It waits for the disk, and the answer must not wait for it.
-        life.spawn(async move { drop(states.preimage(Ct::new(), [7; 32]).await) });
+        let states = agent.states.clone();
+        agent
+            .life
+            .spawn(async move { drop(states.preimage(Ct::new(), [7; 32]).await) });
         let old = pair.state(3, 12, 8);
         let shown = pair.register(&mut chain, Some(Part::Leader), Some(&old), vec![]);
         assert_eq!(shown, Code::Ok);
         orderer.append(chain.blocks[chain.blocks.len() - 1].clone());
-        let is_answered = || {
-            let blocks = orderer.blocks();
-            let mut seen = blocks.iter().flat_map(registers);
-            seen.any(|register| register.ledger.as_ref() == Some(&newest))
-        };
-        until(is_answered).await;
-        life.end().await;
+        agent.until_refuted(&orderer).await;
+        agent.life.end().await;
     }
 
     #[test]

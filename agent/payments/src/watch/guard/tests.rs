@@ -15,24 +15,13 @@ use state::account::ChannelTag;
 use state::fold::{Writes, record_key};
 use state::modules::Rules;
 use state::modules::settlement::states::{LEDGER_STATE, channel_id};
-use state::modules::settlement::testing::{Pair, W, alice, bob, each, lock, say};
+use state::modules::settlement::testing::{Pair, W, alice, bob, each, lock, opened, say, signed};
 use state::store::Store;
 use state::testing::Chain;
 use state::wire::settlement::{LedgerState, Params, Part, PaymentChannel, ShownSub, Sub};
 
 /// In beats.
 const D: u64 = 2;
-
-/// Alice and Bob have 40 each, and 10 each in a payment channel.
-fn channel() -> (Chain, Pair) {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), 50);
-    }
-    let pair = Pair::new(&chain, [alice(), bob()]);
-    assert_eq!(pair.open(&mut chain), Code::Ok);
-    (chain, pair)
-}
 
 fn kept(pair: &Pair, ledger: &LedgerState) -> Watched {
     Watched {
@@ -58,7 +47,7 @@ fn balances(chain: &Chain) -> [u64; 2] {
 
 #[test]
 fn an_old_state_is_answered_once_and_the_money_paid_out_while_the_member_is_away() {
-    let (mut chain, pair) = channel();
+    let (mut chain, pair) = opened();
     let watched = kept(&pair, &pair.state(10, 5, 15));
     assert_eq!(look(&chain, &watched), Duties::default(), "nothing happens");
     chain.wait_until(20);
@@ -78,7 +67,7 @@ fn an_old_state_is_answered_once_and_the_money_paid_out_while_the_member_is_away
 #[test]
 fn an_old_sub_state_is_answered_also_where_none_was_shown_at_all() {
     for is_shown in [true, false] {
-        let (mut chain, pair) = channel();
+        let (mut chain, pair) = opened();
         let sub = Sub {
             nonce: Bytes::from_static(b"1"),
             first: each(5, 5),
@@ -110,7 +99,7 @@ fn an_old_sub_state_is_answered_also_where_none_was_shown_at_all() {
 
 #[test]
 fn a_preimage_is_revealed_at_the_last_moment_and_not_before() {
-    let (mut chain, pair) = channel();
+    let (mut chain, pair) = opened();
     let mut ledger = pair.state(2, 6, 10);
     ledger.locks.push(lock(Part::Leader, 4, [7; 32], 40));
     let watched = Watched {
@@ -140,7 +129,7 @@ fn a_preimage_is_revealed_at_the_last_moment_and_not_before() {
 
 #[test]
 fn a_lock_counts_also_in_a_state_that_only_the_partner_has_shown() {
-    let (mut chain, pair) = channel();
+    let (mut chain, pair) = opened();
     let watched = Watched {
         preimages: vec![Bytes::copy_from_slice(&[7; 32])],
         ..kept(&pair, &pair.state(1, 10, 10))
@@ -162,7 +151,7 @@ fn a_lock_counts_also_in_a_state_that_only_the_partner_has_shown() {
 
 #[test]
 fn what_is_left_after_the_payment_is_concluded_when_it_is_decided() {
-    let (mut chain, pair) = channel();
+    let (mut chain, pair) = opened();
     let mut ledger = pair.state(2, 6, 10);
     ledger.locks.push(lock(Part::Leader, 4, [7; 32], 40));
     let watched = kept(&pair, &ledger);
@@ -178,11 +167,7 @@ fn what_is_left_after_the_payment_is_concluded_when_it_is_decided() {
 
 #[test]
 fn a_signed_open_needs_the_clock_until_it_stands_or_is_too_late() {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), 50);
-    }
-    let pair = Pair::new(&chain, [alice(), bob()]);
+    let (mut chain, pair) = signed();
     let watched = Watched {
         params: Some(pair.params.clone()),
         ..Watched::default()
@@ -225,7 +210,7 @@ fn the_clock_is_kept_going_for_the_last_lock_with_few_messages() {
 
 #[test]
 fn a_guard_closes_nothing() {
-    let (chain, pair) = channel();
+    let (chain, pair) = opened();
     let mut last = pair.state(5, 12, 8);
     last.r#final = true;
     assert_eq!(look(&chain, &kept(&pair, &last)).due, []);
@@ -291,7 +276,7 @@ async fn ten_thousand_payment_channels_are_looked_at_once_and_cost_a_quiet_block
 /// The kinds of message that a guard may send at all.
 #[test]
 fn each_message_has_a_key_that_says_what_it_is_for() {
-    let (_, pair) = channel();
+    let (_, pair) = opened();
     let register = crate::watch::duties::register(&kept(&pair, &pair.state(3, 10, 10)), pair.id());
     let message = SettlementMessage {
         kind: Some(Kind::Register(register)),

@@ -13,8 +13,7 @@ use super::slots::{Entry, FamilyId, Slots, TaskTokens};
 use crate::watch::{AdjudicatorEvent, Ct, EventSubscriber, PaymentChannelId, Registerer, WatchError};
 use crate::wire::guard::Watched;
 use state::account::ChannelTag;
-use state::fold::state::after_prefix;
-use state::fold::{Source as _, Writes, key};
+use state::fold::{Writes, key};
 use state::store::{Store, StoreError};
 
 const WATCHED: &[u8] = b"watch/";
@@ -36,10 +35,6 @@ impl Shared {
     /// All stored payment channels of this ordering channel.
     pub(super) fn records(&self) -> Result<Vec<(FamilyId, Watched)>, StoreError> {
         let prefix = key(&[WATCHED, &self.channel.0]);
-        let found = self
-            .store
-            .view()?
-            .scan(&prefix, &after_prefix(&prefix), usize::MAX);
         let id = |key: &[u8]| {
             let (channel, owner) = key[prefix.len()..].split_at_checked(ID_BYTES)?;
             Some(FamilyId {
@@ -51,8 +46,7 @@ impl Shared {
             let id = id(&key).ok_or_else(|| self.store.unreadable(&key, &"its key is none"))?;
             Ok((id, self.store.decode(&key, &value)?))
         };
-        let found = found.map_err(|error| self.store.error(error.to_string()))?;
-        found.into_iter().map(read).collect()
+        self.store.scan_prefix(&prefix)?.into_iter().map(read).collect()
     }
 
     /// Key of the cursor of a client of `id`.

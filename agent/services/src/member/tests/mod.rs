@@ -119,6 +119,15 @@ async fn agents(orderer: SocketAddr) -> [Agent; 2] {
     [Agent::start(alice, orderer, Disk::default()).await, bob]
 }
 
+/// An orderer of a channel on which Alice and Bob have [`DEPOSIT`] each.
+async fn funded_orderer() -> (Arc<FakeOrderer>, SocketAddr) {
+    let mut chain = Chain::new(Rules::default());
+    for key in [alice(), bob()] {
+        chain.issue(key.account(), DEPOSIT);
+    }
+    FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await
+}
+
 /// Once both know of their money.
 async fn open_between([alice, bob]: &[Agent; 2]) -> Bytes {
     for agent in [alice, bob] {
@@ -144,12 +153,7 @@ async fn open_between([alice, bob]: &[Agent; 2]) -> Bytes {
 /// Alice has money for one of the two.
 #[tokio::test]
 async fn a_payment_channel_that_the_ordering_channel_refuses_is_gone_on_both_sides() {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), DEPOSIT);
-    }
-    let blocks = chain.sealed();
-    let (_orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
+    let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let [alice, bob] = &agents;
     let opening = |own, window| Opening {
@@ -193,12 +197,7 @@ async fn a_payment_channel_that_the_ordering_channel_refuses_is_gone_on_both_sid
 /// The copy of the state is empty after a start from a backup, and says of no payment channel that it is open.
 #[tokio::test]
 async fn a_payment_channel_counts_as_closed_when_that_stands_in_a_block() {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), DEPOSIT);
-    }
-    let blocks = chain.sealed();
-    let (_orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
+    let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let id = open_between(&agents).await;
     let [before, partner] = agents;
@@ -230,12 +229,7 @@ async fn pay(agents: &[Agent; 2], id: &Bytes, number: usize) -> bool {
 
 /// The whole story; `cut`: whose disk is cut off, and after how many steps. Returns the steps of both disks.
 async fn play(cut: Option<(usize, u64)>) -> [u64; 2] {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), DEPOSIT);
-    }
-    let blocks = chain.sealed();
-    let (_orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
+    let (_orderer, address) = funded_orderer().await;
     let mut agents = agents(address).await;
     let id = open_between(&agents).await;
     let begin = agents.each_ref().map(|agent| agent.disk.steps());

@@ -25,18 +25,10 @@ async fn first_shown(agent: &Agent, id: &Bytes) -> u64 {
     timeout(TIMEOUT, looking).await.expect("it is closed")
 }
 
-fn blocks() -> Vec<SealedBlock> {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), DEPOSIT);
-    }
-    chain.sealed()
-}
-
 /// Alice has paid him since. She is off when he is back, so nobody would answer an older state.
 #[tokio::test]
 async fn a_restored_member_shows_no_state_before_its_partner_has_shown_the_newest() {
-    let (_orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks()).await;
+    let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let id = open_between(&agents).await;
     let [alice, bob] = agents;
@@ -64,7 +56,7 @@ async fn a_restored_member_shows_no_state_before_its_partner_has_shown_the_newes
 /// As after a backup that is older than the payment channel, or without any.
 #[tokio::test]
 async fn a_payment_channel_without_a_record_is_closed_with_the_newest_state_of_the_partner() {
-    let (_orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks()).await;
+    let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let id = open_between(&agents).await;
     let [alice, bob] = agents;

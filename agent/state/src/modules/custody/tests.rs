@@ -7,7 +7,7 @@ use crate::modules::relay::testing::{
 use crate::modules::resolution::testing::{
     ETHER, EXPIRY, PAUSE, channel, deposit, full, outcomes, redeem, vote,
 };
-use crate::modules::settlement::testing::{Pair, alice, bob};
+use crate::modules::settlement::testing::opened;
 use crate::modules::{Rules, clock};
 use crate::testing::{Chain, EURO, key};
 use crate::wire::resolution::{Outcome, RedemptionsPaid};
@@ -27,17 +27,9 @@ fn without(chain: &Chain, module: &str) -> Setup {
     next
 }
 
-/// Has a setup ordered, and makes the block after it.
-fn order(chain: &mut Chain, setup: &Setup) -> Code {
-    let message = chain.signed_setup(setup);
-    let codes = chain.send(vec![message]);
-    chain.send(Vec::new());
-    codes[0]
-}
-
 fn leave_out(chain: &mut Chain, module: &str) -> Code {
     let next = without(chain, module);
-    order(chain, &next)
+    chain.activate(&next)
 }
 
 /// The first account stakes as much.
@@ -89,7 +81,7 @@ fn a_module_that_was_left_out_can_come_back_and_works_as_before() {
         modules,
         ..without(&chain, "")
     };
-    assert_eq!(order(&mut chain, &back), Code::Ok);
+    assert_eq!(chain.activate(&back), Code::Ok);
     assert_eq!(staked(&mut chain, STAKED), Code::Ok);
     let message = open_session(&chain, &key(1), &[key(4).account()], &[]);
     assert_eq!(chain.send(vec![message]), [Code::Ok]);
@@ -101,12 +93,7 @@ fn a_module_that_was_left_out_can_come_back_and_works_as_before() {
 
 #[test]
 fn settlement_stays_while_a_payment_channel_has_money() {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), 50);
-    }
-    let pair = Pair::new(&chain, [alice(), bob()]);
-    assert_eq!(pair.open(&mut chain), Code::Ok);
+    let (mut chain, pair) = opened();
     assert_eq!(leave_out(&mut chain, settlement::NAME), Code::Early);
     let mut last = pair.state(5, 12, 8);
     last.r#final = true;
@@ -146,7 +133,7 @@ fn the_module_asset_and_every_asset_stay() {
     }
     let mut no_euros = without(&chain, "");
     no_euros.assets.clear();
-    assert_eq!(order(&mut chain, &no_euros), Code::Bad);
+    assert_eq!(chain.activate(&no_euros), Code::Bad);
     assert_eq!(chain.balance(key(1).account()), 50);
 }
 
@@ -157,13 +144,13 @@ fn a_module_that_the_next_setup_leaves_out_takes_no_more_money() {
         from_block: chain.height + LATER,
         ..without(&chain, relay::NAME)
     };
-    assert_eq!(order(&mut chain, &later), Code::Ok);
+    assert_eq!(chain.activate(&later), Code::Ok);
     assert_eq!(staked(&mut chain, 30), Code::Late);
     let instead = Setup {
         sequence: later.sequence + 1,
         ..without(&chain, "")
     };
-    assert_eq!(order(&mut chain, &instead), Code::Ok);
+    assert_eq!(chain.activate(&instead), Code::Ok);
     assert_eq!(staked(&mut chain, 30), Code::Ok);
 }
 
@@ -174,7 +161,7 @@ fn a_deposit_is_not_credited_where_the_next_setup_leaves_the_way_back_out() {
         from_block: chain.height + LATER,
         ..without(&chain, resolution::NAME)
     };
-    assert_eq!(order(&mut chain, &later), Code::Ok);
+    assert_eq!(chain.activate(&later), Code::Ok);
     credit(&mut chain, 1);
     let failed = (Outcome::Failed, 1, "LATE".to_owned());
     assert_eq!(outcomes(&chain).pop(), Some(failed));
@@ -198,7 +185,7 @@ fn a_deposit_whose_time_has_passed_while_the_setup_had_no_votes_can_be_credited_
         modules,
         ..without(&chain, "")
     };
-    assert_eq!(order(&mut chain, &back), Code::Ok);
+    assert_eq!(chain.activate(&back), Code::Ok);
     let open = chain.read(|state| resolution::opened_by(state, "bank"));
     assert_eq!(open, 0, "what has expired takes no place");
     credit(&mut chain, 2);

@@ -59,9 +59,7 @@ pub fn market(rules: Rules, change: impl FnOnce(&mut Setup)) -> Chain {
     let mut chain = Chain::bare(rules);
     let mut setup = chain.setup();
     change(&mut setup);
-    let message = chain.signed_setup(&setup);
-    assert_eq!(chain.send(vec![message]), [Code::Ok]);
-    chain.send(Vec::new());
+    assert_eq!(chain.activate(&setup), Code::Ok);
     let message = set_service(&chain, &owner(), PRICE, BOND);
     assert_eq!(send(&mut chain, message), Code::Ok);
     for account in APPLICATIONS.chain(SUPPLIERS).map(key) {

@@ -91,8 +91,7 @@ pub fn setup(chain: &Chain, voters: &[(&str, u64)]) -> Setup {
 /// Replaces the voters. They are in force when this returns.
 pub fn set_voters(chain: &mut Chain, voters: &[(&str, u64)]) {
     let setup = setup(chain, voters);
-    assert_eq!(chain.send(vec![chain.signed_setup(&setup)]), [Code::Ok]);
-    chain.send(Vec::new());
+    assert_eq!(chain.activate(&setup), Code::Ok);
 }
 
 /// A channel where these organisations vote.

@@ -30,6 +30,23 @@ pub fn carol() -> AccountKey {
     account_key(3)
 }
 
+/// Alice and Bob have 50 each, and have signed a payment channel with 10 each in which she leads.
+pub fn signed() -> (Chain, Pair) {
+    let mut chain = Chain::new(crate::modules::Rules::default());
+    for key in [alice(), bob()] {
+        chain.issue(key.account(), 50);
+    }
+    let pair = Pair::new(&chain, [alice(), bob()]);
+    (chain, pair)
+}
+
+/// The same after the payment channel was opened.
+pub fn opened() -> (Chain, Pair) {
+    let (mut chain, pair) = signed();
+    assert_eq!(pair.open(&mut chain), Code::Ok);
+    (chain, pair)
+}
+
 pub fn each(leader: u64, follower: u64) -> Option<Balances> {
     Some(Balances {
         leader: vec![leader],

@@ -32,8 +32,7 @@ pub fn ledger(place: u8) -> Chain {
     chain.fold = Fold::new(tag(place), Rules::default());
     let mut setup = chain.setup();
     list(&mut setup, NAME);
-    assert_eq!(chain.send(vec![chain.signed_setup(&setup)]), [Code::Ok]);
-    chain.send(Vec::new());
+    assert_eq!(chain.activate(&setup), Code::Ok);
     for part in [Part::Leader, Part::Follower] {
         chain.issue(key_of(part).account(), DEPOSIT);
     }

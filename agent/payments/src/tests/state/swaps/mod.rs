@@ -41,8 +41,7 @@ impl Market {
             chain.fold = Fold::new(ChannelTag(*genesis.hash()), Rules::default());
             let mut setup = chain.setup();
             list(&mut setup, swap_channel::NAME);
-            assert_eq!(chain.send(vec![chain.signed_setup(&setup)]), [Code::Ok]);
-            chain.send(Vec::new());
+            assert_eq!(chain.activate(&setup), Code::Ok);
             for key in &keys {
                 chain.issue(key.account(), DEPOSIT);
             }

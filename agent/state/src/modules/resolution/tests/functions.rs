@@ -61,8 +61,7 @@ fn noting() -> Chain {
         name: NOTES.to_owned(),
         version: 1,
     });
-    assert_eq!(chain.send(vec![chain.signed_setup(&setup)]), [Code::Ok]);
-    chain.send(Vec::new());
+    assert_eq!(chain.activate(&setup), Code::Ok);
     chain
 }
 

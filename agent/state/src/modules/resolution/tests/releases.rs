@@ -264,8 +264,7 @@ fn a_contract_of_the_first_release_goes_on_paying_under_newer_rules() {
     let mut chain = Chain::bare(Rules::default());
     let mut first = setup(&chain, &[("bank", 1), ("north", 1)]);
     RulesVersion::V1.name_in(&mut first);
-    assert_eq!(chain.send(vec![chain.signed_setup(&first)]), [Code::Ok]);
-    chain.send(Vec::new());
+    assert_eq!(chain.activate(&first), Code::Ok);
     let vote = |name: &str| {
         let items = vec![full(CREDIT_ACCOUNT, &deposit(1, 10), 1, 1)];
         let kind = Some(Kind::Vote(Vote { term: 1, items }));
@@ -308,8 +307,7 @@ fn a_contract_of_the_first_release_goes_on_paying_under_newer_rules() {
 
     let mut later = setup(&chain, &[("bank", 1), ("north", 1)]);
     later.assets.extend([other("with", 8), other("after", 9)]);
-    assert_eq!(chain.send(vec![chain.signed_setup(&later)]), [Code::Ok]);
-    chain.send(Vec::new());
+    assert_eq!(chain.activate(&later), Code::Ok);
     let tag = *chain.fold.channel();
     // When its members made the first one, `escrow show` still printed no tag.
     for (name, expected) in [("with", None), ("after", Some(tag))] {
