@@ -1,4 +1,4 @@
-//! Generates the messages of `proto/` with a compiler written in Rust: no `protoc` is needed to build.
+//! Generates the messages in `proto/` with a pure Rust compiler, so the build does not need `protoc`.
 
 use std::error::Error;
 use std::fs;
@@ -16,9 +16,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut config = prost_build::Config::new();
     config.bytes(["."]).btree_map(["."]);
     config.extern_path(".ordain.settlement", "::state::wire::settlement");
-    // Much larger than what is said again and again.
+    // An offer is much larger than the frequent messages.
     config.boxed(".ordain.payments.PairMessage.kind.offer");
-    // A state can have ten thousand plain payments, whose size would be that of the largest change.
+    // A state can contain 10,000 plain payments. Without boxing, each would be as large as the largest variant.
     for change in ["add_lock", "settle_lock", "cancel_lock", "open_sub", "settle_sub"] {
         config.boxed(format!(".ordain.payments.Request.change.{change}"));
     }

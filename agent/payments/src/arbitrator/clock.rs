@@ -4,7 +4,7 @@
 //! resolvers, arbitrators ──listen, ring──> one agenda <── blocks of the replica, preimages that are learnt
 //! ```
 //!
-//! A waiting contract costs only an entry here.
+//! A waiting contract costs only one entry in the wait queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use state::wire::replica::Event;
 use state::wire::settlement::AdjudicatorEvent;
 use state::wire::settlement::adjudicator_event::Kind;
 
-/// Events read at a time.
+/// Maximum number of events read per batch.
 const TOGETHER_MAX: usize = 1000;
 
-/// Alarms by the time and events of an ordering channel. Cheap to clone.
+/// Alarms triggered by the beats and events of an ordering channel. Cheap to clone.
 #[derive(Clone)]
 pub struct BeatStream(Arc<Shared>);
 
@@ -34,12 +34,12 @@ struct Shared {
     preimages: Preimages,
 }
 
-/// Waiting tasks by what they wait for.
+/// Waiting tasks, indexed by wake-up condition.
 #[derive(Default)]
 struct WaitQueue {
     /// The last known beat.
     now: u64,
-    /// Number of the last waiting task.
+    /// ID of the most recently added waiter.
     last: u64,
     waiting: BTreeMap<u64, Waiter>,
     beats: BTreeSet<(u64, u64)>,
@@ -52,14 +52,14 @@ struct WaitQueue {
 
 struct Waiter {
     channel: Id,
-    /// Only events of this lock matter. None: all events of the payment channel.
+    /// Restricts wake-ups to events of this lock. `None` matches all events of the payment channel.
     lock: Option<Hash>,
     beat: Option<u64>,
     preimages: Vec<Hash>,
     bell: oneshot::Sender<()>,
 }
 
-/// Fires once, also for events since it was created.
+/// A one-shot alarm. Also fires for events that occurred between its creation and the wait.
 pub struct Alarm {
     clock: BeatStream,
     number: u64,
@@ -75,8 +75,8 @@ impl BeatStream {
         }))
     }
 
-    /// Creates an alarm for events of a payment channel, or of one of its locks. To be called before its state is read,
-    /// so no event is missed.
+    /// Creates an alarm for events of a payment channel, or of one of its locks. Call this before reading the state, so
+    /// that no event is missed.
     pub fn listen(&self, channel: &Id, lock: Option<Hash>) -> Alarm {
         let (bell, ringing) = oneshot::channel();
         let number = self.0.agenda.lock().add(channel, lock, bell);
@@ -87,20 +87,20 @@ impl BeatStream {
         }
     }
 
-    /// How many were woken so far.
+    /// Returns the number of tasks woken so far.
     #[cfg(test)]
     pub(super) fn woken(&self) -> u64 {
         self.0.agenda.lock().woken
     }
 
-    /// How many wait now, and how often somebody has looked.
+    /// Returns the number of waiting tasks and the total number of alarms created.
     #[cfg(test)]
     pub(super) fn waiting(&self) -> (usize, u64) {
         let agenda = self.0.agenda.lock();
         (agenda.waiting.len(), agenda.last)
     }
 
-    /// Fires alarms for events from number `next` on, while the replica runs.
+    /// Fires alarms for events starting at number `next`, until the replica stops.
     pub(super) async fn follow(
         self,
         replica: Replica,
@@ -112,10 +112,10 @@ impl BeatStream {
             let beat = position.borrow_and_update().beat;
             learnt.mark_unchanged();
             if let Err(error) = self.tell_events(&replica, &mut next) {
-                tracing::warn!("events of payment channels are read with the next block: {error}");
+                tracing::warn!("cannot read payment channel events, retrying at the next block: {error}");
             }
-            self.tell_preimages();
-            self.0.agenda.lock().tell_beat(beat);
+            self.notify_preimages();
+            self.0.agenda.lock().notify_beat(beat);
             let is_over = tokio::select! {
                 changed = position.changed() => changed.is_err(),
                 changed = learnt.changed() => changed.is_err(),
@@ -135,13 +135,14 @@ impl BeatStream {
             *next = last + 1;
             let mut agenda = self.0.agenda.lock();
             for event in events.iter().filter_map(|(_, event)| read(event)) {
-                agenda.tell_event(&event);
+                agenda.notify_event(&event);
             }
         }
     }
 
-    /// Wakes tasks whose preimages are known. There are few, since only expiring locks and those of disputes wait.
-    fn tell_preimages(&self) {
+    /// Wakes tasks whose preimages are known. The scan is short, because only expiring or disputed locks wait for
+    /// preimages.
+    fn notify_preimages(&self) {
         let mut agenda = self.0.agenda.lock();
         let wanted = agenda.preimages.iter();
         let learnt = wanted.filter(|(hash, _)| self.0.preimages.get(hash).is_some());
@@ -170,7 +171,7 @@ impl Alarm {
             .lock()
             .wait(self.number, beat, preimages.clone());
         if !is_time && !preimages.iter().any(is_known) {
-            let _ = (&mut self.bell).await; // the agenda goes with the last one who waits
+            let _ = (&mut self.bell).await; // the queue outlives all waiters
         }
     }
 }
@@ -199,7 +200,7 @@ impl WaitQueue {
     /// True if the beat has passed already.
     fn wait(&mut self, number: u64, beat: Option<u64>, preimages: Vec<Hash>) -> bool {
         let Some(waiting) = self.waiting.get_mut(&number) else {
-            return true; // it was woken
+            return true; // already woken
         };
         self.beats.extend(beat.map(|beat| (beat, number)));
         self.preimages
@@ -227,19 +228,19 @@ impl WaitQueue {
                 {
                     self.woken += 1;
                 }
-                let _ = waiting.bell.send(()); // who does not wait any more does not care
+                let _ = waiting.bell.send(()); // the task may have stopped waiting
             }
         }
     }
 
-    fn tell_beat(&mut self, now: u64) {
+    fn notify_beat(&mut self, now: u64) {
         self.now = now;
         let due = self.beats.iter().take_while(|(beat, _)| *beat <= now);
         let numbers = due.map(|(_, number)| *number).collect();
         self.wake(numbers);
     }
 
-    fn tell_event(&mut self, event: &AdjudicatorEvent) {
+    fn notify_event(&mut self, event: &AdjudicatorEvent) {
         let family = &event.family;
         let all = self
             .channels
@@ -290,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_beat_costs_as_much_as_the_contracts_whose_time_has_come() {
+    fn beat_wakes_only_contracts_that_are_due() {
         const COUNT: usize = 10_000;
         let clock = clock();
         let alarms = (0..COUNT).map(|number| {
@@ -303,11 +304,11 @@ mod tests {
             assert!(alarm.as_mut().now_or_never().is_none(), "its time has not come");
         }
         for beat in 1..=5 {
-            clock.0.agenda.lock().tell_beat(beat);
+            clock.0.agenda.lock().notify_beat(beat);
             assert_eq!(clock.woken(), beat);
         }
         let concluded = event(id(9), Kind::Concluded(Concluded::default()));
-        clock.0.agenda.lock().tell_event(&concluded);
+        clock.0.agenda.lock().notify_event(&concluded);
         assert_eq!(clock.woken(), 6);
         drop(alarms);
         let agenda = clock.0.agenda.lock();
@@ -316,13 +317,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_happens_between_a_look_and_the_waiting_wakes() {
+    async fn event_between_listen_and_ring_is_not_missed() {
         let clock = clock();
         let alarm = clock.listen(&id(1), None);
         let concluded = event(id(1), Kind::Concluded(Concluded::default()));
-        clock.0.agenda.lock().tell_event(&concluded);
+        clock.0.agenda.lock().notify_event(&concluded);
         alarm.ring(None, Vec::new()).await;
-        clock.0.agenda.lock().tell_beat(7);
+        clock.0.agenda.lock().notify_beat(7);
         clock.listen(&id(1), None).ring(Some(7), Vec::new()).await;
         clock.0.preimages.learn([1; 32]).await.unwrap();
         let wanted = vec![hash(&[1; 32])];
@@ -330,7 +331,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_preimage_and_a_decided_lock_wake_those_who_have_that_lock() {
+    async fn preimage_or_decision_wakes_only_that_locks_waiters() {
         let clock = clock();
         let locks = [[1; 32], [2; 32]].map(|preimage| hash(&preimage));
         let mut alarms = locks.map(|lock| {
@@ -341,14 +342,14 @@ mod tests {
             assert!(alarm.as_mut().now_or_never().is_none());
         }
         clock.0.preimages.learn([1; 32]).await.unwrap();
-        clock.tell_preimages();
+        clock.notify_preimages();
         assert_eq!(clock.woken(), 1);
         let decided = LockDecided {
             hash: Id::copy_from_slice(&locks[1]),
             ..LockDecided::default()
         };
         let decided = event(id(1), Kind::LockDecided(decided));
-        clock.0.agenda.lock().tell_event(&decided);
+        clock.0.agenda.lock().notify_event(&decided);
         assert_eq!(clock.woken(), 2);
         let [first, second] = alarms;
         first.await;

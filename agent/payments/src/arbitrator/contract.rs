@@ -1,9 +1,9 @@
 //! The next action for a contract of a closed payment channel: a pure function of the state of the ordering channel.
 //!
-//! | contract | does | ends when |
+//! | contract | action | resolved when |
 //! |---|---|---|
-//! | `CommitSweep` | Conclude when the window is over | the balances are paid |
-//! | `Breach` | shows the newest states, if the guard has not | they stand |
+//! | `CommitSweep` | submits Conclude after the window | the balances are paid |
+//! | `Breach` | registers the latest states unless the guard has | they are registered |
 //! | `IncomingContest` | waits for the preimage | learnt: becomes `IncomingSuccess`; expired |
 //! | `IncomingSuccess` | Reveal in time, then Conclude | paid |
 //! | `OutgoingContest` | waits for preimage or expiry | revealed, and settled upstream; expired: becomes `OutgoingTimeout` |
@@ -25,18 +25,18 @@ use state::wire::settlement::{
     Conclude, Dispute, LedgerState, Lock, Params, Part, PaymentChannel, Register, Reveal,
 };
 
-const LATE_REVEAL: &str = "the preimage of a payment did not come into a block before the payment ran out";
+const LATE_REVEAL: &str = "the preimage of a payment was not included in a block before the payment expired";
 const LATE_REGISTER: &str =
-    "the newest state did not come into a block in time, and an older one was paid out";
+    "the latest state was not included in a block in time, so an older state was paid out";
 
 /// Status of a payment channel on the ordering channel.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ChannelStatus {
-    /// Not open, as far as the replica knows.
+    /// Not yet open according to the replica.
     Unopened,
     /// Open without a dispute.
     Open,
-    /// In a dispute, or with locks left from one.
+    /// In a dispute, or a dispute has left undecided locks.
     Disputed(Box<Dispute>),
     /// Closed and paid out.
     Over,
@@ -47,16 +47,16 @@ pub enum ChannelStatus {
 pub(super) struct View {
     pub(super) standing: ChannelStatus,
     pub(super) times: Times,
-    /// The default if it is not open.
+    /// The default value if the payment channel is not open.
     pub(super) params: Params,
     /// The last beat before the balances can be paid.
     pub(super) end: u64,
 }
 
-/// What is known of a lock's hash.
+/// Known facts about a lock's hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct HashFacts {
-    /// The beat at which it was revealed on the ordering channel.
+    /// The beat at which the preimage was revealed on the ordering channel.
     pub(super) revealed: Option<u64>,
     pub(super) preimage: Option<Preimage>,
 }
@@ -77,9 +77,9 @@ pub(super) enum Action {
     Lost(&'static str),
 }
 
-/// Where the money of a lock is.
+/// The location of a lock's funds.
 enum FundsStatus {
-    /// A newer state without this lock was registered. It has its own contracts.
+    /// A newer state without this lock was registered. That state has its own contracts.
     Released,
     /// In a lock of the registered state.
     Locked,
@@ -106,7 +106,7 @@ impl View {
     }
 }
 
-/// The last beat of the dispute, with that for forced moves.
+/// Returns the last beat of the dispute, including the period for forced moves.
 fn end(channel: &PaymentChannel) -> u64 {
     let dispute = channel.dispute.as_ref();
     let newest = dispute.and_then(|dispute| dispute.ledger.as_ref());
@@ -142,7 +142,7 @@ impl Contract {
         lock.hash.as_ref().try_into().ok()
     }
 
-    /// The next action. `known`: the facts about its lock's hash.
+    /// Returns the next action, given the `known` facts about the lock's hash.
     pub(super) fn next(&self, view: &View, known: &HashFacts) -> Action {
         if self.is_credited {
             return Action::Upstream;
@@ -207,7 +207,7 @@ impl Contract {
             FundsStatus::Undecided if is_in_time(lock, known.revealed) => return self.conclude(),
             FundsStatus::Locked | FundsStatus::Undecided => {}
         }
-        // Not before the state is final: revealing the preimage may cost more than this lock is worth.
+        // Wait until the state is final: revealing the preimage may cost more than this lock is worth.
         let at = view.times.claim_at(lock.expiry);
         match known.preimage {
             Some(preimage) if matches!(funds_status, FundsStatus::Undecided) || view.times.now >= at => {
@@ -251,15 +251,15 @@ fn wait_for_claim(dispute: Option<&Dispute>, lock: &Lock, view: &View, known: &H
     }
 }
 
-/// Whether a lock goes to its receiver, since the preimage was revealed before the expiry.
+/// Returns whether the preimage was revealed before the expiry, in which case the lock pays its recipient.
 pub(super) fn is_in_time(lock: &Lock, revealed: Option<u64>) -> bool {
     revealed.is_some_and(|beat| beat < lock.expiry)
 }
 
 /// The contracts of a payment channel whose registered state is `standing`.
 ///
-/// `others` are locks of other states that might have been enforced: outgoing ones are refunded, so their incoming
-/// locks have to be cancelled. `newest`: states to register instead of an outdated one.
+/// `others` are the locks of other states that could have been enforced. The outgoing ones are refunded, so the
+/// matching incoming locks must be cancelled. `newest` holds the states to register in place of an outdated one.
 pub(super) fn contracts(
     id: &Id,
     part: Part,

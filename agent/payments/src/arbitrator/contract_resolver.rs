@@ -9,12 +9,13 @@ use crate::watch::Ct;
 /// encoding.
 #[async_trait]
 pub trait ContractResolver: Send + Sync {
-    /// Key of the contract within its payment channel, equal for all its resolvers.
+    /// Returns the key of the contract within its payment channel. All resolvers of a contract have the same key.
     fn resolver_key(&self) -> Vec<u8>;
     /// Whether the contract is resolved.
     fn is_resolved(&self) -> bool;
-    /// Encodes the resolver for [`decode_resolver`](super::decode_resolver), or for the [`ResolverFactory`](super::ResolverFactory) that has made it.
+    /// Encodes the resolver for [`decode_resolver`](super::decode_resolver), or for the
+    /// [`ResolverFactory`](super::ResolverFactory) that created it.
     fn encode(&self) -> Vec<u8>;
-    /// Runs until the contract is resolved. `Some`: the resolver that takes over.
+    /// Runs until the contract is resolved, or returns a successor resolver that takes over.
     async fn resolve(&mut self, ct: Ct) -> Result<Option<Box<dyn ContractResolver>>, ResolverError>;
 }

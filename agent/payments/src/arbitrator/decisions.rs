@@ -1,11 +1,11 @@
 //! The next action for the hash locks of an open payment channel: a pure function of its newest state and the ordering
 //! channel's.
 //!
-//! | lock | what |
+//! | lock | action |
 //! |---|---|
-//! | pays this member, preimage known, about to run out | the preimage is revealed: that secures the money without a close |
-//! | revealed in time, and not settled by the partner | the payment channel is closed a while later |
-//! | paid by this member, expired, and not cancelled by the partner | the same |
+//! | incoming, preimage known, about to expire | reveal the preimage, which secures the funds without a close |
+//! | revealed in time, but not settled by the partner | close the payment channel after a grace period |
+//! | outgoing, expired, but not cancelled by the partner | close the payment channel after a grace period |
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,18 +21,18 @@ use state::modules::settlement::states::canonical;
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{LedgerState, Lock, Part, Register, Reveal};
 
-/// What to do for an open payment channel.
+/// The actions to take for an open payment channel.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Decisions {
     /// Messages to submit now.
     pub(super) due: Vec<Kind>,
-    /// Locks that the partner has to settle or cancel, and how long it may take.
+    /// Locks that the partner must settle or cancel, with their grace periods.
     pub(super) owed: BTreeMap<Hash, Duration>,
-    /// Incoming locks that expire soon and are not settled, which are reported.
+    /// Unsettled incoming locks that expire soon and need a warning.
     pub(super) urgent: Vec<Hash>,
-    /// Locks whose preimages would be revealed immediately.
+    /// Locks whose preimages must be revealed as soon as they are known.
     pub(super) wanted: Vec<Hash>,
-    /// The beat of the next check, if nothing happens before.
+    /// The beat of the next check, unless an event triggers one earlier.
     pub(super) look_at: Option<u64>,
 }
 
@@ -54,7 +54,7 @@ pub(super) fn register(family: &Family, id: Bytes) -> Register {
 }
 
 impl Decisions {
-    /// For the newest complete state, in which this member has the role `part`.
+    /// Computes the decisions for the latest complete state, in which this member has the role `part`.
     pub(super) fn new(
         ledger: &LedgerState,
         part: Part,
@@ -64,7 +64,7 @@ impl Decisions {
         let mut decisions = Self::default();
         for lock in &ledger.locks {
             let Ok(hash) = Hash::try_from(&lock.hash[..]) else {
-                continue; // nobody signs such a lock
+                continue; // a malformed lock is never signed
             };
             if lock.from() == part {
                 decisions.add_outgoing(hash, lock, times, &known(&hash));
@@ -77,7 +77,7 @@ impl Decisions {
 
     fn add_outgoing(&mut self, hash: Hash, lock: &Lock, times: &Times, known: &HashFacts) {
         if is_in_time(lock, known.revealed) {
-            return; // the partner's money, and so the partner's business
+            return; // the funds belong to the partner, who must claim them
         }
         if times.now >= lock.expiry {
             self.owed.insert(hash, times.grace_period(lock.expiry));
@@ -92,7 +92,7 @@ impl Decisions {
             return;
         }
         if times.now >= lock.expiry {
-            return; // the partner's money again
+            return; // the funds have reverted to the partner
         }
         let (warn_at, claim_at) = (times.warn_at(lock.expiry), times.claim_at(lock.expiry));
         let next = [warn_at, claim_at, lock.expiry].into_iter();
@@ -117,13 +117,13 @@ impl Decisions {
     }
 }
 
-/// Deadlines for the partner to settle or cancel expired locks, by this agent's clock: beats may pause, and pass at
-/// once while the agent catches up.
+/// Deadlines for the partner to settle or cancel expired locks. They use the local clock, because beats can pause, or
+/// arrive in a burst while the agent catches up.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines(BTreeMap<Hash, Instant>);
 
 impl Deadlines {
-    /// Updates the locks that are owed, and returns the first deadline.
+    /// Updates the set of outstanding locks and returns the earliest deadline.
     pub(super) fn note(&mut self, owed: &BTreeMap<Hash, Duration>, now: Instant) -> Option<Instant> {
         self.0.retain(|hash, _| owed.contains_key(hash));
         for (hash, time) in owed {

@@ -29,7 +29,7 @@ pub(super) async fn drive(id: Id, mut contract: Vec<u8>, kit: ResolverKit, exten
             Ok(Ok((key, next))) => {
                 // Retried until stored, so the old resolver never runs again.
                 while let Err(error) = note(&kit, &key, next.as_deref()).await {
-                    tracing::warn!("payment channel {id}: a contract is not written down yet: {error}");
+                    tracing::warn!("payment channel {id}: cannot store a contract, retrying: {error}");
                     backoff.wait().await;
                 }
                 let Some(next) = next else {
@@ -40,13 +40,11 @@ pub(super) async fn drive(id: Id, mut contract: Vec<u8>, kit: ResolverKit, exten
             }
             Ok(Err(ResolverError::Cancelled)) => return,
             Ok(Err(error)) => {
-                tracing::warn!("payment channel {id}: a contract has not ended, and is tried again: {error}");
+                tracing::warn!("payment channel {id}: cannot resolve a contract, retrying: {error}");
                 backoff.wait().await;
             }
             Err(_) => {
-                tracing::error!(
-                    "payment channel {id}: the resolver of a contract has panicked; it starts again"
-                );
+                tracing::error!("payment channel {id}: a contract resolver panicked; restarting it");
                 backoff.wait().await;
             }
         }

@@ -3,30 +3,28 @@
 use state::fold::Code;
 use state::store::StoreError;
 
-/// Why a log cannot be read or written.
+/// An error reading or writing an arbitrator log.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LogError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A record of an unknown format.
-    #[error(
-        "a record about the end of a payment channel cannot be read; run the version of the program that wrote it"
-    )]
+    /// A record has an unknown format.
+    #[error("cannot decode the closing record of a payment channel; run the agent version that wrote it")]
     Unreadable,
 }
 
-/// Why a contract is not resolved yet. The resolver is tried again.
+/// An error resolving a contract. The resolver is retried.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ResolverError {
-    /// The replica or the disk.
+    /// The replica or the disk failed.
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
     Log(#[from] LogError),
     /// The ordering channel has rejected a message.
-    #[error("the ordering channel has answered {code} to {message}")]
+    #[error("the ordering channel rejected {message} with code {code}")]
     Refused { code: Code, message: String },
-    /// Cancelled by the caller. What was durable by then stays.
-    #[error("the call was ended by its caller")]
+    /// Cancelled by the caller. Progress that is already durable is kept.
+    #[error("the call was cancelled by the caller")]
     Cancelled,
 }

@@ -1,4 +1,4 @@
-//! Resolvers and logs that a program brings along.
+//! Custom resolvers and logs supplied by an application.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -18,24 +18,26 @@ use state::account::ChannelTag;
 use state::modules::settlement::states::Id;
 use state::wire::settlement::{LedgerState, Params, Part};
 
-/// Stands before a [`CustomContract`]: no protobuf message begins with it.
+/// Prefix of an encoded [`CustomContract`]. No protobuf message begins with this byte.
 const CUSTOM: u8 = 0;
 
-/// Makes resolvers of one kind. They run beside those for balances and locks, and the payment channel is resolved when all have ended.
+/// Creates resolvers of one kind. They run alongside the built-in resolvers for balances and locks, and the payment
+/// channel is resolved when all have finished.
 pub trait ResolverFactory: Send + Sync {
-    /// Stands in the log with each of its contracts, so it must not change.
+    /// Returns the factory's name. It is stored in the log with each contract, so it must not change.
     fn name(&self) -> &'static str;
 
-    /// The resolvers for a payment channel in a dispute; a cooperative close has none. Called again for each newer state that is
-    /// registered, and the new resolvers replace the old ones. They are encoded at once, and run as [`decode`](Self::decode) makes them.
+    /// Returns the resolvers for a disputed payment channel; a cooperative close has none. Called again for each newer
+    /// registered state, and the new resolvers replace the old ones. The resolvers are encoded immediately, and the
+    /// instances returned by [`decode`](Self::decode) are run.
     fn resolvers(&self, dispute: &DisputedChannel<'_>, kit: &ResolverKit) -> Vec<Box<dyn ContractResolver>>;
 
-    /// Reads what [`ContractResolver::encode`] of one of these resolvers, or of a successor, has written. Progress is stored with
-    /// `kit.checkpoint`.
+    /// Decodes the output of [`ContractResolver::encode`] for one of these resolvers or a successor. Use
+    /// `kit.checkpoint` to store progress.
     fn decode(&self, bytes: &[u8], kit: ResolverKit) -> Result<Box<dyn ContractResolver>, LogError>;
 }
 
-/// A payment channel that one of its members has closed alone.
+/// A payment channel that one of its members has closed unilaterally.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct DisputedChannel<'a> {
@@ -43,20 +45,22 @@ pub struct DisputedChannel<'a> {
     pub params: &'a Params,
     /// The role of this member.
     pub part: Part,
-    /// The state that stands on the ordering channel.
+    /// The state registered on the ordering channel.
     pub state: &'a LedgerState,
 }
 
-/// Keeps the logs of payment channels elsewhere than in the member's own records. One agent can follow several ordering channels.
+/// Stores the logs of payment channels outside the member's own records. One agent can follow several ordering
+/// channels.
 pub trait LogStorage: Send + Sync {
-    /// The log of a payment channel, which is empty until it is written. Called for open ones too, and more than once.
+    /// Opens the log of a payment channel, which is initially empty. May be called repeatedly, including for open
+    /// payment channels.
     fn open(&self, channel: &ChannelTag, id: &Id) -> Arc<dyn ArbitratorLog>;
 
     /// The payment channels of this ordering channel whose logs were written and not wiped.
     fn ids(&self, channel: &ChannelTag) -> Result<BTreeSet<Id>, LogError>;
 }
 
-/// What a program adds to an arbitrator. Cheap to clone.
+/// Application-defined extensions to an arbitrator. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Extensions {
     factories: Vec<Arc<dyn ResolverFactory>>,
@@ -64,7 +68,8 @@ pub struct Extensions {
 }
 
 impl Extensions {
-    /// It takes the place of one with the same name. Its contracts stay open while a program runs without it.
+    /// Adds a factory, replacing any with the same name. Its contracts stay unresolved while the application runs
+    /// without it.
     #[must_use]
     pub fn with_resolvers(mut self, factory: impl ResolverFactory + 'static) -> Self {
         self.factories.retain(|other| other.name() != factory.name());
@@ -72,7 +77,8 @@ impl Extensions {
         self
     }
 
-    /// A log that was begun in the member's own records stays there until its payment channel is resolved.
+    /// Sets the log storage. A log that was started in the member's own records stays there until its payment channel
+    /// is resolved.
     #[must_use]
     pub fn with_logs(mut self, logs: impl LogStorage + 'static) -> Self {
         self.logs = Some(Arc::new(logs));
@@ -98,7 +104,7 @@ impl Extensions {
         Ok(ids)
     }
 
-    /// A factory that panics must not keep the member from its money.
+    /// Catches panics, so that a faulty factory cannot block the member's funds.
     pub(super) fn resolvers(
         &self,
         dispute: &DisputedChannel<'_>,
@@ -116,7 +122,7 @@ impl Extensions {
             made.unwrap_or_else(|_| {
                 let (id, name) = (hex::encode(dispute.id), factory.name());
                 tracing::error!(
-                    "payment channel {id}: the factory `{name}` has panicked, and has no resolvers there"
+                    "payment channel {id}: resolver factory `{name}` panicked; continuing without its resolvers"
                 );
                 Vec::new()
             })
@@ -124,7 +130,7 @@ impl Extensions {
         self.factories.iter().flat_map(of).collect()
     }
 
-    /// The resolver of any contract in a log.
+    /// Decodes the resolver of a built-in or custom contract from a log.
     pub(super) fn decode(
         &self,
         bytes: &[u8],
@@ -140,7 +146,7 @@ impl Extensions {
     }
 }
 
-/// None if it is a contract of the built-in resolvers.
+/// Returns `None` for a built-in contract.
 pub(super) fn custom_contract(bytes: &[u8]) -> Result<Option<CustomContract>, LogError> {
     let contract = bytes.strip_prefix(&[CUSTOM]).map(CustomContract::decode);
     contract.transpose().map_err(|_| LogError::Unreadable)
@@ -161,7 +167,7 @@ impl Origin {
         }
     }
 
-    /// What the factory and its resolvers are given.
+    /// Returns the kit passed to the factory and its resolvers.
     fn kit(&self) -> ResolverKit {
         let origin = self.clone();
         ResolverKit {
@@ -173,7 +179,7 @@ impl Origin {
         }
     }
 
-    /// The form in which a log takes a resolver of this factory.
+    /// Wraps a resolver of this factory for storage in a log.
     fn wrap(&self, resolver: &dyn ContractResolver) -> Box<dyn ContractResolver> {
         self.resolver(CustomContract {
             factory: self.factory.name().to_owned(),
@@ -191,7 +197,7 @@ impl Origin {
     }
 }
 
-/// Puts the name of the factory into the key and the encoding of its resolver.
+/// Adds the factory name to a resolver's key and encoding.
 struct CustomResolver {
     origin: Origin,
     contract: CustomContract,
@@ -199,7 +205,7 @@ struct CustomResolver {
 }
 
 impl CustomResolver {
-    /// An attempt that has failed may have left a checkpoint.
+    /// Reloads the contract, because a failed attempt may have left a checkpoint.
     fn reload(&mut self) -> Result<(), LogError> {
         for bytes in self.origin.kit.log.fetch_unresolved_contracts()? {
             if let Some(stored) = custom_contract(&bytes)?

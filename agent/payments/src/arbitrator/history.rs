@@ -1,4 +1,4 @@
-//! How the payment channels of a member have ended: one record for each, from its close on.
+//! The history of a member's closed payment channels, with one record for each.
 //!
 //! | key | record |
 //! |---|---|
@@ -6,8 +6,8 @@
 //! | `history/at/{number}` | [`ClosedChannel`] |
 //! | `history/id/{payment channel}` | its number |
 //!
-//! A record that changes moves to the next number. So a list has each payment channel once, and a reader that goes on behind its last number
-//! gets all changes.
+//! An updated record moves to the next number. A listing therefore contains each payment channel once, and a reader
+//! that resumes after its last number sees every change.
 
 use std::sync::Arc;
 
@@ -20,14 +20,15 @@ use state::fold::state::after_prefix;
 use state::fold::{Source as _, Writes, key};
 use state::store::{Store, StoreError, View};
 
-/// Most payment channels in the history: some megabytes, and 150 if each had all the locks that it can have.
+/// Maximum number of payment channels in the history. Needs a few megabytes, or 150 MB if every channel has the maximum
+/// number of locks.
 pub const CLOSED_KEPT: u64 = 10_000;
 
 const TOTALS: &[u8] = b"history/totals";
 const RECORDS: &[u8] = b"history/at/";
 const NUMBERS: &[u8] = b"history/id/";
 
-/// The closed payment channels of a member, the last [`CLOSED_KEPT`] of them. Cheap to clone.
+/// A member's most recent [`CLOSED_KEPT`] closed payment channels. Cheap to clone.
 #[derive(Clone)]
 pub struct CloseHistory(Arc<Shared>);
 
@@ -49,7 +50,7 @@ impl CloseHistory {
         }))
     }
 
-    /// The records from number `first` on, at most `max`.
+    /// Returns up to `max` records, starting at number `first`.
     pub fn list(&self, first: u64, max: usize) -> Result<Vec<ClosedChannel>, StoreError> {
         let store = &self.0.store;
         let records = store.scan(&record_key(first), &after_prefix(RECORDS), max)?;
@@ -57,7 +58,8 @@ impl CloseHistory {
         records.iter().map(decode).collect()
     }
 
-    /// The records from number `first` on, and then each one that is new or has changed. Ends only after an error.
+    /// Streams the records starting at number `first`, followed by each new or updated record. Ends only after an
+    /// error.
     pub fn follow(&self, first: u64) -> BoxStream<'static, Result<ClosedChannel, StoreError>> {
         let begin = (self.clone(), self.0.changed.subscribe(), first);
         let records = stream::try_unfold(begin, |(history, mut changed, next)| async move {
@@ -67,15 +69,15 @@ impl CloseHistory {
                     let next = record.number + 1;
                     return Ok(Some((record, (history, changed, next))));
                 }
-                let _ = changed.changed().await; // `history` has the other end
+                let _ = changed.changed().await; // `history` keeps the sender alive
             }
         });
         records.boxed()
     }
 
-    /// None while the payment channel is open, and once it has left the history.
+    /// Returns `None` if the payment channel is still open or has been evicted from the history.
     pub fn get(&self, id: &[u8]) -> Result<Option<ClosedChannel>, StoreError> {
-        // From one view, since the record may move.
+        // Read from a single snapshot, because the record may move.
         let view = self.0.store.view()?;
         match self.read::<u64>(&view, &number_key(id))? {
             Some(number) => self.read(&view, &record_key(number)),
@@ -83,7 +85,7 @@ impl CloseHistory {
         }
     }
 
-    /// Also counts the payment channels that have left the history.
+    /// Returns the totals, including payment channels evicted from the history.
     pub fn totals(&self) -> Result<CloseTotals, StoreError> {
         Ok(self.read(&self.0.store.view()?, TOTALS)?.unwrap_or_default())
     }
@@ -94,9 +96,9 @@ impl CloseHistory {
         value.map(|value| store.decode(key, &value)).transpose()
     }
 
-    /// Writes down what is known of a payment channel now, if that is news. Durable when this returns.
+    /// Stores the current status of a payment channel if it has changed. The record is durable on return.
     pub(super) async fn record(&self, seen: ClosedChannel) -> Result<(), StoreError> {
-        // Without the lock first: while the disk is full, only those wait who have news.
+        // Check without the lock first, so that a full disk blocks only callers with changes to write.
         if merge(self.get(&seen.id)?.as_ref(), seen.clone()).is_none() {
             return Ok(());
         }
@@ -137,8 +139,8 @@ fn number_key(id: &[u8]) -> Vec<u8> {
     key(&[NUMBERS, id])
 }
 
-/// The record that replaces `stored`; None if nothing changes. After a restart less may be known than before: the member forgets its
-/// states with the payout, and the copy of the ordering channel may be made anew.
+/// Returns the record that replaces `stored`, or `None` if nothing changed. `seen` may be less complete after a
+/// restart: the member deletes its states at payout, and the replica may be rebuilding.
 fn merge(stored: Option<&ClosedChannel>, mut seen: ClosedChannel) -> Option<ClosedChannel> {
     let Some(stored) = stored else {
         return Some(seen);
@@ -161,7 +163,7 @@ fn merge(stored: Option<&ClosedChannel>, mut seen: ClosedChannel) -> Option<Clos
     (seen != *stored).then_some(seen)
 }
 
-/// Grows as the ordering channel goes on.
+/// Returns a value that increases as the close progresses on the ordering channel.
 pub(super) fn progress(record: &ClosedChannel) -> (u64, usize) {
     let contracts = record.contracts.iter();
     let ended = contracts.filter(|result| result.outcome() != ContractOutcome::Pending);
@@ -203,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_change_moves_a_record_to_the_end_where_a_follower_finds_it() {
+    async fn updated_record_moves_to_end_and_is_streamed() {
         let history = CloseHistory::new(crash::open(&Disk::default()), 9);
         let mut follower = history.follow(0);
         for id in [1, 2, 1] {
@@ -222,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_oldest_record_makes_room_and_stays_counted() {
+    async fn oldest_record_is_evicted_but_still_counted() {
         let history = CloseHistory::new(crash::open(&Disk::default()), 2);
         for id in 1..=4 {
             history.record(closed(id, CloseKind::Local, 1)).await.unwrap();
@@ -236,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_known_before_a_restart_is_not_forgotten() {
+    fn merge_keeps_facts_known_before_restart() {
         let stored = ClosedChannel {
             own_version: 3,
             partner_name: "alice".to_owned(),

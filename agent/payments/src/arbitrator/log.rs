@@ -2,9 +2,9 @@
 //!
 //! | key | record |
 //! |---|---|
-//! | `arb/{payment channel}state/{number}` | that this state was entered |
-//! | `arb/{payment channel}locks` | [`CommitSet`]: the hash locks of the state that stands in the dispute |
-//! | `arb/{payment channel}open/{resolver}` | a contract that has not ended |
+//! | `arb/{payment channel}state/{number}` | marker that this state was entered |
+//! | `arb/{payment channel}locks` | [`CommitSet`]: the hash locks of the state registered in the dispute |
+//! | `arb/{payment channel}open/{resolver}` | an unresolved contract |
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ pub trait ArbitratorLog: Send + Sync {
     /// Whether a state was ever entered.
     fn has_entered(&self, state: ArbitratorState) -> Result<bool, LogError>;
     async fn commit_state(&self, state: ArbitratorState) -> Result<(), LogError>;
-    /// Replaces all contracts by those of a dispute.
+    /// Replaces all contracts with those of a dispute.
     async fn log_close(
         &self,
         locks: &CommitSet,

@@ -1,4 +1,4 @@
-//! Closing a payment channel: the request, and the contracts that follow.
+//! Closes a payment channel: submits the request and resolves the resulting contracts.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ impl ChannelArbitrator {
         let parts = &self.shared.parts;
         let family = match parts.payments.stop_signing(&self.id).await {
             Ok(family) => family,
-            // The member has removed it before it was opened.
+            // The member removed the payment channel before it was opened.
             Err(PaymentError::Unknown { .. }) => self.family().ok_or(ArbError::Unknown)?,
             Err(error) => return Err(error.into()),
         };
@@ -127,8 +127,8 @@ impl ChannelArbitrator {
         }
     }
 
-    /// Reports how it was closed.
-    pub(super) fn tell_end(&self, seen: &Findings) -> Result<(), ArbError> {
+    /// Reports how the payment channel was closed.
+    pub(super) fn report_close(&self, seen: &Findings) -> Result<(), ArbError> {
         if !matches!(seen.stage, Stage::Disputed | Stage::Agreed) {
             return Ok(());
         }
@@ -147,7 +147,7 @@ impl ChannelArbitrator {
         }
     }
 
-    /// Whether this member has asked the ordering channel to close it.
+    /// Returns whether this member has requested the close on the ordering channel.
     pub(super) fn is_requested(&self, seen: &Findings) -> Result<bool, ArbError> {
         Ok(seen.has_own_request || self.log.has_entered(ArbitratorState::BroadcastCommit)?)
     }

@@ -1,5 +1,5 @@
-//! The task of one payment channel, or of one half of a swap channel: on each event it compares the log with the ordering channel, and takes steps until
-//! nothing changes.
+//! The task of one payment channel, or of one half of a swap channel. On each event it compares the log with the
+//! ordering channel and runs the state machine until it is stable.
 //!
 //! ```text
 //! news, beats, preimages, states, orders ──> look ──> step ──> on disk ──> done ──> look again
@@ -37,25 +37,25 @@ use state::wire::settlement::settlement_message::Kind;
 pub(super) enum Command {
     Close,
     Look,
-    /// Replace the source of its states.
+    /// Replaces the source of state updates.
     Signals(watch::Receiver<Arc<Family>>),
     Resolve,
 }
 
-/// Answered when the direct effects of a command are durable.
+/// Receives the response once the direct effects of a command are durable.
 type Answer = oneshot::Sender<Result<(), ArbError>>;
 
-/// A command with its answer. Boxed, since an empty queue has room for dozens.
+/// A command and its response sender. Boxed, because even an empty queue allocates dozens of slots.
 pub(super) type QueuedCommand = Box<(Command, Answer)>;
 
 pub(super) struct ChannelArbitrator {
     id: Id,
-    /// Read at the begin, since the member forgets it with the payout.
+    /// Read at startup, because the member deletes it at payout.
     partner_name: String,
     shared: Arc<Shared>,
     watcher: ChainWatcher,
     log: Arc<dyn ArbitratorLog>,
-    /// None if the member had removed it before the start.
+    /// `None` if the member removed the payment channel before the task started.
     signals: Option<watch::Receiver<Arc<Family>>>,
     /// Set for a swap channel, which has no `signals`.
     swap: Option<Box<dyn SwapHalf>>,
@@ -67,18 +67,18 @@ pub(super) struct ChannelArbitrator {
     must_close: bool,
     is_resolved: bool,
     submissions: Submissions,
-    /// Key of the request to close.
+    /// Submission key of the close request.
     request: Option<String>,
     resolvers: JoinSet<()>,
     /// Cancelled to stop the resolvers.
     over: Ct,
     deadlines: Deadlines,
-    /// Locks that were reported.
+    /// Locks for which a warning was already logged.
     warned: BTreeSet<Hash>,
     answers: Vec<Answer>,
 }
 
-/// What to wait for, besides events and commands.
+/// Wake-up conditions in addition to events and commands.
 #[derive(Default)]
 struct WaitFor {
     beat: Option<u64>,
@@ -155,7 +155,7 @@ impl ChannelArbitrator {
         }
         loop {
             let alarm = self.shared.clock.listen(&self.id, None);
-            // Boxed, since thousands of these tasks are idle.
+            // Boxed to save memory, because thousands of these tasks are idle.
             let rest = match Box::pin(self.go_on()).await {
                 Ok(rest) => rest,
                 Err(error) => {
@@ -166,7 +166,7 @@ impl ChannelArbitrator {
             };
             backoff.reset();
             for answer in self.answers.drain(..) {
-                let _ = answer.send(Ok(())); // who does not wait any more does not care
+                let _ = answer.send(Ok(())); // the caller may have stopped waiting
             }
             match rest {
                 Some(rest) => self.wait(alarm, rest).await,
@@ -176,7 +176,7 @@ impl ChannelArbitrator {
     }
 
     fn warn(&self, error: &ArbError) {
-        tracing::warn!("payment channel {}: {error}; trying again", hex::encode(&self.id));
+        tracing::warn!("payment channel {}: {error}; retrying", hex::encode(&self.id));
     }
 
     fn load(&mut self) -> Result<(), ArbError> {
@@ -211,11 +211,11 @@ impl ChannelArbitrator {
         self.answers.push(answer);
     }
 
-    /// Takes steps until nothing changes. None if it is resolved.
+    /// Runs the state machine until it is stable. Returns `None` if the payment channel is resolved.
     async fn go_on(&mut self) -> Result<Option<WaitFor>, ArbError> {
         loop {
             let seen = self.findings()?;
-            self.tell_end(&seen)?;
+            self.report_close(&seen)?;
             let facts = self.facts(&seen)?;
             match step(self.state, &facts) {
                 Some(Step::Enter(state)) => {
@@ -236,7 +236,7 @@ impl ChannelArbitrator {
                     if self.swap.is_none() && facts.contracts > self.resolvers.len() {
                         self.drive_contracts().await?;
                     }
-                    // After the resolvers have started: they go on while the disk is full.
+                    // Start the resolvers first, so that they make progress even if the disk is full.
                     self.record(&seen).await?;
                     let rest = self.decide(&seen)?;
                     // The newest states may have arrived since the facts were read.
@@ -300,7 +300,7 @@ impl ChannelArbitrator {
         Some(Arc::clone(&signals.borrow()))
     }
 
-    /// Handles the locks of an open payment channel, and returns what to wait for.
+    /// Handles the locks of an open payment channel and returns the wake-up conditions.
     fn decide(&mut self, seen: &Findings) -> Result<WaitFor, ArbError> {
         if let Some(swap) = &self.swap {
             if let Some(waiver) = swap.waiver() {
@@ -349,7 +349,7 @@ impl ChannelArbitrator {
             if is_overdue {
                 let id = hex::encode(&self.id);
                 tracing::warn!(
-                    "payment channel {id} is closed: the partner has not settled or cancelled a payment"
+                    "closing payment channel {id}: the partner has not settled or cancelled a payment"
                 );
             }
             self.must_close |= is_overdue || is_forgotten || family.is_over;
@@ -364,8 +364,8 @@ impl ChannelArbitrator {
         for hash in &urgent {
             if !self.warned.contains(hash) {
                 tracing::warn!(
-                    "payment channel {}: the partner has not settled a payment that runs out soon; keep this agent running, \
-                     which claims the money on the ordering channel in time",
+                    "payment channel {}: the partner has not settled a payment that expires soon; keep this \
+                     agent running so that it can claim the funds on the ordering channel in time",
                     hex::encode(&self.id)
                 );
             }

@@ -1,4 +1,4 @@
-//! What the history is told of a closed payment channel.
+//! Records closed payment channels in the history.
 
 use std::iter::zip;
 
@@ -16,7 +16,7 @@ use state::modules::{clock, settlement};
 use state::wire::settlement::{Lock, Params, Part};
 
 impl ChannelArbitrator {
-    /// Brings the history up to date. A payment channel that was never open leaves no trace there.
+    /// Updates the history. A payment channel that was never opened is not recorded.
     pub(super) async fn record(&self, seen: &Findings) -> Result<(), ArbError> {
         if let Some(summary) = self.summary(seen)? {
             self.shared.history.record(summary).await?;
@@ -24,7 +24,7 @@ impl ChannelArbitrator {
         Ok(())
     }
 
-    /// Completes its record. False: the copy of the ordering channel is being made anew, and does not show the end yet.
+    /// Finalizes the history record. Returns false if the replica is being rebuilt and does not show the outcome yet.
     pub(super) async fn record_end(&self, seen: &Findings) -> Result<bool, ArbError> {
         let history = &self.shared.history;
         let known = [history.get(&self.id)?, self.summary(seen)?]
@@ -40,7 +40,7 @@ impl ChannelArbitrator {
         Ok(is_resolved)
     }
 
-    /// None unless the ordering channel has it as closed.
+    /// Returns `None` unless the payment channel is closed on the ordering channel.
     fn summary(&self, seen: &Findings) -> Result<Option<ClosedChannel>, ArbError> {
         let params = seen.params.as_ref();
         let params = params.filter(|_| matches!(seen.stage, Stage::Disputed | Stage::Agreed));
@@ -58,7 +58,7 @@ impl ChannelArbitrator {
         let replica = &self.shared.parts.replica;
         let closing = match self.swap {
             Some(_) => replica.swap_closing(&self.id)?,
-            // The first event is that it was opened.
+            // Skip the first event, which is the opening.
             None => replica
                 .events_about(&self.id, 0, 2)?
                 .pop()
@@ -84,7 +84,7 @@ impl ChannelArbitrator {
     }
 }
 
-/// The member's balances, then the locks of the state that stands.
+/// Returns the results for the member's balances, followed by those for the locks of the registered state.
 fn results(state: &StateTx<'_>, seen: &Findings, params: &Params, part: Part) -> Vec<ContractResult> {
     let (amounts, outcome) = if seen.is_paid() {
         (seen.paid.of(part).clone(), ContractOutcome::PaidOut)
@@ -100,7 +100,7 @@ fn results(state: &StateTx<'_>, seen: &Findings, params: &Params, part: Part) ->
     });
     let locks = seen.ledger.locks.iter().map(|lock| {
         let is_incoming = lock.from() != part;
-        // Until the payout a newer state can take the lock away.
+        // Until the payout, a newer state can remove the lock.
         let outcome = seen.is_paid().then(|| decide(state, lock, is_incoming));
         ContractResult {
             asset: params
@@ -117,7 +117,8 @@ fn results(state: &StateTx<'_>, seen: &Findings, params: &Params, part: Part) ->
     balances.chain(locks).collect()
 }
 
-/// By the rule of the ordering channel, and not by its event: a resolver has ended before the partner collects what is the partner's.
+/// Applies the ordering channel's rule instead of waiting for its event, because a resolver finishes before the partner
+/// collects its funds.
 fn decide(state: &StateTx<'_>, lock: &Lock, is_incoming: bool) -> ContractOutcome {
     let is_revealed = is_in_time(lock, settlement::revealed_at(state, &lock.hash));
     match (is_revealed, is_incoming) {
