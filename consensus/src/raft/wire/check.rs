@@ -132,6 +132,8 @@ fn check_limits(message: &[u8]) -> Result<(), LimitError> {
     let (entries, snapshots) = (|| contents(message, 7), || contents(message, 9));
     let entries_max = LIST_ELEMENTS_FLOOR.max(message.len() / ENTRY_BYTES_MIN);
     LimitError::check(entries().count(), entries_max, "entries")?;
+    // `responses` is only for a node's own storage. Nested messages would escape all limits here.
+    LimitError::check(contents(message, 14).count(), 0, "nested messages")?;
     let metadata = snapshots().flat_map(|snapshot| contents(snapshot, 2));
     LimitError::check(
         metadata.map(<[u8]>::len).sum(),

@@ -171,6 +171,15 @@ fn lists_in_a_message_are_limited_before_decoding() {
     assert!(!is_limited(smallest_entries.encode_to_vec()));
 }
 
+#[test]
+fn nested_message_is_refused_before_decoding() {
+    let mut heartbeat = message(Type::Heartbeat, |_| {});
+    assert_eq!(step(&mut follower(), PEER, &heartbeat), Ok(()));
+    heartbeat.responses.push(raftpb::Message::default());
+    let refused = step(&mut follower(), PEER, &heartbeat);
+    assert!(matches!(refused, Err(Refusal::Limit(_))), "{refused:?}");
+}
+
 fn refusal(message: &raftpb::Message) -> String {
     step(&mut follower(), PEER, message).unwrap_err().to_string()
 }
