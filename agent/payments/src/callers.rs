@@ -15,10 +15,10 @@ pub(super) type Answers = (u64, Vec<Result<(), PaymentError>>);
 #[derive(Default)]
 pub(super) struct Callers(BTreeMap<u64, Caller>);
 
-/// One call with its requests.
+/// A single call and its requests.
 pub(super) struct Caller {
     first: Option<u64>,
-    /// Ok until the request fails.
+    /// Each entry is `Ok` unless its request has failed.
     answers: Vec<Result<(), PaymentError>>,
     /// Positions of the accepted requests in `answers`.
     taken: Vec<usize>,
@@ -28,7 +28,7 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// `requests`: how many follow.
+    /// `requests` is the number of requests that will be added.
     pub(super) fn new(requests: usize, answer: oneshot::Sender<Answers>) -> Self {
         Self {
             first: None,
@@ -39,7 +39,7 @@ impl Caller {
         }
     }
 
-    /// Adds the next request: its number, or why it was rejected.
+    /// Adds the next request's number, or its rejection error.
     pub(super) fn add(&mut self, request: Result<u64, RequestError>) {
         if let Ok(number) = request {
             self.first.get_or_insert(number);
@@ -50,12 +50,12 @@ impl Caller {
 
     fn answer(self) {
         let first = self.first.unwrap_or(0);
-        let _ = self.answer.send((first, self.answers)); // who does not wait any more does not care
+        let _ = self.answer.send((first, self.answers)); // the caller may have stopped waiting
     }
 }
 
 impl Callers {
-    /// Answers the caller once all its requests are decided.
+    /// Responds to the caller once all its requests are decided.
     pub(super) fn wait(&mut self, caller: Caller) {
         match caller.first {
             Some(first) => drop(self.0.insert(first, caller)),
@@ -63,7 +63,7 @@ impl Callers {
         }
     }
 
-    /// A request is decided. One from before a restart has no caller.
+    /// Records the result of a request. Requests from before a restart have no caller.
     pub(super) fn decide(&mut self, number: u64, answer: Result<(), PaymentError>) {
         let Some((first, caller)) = self.0.range_mut(..=number).next_back() else {
             return;
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_caller_is_answered_once_all_its_requests_are_decided() {
+    fn caller_gets_response_once_all_requests_are_decided() {
         let mut callers = Callers::default();
         let ask = |requests: Vec<Result<u64, RequestError>>| {
             let (answer, answers) = oneshot::channel();
@@ -114,7 +114,7 @@ mod tests {
             callers.wait(caller);
         }
         assert!(of_third.try_recv().unwrap().1[0].is_err(), "nothing to wait for");
-        callers.decide(3, Ok(())); // of an earlier run
+        callers.decide(3, Ok(())); // from an earlier run
         callers.decide(4, Ok(()));
         assert!(of_first.try_recv().is_err(), "one is missing");
         callers.decide(5, Err(PaymentError::Poor));

@@ -28,11 +28,11 @@ use state::wire::settlement::{
     AdjudicatorEvent, PaymentChannel, Register, SettlementMessage, settlement_message,
 };
 
-/// Events read at a time.
+/// Maximum number of events read per batch.
 const EVENTS_MAX: usize = 1000;
-/// Length of the queue to the arbitrator, and how many closes it handles at a time.
+/// Capacity of the arbitrator's queue, and the maximum number of concurrent closes.
 const CLOSING_MAX: usize = 64;
-/// Before the state is read again after an error.
+/// Delay before retrying a failed state read.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A payment channel to close, and the caller that waits for it.
@@ -56,8 +56,8 @@ impl Default for Closer {
 }
 
 impl Payments {
-    /// Closes a payment channel unilaterally with the newest state. Returns when the dispute is in a block; the money
-    /// is paid after the dispute window. A payment channel that is not in a block yet is closed once it is.
+    /// Closes a payment channel unilaterally with the latest state. Returns when the dispute is in a block; the funds
+    /// are paid out after the dispute window. If the opening is not in a block yet, the close follows it.
     pub async fn close(&self, id: &Id) -> Result<(), PaymentError> {
         let handle = self.handle(id)?;
         if handle.family.borrow().is_unchecked {
@@ -66,7 +66,7 @@ impl Payments {
         // Pending payments no longer wait for a guard.
         handle.closing.cancel();
         self.ask_to_close(id).await?;
-        // The state may be outdated before that.
+        // The replica may be stale until it is ready.
         self.ready().await;
         self.wait_until(id, |channel| {
             channel.is_none_or(|channel| channel.dispute.is_some())
@@ -74,7 +74,7 @@ impl Payments {
         .await
     }
 
-    /// Returns when the arbitrator has stored that it closes the payment channel.
+    /// Returns once the arbitrator has stored its decision to close the payment channel.
     pub(super) async fn ask_to_close(&self, id: &Id) -> Result<(), PaymentError> {
         let (answer, answered) = oneshot::channel();
         let sent = self.0.closer.wanted.send((id.clone(), answer)).await;
@@ -82,7 +82,8 @@ impl Payments {
         answered.await.map_err(|_| PaymentError::Stopping)?
     }
 
-    /// Passes swap channels, and payment channels to close, to the arbitrator. To be called once. A close that fails does not delay others.
+    /// Passes swap channels and close requests to the arbitrator. Must be called once. A failing close does not delay
+    /// others.
     pub async fn serve_closes(self, arbitrator: ChainArbitrator) {
         let Some(mut wanted) = self.0.closer.inbox.lock().take() else {
             return;
@@ -96,7 +97,7 @@ impl Payments {
                     Ok(()) | Err(ArbError::AlreadyClosed) => Ok(()),
                     Err(error) => Err(told(error, &id)),
                 };
-                let _ = answer.send(closed); // who does not wait any more does not care
+                let _ = answer.send(closed); // the caller may have stopped waiting
             }
         });
         closing.await;
@@ -108,7 +109,7 @@ impl Payments {
         let payments = self.clone();
         self.0.life.spawn(async move {
             if let Err(error) = payments.ask_to_close(&id).await {
-                tracing::warn!("payment channel {} is not closed: {error}", hex::encode(&id));
+                tracing::warn!("cannot close payment channel {}: {error}", hex::encode(&id));
             }
         });
     }
@@ -119,7 +120,7 @@ impl Payments {
         self.0.life.spawn(async move {
             if let Err(error) = payments.register(&id, &record).await {
                 tracing::warn!(
-                    "payment channel {} is not paid out yet: {error}",
+                    "cannot submit the final state of payment channel {}: {error}",
                     hex::encode(&id)
                 );
             }
@@ -153,7 +154,8 @@ impl Payments {
         self.wait_until(id, |channel| channel.is_none()).await
     }
 
-    /// Waits until the payment channel on the ordering channel satisfies `is_so`; it is given None if there is none.
+    /// Waits until the payment channel's entry on the ordering channel satisfies `is_so`, which receives `None` if
+    /// there is no entry.
     async fn wait_until(
         &self,
         id: &Id,
@@ -169,8 +171,8 @@ impl Payments {
         }
     }
 
-    /// Forwards events of the ordering channel to the payment channels, from number `next` on. After a read error it
-    /// tries the same events again.
+    /// Forwards ordering channel events to the payment channels, starting at number `next`. Retries the same events
+    /// after a read error.
     pub(super) async fn follow(self, mut next: u64) {
         let mut position = self.0.replica.position();
         let mut beat = 0;
@@ -191,7 +193,7 @@ impl Payments {
         }
     }
 
-    /// Forwards events from number `next` on. False if there are none.
+    /// Forwards events starting at number `next`. Returns false if there are none.
     async fn tell_events(&self, next: &mut u64) -> Result<bool, StoreError> {
         let events = self.0.replica.events(*next, EVENTS_MAX)?;
         for (number, event) in &events {
@@ -206,9 +208,9 @@ impl Payments {
         Ok(!events.is_empty())
     }
 
-    /// Forgets offered payment channels whose time to open has passed.
+    /// Removes offered payment channels whose opening deadline has passed.
     pub(super) async fn forget_unopened(&self, beat: u64) {
-        // Events report the end of one that is open, so it costs no read here.
+        // Skip open payment channels to avoid a read: events report their close.
         let is_late = |handle: &ChannelHandle| {
             !handle.is_open.load(Ordering::Relaxed) && handle.family.borrow().params.open_until < beat
         };
@@ -257,7 +259,7 @@ impl Payments {
 }
 
 pub(super) async fn wait_for_state(error: &StoreError) {
-    tracing::warn!("payment channels wait until the copy of the ordering channel can be read: {error}");
+    tracing::warn!("payment channels are paused until the ordering channel replica is readable: {error}");
     sleep(PAUSE).await;
 }
 

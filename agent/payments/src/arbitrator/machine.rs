@@ -1,4 +1,4 @@
-//! The state machine of closing a payment channel, without I/O.
+//! The state machine for closing a payment channel. Performs no I/O.
 //!
 //! ```text
 //! Default ──> BroadcastCommit ──> CommitmentBroadcasted
@@ -15,11 +15,11 @@ pub use crate::wire::arbitrator::State as ArbitratorState;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     Unopened,
-    /// Too late to open it.
+    /// The deadline for opening has passed.
     Void,
     /// Open without a dispute.
     Open,
-    /// In a dispute, which may be over.
+    /// A dispute has started, and may have ended.
     Disputed,
     /// Closed cooperatively and paid out.
     Agreed,
@@ -29,13 +29,13 @@ pub(super) enum Stage {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts {
     pub(super) stage: Stage,
-    /// The user or the arbitrator has decided to close it.
+    /// The user or the arbitrator has decided to close the payment channel.
     pub(super) must_close: bool,
-    /// This member may have lost its newest states, and has not received them again.
+    /// This member may have lost its latest states and has not recovered them yet.
     pub(super) is_unchecked: bool,
     /// The request to close is pending, or was just refused.
     pub(super) is_sent: bool,
-    /// The caller has declared it resolved.
+    /// The caller has marked the payment channel as resolved.
     pub(super) is_resolved: bool,
     /// Version of the registered ledger state.
     pub(super) version: u64,
@@ -57,7 +57,7 @@ pub(super) enum Step {
     Finish,
 }
 
-/// The next step. None: wait for an event.
+/// Returns the next step, or `None` to wait for an event.
 pub(super) fn step(state: ArbitratorState, facts: &Facts) -> Option<Step> {
     use ArbitratorState as S;
     let enter = |state| Some(Step::Enter(state));
@@ -78,10 +78,10 @@ pub(super) fn step(state: ArbitratorState, facts: &Facts) -> Option<Step> {
                 facts.must_close.then_some(Step::Enter(S::BroadcastCommit))
             }
             Stage::Open if facts.is_unchecked => None,
-            // Also after a restart, when the result of the request is unknown.
+            // This also applies after a restart, when the result of the request is unknown.
             Stage::Open if !facts.is_sent => Some(Step::Close),
             Stage::Open if state == S::BroadcastCommit => enter(S::CommitmentBroadcasted),
-            // The partner may still open it. Then it is closed.
+            // The partner may still open the payment channel, in which case it is then closed.
             Stage::Open | Stage::Unopened => None,
         },
     }
@@ -104,7 +104,8 @@ mod tests {
         }
     }
 
-    /// All states that are gone through from one on, until nothing changes. `Close` and `LogClose` are done at once.
+    /// Returns the states entered from `state` until the machine is stable. `Close` and `LogClose` complete
+    /// immediately.
     fn states(mut state: ArbitratorState, mut facts: Facts) -> Vec<ArbitratorState> {
         let mut states = Vec::new();
         while let Some(step) = step(state, &facts) {
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_payment_channel_stays_as_it_is_until_somebody_wants_it_closed() {
+    fn open_channel_stays_open_until_close_is_requested() {
         assert_eq!(states(S::Default, facts(Stage::Open)), []);
         let wanted = Facts {
             must_close: true,
@@ -133,9 +134,9 @@ mod tests {
         assert_eq!(states(S::Default, wanted), expected);
     }
 
-    /// The old state would count if nobody answered it in time.
+    /// The old state would become final unless refuted in time.
     #[test]
-    fn a_state_from_a_backup_is_not_shown_before_it_is_known_to_be_the_newest() {
+    fn restored_state_is_not_registered_until_verified() {
         let restored = Facts {
             must_close: true,
             is_unchecked: true,
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_close_that_was_sent_before_a_restart_is_sent_again() {
+    fn close_request_is_resent_after_restart() {
         let again = step(S::CommitmentBroadcasted, &facts(Stage::Open));
         assert_eq!(again, Some(Step::Close));
         let sent = Facts {
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dispute_begun_by_anybody_is_written_down_before_it_is_waited_for() {
+    fn dispute_is_logged_before_waiting_for_resolution() {
         for state in [S::Default, S::BroadcastCommit, S::CommitmentBroadcasted] {
             let expected = [S::ContractClosed, S::WaitingFullResolution];
             assert_eq!(states(state, facts(Stage::Disputed)), expected, "{state:?}");
@@ -178,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_on_which_both_have_agreed_leaves_nothing_to_do() {
+    fn cooperative_close_is_resolved_immediately() {
         for state in [S::Default, S::BroadcastCommit, S::CommitmentBroadcasted] {
             let agreed = states(state, facts(Stage::Agreed));
             assert_eq!(agreed, [S::FullyResolved], "{state:?}");
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_state_has_its_contracts_written_down_in_place_of_the_old_ones() {
+    fn newer_state_replaces_logged_contracts() {
         let newer = Facts {
             logged: Some(4),
             contracts: 2,
@@ -202,9 +203,9 @@ mod tests {
         assert_eq!(states(S::WaitingFullResolution, ended), [S::FullyResolved]);
     }
 
-    /// As after `state rebuild`: the agent reads the blocks from the first one on.
+    /// Simulates `state rebuild`, in which the agent replays all blocks from the start.
     #[test]
-    fn nothing_is_given_up_while_the_state_is_made_again() {
+    fn contracts_are_kept_during_state_rebuild() {
         for stage in [Stage::Unopened, Stage::Open] {
             assert_eq!(step(S::ContractClosed, &facts(stage)), None);
             let waiting = Facts {
@@ -218,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_not_wanted_any_more_is_closed_when_the_partner_opens_it() {
+    fn unwanted_channel_is_closed_once_partner_opens_it() {
         let unwanted = Facts {
             must_close: true,
             ..facts(Stage::Unopened)
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_calls_resolved_is_so_in_every_state() {
+    fn manual_resolve_works_in_every_state() {
         for state in [
             S::Default,
             S::BroadcastCommit,

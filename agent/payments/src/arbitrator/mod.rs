@@ -1,5 +1,4 @@
-//! The arbitrator of a member: it decides when to close a payment channel, and resolves each of its contracts, across
-//! restarts.
+//! A member's arbitrator decides when to close a payment channel and resolves each of its contracts, across restarts.
 //!
 //! ```text
 //! Payments ──signals, orders──> ChainArbitrator ──> ChannelArbitrator, one for each payment channel
@@ -8,23 +7,23 @@
 //!                                                     └─ ContractResolver, one for each contract ──> Submitter
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `channel` | the task of one payment channel |
-//! | `machine`, `contract`, `decisions` | what comes next: pure |
-//! | `watcher` | what the ordering channel says |
-//! | `log` | what must last |
+//! | `machine`, `contract`, `decisions` | pure functions that choose the next action |
+//! | `watcher` | the status on the ordering channel |
+//! | `log` | durable state |
 //! | `contract_resolver`, `resolver`, `drive` | the resolver trait, its built-in implementation, and the loop that runs one |
 //! | `submissions` | pending messages |
 //! | `error` | errors of logs and resolvers |
-//! | `clock`, `times` | who is woken when |
-//! | `overview` | what is open, for people |
-//! | `history` | how payment channels have ended |
+//! | `clock`, `times` | wake-ups and time limits |
+//! | `overview` | open contracts, for display |
+//! | `history` | records of closed payment channels |
 //! | `swap` | one ledger's half of a swap channel |
-//! | `extensions` | resolvers and logs of other programs |
+//! | `extensions` | custom resolvers and logs |
 //!
-//! It does not talk to partners: preimages come from [`Preimages`], and [`Payments`] settles and cancels locks. Source:
-//! `docs/spec/services.md` §6.
+//! The arbitrator does not communicate with partners: preimages come from [`Preimages`], and [`Payments`] settles and
+//! cancels locks. See `docs/spec/services.md` §6.
 
 mod channel;
 mod clock;
@@ -70,7 +69,7 @@ pub use crate::wire::arbitrator::{CloseKind, CloseTotals, ClosedChannel, Contrac
 /// For implementations of [`ContractResolver`] and [`ArbitratorLog`].
 pub use async_trait::async_trait;
 pub use clock::{Alarm, BeatStream};
-#[allow(deprecated, reason = "earlier names stay")]
+#[allow(deprecated, reason = "re-exports deprecated names for compatibility")]
 pub use contract::{ChannelStatus, Standing};
 pub use contract_resolver::ContractResolver;
 pub use error::{LogError, ResolverError};
@@ -82,43 +81,42 @@ pub use overview::OpenContract;
 pub use resolver::{Checkpoint, ResolverKit, decode_resolver};
 pub use watcher::{CloseEvent, StateReader};
 
-/// Queue of one payment channel's task.
+/// Capacity of the command queue of a payment channel's task.
 const ORDERS_MAX: usize = 16;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ArbError {
-    /// Unknown, or resolved already.
-    #[error("there is no such payment channel, or all of its money is paid out")]
+    /// The payment channel is unknown or already resolved.
+    #[error("the payment channel does not exist or has been fully paid out")]
     Unknown,
-    /// It is being closed already.
-    #[error("the payment channel is being closed already")]
+    #[error("the payment channel is already being closed")]
     AlreadyClosed,
-    /// An error of the payment channel.
+    /// A payment channel operation failed.
     #[error(transparent)]
     Payment(#[from] PaymentError),
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Cancelled by the caller. What was durable by then stays.
-    #[error("the call was ended by its caller")]
+    /// Cancelled by the caller. Progress that is already durable is kept.
+    #[error("the call was cancelled by the caller")]
     Cancelled,
 }
 
-/// What an arbitrator needs of the member's payment channels.
+/// The arbitrator's interface to the member's payment channels.
 #[async_trait]
 pub trait PaymentChannels: Send + Sync {
-    /// All that are not closed and paid out.
+    /// Returns the IDs of all payment channels that have not been paid out.
     fn ids(&self) -> Vec<Id>;
-    /// Changes when one is added or removed.
+    /// Returns a receiver that is notified when a payment channel is added or removed.
     fn opened(&self) -> watch::Receiver<u64>;
-    /// Subscribes to the states of one.
+    /// Subscribes to the states of a payment channel.
     fn family(&self, id: &Id) -> Option<watch::Receiver<Arc<Family>>>;
     /// Stops signing and accepting states.
     async fn stop_signing(&self, id: &Id) -> Result<Arc<Family>, PaymentError>;
     /// Whether an incoming lock with this hash is in a state that may be enforced.
     fn has_incoming(&self, hash: &Hash) -> bool;
-    /// What people call the partner, for the history.
+    /// Returns the partner's display name, for the history.
     fn partner_name(&self, _id: &Id) -> Option<String> {
         None
     }
@@ -165,11 +163,11 @@ pub struct Parts {
     pub payments: Arc<dyn PaymentChannels>,
 }
 
-/// Oversees all payment channels and swap channels of a member that are not fully resolved. Cheap to clone.
+/// Supervises all of a member's payment channels and swap channels that are not fully resolved. Cheap to clone.
 #[derive(Clone)]
 pub struct ChainArbitrator(Arc<Shared>);
 
-/// For the member's payments, which the arbitrator owns.
+/// A weak reference for `Payments`, which the arbitrator owns.
 #[derive(Clone, Default)]
 pub(crate) struct WeakArbitrator(Weak<Shared>);
 
@@ -184,7 +182,7 @@ struct Shared {
     extensions: Extensions,
     history: CloseHistory,
     clock: BeatStream,
-    /// None if it is resolved but still listed by the member.
+    /// `None` marks a payment channel that is resolved but still listed by the member.
     channels: Mutex<BTreeMap<Id, Option<Handle>>>,
 }
 
@@ -196,12 +194,12 @@ struct Handle {
 }
 
 impl ChainArbitrator {
-    /// Idle until [`start`](Self::start) is called.
+    /// Creates an arbitrator, which is idle until [`start`](Self::start) is called.
     pub fn new(parts: Parts) -> Self {
         Self::with_extensions(parts, Extensions::default())
     }
 
-    /// The same with resolvers or logs of the program's own.
+    /// Creates an arbitrator with custom resolvers or logs.
     pub fn with_extensions(parts: Parts, extensions: Extensions) -> Self {
         let clock = BeatStream::new(parts.preimages.clone());
         Self(Arc::new(Shared {
@@ -213,8 +211,8 @@ impl ChainArbitrator {
         }))
     }
 
-    /// Starts overseeing all payment channels, including those that were being closed before a restart. To be called
-    /// once, on a runtime.
+    /// Starts supervising all payment channels, including those that were being closed before a restart. Must be called
+    /// once, within a runtime.
     pub async fn start(&self, ct: Ct) -> Result<(), ArbError> {
         let begun = ct.run_until_cancelled(async { self.begin() }).await;
         begun.unwrap_or(Err(ArbError::Cancelled))
@@ -228,7 +226,7 @@ impl ChainArbitrator {
         parts.life.spawn(telling);
         let opened = parts.payments.opened();
         for id in self.0.extensions.on_record(parts)? {
-            // Swap channels start later, when both of their ledgers run.
+            // Swap channels start later, once both of their ledgers are running.
             if !crate::swaps::has_record(&parts.store, &id, parts.key.account())? {
                 self.oversee(id);
             }
@@ -265,7 +263,7 @@ impl ChainArbitrator {
         self.0.parts.life.spawn(Box::new(arbitrator).run());
     }
 
-    /// Oversees this ordering channel's half of a swap channel. Returns when it is resolved.
+    /// Supervises this ordering channel's half of a swap channel until it is resolved.
     pub(crate) async fn oversee_swap(&self, swap: Box<dyn SwapHalf>) {
         let id = swap.status().agreement.id().clone();
         let (arbitrator, handle) = self.new_task(&id, true);
@@ -293,7 +291,7 @@ impl ChainArbitrator {
         WeakArbitrator(Arc::downgrade(&self.0))
     }
 
-    /// Starts overseeing a payment channel. Returns after the first check.
+    /// Starts supervising a payment channel. Returns after the first check.
     pub async fn watch_new_channel(&self, id: Id) -> Result<(), ArbError> {
         self.order(&id, Command::Look).await
     }
@@ -303,7 +301,8 @@ impl ChainArbitrator {
         self.order(&id, Command::Close).await
     }
 
-    /// Reports a final state with both signatures. Optional: the arbitrator finds it a little later by itself.
+    /// Reports a final state with both signatures. Optional, because the arbitrator detects it automatically soon
+    /// afterwards.
     pub async fn notify_cooperative_close(&self, id: Id) -> Result<(), ArbError> {
         self.order(&id, Command::Look).await
     }
@@ -317,12 +316,12 @@ impl ChainArbitrator {
         self.order(&id, Command::Signals(signals)).await
     }
 
-    /// Declares a payment channel resolved. It is removed, and [`ArbError::Unknown`] afterwards.
+    /// Marks a payment channel as resolved and removes it. Later calls return [`ArbError::Unknown`].
     pub async fn resolve_contract(&self, id: Id) -> Result<(), ArbError> {
         self.order(&id, Command::Resolve).await
     }
 
-    /// Past and new events of closing a payment channel. Ends with [`CloseEvent::Resolved`].
+    /// Streams the past and future close events of a payment channel. Ends with [`CloseEvent::Resolved`].
     pub fn subscribe_channel_events(&self, id: &Id) -> Result<BoxStream<'static, CloseEvent>, ArbError> {
         let events = self.find(id, |handle| handle.events.clone())?;
         let events = stream::unfold((events, 0), |(mut events, next)| async move {
@@ -359,7 +358,8 @@ impl ChainArbitrator {
         Ok(contracts)
     }
 
-    /// How payment channels have ended. A payment channel is there as resolved before [`CloseEvent::Resolved`] is told.
+    /// Returns the history of closed payment channels. A record is marked resolved before [`CloseEvent::Resolved`] is
+    /// emitted.
     pub fn history(&self) -> &CloseHistory {
         &self.0.history
     }
@@ -376,7 +376,7 @@ impl ChainArbitrator {
 
     fn find<T>(&self, id: &Id, get: impl FnOnce(&Handle) -> T) -> Result<T, ArbError> {
         if self.0.parts.payments.family(id).is_some() {
-            self.oversee(id.clone()); // it may have been opened a moment ago
+            self.oversee(id.clone()); // it may have just been opened
         }
         let channels = self.0.channels.lock();
         let handle = channels.get(id).and_then(Option::as_ref);

@@ -22,19 +22,19 @@ use state::wire::settlement::{Dispute, Lock, Part};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenContract {
     pub id: Id,
-    /// `balance`, `incoming` or `outgoing`; the last two are pending payments. `custom`, without asset and amount: a resolver
-    /// that the program has brought along.
+    /// `balance`, `incoming` or `outgoing`; the last two are pending payments. `custom` denotes a custom resolver and
+    /// has no asset or amount.
     pub what: &'static str,
     pub asset: String,
     /// This member's balance, or the amount of a payment.
     pub amount: u64,
-    /// Least time until it expires. None if it does not.
+    /// Minimum time until expiry, or `None` if the contract does not expire.
     pub left: Option<Duration>,
     /// Description of the next step.
     pub next: &'static str,
-    /// That step is in progress.
+    /// The next step is in progress.
     pub is_due: bool,
-    /// Money can be lost if the agent is offline before it is resolved.
+    /// Funds can be lost if the agent goes offline before the contract is resolved.
     pub is_urgent: bool,
 }
 
@@ -80,7 +80,7 @@ fn custom_row(id: &Id) -> OpenContract {
         asset: String::new(),
         amount: 0,
         left: None,
-        next: "a resolver that the program has brought along ends it",
+        next: "handled by a custom resolver",
         is_due: false,
         is_urgent: false,
     }
@@ -98,10 +98,10 @@ impl<'a> ChannelInput<'a> {
         }
     }
 
-    /// `log`: the contracts in its log, if it has one.
+    /// `log` holds the contracts in the payment channel's log, if there is one.
     fn contracts(mut self, log: Option<&Vec<Contract>>) -> Vec<OpenContract> {
         if log.is_some() && self.view.standing == ChannelStatus::Unopened {
-            self.view.standing = ChannelStatus::Over; // it was there when its log was begun
+            self.view.standing = ChannelStatus::Over; // the log proves that it was once open
         }
         let contracts = log.map_or(&[][..], |log| &log[..]);
         match &self.view.standing {
@@ -109,12 +109,12 @@ impl<'a> ChannelInput<'a> {
             ChannelStatus::Open if log.is_none() => self.locks(),
             ChannelStatus::Open if self.family.as_ref().is_some_and(|family| family.is_unchecked) => self
                 .balances(
-                    "closed once the partner or a guard has shown the newest state",
+                    "closed once the partner or a guard has sent the newest state",
                     false,
                 ),
             ChannelStatus::Open => self.balances("the agent closes the payment channel", true),
             ChannelStatus::Disputed(_) if contracts.is_empty() => {
-                self.balances("the agent looks at how it was closed", true)
+                self.balances("the agent checks how the payment channel was closed", true)
             }
             ChannelStatus::Disputed(_) | ChannelStatus::Over => self.of_log(contracts),
         }
@@ -164,8 +164,8 @@ impl<'a> ChannelInput<'a> {
                 (true, true) => "the partner settles it, or the agent closes the payment channel",
                 (true, false) => "the partner cancels it, or the agent closes the payment channel",
                 (false, true) if is_known => "the partner settles it, or the agent claims it on the channel",
-                (false, true) => "paid once it has arrived at its receiver, or given back",
-                (false, false) => "the partner claims it, or it comes back",
+                (false, true) => "paid once the final recipient receives it, or refunded",
+                (false, false) => "the partner claims it, or it is refunded",
             };
             let is_urgent = decisions.urgent.contains(&hash);
             OpenContract {
@@ -192,7 +192,7 @@ impl<'a> ChannelInput<'a> {
                 Some(lock) => rows.push(self.left_lock(contract, lock, is_due)),
                 None if contract.kind() == ContractKind::Breach => {}
                 None if is_breach => {
-                    let next = "an old state was shown, and the agent answers with the newest one";
+                    let next = "an old state was registered; the agent refutes it with the newest one";
                     let answered = self.balances(next, is_due);
                     rows.extend(answered.into_iter().map(|row| OpenContract {
                         is_urgent: true,
@@ -207,12 +207,12 @@ impl<'a> ChannelInput<'a> {
 
     fn left_lock(&self, contract: &Contract, lock: &Lock, is_due: bool) -> OpenContract {
         let next = match contract.kind() {
-            _ if contract.is_credited => "given back to the member that it came from",
+            _ if contract.is_credited => "refunded to the previous hop",
             ContractKind::IncomingSuccess => "claimed on the channel, and then paid out",
-            ContractKind::IncomingContest => "paid once it has arrived at its receiver, or given back",
-            ContractKind::OutgoingContest => "the partner claims it, or it comes back",
+            ContractKind::IncomingContest => "paid once the final recipient receives it, or refunded",
+            ContractKind::OutgoingContest => "the partner claims it, or it is refunded",
             ContractKind::OutgoingTimeout | ContractKind::CommitSweep | ContractKind::Breach => {
-                "it comes back"
+                "will be refunded"
             }
         };
         let kind = contract.kind();

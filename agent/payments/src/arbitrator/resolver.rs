@@ -35,7 +35,7 @@ pub struct ResolverKit {
     pub checkpoint: Checkpoint,
     /// The contracts of the payment channel.
     pub log: Arc<dyn ArbitratorLog>,
-    /// Tells whether the incoming lock of a forwarded payment is still open.
+    /// Reports whether the incoming lock of a forwarded payment is still open.
     pub payments: Arc<dyn PaymentChannels>,
 }
 
@@ -55,7 +55,7 @@ impl Checkpoint {
         Self { log, wrap: None }
     }
 
-    /// The same for the resolvers of a factory.
+    /// Returns a checkpoint for the resolvers of a factory.
     pub(super) fn wrapping(&self, wrap: Arc<Wrap>) -> Self {
         Self {
             log: Arc::clone(&self.log),
@@ -74,13 +74,13 @@ impl Checkpoint {
     }
 }
 
-/// The built-in resolver of a contract that is in a log.
+/// Decodes the built-in resolver of a logged contract.
 pub fn decode_resolver(bytes: &[u8], kit: ResolverKit) -> Result<Box<dyn ContractResolver>, LogError> {
     let contract = Contract::decode(bytes).map_err(|_| LogError::Unreadable)?;
     Ok(Box::new(Resolver::new(contract, kit)))
 }
 
-/// The resolver of all contract kinds.
+/// The built-in resolver for all contract kinds.
 pub(super) struct Resolver {
     contract: Contract,
     is_resolved: bool,
@@ -107,7 +107,7 @@ impl Resolver {
                     let message = SettlementMessage { kind: Some(kind) };
                     let key = submission_key(&message);
                     if sent.as_ref() == Some(&key) {
-                        backoff.wait().await; // it has changed nothing
+                        backoff.wait().await; // the last submission had no effect
                     }
                     self.submit(&key, &message).await?;
                     sent = Some(key);
@@ -128,7 +128,7 @@ impl Resolver {
                 Action::Upstream | Action::Done => break,
                 Action::Lost(why) => {
                     let id = hex::encode(&self.contract.id);
-                    tracing::error!("payment channel {id}: money is lost: {why}");
+                    tracing::error!("payment channel {id}: funds were lost: {why}");
                     break;
                 }
             }
@@ -164,7 +164,7 @@ impl Resolver {
             .submitter
             .submit_unrecorded(key.as_bytes(), settlement::NAME, message);
         match submitted.await? {
-            // Done by a guard or the partner. The next check decides what is left to do.
+            // A guard or the partner may have submitted it already. The next check determines the remaining work.
             Code::Ok | Code::Same | Code::Late | Code::Unknown => Ok(()),
             code => Err(ResolverError::Refused {
                 code,

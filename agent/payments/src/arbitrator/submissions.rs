@@ -15,7 +15,7 @@ use state::wire::settlement::SettlementMessage;
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::swap_channel::{SwapChannelMessage, swap_channel_message};
 
-/// After a message was rejected, or could not be stored.
+/// Delay after a message was rejected or could not be stored.
 const PAUSE: Duration = Duration::from_secs(5);
 
 pub(super) struct Submissions {
@@ -33,13 +33,13 @@ impl Submissions {
         }
     }
 
-    /// Submits a message, unless it is pending. Returns its key, which is the same for a guard.
+    /// Submits a message unless it is already pending. Returns its key, which matches the key that a guard uses.
     pub(super) fn send(&mut self, kind: Kind) -> String {
         let message = SettlementMessage { kind: Some(kind) };
         self.submit(submission_key(&message), settlement::NAME, message)
     }
 
-    /// The same for the swap channel `id`.
+    /// Like `send`, for the swap channel `id`.
     pub(super) fn send_swap(&mut self, id: &[u8], kind: swap_channel_message::Kind) -> String {
         let message = SwapChannelMessage { kind: Some(kind) };
         self.submit(swap_submission_key(id, &message), swap_channel::NAME, message)
@@ -58,13 +58,13 @@ impl Submissions {
         self.keys.contains(key)
     }
 
-    /// Waits until one of them is finished.
+    /// Waits until a submission completes.
     pub(super) async fn done(&mut self) {
         match self.tasks.join_next().await {
             Some(Ok(key)) => {
                 self.keys.remove(&key);
             }
-            // The key is unknown after a panic. Submitting a pending message again joins it.
+            // The key is unknown after a panic. Clearing is safe, because a resubmission joins the pending one.
             Some(Err(_)) => self.keys.clear(),
             None => std::future::pending().await,
         }
@@ -75,17 +75,18 @@ async fn submit(submitter: Submitter, key: String, module: &str, message: impl M
     let code = submitter.submit_unrecorded(key.as_bytes(), module, &message);
     match code.await {
         Ok(code) if is_done(module, code) => {
-            tracing::info!("{key} is in a block");
+            tracing::info!("{key} was included in a block");
             return key;
         }
-        Ok(code) => tracing::error!("the ordering channel has answered {code} to {key}"),
-        Err(error) => tracing::warn!("{key} is not submitted: {error}"),
+        Ok(code) => tracing::error!("the ordering channel rejected {key} with code {code}"),
+        Err(error) => tracing::warn!("cannot submit {key}: {error}"),
     }
     sleep(PAUSE).await;
     key
 }
 
-/// Whether the message is no longer due. `UNKNOWN` means that a payment channel is paid out, but that swap channels are disabled.
+/// Returns whether the message needs no retry. `UNKNOWN` means "paid out" for a payment channel, but "module disabled"
+/// for a swap channel.
 fn is_done(module: &str, code: Code) -> bool {
     matches!(code, Code::Ok | Code::Same | Code::Late)
         || (code == Code::Unknown && module == settlement::NAME)

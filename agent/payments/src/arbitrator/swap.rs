@@ -1,5 +1,5 @@
-//! Swap channels for the arbitrator. The arbitrator of each ledger oversees that ledger's half, as a payment channel with one asset
-//! and without locks. The ledger pays out by itself, so there is nothing to resolve.
+//! The arbitrator's view of swap channels. Each ledger's arbitrator supervises that ledger's half as a payment channel
+//! with one asset and no locks. The ledger pays out automatically, so there is nothing to resolve.
 
 use async_trait::async_trait;
 use prost::Message as _;
@@ -21,7 +21,7 @@ use state::wire::swap_channel::swap_channel_message::Kind;
 #[async_trait]
 pub(crate) trait SwapHalf: Send + Sync {
     fn status(&self) -> SwapStatus;
-    /// Stops signing, and returns the message that closes this half, unless it is being closed already.
+    /// Stops signing and returns the message that closes this half, unless it is already being closed.
     async fn close(&self) -> Result<Option<Kind>, StoreError>;
     /// The message that shortens the dispute, once that is safe.
     fn waiver(&self) -> Option<Kind>;
@@ -35,14 +35,14 @@ pub(crate) struct SwapStatus {
     pub(crate) place: usize,
     pub(crate) part: Part,
     pub(crate) partner_name: String,
-    /// Of the member's newest complete state.
+    /// Version of the member's latest complete state.
     pub(crate) version: u64,
     pub(crate) must_close: bool,
-    /// The member may have lost its newest state, and has not received it again.
+    /// The member may have lost its latest state and has not recovered it yet.
     pub(crate) is_unchecked: bool,
 }
 
-/// The terms of one ledger's half, as those of a payment channel.
+/// Returns the terms of one ledger's half as payment channel params.
 pub(crate) fn half_params(agreement: &Agreement, place: usize) -> Params {
     let terms = &agreement.ledgers()[place];
     Params {
@@ -66,7 +66,7 @@ impl SwapStatus {
     pub(super) fn findings(&self, replica: &Replica) -> Result<Findings, StoreError> {
         let agreement = &self.agreement;
         let channel = replica.read(|state| swap_channel::find(state, agreement.id()))?;
-        // A half that was never opened is closed like an open one, so that the signed params become worthless.
+        // A half that was never opened is closed like an open one, to invalidate the signed params.
         let channel = channel.unwrap_or_default();
         let Some(dispute) = &channel.dispute else {
             return Ok(Findings::new(Stage::Open));
@@ -113,7 +113,7 @@ pub(super) fn open_contract(state: &StateTx<'_>, closed: ClosedChannel) -> Optio
     let (last, next) = if is_urgent {
         (
             dispute.end,
-            "an old state was shown, and the agent answers with the newest one",
+            "an old state was registered; the agent refutes it with the newest one",
         )
     } else {
         (dispute.last, "paid out when the swap channel's dispute is over")

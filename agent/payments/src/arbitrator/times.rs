@@ -7,12 +7,12 @@ use sdk::Backoff;
 use state::fold::{StateTx, beats};
 use state::modules::{clock, setup};
 
-/// How long before its expiry an unsettled lock is claimed on the ordering channel. After the expiry the partner has as
-/// long to settle or cancel it.
+/// How long before its expiry an unsettled lock is claimed on the ordering channel. Also the partner's grace period to
+/// settle or cancel a lock after its expiry.
 const REVEAL_DELTA: Duration = Duration::from_mins(10);
-/// Least time for the partner after this agent was offline.
+/// Minimum grace period for the partner after this agent was offline.
 const PARTNER_TIME: Duration = Duration::from_mins(1);
-/// Warnings are logged this many times [`REVEAL_DELTA`] before the expiry.
+/// Warnings start at this multiple of [`REVEAL_DELTA`] before the expiry.
 const WARNING: u64 = 6;
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
@@ -28,7 +28,7 @@ pub(super) struct Times {
 }
 
 impl Times {
-    /// `window`: the dispute window of the payment channel, which limits the other times.
+    /// `window` is the payment channel's dispute window, which caps the other time limits.
     pub(super) fn read(state: &StateTx<'_>, window: u64) -> Self {
         let setup = setup::current(state);
         Self {
@@ -43,12 +43,12 @@ impl Times {
         expiry.saturating_sub(self.delta)
     }
 
-    /// The beat from which on its expiry is reported.
+    /// Returns the first beat at which to warn about this expiry.
     pub(super) fn warn_at(&self, expiry: u64) -> u64 {
         expiry.saturating_sub(self.delta.saturating_mul(WARNING))
     }
 
-    /// How much longer the partner may take for a lock that expired at beat `end`, by this agent's clock.
+    /// Returns the partner's remaining grace period, by the local clock, for a lock that expired at beat `end`.
     pub(super) fn grace_period(&self, end: u64) -> Duration {
         let all = self.time(self.delta);
         if self.now >= end.saturating_add(self.delta) {
@@ -58,7 +58,7 @@ impl Times {
         }
     }
 
-    /// Least time until `beat`.
+    /// Returns the minimum time until `beat`.
     pub(super) fn until(&self, beat: u64) -> Duration {
         self.time(beat.saturating_sub(self.now))
     }
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partner_has_ten_minutes_and_a_minute_after_a_start() {
+    fn grace_period_is_ten_minutes_or_one_after_restart() {
         let times = |now| Times {
             now,
             interval: Duration::from_secs(10),

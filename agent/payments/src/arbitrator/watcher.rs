@@ -15,29 +15,29 @@ use state::store::StoreError;
 use state::wire::settlement::adjudicator_event::Kind;
 use state::wire::settlement::{Balances, Dispute, LedgerState, Params, Part};
 
-/// Events read at a time.
+/// Maximum number of events read per batch.
 const TOGETHER_MAX: usize = 100;
 
 /// How a payment channel was closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CloseEvent {
     Cooperative {
-        /// What this member has received, in the order of the assets.
+        /// The amounts credited to this member, in asset order.
         credited: Vec<u64>,
     },
-    /// Unilaterally by this member.
+    /// Closed unilaterally by this member.
     Local {
         /// Version of the registered state.
         version: u64,
     },
-    /// Unilaterally by the partner, with this member's newest state or a newer one.
+    /// Closed unilaterally by the partner, with this member's latest state or a newer one.
     Remote {
-        /// Version of the state that stands.
+        /// Version of the registered state.
         version: u64,
     },
-    /// With an older state than this member's newest one.
+    /// Closed with a state older than this member's latest state.
     Breach {
-        /// Version of that state.
+        /// Version of the outdated state.
         version: u64,
     },
     Resolved,
@@ -47,17 +47,19 @@ impl fmt::Display for CloseEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Cooperative { credited } => {
-                write!(f, "closed together with the partner; credited: {credited:?}")
+                write!(f, "closed cooperatively; credited: {credited:?}")
             }
             Self::Local { version } => write!(f, "closed by this agent, with state {version}"),
             Self::Remote { version } => write!(f, "closed by the partner, with state {version}"),
             Self::Breach { version } => {
                 write!(
                     f,
-                    "somebody has shown the old state {version}; the newest one takes its place"
+                    "outdated state {version} was registered; replacing it with the newest state"
                 )
             }
-            Self::Resolved => f.write_str("paid out by the state that the ordering channel has registered"),
+            Self::Resolved => {
+                f.write_str("paid out according to the state registered on the ordering channel")
+            }
         }
     }
 }
@@ -69,7 +71,7 @@ pub struct StateReader(Replica);
 #[derive(Clone, Debug)]
 pub(super) struct Findings {
     pub(super) stage: Stage,
-    /// Set once it is being closed.
+    /// Set once the close has started.
     pub(super) params: Option<Params>,
     /// The registered ledger state, or the one that was paid out.
     pub(super) ledger: LedgerState,
@@ -131,7 +133,8 @@ impl StateReader {
         if seen.0.standing != ChannelStatus::Unopened || self.0.events_about(id, 0, 1)?.is_empty() {
             return Ok(seen);
         }
-        // Events are read afterwards: if it was ever open and is missing in the state, it was paid out.
+        // Events are read after the state: a payment channel that was once open but is missing from the state has been
+        // paid out.
         let (mut view, revealed) = look()?;
         if view.standing == ChannelStatus::Unopened {
             view.standing = ChannelStatus::Over;
@@ -145,7 +148,8 @@ impl ChainWatcher {
         Self { id, state, own }
     }
 
-    /// The current findings. `open_until`: the last beat at which it can be opened. None if its terms are unknown.
+    /// Returns the current findings. `open_until` is the last beat at which the payment channel can be opened, or
+    /// `None` if its terms are unknown.
     pub(super) fn look(&self, open_until: Option<u64>) -> Result<Findings, StoreError> {
         let (view, _) = self.state.view(&self.id, None)?;
         let is_void = open_until.is_none_or(|until| view.times.now > until);
@@ -184,8 +188,8 @@ impl ChainWatcher {
         params.part_of(self.own)
     }
 
-    /// How it was closed. `newest`: version of this member's newest state; `has_asked`: whether this member has closed
-    /// it.
+    /// Classifies the close. `newest` is the version of this member's latest state, and `has_asked` is whether this
+    /// member requested the close.
     pub(super) fn classify(&self, seen: &Findings, newest: u64, has_asked: bool) -> CloseEvent {
         let version = seen.ledger.version;
         match seen.first_shown {
@@ -239,7 +243,7 @@ impl EventSummary {
         let first = || self.params.as_ref().map(Params::first_state);
         let shown = self.ledger.clone().or_else(first).unwrap_or_default();
         let (version, paid) = self.paid.unwrap_or((shown.version, Balances::default()));
-        // A final state is paid out at once, without other events.
+        // A final state is paid out immediately, without other events.
         let is_final = version > shown.version || self.first_shown.is_none();
         let is_agreed = is_final && !self.has_moved;
         let ledger = if is_final {

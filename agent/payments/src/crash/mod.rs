@@ -1,8 +1,9 @@
-//! Two members who pay each other over a line that loses, doubles and breaks, each with its records on a disk that is cut off once.
+//! Two members pay each other over a link that drops and duplicates messages and disconnects. Each stores its records
+//! on a disk that loses power once.
 //!
-//! Payments, hash locks and sub-channels are mixed. Each member works in the order of `payments::task`: it stores received preimages, then the
-//! records, then sends messages, and then answers callers. In the end both have the same states, each reported result holds, and no
-//! version was signed twice.
+//! The test mixes payments, hash locks and sub-channels. Each member follows the order of `payments::task`: store
+//! received preimages, store the records, send messages, respond to callers. At the end both must have the same states,
+//! every reported result must be correct, and no version may be signed twice.
 
 mod side;
 
@@ -26,25 +27,25 @@ use state::fold::Writes;
 use state::modules::settlement::states::{Id, sub_id};
 use state::wire::settlement::Part;
 
-/// What happens before the two come to rest.
+/// Number of random events before the members are left to converge.
 const EVENTS: usize = 60;
 const CUTS_MAX: u64 = 40;
 
-/// A sub-channel, or an empty id for the payment channel itself, with a version or a number there.
+/// A sub-channel ID (empty for the payment channel itself) and a version or request number within it.
 type Place = (Id, u64);
 
 struct Line {
     /// Leader and follower.
     sides: [Side; 2],
-    /// To whom, of which sub-channel, and what.
+    /// Messages in flight: recipient, sub-channel and content.
     wire: Vec<(usize, Id, Kind)>,
-    /// What was wanted under each number, by part.
+    /// Each party's requested changes, by request number.
     wanted: [BTreeMap<Place, Change>; 2],
     /// The requests of each state that the leader has proposed.
     proposed: BTreeMap<Place, Vec<Request>>,
-    /// Each is used once.
+    /// Number of secrets used so far. Each is used once.
     secrets: u8,
-    /// A member has started anew, so there is a new connection to be made.
+    /// A member has restarted, so the two must reconnect.
     is_broken: bool,
     random: StdRng,
 }
@@ -62,7 +63,7 @@ impl Line {
         }
     }
 
-    /// Writes, or starts again if the power goes. False: it has gone.
+    /// Performs the writes. On a power failure, restarts the member and returns false.
     async fn keep(&mut self, who: usize, writes: Writes) -> bool {
         let side = &mut self.sides[who];
         let is_kept = writes.is_empty() || side.store.write(writes).await.is_ok();
@@ -73,7 +74,7 @@ impl Line {
         is_kept
     }
 
-    /// Does what follows from an event, and says so often what is to be said.
+    /// Applies the effects of an event, sending each message `copies` times.
     async fn take(&mut self, who: usize, steps: Steps, copies: usize) {
         let writes = self.sides[who].writes(&steps);
         if !self.keep(who, writes).await {
@@ -95,7 +96,7 @@ impl Line {
             for request in step.decided {
                 let told = &mut self.sides[who].told[request.part() as usize];
                 let before = told.insert((sub.clone(), request.number), request);
-                assert_eq!(before, None, "told twice");
+                assert_eq!(before, None, "result reported twice");
             }
         }
         if is_newer {
@@ -105,7 +106,7 @@ impl Line {
         }
     }
 
-    /// One of the many things that a member can want, with the sub-channel that it is for.
+    /// Returns a random change for a member to request, with its target sub-channel.
     fn wish(&mut self, who: usize) -> (Option<Id>, Change) {
         let pair = &self.sides[who].pair;
         let state = pair.complete();
@@ -137,7 +138,7 @@ impl Line {
             (2..4, Some(lock), _) => {
                 let mut secrets = (0..self.secrets).map(|secret| [secret; 32]);
                 let secret = secrets.find(|secret| lock.hash == hash(secret)[..]);
-                let preimage = Bytes::copy_from_slice(&secret.expect("one of them"));
+                let preimage = Bytes::copy_from_slice(&secret.expect("the hash should match a known secret"));
                 (None, Change::SettleLock(Box::new(SettleLock { preimage })))
             }
             (4, Some(lock), _) => {
@@ -168,9 +169,9 @@ impl Line {
         let side = &mut self.sides[who];
         let context = side.context(self.secrets);
         let Ok(number) = side.pair.request(sub.as_ref(), change.clone()) else {
-            return; // the same is wanted already
+            return; // an identical request is already pending
         };
-        // One that was not kept has no number any more.
+        // The number of a request that was not stored is reused.
         self.wanted[who].insert((sub.unwrap_or_default(), number), change);
         let steps = side.pair.go_on(&context);
         let copies = self.random.random_range(0..3);
@@ -237,7 +238,7 @@ impl Line {
         are_quiet && self.sides[0].pair.complete() == self.sides[1].pair.complete()
     }
 
-    /// Nothing is lost any more.
+    /// Delivers messages without loss until the members converge.
     async fn settle(&mut self) {
         for _ in 0..10_000 {
             if self.is_broken || self.wire.is_empty() {
@@ -249,10 +250,11 @@ impl Line {
                 self.deliver(0, 1).await;
             }
         }
-        panic!("they do not come to rest");
+        panic!("the members did not converge");
     }
 
-    /// The states that both have signed, one after the other, come to what both have, and have everything that somebody was told.
+    /// Checks that replaying the jointly signed states yields both members' current state and includes every reported
+    /// result.
     fn check(&self) {
         let mut state = params().first_state();
         let (mut stands, mut settled) = (BTreeMap::new(), BTreeSet::new());
@@ -271,7 +273,7 @@ impl Line {
                 state = if requests.is_empty() {
                     state // a void
                 } else {
-                    next_state(&state, requests).expect("they can follow")
+                    next_state(&state, requests).expect("the requests should be applicable")
                 };
                 state.version = *version;
             }
@@ -282,7 +284,10 @@ impl Line {
                 let is_true = |(place, request): (&Place, &Request)| {
                     stands.get(&(part, place.clone())) == Some(request)
                 };
-                assert!(told.iter().all(is_true), "somebody was told what does not stand");
+                assert!(
+                    told.iter().all(is_true),
+                    "a reported result is not in a signed state"
+                );
             }
         }
         for ((part, place), request) in stands {
@@ -290,20 +295,21 @@ impl Line {
             let is_settling = matches!(wanted, Change::SettleSub(_)); // the leader has added the balances
             assert!(
                 is_settling || request.change.as_ref() == Some(wanted),
-                "nobody has wanted it"
+                "a signed change was never requested"
             );
         }
         for (payer, preimage) in settled {
             let hash = hash(&Preimage::try_from(&preimage[..]).unwrap());
             assert!(
                 self.sides[payer].has_preimage(&hash),
-                "it has paid without a receipt"
+                "the payer has no preimage for a settled lock"
             );
         }
     }
 }
 
-/// The whole story; `cut`: whose disk is cut off, and after how many steps. Returns the steps of both disks.
+/// Runs the whole scenario. `cut` selects the disk that loses power and the step at which it does. Returns the step
+/// counts of both disks.
 async fn play(seed: u64, cut: Option<(usize, u64)>) -> [u64; 2] {
     let mut line = Line::new(seed).await;
     let begin = line.sides.each_ref().map(|side| side.disk.steps());
@@ -319,7 +325,7 @@ async fn play(seed: u64, cut: Option<(usize, u64)>) -> [u64; 2] {
 }
 
 #[tokio::test]
-async fn what_was_told_stands_and_counts_once_whichever_write_is_cut_off() {
+async fn reported_results_apply_once_after_any_power_cut() {
     for seed in 0..2 {
         let steps = play(seed, None).await;
         for (who, steps) in steps.into_iter().enumerate() {

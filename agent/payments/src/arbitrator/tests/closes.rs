@@ -1,9 +1,9 @@
-//! Each way to the end of a payment channel. Bob's newest state is number 3, unless a test says otherwise.
+//! Tests each way of closing a payment channel. Bob's latest state is version 3 unless noted otherwise.
 
 use super::*;
 use state::modules::settlement::testing::W;
 
-/// State 3 without anything locked.
+/// State 3 with no locks.
 fn newest(pair: &Pair) -> LedgerState {
     pair.state(3, 5, 15)
 }
@@ -17,7 +17,7 @@ async fn begin(newest: &LedgerState, world: &World) -> Agent {
 }
 
 #[tokio::test]
-async fn a_last_state_that_both_have_signed_is_paid_at_once_with_or_without_word_of_it() {
+async fn final_state_is_paid_with_or_without_notification() {
     for is_told in [true, false] {
         let world = World::new().await;
         let agent = begin(&newest(&world.pair), &world).await;
@@ -30,7 +30,7 @@ async fn a_last_state_that_both_have_signed_is_paid_at_once_with_or_without_word
             told.await.unwrap();
         }
         let events = all(events).await;
-        // Alice's 12 are not his.
+        // Bob's event does not include Alice's 12.
         let credited = CloseEvent::Cooperative { credited: vec![8] };
         assert_eq!(events, [credited, CloseEvent::Resolved]);
         assert_eq!(agent.balances(), [52, 48]);
@@ -38,7 +38,7 @@ async fn a_last_state_that_both_have_signed_is_paid_at_once_with_or_without_word
 }
 
 #[tokio::test]
-async fn who_closes_alone_is_paid_after_the_window_and_cannot_ask_twice() {
+async fn unilateral_close_pays_after_window_and_cannot_repeat() {
     let world = World::new().await;
     let mut agent = begin(&newest(&world.pair), &world).await;
     let (id, arbitrator) = (world.pair.id(), agent.arbitrator.clone());
@@ -57,7 +57,7 @@ async fn who_closes_alone_is_paid_after_the_window_and_cannot_ask_twice() {
 }
 
 #[tokio::test]
-async fn both_can_close_at_once() {
+async fn both_members_can_close_concurrently() {
     let world = World::new().await;
     let mut agent = begin(&newest(&world.pair), &world).await;
     let events = agent.events(&world.pair);
@@ -71,9 +71,9 @@ async fn both_can_close_at_once() {
     assert_eq!(agent.balances(), [45, 55]);
 }
 
-/// With the state that Bob has, with one that he has not seen complete, and with an old one.
+/// The partner closes with Bob's latest state, with a state that he has not seen completed, and with an old state.
 #[tokio::test]
-async fn what_the_partner_closes_with_is_told_apart_and_the_newest_state_is_paid() {
+async fn partner_close_is_classified_and_latest_state_paid() {
     for (version, shares, event, balances) in [
         (3, (5, 15), CloseEvent::Remote { version: 3 }, [45, 55]),
         (4, (2, 18), CloseEvent::Remote { version: 4 }, [42, 58]),
@@ -91,9 +91,9 @@ async fn what_the_partner_closes_with_is_told_apart_and_the_newest_state_is_paid
     }
 }
 
-/// A payment to Bob was held when the dispute began, and Alice shows what became of it.
+/// A payment to Bob was locked when the dispute began, and Alice registers a newer state that decides it.
 #[tokio::test]
-async fn a_payment_that_a_newer_state_has_settled_or_cancelled_is_not_waited_for() {
+async fn lock_removed_by_newer_state_is_not_awaited() {
     for (shares, balances) in [((6, 14), [46, 54]), ((10, 10), [50, 50])] {
         let world = World::new().await;
         let mut held = world.pair.state(3, 6, 10);
@@ -112,7 +112,7 @@ async fn a_payment_that_a_newer_state_has_settled_or_cancelled_is_not_waited_for
 }
 
 #[tokio::test]
-async fn a_payment_channel_is_overseen_as_soon_as_it_is_there_and_forgotten_when_told_so() {
+async fn channel_is_supervised_from_creation_until_marked_resolved() {
     let world = World::new().await;
     let books = Books::default();
     let agent = Agent::start(&world, &books).await;

@@ -1,4 +1,4 @@
-//! Locks of a closed payment channel, each brought to its end by hand: what is due is in a block at once.
+//! Resolves the locks of a closed payment channel step by step. Each due message is included in a block immediately.
 
 use super::*;
 use crate::arbitrator::contract::{Action, HashFacts, View, contracts};
@@ -14,7 +14,7 @@ use state::wire::settlement::Lock;
 struct Case {
     contracts: Vec<Contract>,
     preimages: Vec<Preimage>,
-    /// The same payments are still open where they came from.
+    /// The matching incoming locks are still open upstream.
     is_open_upstream: bool,
     lost: Vec<&'static str>,
 }
@@ -22,16 +22,16 @@ struct Case {
 fn view(chain: &Chain, id: &Id) -> View {
     let mut view = chain.read(|state| View::read(state, id));
     if view.standing == ChannelStatus::Unopened {
-        view.standing = ChannelStatus::Over; // each of them was there
+        view.standing = ChannelStatus::Over; // every channel in these tests was once open
     }
     view
 }
 
 impl Case {
-    /// Those of the state that stands in the dispute. `others`: locks of other states.
+    /// Builds the contracts of the registered state. `others` are the locks of other states.
     fn new(chain: &Chain, pair: &Pair, part: Part, others: &[Lock]) -> Self {
         let ChannelStatus::Disputed(dispute) = view(chain, &pair.id()).standing else {
-            panic!("there is no dispute");
+            panic!("expected a dispute");
         };
         let standing = dispute.ledger.unwrap();
         Self {
@@ -51,7 +51,7 @@ impl Case {
         }
     }
 
-    /// Does what is due, until nothing is.
+    /// Performs due actions until none remain.
     fn go_on(&mut self, chain: &mut Chain) {
         loop {
             let height = chain.height;
@@ -65,7 +65,7 @@ impl Case {
         }
     }
 
-    /// Returns the contract if it waits for something.
+    /// Returns the contract if it is still waiting.
     fn resolve(&mut self, chain: &mut Chain, mut contract: Contract) -> Option<Contract> {
         loop {
             let known = self.known(chain, &contract);
@@ -84,7 +84,7 @@ impl Case {
         }
     }
 
-    /// The same at each beat up to this one. Returns the beat at which nothing was left.
+    /// Performs the due actions at each beat up to `until`. Returns the beat at which the last contract was resolved.
     fn run(&mut self, chain: &mut Chain, until: u64) -> Option<u64> {
         for beat in chain.beat()..=until {
             chain.wait_until(beat);
@@ -105,7 +105,7 @@ fn balances(chain: &Chain) -> [u64; 2] {
     [alice(), bob()].map(|key| chain.balance(key.account()))
 }
 
-/// A payment of 4 from Alice to Bob until beat 40, in the state with which he closes at beat 0.
+/// Bob closes at beat 0 with a state in which Alice has locked 4 for him until beat 40.
 fn closed() -> (Chain, Pair) {
     let (mut chain, pair) = opened();
     let mut ledger = pair.state(2, 6, 10);
@@ -116,7 +116,7 @@ fn closed() -> (Chain, Pair) {
 }
 
 #[test]
-fn a_payment_whose_preimage_is_known_is_revealed_once_its_state_counts_and_then_paid() {
+fn known_preimage_is_revealed_once_state_is_final() {
     let (mut chain, pair) = closed();
     let mut bob = Case::new(&chain, &pair, Part::Follower, &[]);
     bob.preimages.push([7; 32]);
@@ -130,7 +130,7 @@ fn a_payment_whose_preimage_is_known_is_revealed_once_its_state_counts_and_then_
 }
 
 #[test]
-fn a_payment_that_runs_out_within_the_window_is_revealed_before_that() {
+fn lock_expiring_within_window_is_revealed_before_expiry() {
     let (mut chain, pair) = opened();
     chain.wait_until(10);
     let mut ledger = pair.state(2, 6, 10);
@@ -147,7 +147,7 @@ fn a_payment_that_runs_out_within_the_window_is_revealed_before_that() {
 }
 
 #[test]
-fn a_contested_payment_is_paid_when_its_preimage_is_learnt_and_goes_back_when_not() {
+fn contested_lock_is_paid_only_if_preimage_is_learnt() {
     for is_learnt in [true, false] {
         let (mut chain, pair) = closed();
         let [mut alice, mut bob] =
@@ -162,7 +162,7 @@ fn a_contested_payment_is_paid_when_its_preimage_is_learnt_and_goes_back_when_no
         };
         let ended = bob.run(&mut chain, 40);
         assert_eq!((ended, balances(&chain)), expected);
-        // What goes back is Alice's business.
+        // Alice is responsible for collecting the refund.
         assert_eq!(alice.run(&mut chain, 40), Some(chain.beat()));
         let all = if is_learnt { [46, 54] } else { [50, 50] };
         assert_eq!(balances(&chain), all);
@@ -170,7 +170,7 @@ fn a_contested_payment_is_paid_when_its_preimage_is_learnt_and_goes_back_when_no
 }
 
 #[test]
-fn a_payment_that_somebody_else_reveals_is_paid_without_its_preimage() {
+fn lock_revealed_by_third_party_is_paid() {
     let (mut chain, pair) = closed();
     let mut bob = Case::new(&chain, &pair, Part::Follower, &[]);
     bob.run(&mut chain, 20);
@@ -180,20 +180,20 @@ fn a_payment_that_somebody_else_reveals_is_paid_without_its_preimage() {
 }
 
 #[test]
-fn a_reveal_at_the_expiry_is_too_late_and_told_as_a_loss() {
+fn reveal_at_expiry_is_reported_as_loss() {
     let (mut chain, pair) = closed();
     let mut bob = Case::new(&chain, &pair, Part::Follower, &[]);
     bob.preimages.push([7; 32]);
-    bob.go_on(&mut chain); // it is his to claim, and his agent is off from here on
+    bob.go_on(&mut chain); // Bob can claim the lock, but his agent now goes offline
     chain.wait_until(40);
     assert_eq!(reveal(&mut chain, [7; 32]), Code::Ok);
     bob.go_on(&mut chain);
     assert_eq!(bob.lost.len(), 1, "{:?}", bob.lost);
 }
 
-/// Alice has paid on what has come to her through another payment channel.
+/// Alice has forwarded a payment that she received through another payment channel.
 #[test]
-fn an_outgoing_payment_ends_when_it_is_settled_or_cancelled_upstream_too() {
+fn outgoing_lock_resolves_after_upstream_settles_or_cancels() {
     for is_revealed in [true, false] {
         let (mut chain, pair) = closed();
         let mut alice = Case::new(&chain, &pair, Part::Leader, &[]);
@@ -218,7 +218,7 @@ fn an_outgoing_payment_ends_when_it_is_settled_or_cancelled_upstream_too() {
 }
 
 #[test]
-fn a_payment_that_only_an_older_state_has_is_cancelled_upstream() {
+fn lock_only_in_older_state_is_cancelled_upstream() {
     let (mut chain, pair) = closed();
     let newest = pair.state(3, 10, 10);
     assert_eq!(pair.show(&mut chain, Some(&newest), vec![]), Code::Ok);
@@ -231,7 +231,7 @@ fn a_payment_that_only_an_older_state_has_is_cancelled_upstream() {
     alice.is_open_upstream = false;
     assert_eq!(alice.run(&mut chain, W + 1), Some(W + 1));
     assert_eq!(balances(&chain), [50, 50]);
-    // To whom it was paid there has nothing to give back.
+    // The recipient of that lock has nothing to refund.
     let bob = contracts(&pair.id(), Part::Follower, &newest, &[older], None);
     assert_eq!(bob.len(), 1);
 }
@@ -260,7 +260,7 @@ fn one_reveal_settles_three_payment_channels() {
         .flat_map(|pair| parts.map(|part| Case::new(&chain, pair, part, &[])));
     let mut cases: Vec<_> = cases.collect();
     chain.wait_until(29);
-    // The receiver, at the last beat.
+    // The payee learns the preimage at the last possible beat.
     cases[5].preimages.push([7; 32]);
     for _ in 0..2 {
         for case in &mut cases {

@@ -1,5 +1,5 @@
-//! What arbitrators of others got wrong, and this one does not. That contracts are written down before a dispute counts as closed,
-//! and that only this member's part of a payout is called its own, is tested in `machine` and `closes`.
+//! Tests for common arbitrator pitfalls. `machine` tests that contracts are logged before a dispute counts as closed,
+//! and `closes` tests that only this member's share of a payout is reported as its own.
 
 use prost::Message as _;
 
@@ -14,9 +14,9 @@ use crate::wire::arbitrator::{Contract, ContractKind};
 use state::fold::Writes;
 use state::modules::settlement::testing::W;
 
-/// Nobody has subscribed, and the agent was off when the old state was shown.
+/// There are no subscribers, and the agent was offline when the old state was registered.
 #[tokio::test]
-async fn a_breach_is_answered_and_told_although_nobody_has_listened() {
+async fn breach_is_refuted_and_reported_without_subscribers() {
     let world = World::new().await;
     world.show(Some(Part::Leader), &world.pair.state(1, 12, 8));
     let books = Books::default();
@@ -30,9 +30,9 @@ async fn a_breach_is_answered_and_told_although_nobody_has_listened() {
     assert_eq!(agent.balances(), [45, 55]);
 }
 
-/// The first question about a payment panics, and another payment stays open upstream until the end.
+/// The first query about one payment panics, and another payment stays open upstream until the end.
 #[tokio::test]
-async fn a_contract_that_panics_or_is_stuck_holds_up_no_other_one() {
+async fn panicking_or_stuck_contract_does_not_block_others() {
     let world = World::new().await;
     let mut ledger = world.pair.state(3, 10, 4);
     for preimage in [1, 2, 3] {
@@ -56,7 +56,7 @@ async fn a_contract_that_panics_or_is_stuck_holds_up_no_other_one() {
     until(|| agent.is_resolved(&world.pair)).await;
 }
 
-/// A log whose disk fails for a while.
+/// A log whose writes fail temporarily.
 struct Failing {
     log: StoreLog,
     failures: Mutex<usize>,
@@ -115,7 +115,7 @@ impl ArbitratorLog for Failing {
 }
 
 #[tokio::test]
-async fn after_a_swap_that_fails_for_a_while_the_new_resolver_runs_and_not_the_old_one() {
+async fn new_resolver_runs_after_contract_swap_fails_temporarily() {
     let world = World::new().await;
     let agent = Agent::start(&world, &Books::default()).await;
     let mut ledger = world.pair.state(3, 6, 10);
@@ -164,7 +164,7 @@ async fn after_a_swap_that_fails_for_a_while_the_new_resolver_runs_and_not_the_o
 }
 
 #[tokio::test]
-async fn nothing_is_written_after_a_payment_channel_was_called_resolved() {
+async fn nothing_is_written_after_manual_resolve() {
     let world = World::new().await;
     let books = Books::default();
     books.publish(&world.pair, &locked(&world.pair));
@@ -173,16 +173,16 @@ async fn nothing_is_written_after_a_payment_channel_was_called_resolved() {
     agent.arbitrator.force_close_contract(id.clone()).await.unwrap();
     world.wait_until(&mut agent, W).await;
     let resolving = agent.arbitrator.resolve_contract(id);
-    // Both at once: the block that ends the window, and the order.
+    // Race the block that ends the window against the command.
     world.orderer.append(vec![tick("orderers", W + 1)]);
     resolving.await.unwrap();
     world.wait_until(&mut agent, 25).await;
     assert_eq!(log::on_record(&agent.parts.store).unwrap(), BTreeSet::new());
 }
 
-/// Only what a partner owes closes a payment channel, never that a message does not get through.
+/// Only an overdue partner triggers a close. An undelivered message never does.
 #[test]
-fn a_reveal_that_does_not_get_through_is_repeated_and_closes_nothing() {
+fn lost_reveal_is_retried_without_closing_channel() {
     let (mut chain, pair) = opened();
     let ledger = locked(&pair);
     let known = |_: &Hash| HashFacts {
@@ -200,7 +200,7 @@ fn a_reveal_that_does_not_get_through_is_repeated_and_closes_nothing() {
 }
 
 #[test]
-fn a_partner_that_does_not_settle_or_cancel_in_time_has_its_payment_channel_closed() {
+fn channel_is_closed_if_partner_misses_grace_period() {
     let (mut chain, pair) = opened();
     let ledger = locked(&pair);
     let look = |chain: &Chain, revealed: Option<u64>| {
@@ -213,7 +213,7 @@ fn a_partner_that_does_not_settle_or_cancel_in_time_has_its_payment_channel_clos
     };
     assert!(look(&chain, None).is_empty(), "nothing is over");
     let owed = look(&chain, Some(0));
-    // Beats of a second: as long as the window, where that is shorter than ten minutes.
+    // With one-second beats the window is shorter than ten minutes, so it limits the grace period.
     let time = Duration::from_secs(W);
     assert_eq!(owed, BTreeMap::from([(hash(&[7; 32]), time)]), "revealed");
     chain.wait_until(24);
@@ -236,7 +236,7 @@ fn a_partner_that_does_not_settle_or_cancel_in_time_has_its_payment_channel_clos
 }
 
 #[tokio::test]
-async fn a_record_that_cannot_be_read_is_an_error_and_no_panic() {
+async fn corrupt_record_returns_error_without_panic() {
     let store = crash::open(&Disk::default());
     let log = StoreLog::new(store.clone(), Id::from_static(&[1; 32]));
     let key = |end: &[u8]| [b"arb/", &[1; 32][..], end].concat();

@@ -1,10 +1,10 @@
-//! Resolvers and logs that a program brings along.
+//! Tests custom resolvers and logs.
 
 use super::*;
 use state::account::ChannelTag;
 use state::modules::settlement::testing::W;
 
-/// Does step 0, stores that, and fails. Step 1 hands over to step 2, which waits for the test.
+/// Runs step 0, checkpoints it, and fails. Step 1 hands over to step 2, which waits for the test.
 #[derive(Clone, Default)]
 struct Steps {
     begun: Arc<Mutex<Vec<u8>>>,
@@ -29,7 +29,7 @@ impl ResolverFactory for Steps {
 
 #[async_trait]
 impl ContractResolver for Step {
-    /// The same as that of a built-in resolver.
+    /// Deliberately equals the key of a built-in resolver.
     fn resolver_key(&self) -> Vec<u8> {
         b"balances".to_vec()
     }
@@ -67,7 +67,7 @@ impl ResolverFactory for Panics {
     }
 
     fn resolvers(&self, _: &DisputedChannel<'_>, _: &ResolverKit) -> Vec<Box<dyn ContractResolver>> {
-        panic!("the test wants a panic")
+        panic!("injected panic")
     }
 
     fn decode(&self, _: &[u8], _: ResolverKit) -> Result<Box<dyn ContractResolver>, LogError> {
@@ -92,7 +92,7 @@ async fn restart_with(agent: &mut Agent, extensions: &Extensions) {
     agent.restart().await;
 }
 
-/// Bob has closed, and the state that he has shown is in his log.
+/// Returns Bob's agent after he has closed and the registered state has been logged.
 async fn closed(world: &World, extensions: &Extensions) -> Agent {
     let books = Books::default();
     books.publish(&world.pair, &world.pair.state(3, 5, 15));
@@ -110,7 +110,7 @@ fn open(agent: &Agent) -> Vec<&'static str> {
 }
 
 #[tokio::test]
-async fn a_custom_resolver_goes_on_where_it_was_and_holds_up_no_money() {
+async fn custom_resolver_resumes_and_does_not_block_payout() {
     let (world, steps) = (World::new().await, Steps::default());
     let extensions = Extensions::default().with_resolvers(Panics);
     let extensions = extensions.with_resolvers(steps.clone());
@@ -135,13 +135,13 @@ async fn a_custom_resolver_goes_on_where_it_was_and_holds_up_no_money() {
 }
 
 #[tokio::test]
-async fn a_log_stays_where_it_was_begun() {
+async fn log_stays_in_its_original_storage() {
     for is_begun_elsewhere in [true, false] {
         let (world, other) = (World::new().await, crash::open(&Disk::default()));
         let elsewhere = Extensions::default().with_logs(OtherStore(other.clone()));
         let first = Some(elsewhere.clone()).filter(|_| is_begun_elsewhere);
         let mut agent = closed(&world, &first.unwrap_or_default()).await;
-        // Only the log says that there is such a payment channel.
+        // The log is the only remaining record of this payment channel.
         agent.books = Books::default();
         restart_with(&mut agent, &elsewhere).await;
         until(|| agent.beat() == 1).await;

@@ -1,4 +1,4 @@
-//! What is kept of each way to the end of a payment channel.
+//! Tests the history record for each way of closing a payment channel.
 
 use super::*;
 use ContractOutcome as O;
@@ -13,7 +13,7 @@ async fn begin(world: &World, newest: &LedgerState) -> Agent {
     agent
 }
 
-/// The record, once it satisfies `holds`.
+/// Waits until the record satisfies `holds`, and returns it.
 pub(super) async fn record(agent: &Agent, world: &World, holds: fn(&ClosedChannel) -> bool) -> ClosedChannel {
     let read = || agent.arbitrator.history().get(&world.pair.id()).unwrap();
     until(|| read().as_ref().is_some_and(holds)).await;
@@ -28,7 +28,7 @@ pub(super) fn outcomes(closed: &ClosedChannel) -> Vec<(u64, ContractOutcome)> {
 }
 
 #[tokio::test]
-async fn a_cooperative_close_is_kept_with_what_was_paid_out() {
+async fn cooperative_close_is_recorded_with_payout() {
     let world = World::new().await;
     let agent = begin(&world, &world.pair.state(3, 5, 15)).await;
     assert_eq!(agent.arbitrator.history().list(0, 9).unwrap(), []);
@@ -46,7 +46,7 @@ async fn a_cooperative_close_is_kept_with_what_was_paid_out() {
 }
 
 #[tokio::test]
-async fn who_has_closed_is_kept_from_the_close_on_and_across_restarts() {
+async fn closer_is_recorded_and_survives_restarts() {
     for (shown, kind) in [
         (None, CloseKind::Local),
         (Some(3), CloseKind::Remote),
@@ -71,7 +71,7 @@ async fn who_has_closed_is_kept_from_the_close_on_and_across_restarts() {
         assert_eq!((closed.first_version, closed.version), (shown.unwrap_or(3), 3));
         assert_eq!(outcomes(&closed), [(15, O::PaidOut)]);
 
-        // The member still lists it, so the arbitrator goes through its end again, without a log.
+        // The member still lists the payment channel, so the arbitrator resolves it again without a log.
         until(|| agent.is_resolved(&world.pair)).await;
         agent.restart().await;
         until(|| agent.is_resolved(&world.pair)).await;
@@ -79,9 +79,10 @@ async fn who_has_closed_is_kept_from_the_close_on_and_across_restarts() {
     }
 }
 
-/// Alice shows the preimage of Bob's payment, and he never learns that of hers. The restarts have the opposite.
+/// Alice reveals the preimage of Bob's payment, and he never learns the preimage of hers. `restarts` covers the
+/// opposite case.
 #[tokio::test]
-async fn locks_that_go_to_the_partner_are_kept_as_that() {
+async fn locks_won_by_partner_are_recorded() {
     let world = World::new().await;
     let mut agent = begin(&world, &locked(&world.pair)).await;
     world.show(Some(Part::Leader), &locked(&world.pair));

@@ -1,16 +1,16 @@
-//! Bob's arbitrator, with the real replica and the real messages, on a channel whose blocks and beats the test makes.
+//! Tests Bob's arbitrator with a real replica and real messages, on a channel whose blocks and beats the test controls.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `contracts` | each contract in each situation: pure |
-//! | `closes` | each way to the end of a payment channel |
+//! | `contracts` | each contract in each situation, without I/O |
+//! | `closes` | each way of closing a payment channel |
 //! | `restarts` | restarts in each state, and power cuts at every write |
-//! | `history` | what is kept of each end |
-//! | `extensions` | resolvers and logs of other programs |
-//! | `defects` | what others got wrong |
+//! | `history` | history records of each close |
+//! | `extensions` | custom resolvers and logs |
+//! | `defects` | common pitfalls |
 //! | `scale` | ten thousand contracts |
 //!
-//! A beat passes only when the arbitrator has nothing left to do in the last one, so a slow machine changes nothing.
+//! The beat advances only when the arbitrator is idle, so results do not depend on machine speed.
 
 mod closes;
 mod contracts;
@@ -41,7 +41,8 @@ use state::wire::settlement::{LedgerState, Part, Register, SettlementMessage};
 const TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// State 3: Alice pays 4 to Bob until beat 20, for the preimage 7, and he pays 3 to her until beat 24, for the preimage 8.
+/// State 3: Alice has locked 4 for Bob until beat 20 with preimage 7, and Bob has locked 3 for Alice until beat 24 with
+/// preimage 8.
 fn locked(pair: &Pair) -> LedgerState {
     let mut ledger = pair.state(3, 3, 10);
     ledger.locks.push(lock(Part::Leader, 4, [7; 32], 20));
@@ -49,7 +50,7 @@ fn locked(pair: &Pair) -> LedgerState {
     ledger
 }
 
-/// What Bob knows of his payment channels, as the test says.
+/// A fake of Bob's payment channels, controlled by the test.
 #[derive(Clone, Default)]
 struct Books(Arc<Mutex<Entries>>);
 
@@ -57,14 +58,14 @@ struct Books(Arc<Mutex<Entries>>);
 struct Entries {
     families: BTreeMap<Id, watch::Sender<Arc<Family>>>,
     opened: watch::Sender<u64>,
-    /// Hashes of payments that have come through another payment channel.
+    /// Hashes of payments received through another payment channel.
     incoming: BTreeSet<Hash>,
-    /// A question about it ends in a panic, once.
+    /// The next query for each of these hashes panics.
     panics: BTreeSet<Hash>,
 }
 
 impl Books {
-    /// He has this complete state from now on.
+    /// Sets Bob's latest complete state.
     fn publish(&self, pair: &Pair, ledger: &LedgerState) {
         let family = Arc::new(Family {
             params: pair.params.clone(),
@@ -141,7 +142,7 @@ impl World {
         }
     }
 
-    /// Somebody shows a state. `closer`: who asks for the end with it.
+    /// Registers a state. `closer` is the party that requests the close.
     fn show(&self, closer: Option<Part>, ledger: &LedgerState) {
         let register = Register {
             id: self.pair.id(),
@@ -156,12 +157,12 @@ impl World {
         self.orderer.append(vec![message]);
     }
 
-    /// Waits until nothing is left to be done at this beat.
+    /// Waits until the agent is idle at the current beat.
     async fn settle(&self, agent: &mut Agent) {
         agent.recover_until(|agent| agent.is_at_rest(self)).await;
     }
 
-    /// Lets beats pass up to this one.
+    /// Advances the clock to `beat`.
     async fn wait_until(&self, agent: &mut Agent, beat: u64) {
         self.settle(agent).await;
         while agent.beat() < beat {
@@ -173,7 +174,7 @@ impl World {
     }
 }
 
-/// Bob's agent, as far as the arbitrator needs it. No guard helps it.
+/// The parts of Bob's agent that the arbitrator needs. There is no guard.
 struct Agent {
     address: SocketAddr,
     disk: Disk,
@@ -188,7 +189,7 @@ impl Agent {
         Self::start_on(world.address, Disk::default(), books).await
     }
 
-    /// With its own records. The copy of the channel's state is made again at each start.
+    /// Starts with the records on `disk`. The replica is rebuilt at each start.
     async fn start_on(address: SocketAddr, disk: Disk, books: &Books) -> Self {
         Self::start_with(address, disk, books, Extensions::default()).await
     }
@@ -219,7 +220,7 @@ impl Agent {
         }
     }
 
-    /// Waits for a condition. If its power goes meanwhile, it starts again with what its disk still has.
+    /// Waits for a condition, restarting the agent from its disk after a simulated power failure.
     async fn recover_until(&mut self, holds: impl Fn(&Self) -> bool) {
         let waiting = async {
             loop {
@@ -258,11 +259,11 @@ impl Agent {
                 .arbitrator
                 .contracts()
                 .is_ok_and(|contracts| contracts.iter().all(|contract| !contract.is_due))
-            // In this order: a block that came meanwhile may bring new work.
+            // Check the height last, because a block that arrived meanwhile may bring new work.
             && height == world.orderer.blocks().len() as u64
     }
 
-    /// Whether the state that stands in the dispute is the one whose contracts are written down.
+    /// Returns whether the contracts of the registered state have been logged.
     fn has_logged(&self, pair: &Pair) -> bool {
         let state = StateReader::new(self.parts.replica.clone());
         match state.standing(&pair.id()) {
@@ -281,7 +282,7 @@ impl Agent {
         channels.get(&pair.id()).is_some_and(Option::is_none)
     }
 
-    /// What Alice and Bob have on their accounts.
+    /// Returns the account balances of Alice and Bob.
     fn balances(&self) -> [u64; 2] {
         [alice(), bob()].map(|key| {
             let read = self
@@ -292,15 +293,17 @@ impl Agent {
         })
     }
 
-    /// What is told of a payment channel from now on.
+    /// Subscribes to the close events of a payment channel.
     fn events(&self, pair: &Pair) -> BoxStream<'static, CloseEvent> {
         self.arbitrator.subscribe_channel_events(&pair.id()).unwrap()
     }
 }
 
-/// All of these events. The last one is that each contract has ended.
+/// Collects all events. The last one reports that every contract is resolved.
 async fn all(events: BoxStream<'static, CloseEvent>) -> Vec<CloseEvent> {
-    let events: Vec<_> = timeout(TIMEOUT, events.collect()).await.expect("it is resolved");
+    let events: Vec<_> = timeout(TIMEOUT, events.collect())
+        .await
+        .expect("payment channel should be resolved");
     assert_eq!(events.last(), Some(&CloseEvent::Resolved), "{events:?}");
     events
 }

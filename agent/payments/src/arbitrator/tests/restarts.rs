@@ -1,4 +1,4 @@
-//! Restarts in each state, and a power cut at every write: the balances in the end are those of a run without.
+//! Restarts in each state and cuts power at every write. The final balances must match those of an uninterrupted run.
 
 use futures::{StreamExt as _, stream};
 
@@ -7,14 +7,14 @@ use state::crash::cuts;
 use state::modules::settlement::testing::W;
 
 const CUTS_MAX: u64 = 30;
-/// Stories that are played side by side.
+/// Number of scenarios that run concurrently.
 const TOGETHER_MAX: usize = 8;
-/// By then each lock has run out.
+/// All locks have expired by this beat.
 const LAST_BEAT: u64 = 26;
-/// Alice: 3 of the state. Bob: 10, the 4 that he claims, and the 3 that come back.
+/// Alice gets her balance of 3. Bob gets his balance of 10, the 4 that he claims, and a refund of 3.
 const BALANCES: [u64; 2] = [43, 57];
 
-/// Bob has the state with the locks, and the preimage of what is paid to him.
+/// Bob has the state with the locks, and the preimage of his incoming payment.
 async fn begin(world: &World, disk: Disk) -> Agent {
     let books = Books::default();
     books.publish(&world.pair, &locked(&world.pair));
@@ -23,7 +23,7 @@ async fn begin(world: &World, disk: Disk) -> Agent {
     agent
 }
 
-/// Alice closes with an old state, and nobody but Bob's arbitrator answers. Returns the steps of its disk.
+/// Alice closes with an old state, and only Bob's arbitrator refutes it. Returns the number of disk steps.
 async fn play(cut: Option<u64>) -> u64 {
     let world = World::new().await;
     let mut agent = begin(&world, Disk::default()).await;
@@ -54,7 +54,7 @@ async fn play(cut: Option<u64>) -> u64 {
 }
 
 #[tokio::test]
-async fn whichever_write_is_cut_off_the_balances_are_those_of_a_run_without() {
+async fn power_cut_at_any_write_preserves_final_balances() {
     let steps = play(None).await;
     let stories = cuts(steps, CUTS_MAX).map(|cut| async move {
         let played = timeout(2 * TIMEOUT, play(Some(cut))).await;
@@ -64,7 +64,7 @@ async fn whichever_write_is_cut_off_the_balances_are_those_of_a_run_without() {
     stories.collect::<Vec<()>>().await;
 }
 
-/// What an earlier run has left: the states up to this one were entered.
+/// Writes the log of an earlier run that entered all states up to `last`.
 async fn leave(log: &StoreLog, last: ArbitratorState) {
     use ArbitratorState as S;
     for state in [S::BroadcastCommit, S::CommitmentBroadcasted, S::ContractClosed] {
@@ -74,7 +74,7 @@ async fn leave(log: &StoreLog, last: ArbitratorState) {
     }
 }
 
-/// `passed`: beats that pass while the agent is off, after somebody has closed the payment channel.
+/// `passed` is the number of beats that elapse after the close while the agent is offline.
 async fn go_on_from(state: ArbitratorState, passed: Option<u64>) {
     let world = World::new().await;
     let disk = Disk::default();
@@ -103,7 +103,7 @@ async fn go_on_from(state: ArbitratorState, passed: Option<u64>) {
 }
 
 #[tokio::test]
-async fn a_start_goes_on_from_each_state_whatever_has_happened_meanwhile() {
+async fn restart_resumes_from_every_state() {
     use ArbitratorState as S;
     for state in [S::Default, S::BroadcastCommit, S::CommitmentBroadcasted] {
         go_on_from(state, None).await;
@@ -116,13 +116,13 @@ async fn a_start_goes_on_from_each_state_whatever_has_happened_meanwhile() {
     ] {
         go_on_from(state, Some(0)).await;
         go_on_from(state, Some(W + 3)).await;
-        // The payment to Bob has run out.
+        // The payment to Bob has expired.
         go_on_from(state, Some(21)).await;
     }
 }
 
 #[tokio::test]
-async fn contracts_that_are_written_down_go_on_after_a_restart_at_any_beat() {
+async fn logged_contracts_resume_after_restart_at_any_beat() {
     for restart in [0, 1, W, W + 1, 19, 20, 23, 24] {
         let world = World::new().await;
         let mut agent = begin(&world, Disk::default()).await;
@@ -137,7 +137,7 @@ async fn contracts_that_are_written_down_go_on_after_a_restart_at_any_beat() {
 }
 
 #[tokio::test]
-async fn what_is_read_again_is_what_was_written() {
+async fn log_records_round_trip() {
     let (store, world) = (crash::open(&Disk::default()), World::new().await);
     let agent = begin(&world, Disk::default()).await;
     let kit = ResolverKit {

@@ -1,4 +1,4 @@
-//! Ten thousand contracts: what they cost is counted, not timed.
+//! Measures the cost of 10,000 contracts by counting operations instead of timing them.
 
 use prost::Message as _;
 
@@ -12,11 +12,11 @@ use state::wire::settlement::{Dispute, Lock, Params, PaymentChannel};
 
 const CHANNELS: usize = 40;
 const LOCKS: usize = 250;
-/// All but one run out then.
+/// All locks but one expire at this beat.
 const LATE: u64 = 1000;
 const EARLY: u64 = 3;
 
-/// What is left of a payment channel: payments to Bob.
+/// Builds a payment channel whose only remaining funds are locks payable to Bob.
 fn left(pair: &Pair, number: usize) -> (Id, PaymentChannel) {
     let params = Params {
         nonce: Id::copy_from_slice(&number.to_be_bytes()),
@@ -58,7 +58,7 @@ fn left(pair: &Pair, number: usize) -> (Id, PaymentChannel) {
     (channel_id(&params), channel)
 }
 
-/// Writes them into the state and the logs, as an earlier run has left them.
+/// Writes the channels to the state and the logs, as an earlier run would have.
 async fn write(parts: &Parts, state: &Store, channels: &[(Id, PaymentChannel)]) {
     let kit = ResolverKit {
         submitter: parts.submitter.clone(),
@@ -98,7 +98,7 @@ async fn write(parts: &Parts, state: &Store, channels: &[(Id, PaymentChannel)]) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn contracts_whose_time_has_not_come_cost_a_start_one_look_and_a_beat_none() {
+async fn idle_contracts_are_checked_only_at_startup() {
     let world = World::new().await;
     let (life, client) = (TaskGroup::default(), client(&[world.address]));
     let (state, store) = (crash::open(&Disk::default()), crash::open(&Disk::default()));
