@@ -124,7 +124,7 @@ fn try_replace(path: &Path, content: &[u8], new_mode: u32) -> io::Result<()> {
     } else {
         path.to_owned()
     };
-    let part = AtomicFile::create(&path, &format!(".{}.part", std::process::id()), new_mode)?;
+    let part = AtomicFile::create_output(&path, &format!(".{}.part", std::process::id()), new_mode)?;
     if let Some(permissions) = existing {
         part.file().set_permissions(permissions)?;
     }

@@ -12,6 +12,7 @@ pub struct AtomicFile {
     file: File,
     temporary: PathBuf,
     target: PathBuf,
+    directory_sync_is_optional: bool,
 }
 
 impl AtomicFile {
@@ -26,7 +27,16 @@ impl AtomicFile {
             file: options.write(true).create_new(true).mode(mode).open(&temporary)?,
             temporary,
             target: target.to_owned(),
+            directory_sync_is_optional: false,
         })
+    }
+
+    /// Like [`create`](Self::create), for the output of a command. The user may choose a directory that cannot be synced,
+    /// such as a write-only directory or one on a network file system.
+    pub fn create_output(target: &Path, suffix: &str, mode: u32) -> io::Result<Self> {
+        let mut file = Self::create(target, suffix, mode)?;
+        file.directory_sync_is_optional = true;
+        Ok(file)
     }
 
     /// The temporary file.
@@ -43,7 +53,11 @@ impl AtomicFile {
     /// Durably replaces the target.
     pub fn commit(self) -> io::Result<()> {
         self.file.sync_all()?;
-        rename(&self.temporary, &self.target)
+        fs::rename(&self.temporary, &self.target)?;
+        sync_parent(&self.target).or_else(|error| match error.kind() {
+            PermissionDenied | InvalidInput if self.directory_sync_is_optional => Ok(()),
+            _ => Err(error),
+        })
     }
 }
 
@@ -62,11 +76,7 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
 /// Makes the creation, renaming or removal of `path` durable.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    match File::open(folder.unwrap_or(Path::new("."))).and_then(|folder| folder.sync_all()) {
-        // Write-only folders, and the folders of some network file systems, cannot be synced.
-        Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput) => Ok(()),
-        synced => synced,
-    }
+    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 #[cfg(test)]
@@ -83,5 +93,12 @@ mod tests {
         create().file().write_all(b"abandoned").unwrap();
         assert_eq!(fs::read(&target).unwrap(), b"first");
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn directory_that_cannot_be_synced_is_an_error() {
+        let error = sync_parent(Path::new("/proc/version")).unwrap_err();
+        assert_eq!(error.kind(), InvalidInput);
     }
 }

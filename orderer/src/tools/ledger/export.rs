@@ -185,8 +185,8 @@ fn into_file(
 ) -> Result<ExportReport, Failure> {
     let path = &arguments.output;
     let failed = |error: io::Error| Failure::new(format!("cannot write {}: {error}", path.display()));
-    let part =
-        AtomicFile::create(path, &format!(".{}.part", std::process::id()), FILE_MODE).map_err(failed)?;
+    let part = AtomicFile::create_output(path, &format!(".{}.part", std::process::id()), FILE_MODE)
+        .map_err(failed)?;
     let (exported, _) = copy(arguments, reading, part.file(), bar)?;
     part.commit().map_err(failed)?;
     Ok(exported)

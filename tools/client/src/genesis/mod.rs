@@ -229,7 +229,7 @@ fn write_in_one_step(path: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
         fs::DirBuilder::new().recursive(true).mode(0o750).create(folder)?;
     }
-    AtomicFile::create(path, ".part", 0o640)?.write(content)
+    AtomicFile::create_output(path, ".part", 0o640)?.write(content)
 }
 
 impl BatchSpec {
