@@ -31,7 +31,7 @@ pub fn command<P: CommandFactory>() -> Command {
         .long(JSON)
         .global(true)
         .action(ArgAction::SetTrue)
-        .help_heading("Options")
+        .help_heading(None)
         .help("Print the result as JSON, and errors as JSON on standard error");
     P::command().arg(json)
 }

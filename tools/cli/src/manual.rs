@@ -58,6 +58,18 @@ pub fn check_help(program: &Command) {
     for command in program.get_subcommands() {
         check_command(command, program.get_name());
     }
+    let mut with_global_flags = program.clone();
+    with_global_flags.build();
+    check_headings(&mut with_global_flags);
+}
+
+fn check_headings(command: &mut Command) {
+    let help = command.render_long_help().to_string();
+    assert!(
+        help.matches("\nOptions:\n").count() <= 1,
+        "repeated heading:\n{help}"
+    );
+    command.get_subcommands_mut().for_each(check_headings);
 }
 
 fn check_command(command: &Command, parent: &str) {

@@ -52,7 +52,7 @@ pub(super) struct AdminArgs {
     #[arg(short, long, value_name = "HOST:PORT", alias = "orderer-address")]
     admin: Option<String>,
     /// Print the node's answers as JSON, one object a line.
-    #[arg(long, help_heading = "Options", alias = "no-status")]
+    #[arg(long, help_heading = None, alias = "no-status")]
     pub(super) json: bool,
     #[command(flatten)]
     tls: TlsArgs,

@@ -87,11 +87,11 @@ struct Generate {
     #[command(flatten)]
     flags: OrgFlags,
     /// Folder to create them in [default: crypto, with a file crypto-config].
-    #[arg(long, visible_alias = "out", value_name = "DIR", help_heading = "Options")]
+    #[arg(long, visible_alias = "out", value_name = "DIR", help_heading = None)]
     output: Option<PathBuf>,
     /// Replace existing organisations: their folder is renamed to DOMAIN.old. The new authorities do not vouch for
     /// the old identities.
-    #[arg(long, help_heading = "Options")]
+    #[arg(long, help_heading = None)]
     replace: bool,
 }
 

@@ -67,7 +67,7 @@ pub enum Closed {
     /// It could neither refute an old state nor reveal a preimage.
     #[error("it cannot send messages to the ordering channel: {0}")]
     CannotSubmit(String),
-    #[error("it is {blocks} blocks behind the orderers")]
+    #[error("it is {blocks} {} behind the orderers", if *.blocks == 1 { "block" } else { "blocks" })]
     Behind { blocks: u64 },
     /// After a start or an outage.
     #[error("it is waiting for its own test message to appear in a block")]
