@@ -7,20 +7,25 @@
 
 # The listener for clients. Other orderers also use it, unless Cluster configures a separate listener.
 General:
-  # The default is loopback, so that the node is not exposed by accident. Use 0.0.0.0 for all interfaces.
+  # The listen address. The default is loopback, so that the node is not exposed by accident.
+  # Use 0.0.0.0 for all interfaces.
   ListenAddress: 127.0.0.1
+  # The listen port.
   ListenPort: 7050
 
   TLS:
     # Enable TLS in production. Without it, anyone on the network path can read and modify the traffic.
     Enabled: false
+    # The PEM file with the listener's private key.
     # packaged: this node's TLS files are in the directory tls next to this file.
     PrivateKey: tls/server.key
+    # The PEM file with the listener's certificate.
     Certificate: tls/server.crt
     # CAs that this node trusts when it connects to other orderers.
     RootCAs: [tls/ca.crt]
     # Whether clients must present a certificate issued by ClientRootCAs or by an organisation of a channel.
     ClientAuthRequired: false
+    # CAs of client certificates, in addition to the TLS CAs in the channel configs.
     ClientRootCAs: []
     # Validates certificates as of this long ago, to regain access after they have expired.
     TLSHandshakeTimeShift: 0s
@@ -29,15 +34,19 @@ General:
   Keepalive:
     # A client that pings more often than this is disconnected.
     ServerMinInterval: 60s
-    # The node pings a connection that has been idle for ServerInterval, and closes it after ServerTimeout without a response.
+    # The node pings a connection that has been idle for this long.
     ServerInterval: 2h
+    # The node closes the connection if a ping gets no response within this time.
     ServerTimeout: 20s
 
   # Backoff between attempts to reconnect to an orderer that has been unreachable for some time. If any of these keys
   # is set, the others default to 1s, 1.6 and 2m.
   Backoff:
+    # The first delay.
     BaseDelay: 0s
+    # The factor by which the delay grows after each failure.
     Multiplier: 0
+    # The longest delay.
     MaxDelay: 0s
 
   # Timeout for a TLS handshake.
@@ -48,11 +57,12 @@ General:
   # No effect: a block is sent regardless of its size.
   MaxSendMsgSize: 104857600
 
-  # Maximum number of envelopes per second from all clients together; 0 means unlimited. Active clients, identified by
-  # their TLS certificates, get equal shares, and a client that exceeds its share is delayed. A client is no longer
-  # active after InactivityTimeout without a request.
+  # Limits the rate of envelopes. Active clients, identified by their TLS certificates, get equal shares,
+  # and a client that exceeds its share is delayed.
   Throttling:
+    # Maximum number of envelopes per second from all clients together. 0 means unlimited.
     Rate: 0
+    # A client is no longer active after this long without a request.
     InactivityTimeout: 5s
 
   # Limits that apply to each listener separately.
@@ -98,23 +108,30 @@ General:
   Cluster:
     # Capacity of the send queue for each orderer, in messages.
     SendBufferSize: 100
-    # The TLS client certificate and key for connections to other orderers. Default: the files in General.TLS.
+    # The TLS client certificate for connections to other orderers. Default: General.TLS.Certificate.
     ClientCertificate:
+    # The private key of ClientCertificate. Default: General.TLS.PrivateKey.
     ClientPrivateKey:
-    # A separate listener for other orderers. Set all four keys, or none to share the client listener.
+    # The port of a separate listener for other orderers. Set ListenPort, ListenAddress, ServerCertificate and
+    # ServerPrivateKey together, or none of them to share the client listener.
     ListenPort: 0
+    # The address of the separate listener.
     ListenAddress:
+    # The certificate of the separate listener.
     ServerCertificate:
+    # The private key of the separate listener.
     ServerPrivateKey:
     # CAs to trust for other orderers, in addition to the TLS CAs in the channel configs.
     RootCAs: []
-    # Timeouts for establishing a connection and for a call.
+    # Timeout for establishing a connection.
     DialTimeout: 5s
+    # Timeout for a call.
     RPCTimeout: 7s
-    # Fetching blocks from other orderers: the buffer size in bytes, the timeout for one response, and the delay
-    # after a failure.
+    # Size of the buffer for blocks that are fetched from other orderers.
     ReplicationBufferSize: 20971520
+    # Timeout for one response while blocks are fetched.
     ReplicationPullTimeout: 5s
+    # Delay after a failure to fetch blocks.
     ReplicationRetryTimeout: 5s
     # No effect: the node retries until it has fetched the missing blocks.
     ReplicationMaxRetries: 12
@@ -124,6 +141,7 @@ General:
     ReplicationPolicy: consensus
     # How long before a certificate expires the node starts to log warnings.
     CertExpirationWarningThreshold: 168h
+    # Validates the certificates of other orderers as of this long ago.
     TLSHandshakeTimeShift: 0s
 
   # Channels are joined through the admin listener, so only "none" is supported. The next three keys have no effect.
@@ -132,8 +150,9 @@ General:
   GenesisMethod:
   GenesisFile:
 
-  # The node's MSP directory, with its certificate in signcerts and its key in keystore, and its organisation's MSP ID.
+  # The node's MSP directory, with its certificate in signcerts and its key in keystore.
   LocalMSPDir: msp
+  # The MSP ID of the node's organisation.
   LocalMSPID: SampleOrg
 
   # No effect: these keys configure Go's profiler.
@@ -141,23 +160,28 @@ General:
     Enabled: false
     Address: 0.0.0.0:6060
 
-  # Where the signing key is stored: SW for a file, or PKCS11 for an HSM (see docs/operating/hsm.md).
+  # The node's signing key.
   BCCSP:
+    # Where the key is stored: SW for a file, or PKCS11 for an HSM (see docs/operating/hsm.md).
     Default: SW
     SW:
+      # The hash family: SHA2 or SHA3.
       Hash: SHA2
+      # The security level in bits: 256 or 384.
       Security: 256
       FileKeyStore:
-        # Default: the directory keystore in LocalMSPDir.
+        # The directory that contains the key. Default: the directory keystore in LocalMSPDir.
         KeyStore:
     PKCS11:
-      # The vendor's PKCS#11 library, and the label of the token.
+      # The vendor's PKCS#11 library.
       Library:
+      # The label of the token.
       Label:
-      # Prefer reading the PIN from a file: {File: path}.
+      # The PIN of the token. Prefer reading it from a file: {File: path}.
       Pin:
-      # The key's CKA_ID, if the key cannot be found from the certificate. KeyIds is a list of SKI and ID pairs.
+      # The key's CKA_ID, if the key cannot be found from the certificate.
       AltID:
+      # A list of SKI and ID pairs that map certificates to CKA_IDs.
       KeyIds:
       # The remaining PKCS11 keys have no effect.
       Hash:
@@ -175,6 +199,7 @@ General:
 
 # Block storage. The directory and its parents are created at startup.
 FileLedger:
+  # The directory of the ledgers.
   # packaged
   Location: /var/hyperledger/production/orderer
   # No effect.
@@ -189,45 +214,67 @@ FileLedger:
   # followed by BUCKET/PREFIX. See docs/operating/retention.md.
   Archive:
 
-# If set, every request is written to a separate file in these directories. Use only for debugging.
+# Writes every request to a separate file. Use only for debugging.
 Debug:
+  # The directory for Broadcast requests.
   BroadcastTraceDir:
+  # The directory for Deliver requests.
   DeliverTraceDir:
 
 # The HTTP listener for monitoring: /healthz, /readyz, /version, /metrics and /logspec.
 Operations:
-  # packaged. If this key is unset, the node picks a free port on 127.0.0.1 and logs it.
+  # The listen address. With port 0, the node picks a free port and logs it.
+  # packaged
   ListenAddress: 127.0.0.1:8443
   TLS:
+    # Enables TLS.
     Enabled: false
+    # The PEM file with the listener's private key.
     PrivateKey:
+    # The PEM file with the listener's certificate.
     Certificate:
+    # CAs of the listener's certificate.
     RootCAs: []
     # If true, all routes require a client certificate. If false, only /metrics, /logspec and /readyz?verbose do.
     ClientAuthRequired: false
+    # CAs of the client certificates.
     ClientRootCAs: []
+    # Validates certificates as of this long ago.
     TLSHandshakeTimeShift: 0s
 
-# "prometheus" serves /metrics, "statsd" sends to the address below, and "disabled" exports nothing.
+# The export of metrics.
 Metrics:
+  # "prometheus" serves /metrics, "statsd" sends to Statsd.Address, and "disabled" exports nothing.
   Provider: disabled
   Statsd:
+    # The transport protocol.
     Network: udp
+    # The address of the StatsD server.
     Address: 127.0.0.1:8125
+    # How often metrics are sent.
     WriteInterval: 30s
+    # A prefix for all metric names.
     Prefix:
 
 # The REST API for joining, listing, updating and removing channels.
 Admin:
+  # The listen address.
   ListenAddress: 127.0.0.1:9443
   TLS:
+    # Enables TLS.
     Enabled: false
+    # The PEM file with the listener's private key.
     PrivateKey:
+    # The PEM file with the listener's certificate.
     Certificate:
+    # CAs of the listener's certificate.
     RootCAs: []
-    # packaged. This must be true if TLS is enabled, because any client of this listener can remove channels.
+    # Must be true if TLS is enabled, because any client of this listener can remove channels.
+    # packaged
     ClientAuthRequired: true
+    # CAs of the client certificates.
     ClientRootCAs: []
+    # Validates certificates as of this long ago.
     TLSHandshakeTimeShift: 0s
 
 ChannelParticipation:
@@ -239,8 +286,10 @@ ChannelParticipation:
 # The Raft log and its checkpoints. WALDir records this node's votes, so put it on a disk that honours fsync, and
 # never restore it from an old copy.
 Consensus:
+  # The directory of the write-ahead log.
   # packaged
   WALDir: /var/hyperledger/production/orderer/etcdraft/wal
+  # The directory of the checkpoints.
   SnapDir: /var/hyperledger/production/orderer/etcdraft/snapshot
   # After this long without a leader, the node asks the other orderers whether it has been removed.
   EvictionSuspicion: 10m

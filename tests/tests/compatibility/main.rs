@@ -5,9 +5,11 @@
 //! | `edges` | the dependency tables of `docs/architecture.md` |
 //! | `features` | the dependency features listed in `tests/features` |
 //! | `links` | links between pages and to files |
+//! | `reference` | the generated pages in `docs/reference` |
 //! | `troubleshoot` | the messages quoted in `docs/operating/troubleshoot.md` |
 
 mod edges;
 mod features;
 mod links;
+mod reference;
 mod troubleshoot;

@@ -179,6 +179,43 @@ async fn start(fake: Fake) -> (SocketAddr, Arc<Fake>) {
     (addr, registrar)
 }
 
+struct NoKeys;
+
+impl super::keys::NodeKeys for NoKeys {
+    fn status(&self) -> Result<sdk::participation::keys::KeyStatus, super::keys::KeyError> {
+        Err(super::keys::KeyError::Stopping)
+    }
+
+    fn switch_tls(&self, _: &sdk::participation::keys::TlsCertificates) -> Result<(), super::keys::KeyError> {
+        Err(super::keys::KeyError::Stopping)
+    }
+}
+
+#[tokio::test]
+async fn reference_lists_every_route_and_method() {
+    let routes =
+        router(Arc::new(Fake::default()), BODY_BYTES_MAX).merge(super::keys::router(Arc::new(NoKeys)));
+    // Only the debug output of a router lists its paths.
+    let debug = format!("{routes:?}");
+    let plain = Acceptor::for_http(None, LIMIT).expect("plain");
+    let incoming = Incoming::new(loopback().await, plain).expect("a listener");
+    let addr = incoming.local_addr();
+    tokio::spawn(serve(incoming, routes, CancellationToken::new()));
+
+    let mut served = std::collections::BTreeSet::new();
+    let is_resource = |text: &&str| text.starts_with("/participation/v1/") && !text.ends_with('/');
+    for path in debug.split('"').filter(is_resource) {
+        let head = format!("PATCH {} HTTP/1.1", path.replace(['{', '}'], ""));
+        let reply = send(addr, &head, b"").await;
+        let methods = reply.header("allow").expect("the allowed methods").split(", ");
+        served.extend(methods.map(|method| format!("| `{method}` | `{path}`")));
+    }
+    let page = include_str!("../../../../docs/reference/admin-api.md");
+    let rows = page.lines().filter(|line| line.starts_with("| `"));
+    let cells = rows.map(|row| row.split(" | ").take(2).collect::<Vec<_>>().join(" | "));
+    assert_eq!(served, cells.collect());
+}
+
 /// Sends `head` (request line and headers, lines ended by `\n`) and `body` on a connection of its own.
 async fn send(to: SocketAddr, head: &str, body: &[u8]) -> Reply {
     let mut stream = TcpStream::connect(to).await.expect("a connection");
