@@ -1,4 +1,4 @@
-//! Generates the messages of `proto/` with a compiler written in Rust: no `protoc` is needed to build.
+//! Generates the messages in `proto/` with a pure Rust compiler, so the build does not need `protoc`.
 
 use std::error::Error;
 use std::fs;

@@ -24,7 +24,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// An amount as operators write it: `eur=5000` or `5000`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Amount {
-    /// None for a bare number.
+    /// `None` for a bare number.
     pub asset: Option<String>,
     pub value: u64,
 }
@@ -32,7 +32,7 @@ pub struct Amount {
 /// The text is not an [`Amount`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "ASSET=AMOUNT with a whole number of the asset's unit is expected, such as eur=250 for 2.50 if the unit is 0.01"
+    "expected ASSET=AMOUNT with a whole number of the asset's unit, such as eur=250 for 2.50 if the unit is 0.01"
 )]
 pub struct AmountError;
 
@@ -60,7 +60,7 @@ impl FromStr for Amount {
 }
 
 impl Amount {
-    /// The asset that these amounts name. None if all are bare numbers.
+    /// Returns the asset that the amounts name, or `None` if all are bare numbers.
     pub fn common_asset<'a>(
         amounts: impl IntoIterator<Item = &'a Self>,
     ) -> Result<Option<String>, MixedAssets> {
@@ -135,7 +135,7 @@ impl ServiceAsset {
         Ok(())
     }
 
-    /// The named asset, or else the bound one. None until the service has been seen.
+    /// Returns the named asset, falling back to the bound one. `None` until the service has been seen.
     pub fn chosen(&self) -> Option<&str> {
         self.0.named.as_deref().or_else(|| self.bound())
     }
@@ -145,13 +145,13 @@ impl ServiceAsset {
         self.chosen() == Some(asset)
     }
 
-    /// The asset of bare numbers.
+    /// Returns the asset that bare numbers are bound to.
     pub(crate) fn bound(&self) -> Option<&str> {
         self.0.bound.get().map(String::as_str)
     }
 
-    /// Stores the binding if there is none yet and an asset is named or the service exists. Waits for the replica first: during a
-    /// replay it shows assets that the service had long ago.
+    /// Stores the binding if there is none yet and either an asset is named or the service exists. Waits for the
+    /// replica to catch up first, because a replay shows outdated assets.
     pub(crate) async fn try_bind(&self, channel: &dyn Channel) -> Result<(), ChannelError> {
         let Shared { service, named, .. } = &*self.0;
         if self.bound().is_some() {
@@ -173,7 +173,7 @@ impl ServiceAsset {
         Ok(())
     }
 
-    /// Returns when the binding is stored.
+    /// Retries until the binding is stored.
     pub(crate) async fn bind(&self, channel: &dyn Channel) {
         loop {
             let height = channel.now().height;

@@ -1,4 +1,4 @@
-//! The interfaces between the parts of a relay miner.
+//! The interfaces between the components of a relay miner.
 //!
 //! ```text
 //! RelayServer ─> RelayerProxy ── RelaysObservable ─> Miner ── MinedRelaysObservable ─> RelayerSessionsManager
@@ -23,44 +23,44 @@ pub struct RelaysObservable(pub BoxStream<'static, Arc<Relay>>);
 /// A stream of relays to claim.
 pub struct MinedRelaysObservable(pub BoxStream<'static, MinedRelay>);
 
-/// A relay that will be a leaf.
+/// A relay that will become a leaf of the session tree.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MinedRelay {
     pub relay: Arc<Relay>,
-    /// The same, encoded: the value of the leaf.
+    /// The encoded relay, which is the leaf's value.
     pub bytes: Bytes,
-    /// SHA-256 of the request that the application has signed: the key of the leaf.
+    /// SHA-256 of the request signed by the application, which is the leaf's key.
     pub hash: Hash,
 }
 
-/// A part with a lifecycle.
+/// A component with a lifecycle.
 #[async_trait]
 pub trait StartStop: Send + Sync {
-    /// Starts the part, which runs in the background when this returns.
+    /// Starts the component, which then runs in the background.
     async fn start(&self, ct: Ct) -> Result<(), RelayError>;
 
-    /// Stops the part after it has completed accepted work. It cannot be started again.
+    /// Stops the component after it has completed all accepted work. It cannot be restarted.
     async fn stop(&self, ct: Ct) -> Result<(), RelayError>;
 }
 
 /// A listener for requests: the built-in one for HTTP, or a [registered](crate::register_relay_server) one.
 pub trait RelayServer: StartStop {}
 
-/// Serves requests of applications and reports them.
+/// Serves application requests and reports the served relays.
 pub trait RelayerProxy: StartStop {
-    /// A stream of the relays from now on whose response was fully written to the connection. Replaces the stream of
-    /// the last call. Requests are refused while no one reads the stream, or its buffer is full.
+    /// Returns a stream of future relays whose response was fully written to the connection. Replaces the stream of the
+    /// previous call. Requests are rejected while the stream has no reader or its buffer is full.
     fn served_relays(&self) -> RelaysObservable;
 }
 
 /// Chooses which relays will be claimed.
 pub trait Miner: Send + Sync {
-    /// Filters relays without delay. Ends with `served`, or when `ct` is cancelled.
+    /// Filters relays without delay. The stream ends when `served` ends or `ct` is cancelled.
     fn mined_relays(&self, ct: Ct, served: RelaysObservable) -> MinedRelaysObservable;
 }
 
 /// Stores relays, claims them after the session, and proves leaves that are challenged.
 pub trait RelayerSessionsManager: StartStop {
-    /// Stores all relays of the stream, each within moments.
+    /// Stores each relay of the stream shortly after it arrives.
     fn insert_relays(&self, mined: MinedRelaysObservable);
 }

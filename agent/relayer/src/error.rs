@@ -4,57 +4,59 @@ use http::StatusCode;
 
 use crate::channel::ChannelError;
 
-/// Why a relay is not served, or why a part does not start or stop.
+/// An error in serving a relay, or in starting or stopping a component.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RelayError {
-    /// The request is not signed by the session's application. The text says why.
+    /// The request is not signed by the session's application. Contains the reason.
     #[error("{0}; next: send requests through a gateway, which signs them (`ordain-agent relay gateway`)")]
     Signature(&'static str),
-    /// Unknown session, or the agent has not read the newest blocks.
+    /// The session is unknown, or the agent has not read the latest blocks yet.
     #[error(
-        "this supplier knows of no such session; next: try again after the next block, or open a session"
+        "the session is unknown to this supplier; next: try again after the next block, or open a session"
     )]
     Session,
     /// This supplier is not part of the session.
-    #[error("the session is not with this supplier; next: send the request to the one that it names")]
+    #[error("this supplier is not part of the session; next: send the request to a supplier of the session")]
     NotSupplier,
-    /// The supplier does not serve this, or not at the session's price.
-    #[error("this supplier does not serve {service} for {price}; next: choose another one")]
+    /// The supplier does not offer this service, or not at the session's price.
+    #[error("this supplier does not serve {service} at price {price}; next: choose another supplier")]
     Service {
         service: String,
-        /// Of the session, for each request.
+        /// The session's price per request.
         price: u64,
     },
     /// A request with this number was served, or is being served.
-    #[error("request {number} of this session was served already; next: sign the next number")]
+    #[error(
+        "request {number} of this session was served already; next: sign the request with the next number"
+    )]
     Repeated { number: u64 },
-    /// The session and its grace time are over.
-    #[error("the session is over; next: open another one")]
+    /// The session and its grace period have ended.
+    #[error("the session has ended; next: open a new session")]
     Late,
-    /// Another request would not be paid. The text says why.
+    /// A further request would not be paid. Contains the reason.
     #[error("{0}; next: open another session")]
     OverShare(&'static str),
-    /// The request does not fit a service whose answers are paid in pieces. The text says why.
+    /// The request is invalid for a service whose responses are paid in pieces. Contains the reason.
     #[error("{0}")]
     Piece(&'static str),
-    /// Too many relays wait to be written.
+    /// Too many relays are waiting to be written.
     #[error(
-        "this supplier has more to do than it can write down; next: try another one, or again in a second"
+        "this supplier is overloaded and cannot record more relays; next: try another supplier, or retry in a second"
     )]
     Busy,
-    /// Cancelled. What was durable stays.
+    /// The operation was cancelled. Durable data is kept.
     #[error("cancelled")]
     Cancelled,
-    /// A listener does not start.
+    /// A listener failed to start.
     #[error("cannot listen on {listen}: {reason}; next: free the address, or choose another one")]
     Listen { listen: String, reason: String },
-    /// The channel's state, or records of this member.
+    /// Accessing the channel state or this member's records failed.
     #[error(transparent)]
     Channel(#[from] ChannelError),
-    /// A file of the miner.
+    /// Accessing one of the miner's files failed.
     #[error("{0}")]
     File(String),
-    /// Several parts have failed to stop.
+    /// Several components failed to stop.
     #[error("{}", join(.0))]
     Several(Vec<RelayError>),
 }
@@ -68,7 +70,7 @@ fn join(errors: &[RelayError]) -> String {
 #[error("{name}: {reason}")]
 pub struct OptionError {
     pub name: &'static str,
-    /// What is wrong with its value.
+    /// Why the value is invalid.
     pub reason: String,
 }
 
@@ -86,7 +88,7 @@ impl RelayError {
         "Busy",
     ];
 
-    /// Name and HTTP status of a refusal. None for other errors.
+    /// Returns the name and HTTP status of a refusal, or `None` for other errors.
     pub fn refusal(&self) -> Option<(&'static str, StatusCode)> {
         Some(match self {
             Self::Signature(_) => ("Signature", StatusCode::UNAUTHORIZED),
@@ -108,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_refusal_is_in_the_list_of_their_names() {
+    fn refusals_list_contains_every_refusal_name() {
         let service = RelayError::Service {
             service: "weather".to_owned(),
             price: 3,

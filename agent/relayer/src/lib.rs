@@ -1,4 +1,4 @@
-//! Metered services between members of a channel, paid by use and billed by proofs.
+//! Metered services between members of a channel, paid per use and billed with proofs.
 //!
 //! ```text
 //! any HTTP client ─> gateway: numbers, signs, checks ─────> proxy: checks, counts, signs ─> back end
@@ -6,24 +6,25 @@
 //!                       └── opens sessions, challenges ──> channel <── claims, shows leaves ──┘
 //! ```
 //!
-//! | module | for | holds |
+//! | module | used by | contents |
 //! |---|---|---|
-//! | [`contracts`] | suppliers | the parts of a relay miner, and what they promise |
-//! | [`miner`] | suppliers | [`RelayMiner`]: the parts together |
-//! | [`proxy`] | suppliers | requests on their way to a back end |
-//! | [`meter`] | suppliers | how much each application may still ask for |
-//! | [`mining`] | suppliers | which relays are claimed |
+//! | [`contracts`] | suppliers | the interfaces and guarantees of a relay miner's components |
+//! | [`miner`] | suppliers | [`RelayMiner`], which combines the components |
+//! | [`proxy`] | suppliers | forwarding requests to a back end |
+//! | [`meter`] | suppliers | each application's remaining quota |
+//! | [`mining`] | suppliers | selection of the relays to claim |
 //! | [`sessions`] | suppliers | relays on disk, claims and proofs |
-//! | [`gateway`] | applications | requests on their way to suppliers |
+//! | [`gateway`] | applications | forwarding requests to suppliers |
 //! | [`asset`] | both | the asset that prices, stakes and limits apply to |
-//! | [`relay`] | both | what is signed |
-//! | [`piece`] | both | parts of an answer that are paid one by one |
-//! | [`channel`] | both | what they need of the ordering channel |
+//! | [`relay`] | both | signed requests and responses |
+//! | [`piece`] | both | separately paid parts of a response |
+//! | [`channel`] | both | the interface to the ordering channel |
 //! | `web` | both | HTTP |
 //!
-//! Source: `docs/spec/services.md` §4. Not here: what the channel does with a claim (`services::modules::relay`), trees (`smst`).
+//! Source: `docs/spec/services.md` §4. See `services::modules::relay` for how the channel processes claims, and `smst`
+//! for the trees.
 
-// A module with parts is NAME/mod.rs.
+// A module with submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 pub mod asset;

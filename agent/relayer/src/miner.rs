@@ -1,4 +1,4 @@
-//! The relay miner: starts and stops its three parts in the right order.
+//! The relay miner, which starts and stops its three components in the right order.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,7 +25,8 @@ pub struct RelayMiner {
 }
 
 impl RelayMiner {
-    /// Of these parts: one that serves, one that chooses what is claimed, and one that keeps, claims and proves it.
+    /// Creates a relay miner from a proxy that serves requests, a miner that selects relays, and a manager that stores,
+    /// claims and proves them.
     pub fn new(
         proxy: Arc<dyn RelayerProxy>,
         miner: Arc<dyn Miner>,
@@ -38,10 +39,10 @@ impl RelayMiner {
         }
     }
 
-    /// A miner for a program that runs its own servers, which pass each request to the returned [`Admission`]. Served relays are
-    /// stored in `folder`.
+    /// Creates a miner for a program that runs its own servers, which pass each request to the returned [`Admission`].
+    /// Served relays are stored in `folder`.
     ///
-    /// `prices` has the lowest price of each service, which is bound to the first asset seen for the service
+    /// `prices` contains the minimum price of each service, which is bound to the first asset seen for the service
     /// ([`asset`](crate::asset)). A price of 0 accepts any asset.
     pub fn of_member(
         member: &Member,
@@ -89,7 +90,7 @@ impl RelayMiner {
 
 #[async_trait]
 impl StartStop for RelayMiner {
-    /// Starts the manager first, so it knows which requests were served before.
+    /// Starts the manager first, so that previously served requests are loaded before new ones arrive.
     async fn start(&self, ct: Ct) -> Result<(), RelayError> {
         self.sessions.start(ct.clone()).await?;
         let served = self.proxy.served_relays();
@@ -97,7 +98,7 @@ impl StartStop for RelayMiner {
             .insert_relays(self.miner.mined_relays(Ct::new(), served));
         let started = self.proxy.start(ct.clone()).await;
         if started.is_err() {
-            // The error of the proxy is the relevant one.
+            // Report the proxy's error rather than a failure to stop.
             drop(self.sessions.stop(ct).await);
         }
         started
@@ -177,7 +178,7 @@ mod tests {
         }
     }
 
-    /// With a proxy that may fail.
+    /// Creates a miner whose proxy fails if `fails` is set.
     fn miner(calls: &Calls, fails: bool) -> RelayMiner {
         let part = |name, fails| {
             let calls = Arc::clone(calls);
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_manager_starts_before_the_proxy_and_stops_after_it() {
+    async fn manager_starts_before_the_proxy_and_stops_after_it() {
         let calls = Calls::default();
         let miner = miner(&calls, false);
         miner.start(Ct::new()).await.unwrap();
@@ -207,7 +208,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_proxy_that_does_not_start_leaves_nothing_running() {
+    async fn failed_proxy_start_leaves_nothing_running() {
         let calls = Calls::default();
         let miner = miner(&calls, true);
         let failed = miner.start(Ct::new()).await.unwrap_err();

@@ -43,7 +43,8 @@ impl DifficultyMiner {
         Self { key, channel, meter }
     }
 
-    /// Returns whether the relay is passed on. The sessions manager reports those of unknown sessions.
+    /// Returns whether the relay is passed on. Relays of unknown sessions are passed on for the sessions manager to
+    /// report.
     fn mine(&self, relay: &Relay) -> bool {
         let Ok(request) = Request::decode(relay.request.clone()) else {
             return true;
@@ -79,7 +80,7 @@ mod tests {
     use crate::relay::Hash;
 
     #[tokio::test]
-    async fn each_relay_is_mined_with_the_hash_of_what_was_signed() {
+    async fn relay_is_mined_with_the_hash_of_its_request() {
         let relay = |number: u8| {
             Arc::new(Relay {
                 request: vec![number].into(),

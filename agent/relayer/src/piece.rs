@@ -1,38 +1,38 @@
-//! Pieces in which a long answer is paid: each is a relay of its own.
+//! Pieces in which a long response is paid. Each piece is a separate relay.
 //!
-//! The supplier's offer says how long they are: `https://shop.example#piece=64KB`, or `#piece=10s`. Older gateways pass over that part
-//! of the URL, and are refused. What comes when a piece is full belongs to the next one, so none is empty, and none is paid before
-//! there is something to send.
+//! The supplier's offer specifies the piece size: `https://shop.example#piece=64KB` or `#piece=10s`. Older gateways
+//! ignore the URL fragment and are refused. Data that arrives after a piece is full belongs to the next piece, so no
+//! piece is empty or is paid before there is data to send.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
 const PART: &str = "#piece=";
-/// Anybody can offer a service, so the price of a request buys at least so much.
+/// Minimum piece size. Any account can offer a service, so the price of a request must buy at least this much.
 const KILOBYTES_MIN: u64 = 16;
 
-/// What is paid like one request.
+/// The part of a response that costs the price of one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Piece {
     Bytes(u64),
-    /// All that comes within this time after the first byte.
+    /// All data that arrives within this time of the first byte.
     Time(Duration),
 }
 
 impl Piece {
-    /// Of the address in an offer. None: an answer is paid as a whole.
+    /// Parses the piece size from an offer's address. `None` means that responses are paid as a whole.
     pub fn of_offer(address: &str) -> Option<Self> {
         let (_, piece) = address.split_once(PART)?;
         piece.parse().ok()
     }
 
-    /// The address of an offer with such pieces.
+    /// Returns `url` with this piece size appended, for use in an offer.
     pub fn offer(self, url: &str) -> String {
         format!("{url}{PART}{self}")
     }
 
-    /// How many of the `next` bytes belong to a piece that has `sent` ones and is so old.
+    /// Returns how many of the `next` bytes fit in a piece of the given `age` that already has `sent` bytes.
     pub(crate) fn room(self, sent: u64, age: Duration, next: usize) -> usize {
         match self {
             Self::Bytes(most) => {
@@ -44,7 +44,7 @@ impl Piece {
         }
     }
 
-    /// Whether it may end before the answer does.
+    /// Whether the piece may end before the response does.
     pub(crate) fn is_full(self, sent: u64, age: Duration) -> bool {
         match self {
             Self::Bytes(most) => sent >= most,
@@ -67,7 +67,8 @@ impl FromStr for Piece {
             (Some(kilobytes), _) if kilobytes >= KILOBYTES_MIN => Ok(Self::Bytes(kilobytes << 10)),
             (_, Some(seconds)) if seconds > 0 => Ok(Self::Time(Duration::from_secs(seconds))),
             _ => Err(format!(
-                "'{text}' is no piece of an answer; next: write such as 64KB ({KILOBYTES_MIN}KB or more) or 10s"
+                "'{text}' is not a valid piece size; next: use a size such as 64KB (at least \
+                 {KILOBYTES_MIN}KB) or a duration such as 10s"
             )),
         }
     }
@@ -91,7 +92,7 @@ mod tests {
     const TEN: Piece = Piece::Time(Duration::from_secs(10));
 
     #[test]
-    fn an_offer_says_how_long_pieces_are_and_leads_to_the_same_place() {
+    fn offer_encodes_piece_size_without_changing_the_target() {
         for (text, piece) in [("64KB", Piece::Bytes(65_536)), ("10s", TEN)] {
             let address = piece.offer("https://shop.example:9054");
             assert_eq!(address, format!("https://shop.example:9054#piece={text}"));
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_when_a_piece_is_full_belongs_to_the_next_one() {
+    fn data_after_a_full_piece_belongs_to_the_next() {
         let (young, old) = (Duration::from_secs(9), Duration::from_secs(10));
         let bytes = Piece::Bytes(100);
         assert_eq!(bytes.room(0, old, 70), 70);

@@ -1,12 +1,13 @@
-//! A relay: a request that its application has signed, and the response that its supplier has signed.
+//! A relay: a request signed by the application and the response signed by the supplier.
 //!
 //! | | payload | signed |
 //! |---|---|---|
 //! | request | `METHOD path?query`, a line feed, the body | [`Request`], in the header `ordain-relay` |
-//! | response | the status, a line feed, the body | [`Response`], in the trailer `ordain-relay`; where there is no body, in the header |
+//! | response | the status, a line feed, the body | [`Response`], in the trailer `ordain-relay`, or in the header if there is no body |
 //!
-//! Long answers can come in pieces ([`piece`](crate::piece)). The payload of the request for the next one is `next NUMBER`, with that of
-//! the request before, and a line feed. What is signed for a piece that is not the last is [`hash_before_more`].
+//! Long responses can be delivered in pieces ([`piece`](crate::piece)). The payload of a request for the next piece is
+//! `next NUMBER` and a line feed, where `NUMBER` identifies the previous request. For every piece but the last, the
+//! signature covers [`hash_before_more`].
 //!
 //! Headers and trailers hold an encoded [`Signed`] in base64. Source: `docs/spec/services.md` §4.2.
 
@@ -27,25 +28,26 @@ use crate::error::RelayError;
 
 /// Header of signed requests, and trailer of signed responses.
 pub static RELAY: HeaderName = HeaderName::from_static("ordain-relay");
-/// Header of requests whose answer may come in pieces: `first`, or the number of the request whose answer goes on. Trailer of a piece
-/// that another one follows.
+/// Header of a request whose response may be split into pieces: `first`, or the number of the request whose response to
+/// continue. Also the trailer of every piece but the last.
 pub static PIECE: HeaderName = HeaderName::from_static("ordain-relay-piece");
 /// Header of a refusal, with the name of a [`RelayError`] or [`DOWN`].
 pub static REFUSED: HeaderName = HeaderName::from_static("ordain-relay-refused");
 /// The supplier cannot reach its back end, so the request was not executed.
 pub const DOWN: &str = "Down";
 
-const UNREADABLE: RelayError = RelayError::Signature("the signed request (ordain-relay) cannot be read");
+const UNREADABLE: RelayError =
+    RelayError::Signature("cannot decode the signed request (header ordain-relay)");
 
 /// A SHA-256 hash.
 pub type Hash = [u8; 32];
 
-/// SHA-256 of a payload, whose body may come in pieces.
+/// Incremental SHA-256 of a payload.
 #[derive(Clone)]
 pub struct PayloadHash(Sha256);
 
 impl PayloadHash {
-    /// Of a payload that does not come over HTTP.
+    /// Hashes a payload that is not transported over HTTP.
     pub fn of(payload: &[u8]) -> Hash {
         Sha256::digest(payload).into()
     }
@@ -59,40 +61,40 @@ impl PayloadHash {
         Self(Sha256::new().chain_update(status.as_str()).chain_update("\n"))
     }
 
-    /// Of the request for what follows the answer to request `number`.
+    /// Starts the hash of a request for the piece after the response to request `number`.
     pub fn of_next_piece(number: u64) -> Self {
         Self(Sha256::new().chain_update(format!("next {number}\n")))
     }
 
-    /// Adds a piece of the body.
+    /// Adds a chunk of the body.
     pub fn add(&mut self, piece: &[u8]) {
         self.0.update(piece);
     }
 
-    /// The hash after the last piece.
+    /// Returns the final hash.
     pub fn end(self) -> Hash {
         self.0.finalize().into()
     }
 }
 
-/// What is signed for a payload that another piece follows, so that nobody on the way can make it the last one.
+/// Returns the hash to sign for a piece that is not the last, so that an intermediary cannot pass it off as the last.
 pub fn hash_before_more(payload_hash: &Hash) -> Hash {
     let hash = Sha256::new().chain_update(payload_hash).chain_update("more");
     hash.finalize().into()
 }
 
-/// Path and query as they stand on the request's first line.
+/// Returns the path and query as they appear in the request line.
 fn target(uri: &Uri) -> &str {
     uri.path_and_query().map_or("/", PathAndQuery::as_str)
 }
 
-/// A request as its application has signed it.
+/// A request signed by its application.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RelayRequest {
-    /// The encoded request, and who has signed it.
+    /// The encoded request and its signer.
     pub signed: Signed,
     pub request: Request,
-    /// Hash of the received payload. None while the body is being received.
+    /// Hash of the received payload. `None` while the body is being received.
     pub payload_hash: Option<Hash>,
 }
 
@@ -100,7 +102,7 @@ pub struct RelayRequest {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RelayResponse {
     pub response: Response,
-    /// The signed message. Empty until it is signed.
+    /// The signed message. Empty until the response is signed.
     pub signed: Signed,
 }
 
@@ -113,7 +115,7 @@ impl RelayRequest {
         }
     }
 
-    /// A request that has come with a payload of this hash, by whatever way. The signature is not verified.
+    /// Decodes a request that arrived over any transport with a payload of this hash. Does not verify the signature.
     pub fn received(signed: Signed, payload_hash: Hash) -> Result<Self, RelayError> {
         let request = Self::of_signed(signed)?;
         Ok(Self {
@@ -122,7 +124,7 @@ impl RelayRequest {
         })
     }
 
-    /// Reads the headers of a request. The signature is not verified.
+    /// Reads a request from its headers. Does not verify the signature.
     pub fn read(headers: &HeaderMap) -> Result<Self, RelayError> {
         let header = headers
             .get(&RELAY)
@@ -135,7 +137,7 @@ impl RelayRequest {
         // Rejects other encodings of the same request, which the channel would not accept.
         if request.encode_to_vec() != signed.body {
             return Err(RelayError::Signature(
-                "the signed request holds more than a request",
+                "the signed request is not in canonical encoding",
             ));
         }
         Ok(Self {
@@ -145,24 +147,24 @@ impl RelayRequest {
         })
     }
 
-    /// Its value for the header `ordain-relay`.
+    /// Returns the value of the `ordain-relay` header.
     pub fn header(&self) -> HeaderValue {
         header(&self.signed)
     }
 
-    /// SHA-256 of the signed bytes: the key of its leaf.
+    /// Returns the SHA-256 of the signed bytes, which is the leaf's key.
     pub fn hash(&self) -> Hash {
         Sha256::digest(&self.signed.body).into()
     }
 
-    /// Whether this account has signed it.
+    /// Whether `application` signed the request.
     pub fn is_signed_by(&self, application: Account, channel: &ChannelTag) -> bool {
         is_signed(&self.signed, REQUEST, application, channel)
     }
 }
 
 impl RelayResponse {
-    /// An unsigned response.
+    /// Creates an unsigned response.
     pub fn new(request_hash: &Hash, payload_hash: &Hash) -> Self {
         Self {
             response: Response {
@@ -186,12 +188,12 @@ impl RelayResponse {
         })
     }
 
-    /// Its value for the trailer `ordain-relay`.
+    /// Returns the value of the `ordain-relay` trailer.
     pub fn header(&self) -> HeaderValue {
         header(&self.signed)
     }
 
-    /// Whether this supplier has signed it, for this request and payload.
+    /// Whether `supplier` signed the response for this request and payload.
     pub fn answers(
         &self,
         request_hash: &Hash,
@@ -205,7 +207,7 @@ impl RelayResponse {
     }
 }
 
-/// The relay that the supplier stores for a served request.
+/// Builds the relay that the supplier stores for a served request.
 pub fn relay(request: &RelayRequest, response: &RelayResponse) -> Relay {
     Relay {
         request: request.signed.body.clone(),
@@ -227,7 +229,7 @@ fn read(value: &HeaderValue) -> Option<Signed> {
 
 fn header(signed: &Signed) -> HeaderValue {
     let text = Bytes::from(STANDARD.encode(signed.encode_to_vec()));
-    HeaderValue::from_maybe_shared(text).expect("base64 has only characters that headers may have")
+    HeaderValue::from_maybe_shared(text).expect("base64 is a valid header value")
 }
 
 #[cfg(test)]
@@ -255,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signed_request_reads_back_and_is_valid_for_its_channel_alone() {
+    fn signed_request_round_trips_and_is_bound_to_its_channel() {
         let signed = RelayRequest::sign(&key(1), &HERE, request(7));
         let read = RelayRequest::read(&headers(signed.header())).unwrap();
         assert_eq!((&read.signed, &read.request), (&signed.signed, &signed.request));
@@ -265,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_with_other_fields_is_refused() {
+    fn request_with_unknown_fields_is_refused() {
         let mut signed = RelayRequest::sign(&key(1), &HERE, request(7)).signed;
         let with_more = [&signed.body[..], &[0xf8, 0x01, 0x01]].concat();
         signed.signature = key(1).sign(REQUEST, &HERE, &with_more);
@@ -280,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_response_answers_one_request_with_one_payload() {
+    fn response_is_bound_to_its_request_and_payload() {
         let mut response = RelayResponse::new(&[5; 32], &[6; 32]);
         response.sign(&key(2), &HERE);
         let read = RelayResponse::read(&headers(response.header())).unwrap();
@@ -293,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_has_one_hash_however_its_body_comes() {
+    fn payload_hash_is_independent_of_chunking() {
         let uri: Uri = "http://shop.example/price?of=tea".parse().unwrap();
         let mut hash = PayloadHash::of_request(&Method::POST, &uri);
         hash.add(b"bo");

@@ -1,4 +1,4 @@
-//! A session by the rules of a channel: opened by a gateway, served, claimed, challenged, shown and paid.
+//! A full session under the real channel rules: opened by a gateway, served, claimed, challenged, proven and paid.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -102,7 +102,7 @@ impl Agent {
         Self { replica, submitter }
     }
 
-    /// Beats of 50 ms, and windows of some of them.
+    /// Sets up 50 ms beats and windows of a few beats.
     async fn set_up(&self, folder: &TempDir) {
         let windows = Windows {
             relay_session_ms: 1500,
@@ -198,7 +198,7 @@ impl Agent {
         self.order(key, relay::STAKE, stake, Kind::Stake).await;
     }
 
-    /// The channel of an application.
+    /// Returns an application's channel.
     fn channel(&self, key: &AccountKey) -> MemberChannel {
         let (agent, key) = (self.clone(), key.clone());
         let open: Open = Arc::new(move |opening| {
@@ -215,7 +215,7 @@ impl Agent {
     }
 }
 
-/// Speaks as a user of the bank, and takes blocks without signatures.
+/// Creates a client that acts as a user of the bank and accepts unsigned blocks.
 fn client(folder: &TempDir, orderer: SocketAddr) -> Client {
     let file = ConnectionFile::read(&network::connection_file(folder.path())).unwrap();
     let orderer = OrdererAddresses {
@@ -231,7 +231,7 @@ fn client(folder: &TempDir, orderer: SocketAddr) -> Client {
     Client::new(&file, Options::default()).unwrap()
 }
 
-/// Answers everything with `sun`.
+/// Starts a server that responds to every request with `sun`.
 async fn back_end() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -247,7 +247,7 @@ async fn back_end() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_is_served_claimed_challenged_shown_and_paid() {
+async fn session_is_served_claimed_challenged_proven_and_paid() {
     let played = timeout(TIMEOUT, play()).await;
     assert!(played.is_ok(), "it does not come to an end within {TIMEOUT:?}");
 }
@@ -271,7 +271,7 @@ async fn play() {
         records,
     };
     let settings = GatewaySettings {
-        challenge_above: Some(0), // every claim
+        challenge_above: Some(0), // challenge every claim
         calls_loopback: true,
         ..GatewaySettings::new(SERVICE)
     };
@@ -300,7 +300,7 @@ async fn play() {
     life.end().await;
 }
 
-/// Sets the service's price, and serves it.
+/// Sets the service's price and starts serving it.
 async fn supply(
     agent: &Agent,
     channel: &Arc<MemberChannel>,

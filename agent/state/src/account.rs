@@ -1,7 +1,8 @@
-//! Accounts: keys that hold money, and what they sign.
+//! Accounts, which are keys that hold funds, and their signatures.
 //!
-//! A signature covers the channel, the module, what it is for, and the body, so that none is valid elsewhere
-//! (`docs/spec/services.md` §1.1). It is judged by the rule of ZIP 215, under which a batch and single checks always agree.
+//! A signature covers the channel, the module, the purpose and the body, so it is not valid in any other context
+//! (`docs/spec/services.md` §1.1). Verification follows ZIP 215, under which batch and single verification always
+//! agree.
 
 use std::fmt;
 use std::num::NonZero;
@@ -15,41 +16,41 @@ use ed25519_zebra::{Signature, SigningKey, VerificationKey, VerificationKeyBytes
 use protos::block::Hash;
 use sha2::{Digest as _, Sha256};
 
-/// Begins everything that an account signs.
+/// Domain separator of all account signatures.
 const DOMAIN: &[u8] = b"ordain/1";
-/// Signatures that are checked together.
+/// Number of signatures per verification batch.
 const BATCH: usize = 64;
-/// Where one of them is bad, they are checked again so many at a time, and the bad part one by one.
+/// A failed batch is verified again in parts of this size, and a failed part one signature at a time.
 const PART: usize = 8;
-/// To ask for it reads files, which takes longer than a signature.
+/// Cached, because querying the CPU count reads files, which takes longer than verifying a signature.
 static PROCESSORS: LazyLock<usize> =
     LazyLock::new(|| thread::available_parallelism().map_or(1, NonZero::get));
 
-/// The header hash of a channel's block 0: what is signed for one channel is valid on no other one.
+/// The header hash of a channel's block 0. It binds signatures to that channel.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChannelTag(pub Hash);
 
-/// An account, by its Ed25519 key.
+/// An account, identified by its Ed25519 public key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Account(pub [u8; 32]);
 
-/// What the capital letters in an account's text say.
+/// The result of checking the mixed-case checksum of an account string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checksum {
-    /// All letters are small, or all are capitals.
+    /// The letters are all lower case or all upper case.
     Missing,
-    /// They fit the digits.
+    /// The checksum matches.
     Good,
     /// A digit is mistyped.
     Wrong,
 }
 
-/// Why a text or some bytes are no [`Account`].
+/// The text or bytes are not a valid [`Account`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("an account has 64 hexadecimal digits")]
 pub struct AccountError;
 
-/// What a signature is for.
+/// The purpose of a signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Purpose {
     pub module: &'static str,
@@ -57,7 +58,7 @@ pub struct Purpose {
     pub kind: &'static str,
 }
 
-/// A signature by an account that is to be checked.
+/// An account signature that has not been verified yet.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
     account: Account,
@@ -65,18 +66,18 @@ pub struct Claim {
     signed: Vec<u8>,
 }
 
-/// The secret half of an account.
+/// The private key of an account.
 #[derive(Clone)]
 pub struct AccountKey(SigningKey);
 
 impl Account {
-    /// Reads the 32 bytes that messages carry.
+    /// Parses the 32 bytes used in messages.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, AccountError> {
         bytes.try_into().map(Self).map_err(|_| AccountError)
     }
 
-    /// Its 64 digits with a checksum for people: a letter is a capital where the SHA-256 of the text in small letters has a digit
-    /// from 8 on. Whoever reads accounts reads this form too.
+    /// Returns the 64 hex digits with a mixed-case checksum: a letter is upper case where the SHA-256 of the lower-case
+    /// text has a digit of 8 or more. All account parsers accept this form.
     pub fn with_checksum(self) -> String {
         let digits = self.to_string();
         let hash = hex::encode(Sha256::digest(&digits));
@@ -91,7 +92,7 @@ impl Account {
         written.collect()
     }
 
-    /// Checks a text that was read as this account.
+    /// Verifies the checksum of the text from which this account was parsed.
     pub fn checksum(self, text: &str) -> Checksum {
         let has = |is_of_case: fn(&u8) -> bool| text.bytes().any(|byte| is_of_case(&byte));
         if !has(u8::is_ascii_uppercase) || !has(u8::is_ascii_lowercase) {
@@ -135,7 +136,7 @@ impl fmt::Debug for ChannelTag {
 }
 
 impl Purpose {
-    /// The bytes that are signed for `body`.
+    /// Returns the bytes that are signed for `body`.
     pub fn signed_bytes(self, channel: &ChannelTag, body: &[u8]) -> Vec<u8> {
         let (module, kind) = (self.module.as_bytes(), self.kind.as_bytes());
         [DOMAIN, &channel.0, module, &[0], kind, &[0], body].concat()
@@ -143,7 +144,7 @@ impl Purpose {
 }
 
 impl Claim {
-    /// `account` is said to have signed `body`. None if that cannot be a signature at all.
+    /// Creates a claim that `account` signed `body`. Returns `None` if the signature is malformed.
     pub fn new(
         purpose: Purpose,
         channel: &ChannelTag,
@@ -158,13 +159,13 @@ impl Claim {
         })
     }
 
-    /// Ready to be checked, once or several times.
+    /// Converts the claim to a batch item, which can be verified repeatedly.
     fn item(&self) -> Item {
         let key = VerificationKeyBytes::from(self.account.0);
         Item::from((key, Signature::from_bytes(&self.signature), &self.signed))
     }
 
-    /// The verdict that all agents share.
+    /// Verifies the signature. All agents get the same result.
     pub fn verify(&self) -> bool {
         let key = VerificationKey::try_from(self.account.0);
         key.is_ok_and(|key| {
@@ -173,13 +174,13 @@ impl Claim {
         })
     }
 
-    /// Whether all of them verify, for less than half the price of checking each.
+    /// Whether all claims are valid. Costs less than half as much as verifying each one.
     pub fn verify_all(claims: &[Self]) -> bool {
         are_good(&claims.iter().map(Self::item).collect::<Vec<_>>())
     }
 
-    /// The verdict on each of them: that of [`verify`](Self::verify), in less time and with all processors. Those of one account
-    /// cost less where they follow each other.
+    /// Returns the result of [`verify`](Self::verify) for each claim, using batches and all CPUs. Consecutive claims of
+    /// the same account are cheaper.
     pub fn verify_each(claims: &[Self]) -> Vec<bool> {
         if claims.len() <= BATCH || *PROCESSORS == 1 {
             return verify_in_batches(claims);
@@ -203,7 +204,7 @@ fn verify_in_batches(claims: &[Claim]) -> Vec<bool> {
     items.chunks(BATCH).flat_map(verdicts).collect()
 }
 
-/// Of all together, if they are good; else of parts, and at last one by one.
+/// Verifies the items as one batch. On failure, retries in smaller parts and finally one by one.
 fn verdicts(items: &[Item]) -> Vec<bool> {
     if let [alone] = items {
         return vec![alone.clone().verify_single().is_ok()];
@@ -222,7 +223,7 @@ fn are_good(items: &[Item]) -> bool {
 }
 
 impl AccountKey {
-    /// The key with this seed.
+    /// Derives the key from a seed.
     pub fn from_seed(seed: [u8; 32]) -> Self {
         Self(SigningKey::from(seed))
     }
@@ -231,7 +232,7 @@ impl AccountKey {
         Self::from_seed(rand::random())
     }
 
-    /// The seed that makes it again.
+    /// Returns the seed from which the key can be derived.
     pub fn seed(&self) -> [u8; 32] {
         self.0.into()
     }
@@ -266,7 +267,7 @@ mod tests {
     };
 
     #[test]
-    fn a_signature_is_valid_for_one_channel_and_purpose() {
+    fn signature_is_bound_to_channel_and_purpose() {
         let (here, there) = (ChannelTag([1; 32]), ChannelTag([2; 32]));
         let key = AccountKey::from_seed([7; 32]);
         let signature = key.sign(TRANSFER, &here, b"body");
@@ -283,9 +284,9 @@ mod tests {
         assert!(!verify(TRANSFER, &here, other, b"body"));
     }
 
-    /// Signatures with keys of small order: the same verdict alone and in a batch, for every message.
+    /// With small-order keys, single and batch verification must agree for every message.
     #[test]
-    fn a_batch_decides_like_single_checks() {
+    fn batch_verification_agrees_with_single_verification() {
         let identity = {
             let mut point = [0; 32];
             point[0] = 1;
@@ -330,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_digit_does_not_fit_the_checksum() {
+    fn mistyped_digit_fails_the_checksum() {
         let account = AccountKey::from_seed([7; 32]).account();
         let text = account.with_checksum();
         assert_eq!(text.parse(), Ok(account));
@@ -347,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn an_account_reads_back() {
+    fn account_text_round_trips() {
         let account = AccountKey::from_seed([7; 32]).account();
         assert_eq!(account.to_string().parse(), Ok(account));
         for text in ["", "00", "zz"] {

@@ -1,20 +1,21 @@
-//! The state of a channel: every agent folds the same blocks by the same rules, and so has the same money and deadlines.
+//! The replicated state of a channel. Every agent applies (*folds*) the same blocks with the same rules, and so has the
+//! same balances and deadlines.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`fold`] | from blocks to state: a pure function, and the trait [`Module`] for rules |
-//! | [`modules`] | the rules that come with the program |
-//! | [`receipt`] | the transaction id and block of a message that took effect |
-//! | [`replica`] | the state of a channel, kept up with its blocks |
-//! | [`submit`], [`ticker`] | messages of this agent: until they are in a block, and for the clock |
+//! | [`fold`] | the pure function from blocks to state, and the [`Module`] trait for rules |
+//! | [`modules`] | the built-in rules |
+//! | [`receipt`] | the transaction ID and block of a message that took effect |
+//! | [`replica`] | a channel's state, kept up to date with its blocks |
+//! | [`submit`], [`ticker`] | reliable submission of this agent's messages, and clock ticks |
 //! | [`store`] | records on disk |
-//! | [`life`] | the tasks of a member, which end together |
-//! | [`account`] | keys that hold money, and what they sign |
-//! | [`wire`] | the messages |
+//! | [`life`] | a member's tasks, which stop together |
+//! | [`account`] | keys that hold funds, and their signatures |
+//! | [`wire`] | the protobuf messages |
 //!
-//! Not here: payment channels (`payments`) and events from elsewhere (`votes`). Source: `docs/spec/services.md`.
+//! See `payments` for payment channels and `votes` for external events. Source: `docs/spec/services.md`.
 
-// A module with parts is NAME/mod.rs.
+// A module with submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 pub mod account;

@@ -1,4 +1,4 @@
-//! A group of tasks that end together.
+//! A group of tasks that stop together.
 
 use std::panic::AssertUnwindSafe;
 
@@ -6,26 +6,27 @@ use futures::FutureExt as _;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Ends the call that it is given to.
+/// Cancels the call to which it is passed.
 pub type Ct = CancellationToken;
 
-/// Spawns tasks, and stops all of them. Cheap to clone.
+/// Spawns tasks and stops them together. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct TaskGroup {
     over: CancellationToken,
     tasks: TaskTracker,
 }
 
-/// The earlier name of [`TaskGroup`].
+/// The former name of [`TaskGroup`].
 #[deprecated(note = "renamed to `TaskGroup`")]
 pub type Life = TaskGroup;
 
 impl TaskGroup {
-    /// Runs a task until it ends or the group stops. A panic stops the group: without the replica, for example,
-    /// payments would continue and no dispute be seen.
+    /// Runs a task until it finishes or the group stops. A panic stops the group. Without the replica, for example,
+    /// payments would continue while disputes went unnoticed.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         let over = self.over.clone();
-        // Boxed, since a future takes its space again in each one that it is moved into, and there can be thousands.
+        // Boxed, since every enclosing future would otherwise reserve space for it again, and there can be thousands of
+        // tasks.
         let work = AssertUnwindSafe(Box::pin(work)).catch_unwind();
         self.tasks.spawn(async move {
             if let Some(Err(_)) = over.run_until_cancelled(work).await {
@@ -40,7 +41,7 @@ impl TaskGroup {
         self.over.cancelled().await;
     }
 
-    /// Stops the group. Returns when all tasks have ended and dropped what they held.
+    /// Stops the group. Returns when all tasks have finished and released their resources.
     pub async fn end(&self) {
         self.over.cancel();
         self.tasks.close();
@@ -53,7 +54,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn nothing_goes_on_without_a_task_that_has_failed() {
+    async fn panicking_task_stops_the_whole_group() {
         let life = TaskGroup::default();
         life.spawn(async {});
         life.spawn(std::future::pending());

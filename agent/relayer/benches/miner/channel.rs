@@ -1,4 +1,4 @@
-//! A channel with one session that is as large as a part wants it.
+//! A mock channel with one session of configurable size.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(crate) struct OneSession {
     now: watch::Sender<ChainPosition>,
     pub(crate) header: SessionHeader,
     difficulty: u64,
-    /// The newest message that was submitted.
+    /// The most recently submitted message.
     pub(crate) submitted: watch::Sender<Option<RelayMessage>>,
 }
 
@@ -138,7 +138,7 @@ impl Channel for OneSession {
 
     async fn submit(&self, _key: &[u8], message: RelayMessage) -> Result<Code, ChannelError> {
         self.submitted.send_replace(Some(message));
-        std::future::pending().await // nothing behind it is measured
+        std::future::pending().await // later steps are not measured
     }
 
     async fn stake(&self, _asset: &str, _free: u64) -> Result<(), ChannelError> {
@@ -150,7 +150,7 @@ impl Channel for OneSession {
     }
 }
 
-/// A request's session and supplier, for whoever signs it.
+/// Builds an unsigned request for the session and its supplier.
 pub(crate) fn request(
     header: &SessionHeader,
     number: u64,

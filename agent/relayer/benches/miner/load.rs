@@ -1,4 +1,4 @@
-//! Requests that were signed beforehand, over connections that stay open.
+//! Load generator: sends pre-signed requests over persistent connections.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
@@ -16,14 +16,14 @@ use tokio::time::{Instant, Interval, interval_at};
 
 use crate::channel::{TAG, application, request};
 
-/// That send requests at the same time.
+/// Number of concurrent connections.
 pub(crate) const CONNECTIONS: usize = 64;
-/// Until all connections are there.
+/// Time allowed for all connections to open.
 const OPENING_TIME: Duration = Duration::from_millis(100);
 const BODY: Bytes = Bytes::from_static(&[b'x'; 1024]);
 const URL: &str = "/echo";
 
-/// Signs requests with these numbers, on all processors.
+/// Signs one request per number, using all CPUs.
 pub(crate) fn sign(header: &SessionHeader, numbers: std::ops::Range<u64>) -> Vec<HeaderValue> {
     let mut hash = PayloadHash::of_request(&http::Method::POST, &URL.parse().expect("a path"));
     hash.add(&BODY);
@@ -48,16 +48,17 @@ pub(crate) fn sign(header: &SessionHeader, numbers: std::ops::Range<u64>) -> Vec
 
 #[derive(Clone, Copy)]
 pub(crate) enum Pace {
-    /// On each connection when the last one is answered.
+    /// Each connection sends as soon as it has received its previous response.
     Full,
-    /// So many a second, one connection after the other.
+    /// This many requests per second, staggered across the connections.
     Even(f64),
-    /// So many a second, on all connections at the same moment. The last one waits until all others are served.
+    /// This many requests per second, in bursts on all connections. The last request of a burst waits for all the
+    /// others.
     Together(f64),
 }
 
 impl Pace {
-    /// When a connection sends. None: at once.
+    /// Returns the send schedule of a connection, or `None` to send without delay.
     fn ticks(self, begin: Instant, connection: usize) -> Option<Interval> {
         let (rate, place) = match self {
             Self::Full => return None,
@@ -70,31 +71,31 @@ impl Pace {
     }
 }
 
-/// What came of some load.
+/// Results of a load run.
 pub(crate) struct Measured {
     pub(crate) per_second: f64,
-    /// 99 of 100 requests took no longer.
+    /// 99th percentile latency.
     pub(crate) p99: Duration,
-    /// The others, on average: until the back end had them, and from then on.
+    /// Mean latency of the slowest 1 %, split into the time before and after the request reached the back end.
     pub(crate) slowest: [Duration; 2],
 }
 
-/// How long a request took.
+/// Latency of one request.
 #[derive(Clone, Copy)]
 struct Taken {
     all: Duration,
-    /// Until the back end had it.
+    /// Time until the request reached the back end.
     there: Duration,
 }
 
-/// In a response of the back end: when it had the request, by [`clock`].
+/// Response header in which the back end reports the request's arrival time, read from [`clock`].
 pub(crate) static ARRIVED: HeaderName = HeaderName::from_static("x-arrived");
 
 static BEGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Nanoseconds, for all parts alike.
+/// Returns the nanoseconds on a clock that all components share.
 pub(crate) fn clock() -> u64 {
-    u64::try_from(BEGIN.elapsed().as_nanos()).expect("some minutes")
+    u64::try_from(BEGIN.elapsed().as_nanos()).expect("the elapsed time fits in u64")
 }
 
 pub(crate) async fn send(to: SocketAddr, signed: Vec<HeaderValue>, pace: Pace) -> Measured {
@@ -109,7 +110,7 @@ pub(crate) async fn send(to: SocketAddr, signed: Vec<HeaderValue>, pace: Pace) -
         .collect();
     let mut times = Vec::with_capacity(count);
     for sending in sending {
-        times.extend(sending.await.expect("a connection"));
+        times.extend(sending.await.expect("the sender task completes"));
     }
     let per_second = f64_of(count) / begin.elapsed().as_secs_f64();
     times.sort_unstable_by_key(|taken| taken.all);
@@ -134,11 +135,11 @@ async fn send_some(
     connection: usize,
     mut ticks: Option<Interval>,
 ) -> Vec<Taken> {
-    let stream = TcpStream::connect(to).await.expect("a connection");
-    stream.set_nodelay(true).expect("a socket");
+    let stream = TcpStream::connect(to).await.expect("the connection opens");
+    stream.set_nodelay(true).expect("TCP_NODELAY can be set");
     let (mut sender, carrying) = http1::handshake(TokioIo::new(stream))
         .await
-        .expect("a connection");
+        .expect("the HTTP handshake succeeds");
     tokio::spawn(carrying);
     let mut times = Vec::new();
     for header in signed.iter().skip(connection).step_by(CONNECTIONS) {
@@ -151,15 +152,21 @@ async fn send_some(
             .header(&RELAY, header)
             .body(Full::new(BODY));
         let begin = clock();
-        sender.ready().await.expect("a connection");
+        sender.ready().await.expect("the connection is ready");
         let response = sender
-            .send_request(request.expect("a request"))
+            .send_request(request.expect("the request is valid"))
             .await
-            .expect("an answer");
+            .expect("the server responds");
         assert_eq!(response.status(), StatusCode::OK);
-        let arrived = response.headers()[&ARRIVED].to_str().expect("a number");
-        let arrived: u64 = arrived.parse().expect("a number");
-        response.into_body().collect().await.expect("a body");
+        let arrived = response.headers()[&ARRIVED]
+            .to_str()
+            .expect("the header is ASCII");
+        let arrived: u64 = arrived.parse().expect("the header is a number");
+        response
+            .into_body()
+            .collect()
+            .await
+            .expect("the body is readable");
         times.push(Taken {
             all: Duration::from_nanos(clock() - begin),
             there: Duration::from_nanos(arrived - begin),

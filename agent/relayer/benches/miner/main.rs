@@ -1,14 +1,14 @@
-//! What metered service costs: `cargo bench -p relayer --bench miner`.
+//! Measures the overhead of metered services: `cargo bench -p relayer --bench miner`.
 //!
-//! | part | measures | should be |
+//! | part | measures | target |
 //! |---|---|---|
-//! | `proxy` | requests of 1 KiB a second, signed beforehand, and their time at 30 % of that, when they come evenly and when 64 come at a time; the same through nginx as a plain reverse proxy, if it is installed | a quarter of nginx; 2 ms above it |
-//! | `sessions` | a session with 1,000,000 relays, sampled and not: to write them, to start again, to claim them; disk use, payout, memory | a restart in 5 s; 500 MB of memory |
+//! | `proxy` | throughput of pre-signed 1 KiB requests, and latency at 30 % of that rate, evenly paced and in bursts of 64; the same for nginx as a plain reverse proxy, if installed | a quarter of nginx's throughput; 2 ms above its latency |
+//! | `sessions` | write, restart and claim times for a session of 1,000,000 relays, with and without sampling; disk usage, payout, memory | restart in 5 s; 500 MB of memory |
 //!
-//! Words choose parts: `cargo bench -p relayer --bench miner -- proxy`. The back end, the proxy and the load share the machine.
-//! For each request it is told what each of them has used of the processors (nginx is not in that), and where the slowest ones
-//! have spent their time: on their way to the back end, where the proxy checks them, or back, where it signs the response.
-//! `TMPDIR` says on which disk the files are. Nothing is asserted about time.
+//! Arguments select parts: `cargo bench -p relayer --bench miner -- proxy`. The back end, the proxy and the load
+//! generator share the machine. The output shows the CPU time per request of each (excluding nginx), and where the
+//! slowest requests spent their time: on the request path, where the proxy verifies them, or on the response path,
+//! where it signs. `TMPDIR` selects the disk. No timings are asserted.
 
 mod channel;
 mod load;
@@ -25,7 +25,7 @@ const PARTS: [Part; 2] = [
     ("sessions", || Box::pin(sessions::run())),
 ];
 
-/// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no minute of load.
+/// Runs only with `--bench`, which `cargo bench` passes, so that running all targets does not start a minute of load.
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     if !arguments.iter().any(|argument| argument == "--bench") {
@@ -38,13 +38,13 @@ fn main() {
     println!("| measured | value | should be |\n|---|---|---|");
     for (name, part) in PARTS {
         if chosen.is_empty() || chosen.iter().any(|word| *word == name) {
-            // Whatever a part leaves running ends with its runtime.
+            // Dropping the runtime stops any tasks that the part left running.
             threads::runtime("load").block_on(part());
         }
     }
 }
 
-/// One line of the table, as soon as it is known.
+/// Prints one table row.
 fn row(what: &str, value: &str, should_be: &str) {
     println!("| {what} | {value} | {should_be} |");
 }

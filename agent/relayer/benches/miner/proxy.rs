@@ -1,4 +1,4 @@
-//! The proxy with its miner, and nginx as a plain reverse proxy, in front of the same back end.
+//! Compares the proxy and its miner with nginx as a plain reverse proxy, in front of the same back end.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -27,30 +27,30 @@ use crate::load::{ARRIVED, CONNECTIONS, Pace, clock, send, sign};
 use crate::row;
 use crate::threads::{processor_time, runtime};
 
-/// For the highest rate, and for the time of requests below it that come evenly, and together.
+/// Request counts of the three runs: peak throughput, evenly paced latency and burst latency.
 const REQUESTS: [u64; 3] = [200_000, 30_000, 30_000];
-/// Of the highest rate.
+/// Fraction of the peak throughput at which latency is measured.
 const SHARE: f64 = 0.3;
 
-/// Signed requests for each of them.
+/// Signed requests for each run.
 type Signed = [Vec<HeaderValue>; REQUESTS.len()];
 
 struct Figures {
     per_second: f64,
-    /// The 99th percentile below the highest rate, when requests come evenly, and together.
+    /// 99th percentile latency of the evenly paced run and the burst run.
     p99: [Duration; 2],
 }
 
 pub(crate) async fn run() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("the temporary directory is created");
     let (behind, serving) = (runtime("back end"), runtime("proxy"));
     let (channel, path) = (OneSession::new(), folder.path().to_owned());
-    let back_end = behind.spawn(back_end()).await.expect("a back end");
+    let back_end = behind.spawn(back_end()).await.expect("the back end starts");
     let starting = {
         let channel = Arc::clone(&channel);
         async move { miner(&channel, back_end, &path).await }
     };
-    let (miner, address) = serving.spawn(starting).await.expect("a miner");
+    let (miner, address) = serving.spawn(starting).await.expect("the miner starts");
     let mut next = 0;
     let signed = REQUESTS.map(|count| {
         let first = next;
@@ -82,13 +82,13 @@ pub(crate) async fn run() {
             "",
         );
     }
-    miner.stop(Ct::new()).await.expect("an end");
+    miner.stop(Ct::new()).await.expect("the miner stops");
     for runtime in [behind, serving] {
         runtime.shutdown_background();
     }
 }
 
-/// The highest rate, and the time of requests at a part of it.
+/// Measures the peak throughput, and the latency at a fraction of it.
 async fn measure(what: &str, address: SocketAddr, signed: &Signed) -> Figures {
     let [many, few, more] = signed.clone();
     let (count, before) = (many.len(), processor_time());
@@ -125,9 +125,9 @@ async fn measure(what: &str, address: SocketAddr, signed: &Signed) -> Figures {
     }
 }
 
-/// What each part has used of the processors for each of `count` requests.
+/// Formats each component's CPU time per request, over `count` requests.
 fn used_since(before: &BTreeMap<String, Duration>, count: usize) -> String {
-    let count = u32::try_from(count).expect("a count");
+    let count = u32::try_from(count).expect("the count fits in u32");
     let of_part = |part: &str| {
         let now = processor_time().get(part).copied().unwrap_or_default();
         let used = now.saturating_sub(before.get(part).copied().unwrap_or_default());
@@ -136,13 +136,15 @@ fn used_since(before: &BTreeMap<String, Duration>, count: usize) -> String {
     ["load", "proxy", "back end"].map(of_part).join(", ")
 }
 
-/// Answers with the request's body.
+/// Starts a server that echoes the request body.
 async fn back_end() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
-    let address = listener.local_addr().expect("an address");
+    let listener = TcpListener::bind("127.0.0.1:0")
+        .await
+        .expect("the listener binds");
+    let address = listener.local_addr().expect("the listener has an address");
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let _ = stream.set_nodelay(true); // the measure would show it
+            let _ = stream.set_nodelay(true); // a failure would show in the results
             let service = service_fn(|request: Request<Incoming>| async {
                 let arrived = HeaderValue::from(clock());
                 let mut response = Response::new(request.into_body());
@@ -157,7 +159,7 @@ async fn back_end() -> SocketAddr {
 
 async fn miner(channel: &Arc<OneSession>, back_end: SocketAddr, folder: &Path) -> (RelayMiner, SocketAddr) {
     let meter = RelayMeter::new(Arc::clone(channel) as _, supplier().account());
-    let listen = Listen::parse("127.0.0.1:0").expect("an address");
+    let listen = Listen::parse("127.0.0.1:0").expect("the address is valid");
     let service = BackEndSettings::new(&format!("http://{back_end}"));
     let settings = RelayerProxySettings {
         listeners: vec![ListenerSettings::new(listen)],
@@ -165,31 +167,33 @@ async fn miner(channel: &Arc<OneSession>, back_end: SocketAddr, folder: &Path) -
         ..RelayerProxySettings::default()
     };
     let proxy = HttpProxy::new(Arc::clone(channel) as _, supplier(), meter.clone(), settings);
-    let proxy = Arc::new(proxy.expect("good settings"));
+    let proxy = Arc::new(proxy.expect("the settings are valid"));
     let parts = SessionsParts {
         channel: Arc::clone(channel) as _,
         key: supplier(),
-        records: Store::open(&folder.join("own.redb")).expect("a store"),
+        records: Store::open(&folder.join("own.redb")).expect("the store opens"),
         folder: folder.join("relays"),
         meter,
     };
     let sessions = LoggedSessions::new(parts, RelayerSessionsManagerSettings::default());
     let miner = RelayMiner::new(Arc::clone(&proxy) as _, Arc::new(EveryRelay), Arc::new(sessions));
-    miner.start(Ct::new()).await.expect("a start");
+    miner.start(Ct::new()).await.expect("the miner starts");
     (miner, proxy.addresses()[0])
 }
 
-/// A process of its own, which ends with this.
+/// An nginx child process, stopped on drop.
 struct Nginx {
     process: Child,
     address: SocketAddr,
 }
 
 impl Nginx {
-    /// None: it is not installed.
+    /// Returns `None` if nginx is not installed.
     async fn start(back_end: SocketAddr, folder: &Path) -> Option<Self> {
-        let free = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
-        let address = free.local_addr().expect("an address");
+        let free = TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("the listener binds");
+        let address = free.local_addr().expect("the listener has an address");
         drop(free);
         let settings = format!(
             "daemon off; pid nginx.pid; error_log stderr; worker_processes auto;\n\
@@ -202,7 +206,7 @@ impl Nginx {
              proxy_set_header Connection \"\"; }} }} }}\n"
         );
         let file = folder.join("nginx.conf");
-        std::fs::write(&file, settings).expect("a file");
+        std::fs::write(&file, settings).expect("the config file is written");
         let process = Command::new("nginx")
             .arg("-p")
             .arg(folder)
@@ -212,7 +216,7 @@ impl Nginx {
             .ok()?;
         let mut nginx = Self { process, address };
         while TcpStream::connect(address).await.is_err() {
-            let ended = nginx.process.try_wait().expect("a process");
+            let ended = nginx.process.try_wait().expect("the process status is readable");
             assert!(ended.is_none(), "nginx has ended; it says why above");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -222,7 +226,7 @@ impl Nginx {
 
 impl Drop for Nginx {
     fn drop(&mut self) {
-        // Its workers end with it on SIGTERM alone.
+        // Use SIGTERM, which also stops the worker processes.
         let id = self.process.id().to_string();
         let _ = Command::new("kill").arg(id).status();
         let _ = self.process.wait();

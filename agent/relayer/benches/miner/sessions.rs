@@ -27,8 +27,8 @@ pub(crate) async fn run() {
 }
 
 async fn measure(difficulty: u64) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let records = Store::open(&folder.path().join("own.redb")).expect("a store");
+    let folder = tempfile::tempdir().expect("the temporary directory is created");
+    let records = Store::open(&folder.path().join("own.redb")).expect("the store opens");
     let (channel, files) = (
         OneSession::with_difficulty(difficulty),
         folder.path().join("relays"),
@@ -38,12 +38,12 @@ async fn measure(difficulty: u64) {
     };
 
     let (first, miner) = manager(&channel, &records, &files);
-    first.start(Ct::new()).await.expect("a start");
+    first.start(Ct::new()).await.expect("the manager starts");
     let header = channel.header.clone();
     let served = stream::iter(0..RELAYS).map(move |number| relay(&request(&header, number, &[7; 32])));
     let begin = Instant::now();
     first.insert_relays(miner.mined_relays(Ct::new(), RelaysObservable(served.boxed())));
-    first.stop(Ct::new()).await.expect("an end");
+    first.stop(Ct::new()).await.expect("the manager stops");
     report(
         "1,000,000 relays are mined and on disk after",
         format!("{:.1?}", begin.elapsed()),
@@ -53,7 +53,7 @@ async fn measure(difficulty: u64) {
 
     let (again, _) = manager(&channel, &records, &files);
     let begin = Instant::now();
-    again.start(Ct::new()).await.expect("a start");
+    again.start(Ct::new()).await.expect("the manager restarts");
     report("a restart takes", format!("{:.1?}", begin.elapsed()), "5 s");
     assert_eq!(again.status()[0].relays, RELAYS);
 
@@ -68,7 +68,7 @@ async fn measure(difficulty: u64) {
         again.status()[0].relays.to_string(),
         "about 1000000",
     );
-    again.stop(Ct::new()).await.expect("an end");
+    again.stop(Ct::new()).await.expect("the manager stops");
 }
 
 fn manager(channel: &Arc<OneSession>, records: &Store, folder: &Path) -> (LoggedSessions, DifficultyMiner) {
@@ -84,7 +84,7 @@ fn manager(channel: &Arc<OneSession>, records: &Store, folder: &Path) -> (Logged
     (sessions, DifficultyMiner::new(supplier(), TAG, meter))
 }
 
-/// As long as a real relay. Its signatures are not verified here.
+/// Builds a relay of realistic size. Its signatures are not verified here.
 fn relay(request: &Request) -> Arc<Relay> {
     Arc::new(Relay {
         request: request.encode_to_vec().into(),
@@ -95,13 +95,17 @@ fn relay(request: &Request) -> Arc<Relay> {
 }
 
 fn disk_use(folder: &Path) -> u64 {
-    let files = std::fs::read_dir(folder).expect("a folder");
+    let files = std::fs::read_dir(folder).expect("the directory is readable");
     files
-        .map(|file| file.and_then(|file| file.metadata()).expect("a file").len())
+        .map(|file| {
+            file.and_then(|file| file.metadata())
+                .expect("the file metadata is readable")
+                .len()
+        })
         .sum()
 }
 
-/// The most that this process ever had.
+/// Returns the peak resident memory of this process.
 fn memory() -> String {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

@@ -1,4 +1,4 @@
-//! Processor time of the parts that share this process: each has a runtime of its own, whose threads have its name.
+//! CPU time per component. Each component has its own runtime, whose threads are named after it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,22 +6,22 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
-/// For the part with this name.
+/// Creates the runtime of the named component.
 pub(crate) fn runtime(name: &str) -> Runtime {
     Builder::new_multi_thread()
         .enable_all()
         .thread_name(name)
         .build()
-        .expect("a runtime")
+        .expect("the runtime starts")
 }
 
-/// What the threads that run now have used so far, by their names.
+/// Returns the CPU time of all live threads, summed by thread name.
 pub(crate) fn processor_time() -> BTreeMap<String, Duration> {
     let mut times: BTreeMap<String, Duration> = BTreeMap::new();
     let threads = fs::read_dir("/proc/self/task").into_iter().flatten();
     for thread in threads.flatten() {
         let read = |file: &str| fs::read_to_string(thread.path().join(file)).unwrap_or_default();
-        // The first number is time on a processor, in nanoseconds.
+        // The first field is the CPU time in nanoseconds.
         let used = read("schedstat");
         let used = used.split(' ').next().and_then(|used| used.parse().ok());
         let name = read("comm").trim().to_owned();

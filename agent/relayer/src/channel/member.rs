@@ -1,4 +1,4 @@
-//! The channel of an agent.
+//! The [`Channel`] implementation of an agent.
 
 use std::sync::Arc;
 
@@ -19,26 +19,26 @@ use tokio::sync::watch;
 
 use super::{ChainPosition, Channel, ChannelError};
 
-/// Most offers and sessions that are read.
+/// Maximum number of offers or sessions returned by one query.
 const LISTED_MAX: usize = 1000;
 
 /// Opens a session with the next order number of the account.
 pub type Open = Arc<dyn Fn(OpenSession) -> BoxFuture<'static, Result<Code, ChannelError>> + Send + Sync>;
 
-/// The channel of a member.
+/// A member's access to the channel.
 #[derive(Clone)]
 pub struct MemberChannel {
     replica: Replica,
     submitter: Submitter,
     gate: Gate,
     open: Open,
-    /// None for an agent that numbers its orders itself, and stakes itself too.
+    /// `None` if the agent manages its own order numbers and stake.
     member: Option<Member>,
     position: watch::Receiver<Position>,
 }
 
 impl MemberChannel {
-    /// The channel of `member`, whose account opens sessions.
+    /// Creates a channel that opens sessions with the account of `member`.
     pub fn new(member: &Member) -> Self {
         let buyer = member.clone();
         let open: Open = Arc::new(move |opening| {
@@ -54,7 +54,7 @@ impl MemberChannel {
         Self::with_open(member, open)
     }
 
-    /// The channel of `member`, whose sessions `open` opens.
+    /// Creates a channel for `member` that opens sessions through `open`.
     pub fn with_open(member: &Member, open: Open) -> Self {
         let (replica, submitter) = (member.replica().clone(), member.submitter().clone());
         Self {
@@ -63,7 +63,7 @@ impl MemberChannel {
         }
     }
 
-    /// For an agent that numbers its orders itself.
+    /// Creates a channel for an agent that manages its own order numbers.
     pub fn of_parts(replica: Replica, submitter: Submitter, open: Open) -> Self {
         Self {
             position: replica.position(),
@@ -80,7 +80,7 @@ impl MemberChannel {
     }
 }
 
-/// Stakes what a member's account lacks to have so much free, as far as its balance goes.
+/// Tops up the member's free stake to `free`, limited by its balance.
 async fn stake(member: &Member, asset: &str, free: u64) -> Result<(), ChannelError> {
     let account = member.account();
     let amount = member.replica().read(|state| {

@@ -1,6 +1,6 @@
-//! The ordering channel as miner and gateway use it.
+//! The interface of the miner and the gateway to the ordering channel.
 //!
-//! [`MemberChannel`] is the implementation; tests have another one, whose beats they control.
+//! [`MemberChannel`] is the production implementation. Tests use a mock whose beats they control.
 
 mod member;
 
@@ -43,80 +43,82 @@ impl From<MemberError> for ChannelError {
 /// State and messages of the module `relay`.
 #[async_trait]
 pub trait Channel: Send + Sync {
-    /// Tag of the channel, which is part of each signature.
+    /// Returns the channel tag, which every signature covers.
     fn tag(&self) -> &ChannelTag;
 
     fn now(&self) -> ChainPosition;
 
-    /// Whether [`now`](Self::now) is recent enough to accept money that has to be claimed within so many beats.
+    /// Whether [`now`](Self::now) is recent enough to accept a payment that must be claimed within the given number of
+    /// beats.
     fn is_current(&self, _beats: u64) -> bool {
         true
     }
 
-    /// Waits for more than `height` blocks.
+    /// Waits until the height exceeds `height`.
     async fn beyond(&self, height: u64);
 
-    /// Waits until the blocks that existed at the start have been read.
+    /// Waits until the blocks that existed at startup have been read.
     async fn caught_up(&self) {}
 
-    /// A service with its price.
+    /// Returns a service, including its price.
     fn service(&self, name: &str) -> Result<Option<Service>, ChannelError>;
 
-    /// The version of all rules in force.
+    /// Returns the active rules version.
     fn rules(&self) -> RulesVersion;
 
-    /// Suppliers of a service that have a stake, with their addresses: those from `first` on, if there are very many.
+    /// Returns the staked suppliers of a service and their addresses. If there are too many, the list starts at
+    /// `first`.
     fn offers(&self, service: &str, first: Account) -> Result<Vec<(Account, String)>, ChannelError>;
 
-    /// The address of a supplier.
+    /// Returns the address of a supplier.
     fn offer_of(&self, service: &str, supplier: Account) -> Result<Option<String>, ChannelError>;
 
-    /// The stake of an account.
+    /// Returns the stake of an account.
     fn staked(&self, account: Account, asset: &str) -> Result<Staked, ChannelError>;
 
-    /// A session that is not settled.
+    /// Returns an unsettled session.
     fn session(&self, id: &[u8]) -> Result<Option<SessionHeader>, ChannelError>;
 
-    /// The terms of a session that is not settled. By default every relay counts.
+    /// Returns the terms of an unsettled session. By default every relay counts.
     fn terms(&self, _session: &[u8]) -> Result<SessionTerms, ChannelError> {
         Ok(SessionTerms::default())
     }
 
-    /// A supplier's part in a sampled session. None before its commitment.
+    /// Returns a supplier's sample in a sampled session, or `None` if the supplier has not committed yet.
     fn sample(&self, _session: &[u8], _supplier: Account) -> Result<Option<Sample>, ChannelError> {
         Ok(None)
     }
 
-    /// Sampled sessions that lack the supplier's commitment.
+    /// Returns the sampled sessions that lack the supplier's commitment.
     fn uncommitted(&self, _supplier: Account) -> Result<Vec<SessionHeader>, ChannelError> {
         Ok(Vec::new())
     }
 
-    /// Submits a supplier's commitment. Joins a pending one with the same key.
+    /// Submits a supplier's commitment, or joins a pending submission with the same key.
     async fn commit(&self, _key: &[u8], _commit: Signed) -> Result<Code, ChannelError> {
         Ok(Code::Unknown)
     }
 
-    /// Open sessions of an account, as application or as supplier.
+    /// Returns the open sessions in which the account is the application or a supplier.
     fn sessions_of(&self, account: Account) -> Result<Vec<SessionHeader>, ChannelError>;
 
-    /// The claim of a supplier.
+    /// Returns the claim of a supplier.
     fn claimed(&self, session: &[u8], supplier: Account) -> Result<Option<Claimed>, ChannelError>;
 
-    /// How a supplier's part was settled.
+    /// Returns the settlement of a supplier's share.
     fn outcome(&self, session: &[u8], supplier: Account) -> Result<Option<Settled>, ChannelError>;
 
-    /// Submits a message. Joins a pending one with the same key, also after a restart.
+    /// Submits a message, or joins a pending submission with the same key, even across a restart.
     async fn submit(&self, key: &[u8], message: RelayMessage) -> Result<Code, ChannelError>;
 
-    /// Stakes what the member's account lacks to have so much free, as far as its balance goes.
+    /// Tops up the member's free stake to `free`, limited by its balance.
     async fn stake(&self, asset: &str, free: u64) -> Result<(), ChannelError>;
 
     /// Opens a session for the member's account, with its next order number.
     async fn open_session(&self, opening: OpenSession) -> Result<Code, ChannelError>;
 }
 
-/// A message that an account signs without an order number.
+/// Signs a message that has no order number.
 pub(crate) fn signed(
     key: &AccountKey,
     purpose: services::account::Purpose,

@@ -23,29 +23,29 @@ use crate::web::body::{Fault, HashedBody, PartialBody, SMALL_BYTES, begin, begin
 use crate::web::calls::CallError;
 use crate::web::{Body, drop_connection_headers};
 
-/// Time limit to read the text of a refusal.
+/// Timeout for reading the body of a refusal.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
-/// A response that ends within this time is checked before the client sees it. Others are passed on as they come.
+/// A response that completes within this time is verified before the client sees it. Slower responses are streamed.
 const HOLD_TIME: Duration = Duration::from_millis(20);
 
-/// Why a supplier's answer cannot be used.
+/// Why a supplier's response cannot be used.
 pub(super) enum Failure {
     /// Temporarily refused: the supplier has not read the session's block yet, or is overloaded.
     Again(String),
     /// The supplier's share of the session is used up, so another session is needed.
     Over(String),
-    /// The supplier or its back end cannot be reached.
+    /// The supplier or its back end is unreachable.
     Lost(String),
-    /// The supplier has refused the request, or it could not be sent.
+    /// The supplier refused the request, or the request could not be sent.
     Nothing(String),
     /// The request may have been executed.
     Unknown(String),
-    /// The back end has failed. The response is unsigned.
+    /// The back end failed. The response is unsigned.
     Failed(Box<Response<Body>>),
 }
 
 impl Failure {
-    /// Whether the request can be sent to another supplier without risk.
+    /// Whether the request can safely be sent to another supplier.
     pub(super) fn has_done_nothing(&self) -> bool {
         !matches!(self, Self::Unknown(_) | Self::Failed(_))
     }
@@ -59,19 +59,19 @@ impl fmt::Display for Failure {
             | Self::Lost(why)
             | Self::Nothing(why)
             | Self::Unknown(why) => f.write_str(why),
-            Self::Failed(response) => write!(f, "its server has failed with {}", response.status()),
+            Self::Failed(response) => write!(f, "its back end failed with status {}", response.status()),
         }
     }
 }
 
-/// What a response is checked against.
+/// The context needed to verify a response.
 pub(super) struct ResponseCheck {
     shared: Arc<Shared>,
     lane: Arc<SessionSupplier>,
     request_hash: Hash,
-    /// A client or server error, which may be unsigned.
+    /// Whether the status is a client or server error, in which case the response may be unsigned.
     is_error: bool,
-    /// Whether another piece follows. Known when the signature was checked.
+    /// Whether another piece follows. Set once the signature is verified.
     has_more: Arc<AtomicBool>,
 }
 
@@ -108,28 +108,29 @@ impl ResponseCheck {
         is_signed
     }
 
-    /// Stops using a supplier whose signature is wrong. One without any rests: a proxy before it may have dropped the trailers.
+    /// Stops using a supplier whose signature is invalid. If the signature is missing, the supplier is only paused,
+    /// because a proxy in front of it may have dropped the trailers.
     fn distrust(&self, signatures: &HeaderMap) -> &'static str {
         let supplier = &self.lane.supplier;
         if !signatures.contains_key(&RELAY) {
             tracing::warn!(
-                "supplier {} has sent a response without a signature, and rests for a minute; next: tell it to have trailers passed \
-                 on, if there is an HTTP proxy before its agent",
+                "supplier {} sent a response without a signature and is paused for a minute; next: if its \
+                 agent is behind an HTTP proxy, ask its operator to forward trailers",
                 supplier.account
             );
             self.lane.decline();
             return "its response has no signature";
         }
         tracing::warn!(
-            "supplier {} has sent a response with a wrong signature, and gets no more requests",
+            "supplier {} sent a response with an invalid signature and will receive no more requests",
             supplier.account
         );
         supplier.distrust();
         self.lane.leave();
-        "its response has a wrong signature"
+        "its response has an invalid signature"
     }
 
-    /// A body that streams, and is aborted at its end if the signature is wrong.
+    /// Returns a streaming body that is aborted at the end if the signature is invalid.
     pub(super) fn streamed(self, payload: PayloadHash, (start, rest): (Bytes, Incoming)) -> Body {
         let idle_time = self.shared.caller.idle_time();
         let [begun, broken] = [(); 2].map(|()| Arc::clone(&self.lane.supplier));
@@ -159,7 +160,7 @@ impl ResponseCheck {
     }
 }
 
-/// A signed request, and how its response begins.
+/// A signed request and the start of its response.
 pub(super) struct Exchange<'a> {
     pub(super) number: u64,
     request_hash: Hash,
@@ -176,7 +177,7 @@ impl Shared {
         until: Instant,
     ) -> Result<Response<Body>, Failure> {
         let uri = lane.supplier.base().and_then(|base| base.join(&head.uri));
-        let uri = uri.ok_or_else(|| Failure::Nothing("its address is no URL".to_owned()))?;
+        let uri = uri.ok_or_else(|| Failure::Nothing("its address is not a valid URL".to_owned()))?;
         let mut payload = PayloadHash::of_request(&head.method, &uri);
         payload.add(body);
         let mut request = Request::new(whole(body.clone()));
@@ -185,7 +186,7 @@ impl Shared {
         *request.headers_mut() = head.headers.clone();
         let headers = request.headers_mut();
         drop_connection_headers(headers);
-        headers.remove(HOST); // that of the supplier takes its place
+        headers.remove(HOST); // replaced by the supplier's host
         headers.remove(&PIECE);
         if lane.piece.is_some() {
             headers.insert(&PIECE, HeaderValue::from_static("first"));
@@ -209,7 +210,7 @@ impl Shared {
         Ok(Pieces::join(response, has_more, (self, id, lane), request, piece))
     }
 
-    /// Signs a request for a supplier, and sends it.
+    /// Signs a request for a supplier and sends it.
     pub(super) async fn exchange<'a>(
         self: &Arc<Self>,
         session: &Bytes,
@@ -219,7 +220,7 @@ impl Shared {
     ) -> Result<Exchange<'a>, Failure> {
         if !lane.supplier.may_sign(until).await {
             return Err(Failure::Again(
-                "it has served too few of the last requests".to_owned(),
+                "it has served too few of the recent requests".to_owned(),
             ));
         }
         let number = self.number(lane).await?;
@@ -232,10 +233,10 @@ impl Shared {
         let signed = RelayRequest::sign(&self.key, self.channel.tag(), signing);
         let headers = request.headers_mut();
         headers.insert(TE, HeaderValue::from_static("trailers"));
-        headers.insert(CONNECTION, HeaderValue::from_static("te")); // or proxies may pass over it
+        headers.insert(CONNECTION, HeaderValue::from_static("te")); // otherwise proxies may ignore `TE`
         headers.insert(&RELAY, signed.header());
         let is_sent = Ct::new();
-        is_sent.cancel(); // it is there, and takes no time to speak of
+        is_sent.cancel(); // the body is in memory, so sending it takes negligible time
         let pending = lane.supplier.ask();
         let response = self.caller.call(request, &is_sent).await;
         let response = response.map_err(|error| {
@@ -256,7 +257,7 @@ impl Shared {
         })
     }
 
-    /// The next number. Ranges are reserved in the background.
+    /// Returns the next request number. Ranges are reserved in the background.
     async fn number(&self, lane: &Arc<SessionSupplier>) -> Result<u64, Failure> {
         let taken = lane.numbers.take().await;
         let (number, is_low) = taken.map_err(|error| Failure::Nothing(error.to_string()))?;
@@ -264,7 +265,7 @@ impl Shared {
             let lane = Arc::clone(lane);
             self.tasks.spawn(async move {
                 if let Err(error) = lane.numbers.renew().await {
-                    tracing::warn!("{error}; requests will wait for their numbers");
+                    tracing::warn!("{error}; requests will wait until their numbers are reserved");
                 }
             });
         }
@@ -285,7 +286,7 @@ impl Shared {
         let begun = begun.map_err(|error| {
             expected.lane.supplier.failed();
             expected.lane.supplier.refused();
-            Failure::Unknown(format!("its response has broken off: {error}"))
+            Failure::Unknown(format!("its response was interrupted: {error}"))
         })?;
         let in_head = HeaderMap::from_iter(head.headers.remove(&RELAY).map(|value| (RELAY.clone(), value)));
         drop_connection_headers(&mut head.headers);
@@ -293,7 +294,7 @@ impl Shared {
             PartialBody::Whole(bytes, trailers) => (bytes, trailers),
             PartialBody::Part(start, rest) => {
                 pending.answered();
-                // With a length, the client could not detect the aborted end.
+                // With a `Content-Length`, the client could not detect an abort at the end.
                 head.headers.remove(CONTENT_LENGTH);
                 let body = expected.streamed(payload, (start, rest));
                 return Ok(Response::from_parts(head, body));
@@ -324,7 +325,7 @@ impl Shared {
     }
 }
 
-/// Handles a refusal of the supplier.
+/// Handles a supplier's refusal.
 async fn refused(
     response: Response<Incoming>,
     (session, lane): (&Session, &Arc<SessionSupplier>),
@@ -339,7 +340,7 @@ async fn refused(
         Ok(PartialBody::Whole(bytes, _)) => String::from_utf8_lossy(&bytes).trim().to_owned(),
         _ => String::new(),
     };
-    let why = format!("it refuses the request ({name}): {text}");
+    let why = format!("it refused the request ({name}): {text}");
     match name {
         "Session" | "Busy" => Failure::Again(why),
         DOWN => Failure::Lost(why),

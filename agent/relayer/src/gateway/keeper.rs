@@ -1,4 +1,4 @@
-//! The gateway's work at each block: opens sessions in advance, and challenges claims that are too high.
+//! The gateway's per-block work: opens sessions in advance and challenges excessive claims.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,15 +23,15 @@ use crate::channel::{ChainPosition, ChannelError, signed};
 use crate::piece::Piece;
 use crate::web::calls::Base;
 
-/// Pauses after a session could not be opened, since a rejected order is still in a block.
+/// Backoff after a failure to open a session, because even a rejected order takes space in a block.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(16));
-/// Most sessions at a time whose suppliers accept no requests, since their money stays reserved for hours.
+/// Maximum number of concurrent sessions whose suppliers accept no requests, since their funds stay reserved for hours.
 pub(super) const IDLE_MAX: usize = 3;
 
 /// Sessions and suppliers whose claims were challenged.
 type ChallengedClaims = BTreeSet<(Bytes, Account)>;
 
-/// Waits forever without a time.
+/// Sleeps until `time`, or forever if it is `None`.
 async fn until(time: Option<Instant>) {
     match time {
         Some(time) => sleep_until(time).await,
@@ -40,7 +40,8 @@ async fn until(time: Option<Instant>) {
 }
 
 impl Shared {
-    /// Challenges have a loop of their own, since opening a session can wait for the freshness gate, the disk or an orderer.
+    /// Runs challenges in a separate loop, since opening a session can block on the freshness gate, the disk or an
+    /// orderer.
     pub(super) async fn keep(self: &Arc<Self>) {
         tokio::join!(self.keep_opening(), self.keep_challenging());
     }
@@ -66,11 +67,11 @@ impl Shared {
             match self.open_if_needed(next_try.is_none()).await {
                 Ok(true) => {
                     backoff.reset();
-                    continue; // there is a new session
+                    continue; // a session was opened
                 }
                 Ok(false) => {}
                 Err(reason) => {
-                    tracing::warn!("no session for {}: {reason}", self.settings.service);
+                    tracing::warn!("cannot open a session for {}: {reason}", self.settings.service);
                     let until = Instant::now() + backoff.next_pause();
                     self.trouble.send_replace(OpenFailure { reason, until });
                     next_try = Some(until);
@@ -84,7 +85,7 @@ impl Shared {
         }
     }
 
-    /// Opens a session if one is needed. Returns whether it was opened, or why it could not be.
+    /// Opens a session if one is needed, and returns whether it did. The error contains the reason for a failure.
     async fn open_if_needed(&self, may_open: bool) -> Result<bool, String> {
         let failed = |error: ChannelError| error.to_string();
         let had_asset = self.asset.chosen().is_some();
@@ -138,7 +139,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Releases the requests that wait for suppliers which have now committed.
+    /// Releases the requests that are waiting for suppliers that have now committed.
     fn check_commitments(&self) -> Result<(), ChannelError> {
         let sessions = self.sessions.borrow().clone();
         for session in sessions {
@@ -184,7 +185,7 @@ impl Shared {
         Ok(Session::new(header, terms, lanes))
     }
 
-    /// A supplier, shared by all sessions with its statistics.
+    /// Returns the supplier with its statistics, which all sessions share.
     pub(super) fn supplier(&self, account: Account) -> Arc<Supplier> {
         let mut suppliers = self.suppliers.lock();
         let known = suppliers
@@ -193,7 +194,7 @@ impl Shared {
         Arc::clone(known)
     }
 
-    /// A supplier where its offer says. None if it has no valid address.
+    /// Returns the supplier, updated with the address from its offer, or `None` if the address is invalid.
     fn supplier_at(&self, account: Account, address: &str) -> Option<Arc<Supplier>> {
         let base = Base::parse(address)?;
         let supplier = self.supplier(account);
@@ -201,13 +202,13 @@ impl Shared {
         Some(supplier)
     }
 
-    /// The same for the newest offer of the supplier.
+    /// Like `supplier_at`, using the supplier's latest offer.
     fn find(&self, account: Account) -> Result<Option<Arc<Supplier>>, ChannelError> {
         let address = self.channel.offer_of(&self.settings.service, account)?;
         Ok(address.and_then(|address| self.supplier_at(account, &address)))
     }
 
-    /// Suppliers that may be asked, with valid addresses.
+    /// Returns the allowed suppliers that have a valid address.
     fn offering(&self) -> Result<Vec<Arc<Supplier>>, ChannelError> {
         let allowed = &self.settings.suppliers;
         if !allowed.is_empty() {
@@ -231,39 +232,38 @@ impl Shared {
         }
     }
 
-    /// Opens a session. False if it is no longer needed after suppliers were probed.
+    /// Opens a session. Returns `false` if none is needed any more after probing the suppliers.
     async fn open(&self) -> Result<bool, String> {
         let failed = |error: ChannelError| error.to_string();
         for lane in self.lasting_lanes() {
-            self.find(lane.supplier.account).map_err(failed)?; // an unreachable one may have moved
+            self.find(lane.supplier.account).map_err(failed)?; // an unreachable supplier may have moved
         }
         let mut suppliers = self.choose_suppliers().map_err(failed)?;
         let service = self.acceptable_service()?;
         if self.are_too_many_idle() {
             return Err(format!(
-                "nobody takes requests in {IDLE_MAX} sessions, and another one would reserve still more money; next: wait until a \
-                 supplier serves again, or a session is over (`ordain-agent relay status`)"
+                "no supplier accepts requests in {IDLE_MAX} sessions, and a new session would reserve more \
+                 funds; next: wait until a supplier recovers or a session ends (`ordain-agent relay status`)"
             ));
         }
         if self.is_anyone_lost() || suppliers.iter().any(|supplier| supplier.was_lost()) {
-            // Probed first, since the network may be down, and each session reserves money.
+            // Probe first, since the network may be down and each session reserves funds.
             suppliers = self.reachable(suppliers).await;
             if !self.needs_session(self.channel.now()) {
-                return Ok(false); // somebody is back
+                return Ok(false); // a supplier has recovered
             }
-            self.acceptable_service()?; // it may have changed during the probes
+            self.acceptable_service()?; // the service may have changed during the probes
         }
         if suppliers.is_empty() {
             let others = self.offering().map_err(failed)?;
             if others.iter().any(|supplier| supplier.base().is_none()) {
-                return Err(
-                    "the service is offered at an address of this machine; next: set Relay.Gateway.CallsLoopback if that is right"
-                        .to_owned(),
-                );
+                return Err("the service is offered at an address of this machine; next: set \
+                     Relay.Gateway.CallsLoopback if this is intended"
+                    .to_owned());
             }
             return Err(
-                "no supplier that this gateway may use offers the service and takes requests; next: try again in a few \
-                 seconds, or see who offers it (`ordain-agent relay service list`)"
+                "no allowed supplier offers the service and accepts requests; next: try again in a few \
+                 seconds, or list its suppliers (`ordain-agent relay service list`)"
                     .to_owned(),
             );
         }
@@ -271,14 +271,14 @@ impl Shared {
         match opening.await.map_err(failed)? {
             Code::Ok => Ok(true),
             Code::Poor => Err(format!(
-                "too little {} is staked and free; next: stake more (`ordain-agent relay stake`)",
+                "insufficient free stake in {}; next: stake more (`ordain-agent relay stake`)",
                 service.asset
             )),
-            code => Err(format!("the channel has refused the session: {code}")),
+            code => Err(format!("the channel rejected the session: {code}")),
         }
     }
 
-    /// The service, if its current asset and price are within the limits.
+    /// Returns the service if its current asset and price are within the limits.
     fn acceptable_service(&self) -> Result<Service, String> {
         let service = self.channel.service(&self.settings.service);
         let service = service.map_err(|error| error.to_string())?;
@@ -294,7 +294,8 @@ impl Shared {
         }
         if self.settings.price_max.is_some_and(|most| *price > most) {
             return Err(format!(
-                "a request costs {price} {asset}, which is more than this gateway pays; next: raise its highest price"
+                "a request costs {price} {asset}, which exceeds this gateway's highest price; next: raise \
+                 the highest price"
             ));
         }
         Ok(service)
@@ -304,7 +305,7 @@ impl Shared {
         let suppliers = suppliers.iter().map(|supplier| supplier.account.to_bytes());
         let challengers = self.settings.challengers.iter();
         OpenSession {
-            number: 0, // the order has it
+            number: 0, // assigned when the order is submitted
             service: self.settings.service.clone(),
             suppliers: suppliers.collect(),
             challengers: challengers.map(|account| account.to_bytes()).collect(),
@@ -318,7 +319,7 @@ impl Shared {
         !is_any_open && with_money.count() >= IDLE_MAX
     }
 
-    /// Chooses suppliers at random, and leaves out those that have failed recently if there are others.
+    /// Chooses suppliers at random, skipping recently failed ones if there are others.
     fn choose_suppliers(&self) -> Result<Vec<Arc<Supplier>>, ChannelError> {
         let unwilling = self.unwilling();
         let mut allowed = self.offering()?;
@@ -334,14 +335,15 @@ impl Shared {
         Ok(chosen)
     }
 
-    /// Suppliers that accept no requests in an open session. Another session with them would only reserve more money.
+    /// Returns the suppliers that accept no requests in an open session. Another session with them would only reserve
+    /// more funds.
     fn unwilling(&self) -> BTreeSet<Account> {
         let lanes = self.lasting_lanes().into_iter();
         let idle = lanes.filter(|lane| lane.is_idle());
         idle.map(|lane| lane.supplier.account).collect()
     }
 
-    /// Suppliers of all sessions that are not over.
+    /// Returns the suppliers of all sessions that have not ended.
     pub(super) fn lasting_lanes(&self) -> Vec<Arc<SessionSupplier>> {
         let (beat, sessions) = (self.channel.now().beat, self.sessions.borrow());
         let lasting = sessions
@@ -387,7 +389,7 @@ impl Shared {
         Ok(())
     }
 
-    /// The number of claimed requests, if the claim has to be challenged and was not yet.
+    /// Returns the number of claimed requests if the claim still needs to be challenged.
     pub(super) fn doubted(
         &self,
         session: &Session,
@@ -420,7 +422,9 @@ impl Shared {
             numbers: (0..NUMBERS).map(|_| rand::random_range(0..count)).collect(),
         };
         if challenge.path.is_empty() {
-            tracing::warn!("supplier {supplier} claims {count} requests, and has to show some of them");
+            tracing::warn!(
+                "challenging supplier {supplier} to prove some of the {count} requests that it claims"
+            );
         } else {
             tracing::info!("challenging the sample of {count} requests that supplier {supplier} claims");
         }
@@ -431,8 +435,8 @@ impl Shared {
         let submitting = self.channel.submit(&key, message);
         match self.over.run_until_cancelled(submitting).await {
             Some(Ok(Code::Ok | Code::Same)) | None => {}
-            Some(Ok(code)) => tracing::error!("the challenge of supplier {supplier} was refused: {code}"),
-            Some(Err(error)) => tracing::error!("supplier {supplier} was not challenged: {error}"),
+            Some(Ok(code)) => tracing::error!("the challenge of supplier {supplier} was rejected: {code}"),
+            Some(Err(error)) => tracing::error!("cannot challenge supplier {supplier}: {error}"),
         }
     }
 }

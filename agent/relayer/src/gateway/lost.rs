@@ -15,7 +15,7 @@ use super::Shared;
 use super::supplier::Supplier;
 use crate::web::body::whole;
 
-/// Time limit of a probe, enough for a TLS handshake over long distances.
+/// Probe timeout, long enough for a long-distance TLS handshake.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Shared {
@@ -27,7 +27,7 @@ impl Shared {
         };
         if !was_lost {
             tracing::warn!(
-                "supplier {} gets no requests until it can be reached: {why}",
+                "supplier {} is unreachable and receives no requests until it recovers: {why}",
                 supplier.account
             );
         }
@@ -35,7 +35,7 @@ impl Shared {
         self.tasks.spawn(looking);
     }
 
-    /// Probes until it answers, or all its sessions are over.
+    /// Probes the supplier until it responds or all its sessions have ended.
     async fn look_for(self: Arc<Self>, supplier: Arc<Supplier>, pause: Duration) {
         let looking = async {
             sleep(pause).await;
@@ -45,7 +45,7 @@ impl Shared {
         };
         if self.over.run_until_cancelled(looking).await.is_some() {
             supplier.find();
-            self.sessions.send_modify(|_| {}); // requests that wait for a session can go to it
+            self.sessions.send_modify(|_| {}); // requests waiting for a session can now use this supplier
         }
     }
 
@@ -54,7 +54,7 @@ impl Shared {
         lanes.iter().any(|lane| lane.supplier.account == supplier.account)
     }
 
-    /// Whether there is any answer at its address.
+    /// Whether the supplier's address returns any response.
     async fn can_reach(&self, supplier: &Supplier) -> bool {
         let uri = supplier.base().and_then(|base| base.join(&Uri::from_static("/")));
         let Some(uri) = uri else {
@@ -74,7 +74,7 @@ impl Shared {
         self.lasting_lanes().iter().any(|lane| lane.supplier.is_lost())
     }
 
-    /// Probes suppliers and returns those that answer. The others are paused.
+    /// Probes the suppliers and returns those that respond. The others are paused.
     pub(super) async fn reachable(&self, suppliers: Vec<Arc<Supplier>>) -> Vec<Arc<Supplier>> {
         let looks = suppliers.into_iter().map(|supplier| async move {
             let is_there = self.can_reach(&supplier).await;

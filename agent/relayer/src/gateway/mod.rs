@@ -1,30 +1,31 @@
-//! The application's side: a gateway for ordinary HTTP clients to metered services.
+//! The application side: a gateway from ordinary HTTP clients to metered services.
 //!
 //! ```text
 //! client ─> Relays: session, supplier, number, signature ─> proxy of a supplier ─> signature checked ─> client
 //!              └── keeper, at each block: the next session in time, and challenges where a claim is too high
 //! ```
 //!
-//! A request's body is read first, since its hash is signed. A small response that comes at once is checked before the client sees any
-//! of it; others stream, and break off at their end if the signature is wrong. Another supplier gets a request if the first one has done
-//! nothing, and otherwise only if the method may be repeated (GET, PUT and others, not POST).
+//! The request body is buffered, since its hash is signed. A small, prompt response is verified before the client sees
+//! any of it. Other responses are streamed, and aborted at the end if the signature is invalid. A request is retried
+//! with another supplier if the first one did not execute it, or if the method is idempotent (such as GET or PUT, but
+//! not POST).
 //!
-//! A session whose suppliers cannot be reached is like none: another one is opened with others, if there are any and money is left.
-//! If not, requests are answered at once until a supplier is found again.
+//! A session whose suppliers are all unreachable is ignored: a new one is opened if there are other suppliers and
+//! enough funds. Otherwise requests fail immediately until a supplier is reachable again.
 //!
-//! A supplier can claim each signed request, served or not. One that has served few of the last ones gets others one by one, with
-//! pauses that grow up to five minutes, in this session and in later ones.
+//! A supplier can claim every signed request, served or not. A supplier that has served few of its recent requests is
+//! therefore throttled to one request at a time, with a backoff of up to five minutes, in this session and later ones.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
 //! | `exchange` | one request to one supplier |
-//! | `keeper` | sessions that are opened in time, and claims that are doubted |
-//! | `session`, `supplier` | who is asked next |
-//! | `lost` | suppliers that cannot be reached |
-//! | `numbers` | each used once |
-//! | `pieces` | answers that are paid in pieces |
+//! | `keeper` | opening sessions in advance and challenging claims |
+//! | `session`, `supplier` | supplier selection |
+//! | `lost` | unreachable suppliers |
+//! | `numbers` | unique request numbers |
+//! | `pieces` | responses that are paid in pieces |
 //! | `options` | settings |
-//! | `origin` | requests of web pages |
+//! | `origin` | protection against cross-site requests |
 
 mod exchange;
 mod keeper;
@@ -70,34 +71,34 @@ pub use options::{GatewayAssets, GatewaySettings};
 use session::{ContactedSuppliers, Session, SessionSupplier};
 use supplier::{PROBE_INTERVAL, Supplier};
 
-/// First pause before a temporarily refused request is sent again, with exponential backoff. Suppliers can claim each
-/// signed request.
+/// Initial delay of the exponential backoff for temporarily refused requests. Suppliers can claim every signed request.
 const PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub struct GatewayParts {
-    /// Where sessions are opened and claims are made.
+    /// The channel on which sessions are opened and claims are made.
     pub channel: Arc<dyn Channel>,
-    /// The application's.
+    /// The application's key.
     pub key: AccountKey,
     /// The member's own records.
     pub records: Store,
 }
 
-/// Why a request has failed.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GatewayError {
     #[error("there is no session for the service: {0}")]
     NoSession(String),
-    /// No supplier can be reached.
+    /// No supplier is reachable.
     #[error(
-        "suppliers cannot be reached, and the gateway goes on looking for them; there is no session with others: {0}"
+        "the suppliers cannot be reached and the gateway keeps probing them; there is no session with other \
+         suppliers: {0}"
     )]
     Lost(String),
-    /// No valid answer. The request may have been executed.
-    #[error("no supplier has answered: {0}")]
+    /// There was no valid response. The request may have been executed.
+    #[error("no supplier responded: {0}")]
     Unanswered(String),
-    /// Records of this member cannot be read or written.
+    /// This member's records cannot be read or written.
     #[error(transparent)]
     Channel(#[from] ChannelError),
 }
@@ -106,9 +107,10 @@ pub enum GatewayError {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApplicationSession {
     pub header: SessionHeader,
-    /// Number of signed requests. After a crash some of the last ones are missing, and an honest claim is challenged too.
+    /// Number of signed requests. A crash loses the most recent counts, in which case even an honest claim is
+    /// challenged.
     pub signed: u64,
-    /// A claim is too high and was not challenged yet.
+    /// Whether a claim is too high and has not been challenged yet.
     pub is_doubted: bool,
 }
 
@@ -116,7 +118,7 @@ pub struct ApplicationSession {
 #[derive(Clone)]
 struct OpenFailure {
     reason: String,
-    /// When to try again.
+    /// Time of the next attempt.
     until: Instant,
 }
 
@@ -132,13 +134,13 @@ struct Shared {
     settings: GatewaySettings,
     asset: ServiceAsset,
     challenge_asset: Option<String>,
-    /// When the gateway has started. Older sessions were used by an earlier one.
+    /// The beat at which the gateway started. Older sessions were used by a previous run.
     first_beat: u64,
     caller: Caller,
-    /// Unsettled sessions, the oldest first.
+    /// Unsettled sessions, oldest first.
     sessions: watch::Sender<Vec<Arc<Session>>>,
     suppliers: Mutex<BTreeMap<Account, Arc<Supplier>>>,
-    /// Number of requests that wait for a session.
+    /// Number of requests waiting for a session.
     waiting: AtomicUsize,
     wanted: Notify,
     trouble: watch::Sender<OpenFailure>,
@@ -147,7 +149,8 @@ struct Shared {
 }
 
 impl Relays {
-    /// Starts with the account's existing sessions, and pays only in the first asset seen for the service. To be called on a runtime.
+    /// Starts with the account's existing sessions, and pays only in the first asset seen for the service. Must be
+    /// called within a Tokio runtime.
     pub fn start(parts: GatewayParts, settings: GatewaySettings) -> Result<Self, OptionError> {
         Self::start_with_assets(parts, settings, GatewayAssets::default())
     }
@@ -161,7 +164,7 @@ impl Relays {
         if !(1..=SUPPLIERS_MAX).contains(&settings.suppliers_max) {
             return Err(OptionError {
                 name: "suppliers_max",
-                reason: format!("a session has 1 to {SUPPLIERS_MAX} suppliers"),
+                reason: format!("a session must have 1 to {SUPPLIERS_MAX} suppliers"),
             });
         }
         let caller =
@@ -191,7 +194,7 @@ impl Relays {
             waiting: AtomicUsize::new(0),
             wanted: Notify::new(),
             trouble: watch::Sender::new(OpenFailure {
-                reason: "none was opened in time".to_owned(),
+                reason: "timed out waiting for a session to open".to_owned(),
                 until: Instant::now(),
             }),
             over: Ct::new(),
@@ -206,7 +209,7 @@ impl Relays {
         Ok(Self(shared))
     }
 
-    /// Asks a supplier, and another one if need be. Host and scheme of the URL do not matter.
+    /// Sends the request to a supplier, failing over to others if necessary. The URL's host and scheme are ignored.
     pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, GatewayError> {
         let (head, body) = request.into_parts();
         let until = Instant::now() + self.0.settings.opening_time;
@@ -229,7 +232,7 @@ impl Relays {
             };
             tracing::debug!("supplier {}: {failure}", lane.supplier.account);
             if matches!(failure, Failure::Lost(_)) {
-                self.0.lose(&lane.supplier, &failure); // it is asked again if it is found in time
+                self.0.lose(&lane.supplier, &failure); // retried if it becomes reachable in time
             } else {
                 tried.insert((session.header.id.clone(), lane.supplier.account));
             }
@@ -247,7 +250,7 @@ impl Relays {
         }
     }
 
-    /// Serves any HTTP client, until it is stopped. Returns where.
+    /// Serves HTTP clients until the gateway is stopped. Returns the bound address.
     pub async fn serve(&self, listener: &ListenerSettings) -> Result<SocketAddr, RelayError> {
         let front = Frontend {
             relays: self.clone(),
@@ -262,12 +265,12 @@ impl Relays {
         Ok(address)
     }
 
-    /// The asset in which the gateway pays.
+    /// Returns the asset in which the gateway pays.
     pub fn asset(&self) -> &ServiceAsset {
         &self.0.asset
     }
 
-    /// The sessions that are not settled, the oldest first.
+    /// Returns the unsettled sessions, oldest first.
     pub fn sessions(&self) -> Result<Vec<ApplicationSession>, ChannelError> {
         let sessions = self.0.sessions.borrow().clone();
         let asked = |session: &Arc<Session>| {
@@ -285,7 +288,7 @@ impl Relays {
         sessions.iter().map(asked).collect()
     }
 
-    /// Stops the gateway. Sessions stay open, and the next start continues with them.
+    /// Stops the gateway. Sessions stay open and are resumed at the next start.
     pub async fn stop(&self) -> Result<(), ChannelError> {
         self.0.over.cancel();
         self.0.tasks.close();
@@ -298,7 +301,7 @@ impl Relays {
     }
 }
 
-/// Counts a request that waits for a session.
+/// Counts a request as waiting for a session until dropped.
 struct WaitGuard<'a>(&'a AtomicUsize);
 
 impl Drop for WaitGuard<'_> {
@@ -308,8 +311,8 @@ impl Drop for WaitGuard<'_> {
 }
 
 impl Shared {
-    /// Chooses a supplier that was not tried yet in the oldest open session, and waits for a session if there is none.
-    /// None if all were tried.
+    /// Chooses an untried supplier from the oldest open session, waiting for a session if there is none. Returns `None`
+    /// if all suppliers were tried.
     async fn choose(
         &self,
         tried: &ContactedSuppliers,
@@ -333,7 +336,7 @@ impl Shared {
             }
             let next_try = trouble.borrow().until;
             if Instant::now() < next_try && self.is_anyone_lost() {
-                return Err(self.no_session()); // there were no others a moment ago
+                return Err(self.no_session()); // the last attempt found no other suppliers
             }
             self.waiting.fetch_add(1, Ordering::Relaxed);
             let _waiting = WaitGuard(&self.waiting);
@@ -367,7 +370,8 @@ struct Frontend {
 }
 
 impl Frontend {
-    /// Tells the server behind the service where its client has asked, unless a proxy before the gateway has done so.
+    /// Passes the host and scheme that the client used to the back end, unless a proxy in front of the gateway has
+    /// already set them.
     fn add_client_address(&self, headers: &mut HeaderMap) {
         if let Some(host) = headers.get(HOST).cloned() {
             let scheme = HeaderValue::from_static(self.scheme);
@@ -389,7 +393,7 @@ impl Answer for Frontend {
             Ok(PartialBody::Whole(bytes, _)) => bytes,
             Ok(PartialBody::Part(..)) => {
                 let most = format!(
-                    "a request's body may have {} bytes; next: raise Relay.Gateway.LargestRequest",
+                    "the request body exceeds the limit of {} bytes; next: raise Relay.Gateway.LargestRequest",
                     settings.body_bytes_max
                 );
                 return text(StatusCode::PAYLOAD_TOO_LARGE, &most);

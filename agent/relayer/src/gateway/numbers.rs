@@ -1,13 +1,13 @@
-//! Request numbers, each used only once, also after a crash, and how many requests were signed.
+//! Request numbers, which are never reused even after a crash, and the count of signed requests.
 //!
-//! Numbers are reserved in ranges, since a sync for each request would take longer than the request. A crash wastes the
-//! rest of a range. Ranges grow with the number of requests. Signed requests are counted apart from their numbers, some of which
-//! are left out.
+//! Numbers are reserved in ranges, since a sync per request would take longer than the request itself. A crash wastes
+//! the rest of a range. Ranges grow with the number of requests. Signed requests are counted separately, because some
+//! numbers are skipped.
 //!
 //! | key | value |
 //! |---|---|
-//! | `relay/numbers/{session}{supplier}` | first number that is not reserved 8, last beat of the session 8 |
-//! | `relay/signed/{session}{supplier}` | signed requests when that range was reserved 8, the same beat 8 |
+//! | `relay/numbers/{session}{supplier}` | first unreserved number (8 bytes), last beat of the session (8 bytes) |
+//! | `relay/signed/{session}{supplier}` | count of signed requests when that range was reserved (8 bytes), the same beat (8 bytes) |
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -18,22 +18,22 @@ use tokio::sync::Mutex;
 
 use crate::channel::ChannelError;
 
-/// First and last keys of the records.
+/// Key ranges of the records.
 const NUMBERS: [&[u8]; 2] = [b"relay/numbers/", b"relay/numbers0"];
 const SIGNED: [&[u8]; 2] = [b"relay/signed/", b"relay/signed0"];
 const RANGE_MIN: u64 = 64;
-/// More numbers than a session has.
+/// Minimum skip distance, larger than the number of requests in any session.
 const SKIPPED_MIN: u64 = 1 << 32;
 
 /// Numbers for one supplier in one session.
 pub(super) struct RequestSequence {
     records: Store,
-    /// Of the session and the supplier.
+    /// Key suffix: session ID and supplier.
     part: Vec<u8>,
     last_beat: u64,
     next: AtomicU64,
     signed: AtomicU64,
-    /// The first number that is not reserved.
+    /// The first unreserved number.
     reserved: AtomicU64,
     /// The number at which the next range is reserved.
     renew_at: AtomicU64,
@@ -57,7 +57,7 @@ impl RequestSequence {
             Ok::<_, ChannelError>(record.as_deref().and_then(read).map(|(value, _)| value))
         };
         let next = stored(NUMBERS[0])?.unwrap_or_default();
-        let signed = stored(SIGNED[0])?.unwrap_or(next); // the first release has not counted them
+        let signed = stored(SIGNED[0])?.unwrap_or(next); // the first release did not store the count
         Ok(Self {
             records: records.clone(),
             part,
@@ -72,7 +72,8 @@ impl RequestSequence {
         })
     }
 
-    /// Whether an earlier gateway has used the session, whose records may have been restored from a backup since.
+    /// Sets whether a previous run used the session, in which case the records may since have been restored from a
+    /// backup.
     pub(super) fn resumed(mut self, are_resumed: bool) -> Self {
         (self.are_resumed, self.may_skip) = (are_resumed, are_resumed.into());
         self
@@ -83,7 +84,7 @@ impl RequestSequence {
         self.are_resumed
     }
 
-    /// The next number, and whether [`renew`](Self::renew) should be called in the background.
+    /// Returns the next number, and whether [`renew`](Self::renew) should be called in the background.
     pub(super) async fn take(&self) -> Result<(u64, bool), ChannelError> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         if number >= self.reserved.load(Ordering::Acquire) {
@@ -98,7 +99,7 @@ impl RequestSequence {
         self.reserve(self.reserved.load(Ordering::Acquire)).await
     }
 
-    /// Reserves a range that starts with `number`, unless it is reserved already.
+    /// Reserves a range that starts at `number`, unless it is already reserved.
     async fn reserve(&self, number: u64) -> Result<(), ChannelError> {
         let _one_at_a_time = self.renewing.lock().await;
         if number < self.reserved.load(Ordering::Acquire) {
@@ -111,22 +112,22 @@ impl RequestSequence {
         Ok(())
     }
 
-    /// Leaves out many numbers when the supplier has seen `number` before. That can be true once, after an old copy of the records
-    /// was restored; otherwise it is a refusal like others.
+    /// Skips far ahead when the supplier reports `number` as a duplicate. This can legitimately happen once, after
+    /// restoring an old copy of the records. Otherwise the report is treated like any other refusal.
     pub(super) fn skip(&self, number: u64, random: u32) {
         if self.may_skip.swap(false, Ordering::Relaxed) {
-            let skipped = SKIPPED_MIN + (u64::from(random) << 8); // others than after the last restore
+            let skipped = SKIPPED_MIN + (u64::from(random) << 8); // avoids the numbers used after an earlier restore
             self.next
                 .fetch_max(number.saturating_add(skipped), Ordering::Relaxed);
         }
     }
 
-    /// Takes back the count of a request that has not reached the supplier.
+    /// Decrements the count for a request that did not reach the supplier.
     pub(super) fn unsent(&self) {
         self.signed.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// How many requests were signed. After a crash some of the last ones are missing.
+    /// Returns the number of signed requests. A crash loses the most recent counts.
     pub(super) fn signed(&self) -> u64 {
         self.signed.load(Ordering::Relaxed)
     }
@@ -135,7 +136,7 @@ impl RequestSequence {
     pub(super) async fn close(&self) -> Result<(), ChannelError> {
         let _one_at_a_time = self.renewing.lock().await;
         if self.reserved.load(Ordering::Acquire) == 0 {
-            return Ok(()); // none was ever taken
+            return Ok(()); // no number was ever used
         }
         self.write(self.next.load(Ordering::Relaxed)).await
     }
@@ -182,12 +183,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_number_is_used_twice_whenever_the_agent_crashes() {
+    async fn numbers_are_never_reused_after_a_crash() {
         let folder = tempfile::tempdir().unwrap();
         let records = Store::open(&folder.path().join("own.redb")).unwrap();
         let mut used = BTreeSet::new();
         for taken in [1, 64, 65, 300, 1000] {
-            let numbers = open(&records); // the last one was dropped in the middle
+            let numbers = open(&records); // the previous sequence was dropped without being closed
             for _ in 0..taken {
                 let (number, is_low) = numbers.take().await.unwrap();
                 assert!(used.insert(number), "{number}");
@@ -205,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn after_a_clean_end_no_number_is_left_out() {
+    async fn clean_shutdown_skips_no_numbers() {
         let folder = tempfile::tempdir().unwrap();
         let records = Store::open(&folder.path().join("own.redb")).unwrap();
         for expected in 0..3 {
@@ -216,9 +217,9 @@ mod tests {
         assert_eq!(open(&records).signed(), 3);
     }
 
-    /// Claims of more than was signed are challenged, so the supplier must not be the one who says how much that is.
+    /// Claims above the signed count are challenged, so the supplier must not be able to influence that count.
     #[tokio::test]
-    async fn a_supplier_that_knows_every_number_is_believed_once_and_changes_no_count() {
+    async fn repeated_duplicate_reports_skip_once_and_keep_the_count() {
         let folder = tempfile::tempdir().unwrap();
         let records = Store::open(&folder.path().join("own.redb")).unwrap();
         for (are_resumed, skips) in [(false, 0), (true, 1)] {
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_numbers_of_the_first_release_count_as_signed() {
+    async fn first_release_numbers_count_as_signed() {
         let folder = tempfile::tempdir().unwrap();
         let records = Store::open(&folder.path().join("own.redb")).unwrap();
         let key = [NUMBERS[0], &[1; 32], &[2; 32]].concat();
@@ -248,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn numbers_are_forgotten_with_their_session() {
+    async fn numbers_are_deleted_with_their_session() {
         let folder = tempfile::tempdir().unwrap();
         let records = Store::open(&folder.path().join("own.redb")).unwrap();
         let numbers = open(&records);

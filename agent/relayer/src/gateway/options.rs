@@ -8,7 +8,7 @@ use services::Account;
 use crate::web::calls::Timeouts;
 use crate::web::reach::AllowedTargets;
 
-/// The assets that the operator has named for a gateway's amounts. None: the first asset seen for the service
+/// The assets that the operator has named for a gateway's amounts. `None` means the first asset seen for the service
 /// ([`asset`](crate::asset)).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GatewayAssets {
@@ -18,37 +18,37 @@ pub struct GatewayAssets {
     pub challenge: Option<String>,
 }
 
-/// Settings of a gateway, which is for one service and one account.
+/// Settings of a gateway for one service and one account.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GatewaySettings {
     pub service: String,
-    /// Allowed suppliers. Empty: all.
+    /// Allowed suppliers. If empty, all are allowed.
     pub suppliers: Vec<Account>,
-    /// Most suppliers of a session. Each gets an equal share of the free stake.
+    /// Maximum number of suppliers per session. Each gets an equal share of the free stake.
     pub suppliers_max: usize,
-    /// The highest price of a request.
+    /// Maximum price per request.
     pub price_max: Option<u64>,
-    /// Most pieces of one answer that are paid, each at the price of a request.
+    /// Maximum number of paid pieces per response. Each costs the price of a request.
     pub pieces_max: u64,
-    /// Accounts that may challenge claims beside this one.
+    /// Additional accounts that may challenge claims.
     pub challengers: Vec<Account>,
     /// Claims above this amount are always challenged; others only if they count more requests than were signed.
     pub challenge_above: Option<u64>,
     pub patience: Timeouts,
     /// How long a request may wait for a session.
     pub opening_time: Duration,
-    /// The largest request body.
+    /// Maximum size of a request body.
     pub body_bytes_max: usize,
     /// Additional root certificates for suppliers, in DER.
     pub trusted: Vec<CertificateDer<'static>>,
-    /// Whether suppliers may be on this machine. Anybody can offer a service at any address.
+    /// Whether suppliers may be on this machine. Any account can offer a service at any address.
     pub calls_loopback: bool,
-    /// Host names of the gateway, and of web pages that may use it, beside its own address.
+    /// Host names of the gateway and of the web pages that may use it, in addition to its own address.
     pub hosts: Vec<String>,
 }
 
 impl GatewaySettings {
-    /// For a service, at any price.
+    /// Returns the default settings for a service, with no price limit.
     pub fn new(service: &str) -> Self {
         Self {
             service: service.to_owned(),

@@ -1,4 +1,5 @@
-//! Keeps web pages from spending the account's money: a browser on the same machine reaches the gateway for each page that it shows.
+//! Prevents web pages from spending the account's funds. Any page open in a browser on the same machine can reach the
+//! gateway.
 
 use std::net::IpAddr;
 
@@ -6,19 +7,19 @@ use http::header::{HOST, ORIGIN};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, Uri};
 
-/// Whether a browser says that the request comes from another site, also where it has no `Origin`.
+/// Header with which browsers mark cross-site requests, even those without an `Origin`.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// Why a request is not sent on. `names` are host names beside `localhost` under which the gateway is known.
+/// Returns the reason for refusing a request, if any. `names` are the gateway's host names in addition to `localhost`.
 pub(super) fn refusal(headers: &HeaderMap, names: &[String]) -> Option<String> {
     let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let host = text(HOST);
     if let Some(host) = host
         && !is_known(host, names)
     {
-        // Its owner can have it lead to this machine.
+        // The owner of a domain can point it at this machine (DNS rebinding).
         return Some(format!(
-            "'{host}' is no name of this gateway; next: ask for the address on which it listens, or add the name to \
+            "'{host}' is not a host name of this gateway; next: use its listen address, or add the name to \
              Relay.Gateway.Hosts"
         ));
     }
@@ -36,13 +37,13 @@ pub(super) fn refusal(headers: &HeaderMap, names: &[String]) -> Option<String> {
         None => matches!(text(FETCH_SITE), Some("cross-site" | "same-site")),
     };
     is_foreign.then(|| {
-        "a web page of another site may not spend this account's money; next: call the gateway from a program, or add the host of \
-         the page to Relay.Gateway.Hosts"
+        "a web page of another site may not spend this account's funds; next: call the gateway from a \
+         program, or add the page's host to Relay.Gateway.Hosts"
             .to_owned()
     })
 }
 
-/// Addresses are known: a page that leads to one is of another site.
+/// IP addresses are always accepted, since a page that links to one is detected as cross-site.
 fn is_known(host: &str, names: &[String]) -> bool {
     let Ok(authority) = host.parse::<Authority>() else {
         return false;
@@ -68,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_and_own_pages_are_served() {
+    fn non_browser_and_same_origin_requests_are_served() {
         for headers in [
             &[][..],
             &[("host", "127.0.0.1:9055")],
@@ -76,7 +77,7 @@ mod tests {
             &[("host", "localhost:9055"), ("sec-fetch-site", "none")],
             &[("host", "127.0.0.1:9055"), ("origin", "http://127.0.0.1:9055")],
             &[("host", "prices.inside"), ("origin", "https://prices.inside")],
-            // Behind a proxy that asks for a login.
+            // Behind an authenticating proxy.
             &[("host", "127.0.0.1:9055"), ("origin", "https://prices.inside")],
         ] {
             assert!(!is_refused(headers), "{headers:?}");
@@ -84,13 +85,13 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_other_sites_are_refused() {
+    fn cross_site_requests_are_refused() {
         for headers in [
             &[("host", "127.0.0.1:9055"), ("origin", "https://site.example")][..],
             &[("host", "127.0.0.1:9055"), ("origin", "http://127.0.0.1:8080")],
             &[("host", "127.0.0.1:9055"), ("origin", "null")],
             &[("host", "127.0.0.1:9055"), ("sec-fetch-site", "cross-site")],
-            // Its owner has it lead to this machine.
+            // DNS rebinding: the domain points at this machine.
             &[
                 ("host", "site.example:9055"),
                 ("origin", "http://site.example:9055"),

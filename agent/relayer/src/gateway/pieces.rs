@@ -1,5 +1,5 @@
-//! An answer that comes in pieces. Each is asked for when the client has read the one before, and paid like any other request: whoever
-//! goes away, or deceives the other, costs that one a piece.
+//! A response that is delivered in pieces. Each piece is requested once the client has read the previous one, and is
+//! paid like any other request. If one side disconnects or cheats, the other loses one piece.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,15 +26,15 @@ pub(super) struct Pieces {
     lane: Arc<SessionSupplier>,
     uri: Uri,
     status: StatusCode,
-    /// How long pieces are.
+    /// The piece size.
     piece: Piece,
-    /// How many more may be paid.
+    /// Number of further pieces that may be paid.
     left: u64,
     /// Number of the request for the current piece.
     number: u64,
-    /// When that was made. The supplier measures from a later moment.
+    /// When the current piece was requested. The supplier's measurement starts later.
     begin: Instant,
-    /// How much of it has come.
+    /// Bytes received of the current piece.
     bytes: u64,
     body: Body,
     /// Whether another piece follows. Known at the end of the current one.
@@ -42,7 +42,7 @@ pub(super) struct Pieces {
 }
 
 impl Pieces {
-    /// The answer that begins with the response `first`, to the request with this number, which was made at `begin`.
+    /// Joins the pieces into one response. `first` is the response to request `number`, which was sent at `begin`.
     pub(super) fn join(
         first: Response<Body>,
         has_more: Arc<AtomicBool>,
@@ -51,7 +51,7 @@ impl Pieces {
         piece: Piece,
     ) -> Response<Body> {
         let (mut head, body) = first.into_parts();
-        head.headers.remove(CONTENT_LENGTH); // that of the first piece alone
+        head.headers.remove(CONTENT_LENGTH); // it covers only the first piece
         let pieces = Self {
             shared: Arc::clone(shared),
             session: session.clone(),
@@ -88,7 +88,7 @@ impl Pieces {
             }
             if let Err(fault) = self.ask_next().await {
                 let supplier = self.lane.supplier.account;
-                tracing::warn!("an answer of supplier {supplier} has broken off: {fault}");
+                tracing::warn!("a response from supplier {supplier} was interrupted: {fault}");
                 return Err(fault);
             }
         }
@@ -101,7 +101,8 @@ impl Pieces {
         }
         let left = self.left.checked_sub(1);
         self.left = left.ok_or(
-            "it has more pieces than this gateway pays; next: raise Relay.Gateway.MostPieces, if it is worth it",
+            "the response has more pieces than this gateway pays for; next: raise Relay.Gateway.MostPieces \
+             if the cost is acceptable",
         )?;
         let mut request = Request::new(whole(Bytes::new()));
         *request.uri_mut() = self.uri.clone();
@@ -116,7 +117,7 @@ impl Pieces {
         let status = exchange.response.status();
         if let Some(name) = exchange.response.headers().get(&REFUSED) {
             self.lane.supplier.refused();
-            return Err(format!("the next piece is refused ({name:?})").into());
+            return Err(format!("the request for the next piece was refused ({name:?})").into());
         }
         if status != self.status {
             self.lane.supplier.refused();

@@ -1,4 +1,4 @@
-//! A session on the application's side.
+//! A session on the application side.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use super::numbers::RequestSequence;
 use super::supplier::{Supplier, choose};
 use crate::piece::Piece;
 
-/// The next session is opened when a tenth of the time or money is left.
+/// The next session is opened when a tenth of the time or funds remains.
 const LEFT: u64 = 10;
-/// At least this many beats before the end.
+/// The next session is opened at least this many beats before the end.
 const BEATS_LEFT_MIN: u64 = 2;
-/// Pause after a supplier has refused a request in a session.
+/// Backoff after a supplier refuses a request in a session.
 pub(super) const REFUSAL_BACKOFF: Duration = Duration::from_mins(1);
 
 /// How long a supplier may take to commit in a sampled session before other suppliers are tried.
@@ -29,13 +29,14 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct SessionSupplier {
     pub(super) supplier: Arc<Supplier>,
     pub(super) numbers: RequestSequence,
-    /// In which its answers are paid. None: as a whole.
+    /// The size of the pieces in which responses are paid. `None` if they are paid as a whole.
     pub(super) piece: Option<Piece>,
-    /// It gets no more requests in this session.
+    /// Whether the supplier is excluded for the rest of this session.
     is_out: AtomicBool,
-    /// When it has refused a valid request, unless it has accepted one since.
+    /// When the supplier refused a valid request. Cleared when it accepts one.
     declined: Mutex<Option<Instant>>,
-    /// Since when its commitment has been missing. It could choose its secret to fit any request that is signed before.
+    /// When the wait for the supplier's commitment began. Until it commits, the supplier could choose its secret to
+    /// suit any signed request.
     uncommitted: Mutex<Option<Instant>>,
 }
 
@@ -43,7 +44,7 @@ pub(super) struct Session {
     pub(super) header: SessionHeader,
     pub(super) terms: SessionTerms,
     pub(super) lanes: Vec<Arc<SessionSupplier>>,
-    /// The beat after the newest request; 0 if there was none since the start.
+    /// The beat after the latest request, or 0 if there has been none since startup.
     used_until: AtomicU64,
 }
 
@@ -81,12 +82,12 @@ impl SessionSupplier {
             .is_some_and(|since| since.elapsed() >= COMMIT_TIMEOUT)
     }
 
-    /// Sends it no more requests in this session.
+    /// Excludes the supplier for the rest of this session.
     pub(super) fn leave(&self) {
         self.is_out.store(true, Ordering::Relaxed);
     }
 
-    /// Pauses it after it has refused a valid request.
+    /// Pauses the supplier after it refused a valid request.
     pub(super) fn decline(&self) {
         *self.declined.lock() = Some(Instant::now());
     }
@@ -97,7 +98,7 @@ impl SessionSupplier {
         self.supplier.accept();
     }
 
-    /// Whether it accepts no requests although it has money left in this session.
+    /// Whether the supplier accepts no requests although its share of this session is not used up.
     pub(super) fn is_idle(&self) -> bool {
         let is_lost = self.supplier.was_lost() && !self.is_out.load(Ordering::Relaxed);
         is_lost || self.supplier.is_left() || self.declined.lock().is_some() || self.is_commitment_overdue()
@@ -123,12 +124,12 @@ impl Session {
         }
     }
 
-    /// Whether it gets new requests.
+    /// Whether the session accepts new requests.
     pub(super) fn is_open(&self, beat: u64) -> bool {
         beat <= self.header.session_end && self.lanes.iter().any(|lane| lane.is_in())
     }
 
-    /// Whether a supplier can be asked now. An open session may still wait for commitments.
+    /// Whether a request can be sent now. An open session may still be waiting for commitments.
     pub(super) fn is_ready(&self, beat: u64) -> bool {
         beat <= self.header.session_end
             && self
@@ -137,14 +138,14 @@ impl Session {
                 .any(|lane| lane.is_in() && !lane.is_uncommitted())
     }
 
-    /// Whether a supplier's claim is plausible that the session is over or its share used up.
+    /// Whether to believe a supplier's report that the session has ended or its share is used up.
     pub(super) fn can_be_over(&self, lane: &SessionSupplier, beat: u64) -> bool {
         let header = &self.header;
         let is_spent = self.highest_cost(lane) > header.share;
         is_spent || lane.numbers.are_resumed() || beat > header.start.midpoint(header.session_end)
     }
 
-    /// A supplier that was not tried yet.
+    /// Chooses a supplier that has not been tried yet.
     pub(super) fn choose(&self, tried: &ContactedSuppliers) -> Option<Arc<SessionSupplier>> {
         let is_new = |lane: &&Arc<SessionSupplier>| {
             let part = (self.header.id.clone(), lane.supplier.account);
@@ -162,7 +163,7 @@ impl Session {
         self.used_until.fetch_max(beat + 1, Ordering::Relaxed);
     }
 
-    /// Whether the next session should be opened: this one is in use, and little time or money is left.
+    /// Whether the next session should be opened, because this one is in use and low on time or funds.
     pub(super) fn is_ending(&self, beat: u64) -> bool {
         let header = &self.header;
         let beats = header.session_end.saturating_sub(header.start) / LEFT;
@@ -174,12 +175,12 @@ impl Session {
         is_used && (is_late || !self.lanes.iter().any(goes_on))
     }
 
-    /// Whether it has time and money left.
+    /// Whether the session has time and funds left.
     pub(super) fn has_left(&self, beat: u64) -> bool {
         beat <= self.header.session_end && !self.lanes.iter().all(|lane| self.is_spent(lane))
     }
 
-    /// Whether little is left of a supplier's share.
+    /// Whether a supplier's share is nearly used up.
     fn is_spent(&self, lane: &SessionSupplier) -> bool {
         let header = &self.header;
         let spent = lane.numbers.signed().saturating_mul(header.price);
@@ -187,7 +188,8 @@ impl Session {
         has_run_out || spent.saturating_add(header.share / LEFT) >= header.share
     }
 
-    /// The most that the signed requests plausibly cost. A sample that fills a share is almost never twice its expected size.
+    /// Returns the highest plausible cost of the signed requests. A sample that fills a share is almost never twice its
+    /// expected size.
     fn highest_cost(&self, lane: &SessionSupplier) -> u64 {
         let expected = lane.numbers.signed().saturating_mul(self.header.price);
         expected.saturating_mul(if self.terms.is_sampled() { 2 } else { 1 })

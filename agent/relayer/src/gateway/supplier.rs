@@ -1,4 +1,4 @@
-//! Suppliers with statistics of their answers.
+//! Suppliers and their response statistics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -14,20 +14,20 @@ use tokio::time::{Instant, sleep};
 
 use crate::web::calls::Base;
 
-/// Initial value for new suppliers, in seconds.
+/// Initial response time of a new supplier, in seconds.
 const ANSWER_TIME: f64 = 0.01;
-/// Lower bound, so nearby suppliers share the requests.
+/// Lower bound on the response time, so that nearby suppliers share the load.
 const ANSWER_TIME_MIN: f64 = 0.001;
-/// Weight of the newest answer in the moving average.
+/// Weight of the latest response in the moving average.
 const NEWEST: f64 = 0.2;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(1));
 /// Interval between probes of an unreachable supplier.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// Longest interval for one that answers probes but serves nothing, since each try is a signed request that can be
-/// claimed.
+/// Probe interval for a supplier that responds to probes but serves nothing. It is longer because each attempt is a
+/// signed request that can be claimed.
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
-/// While a supplier has to wait for longer, requests go to others.
+/// While a supplier is throttled for longer than this, requests go to other suppliers.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// A supplier, shared by all sessions.
@@ -37,30 +37,30 @@ pub(super) struct Supplier {
     under_way: AtomicU32,
     is_distrusted: AtomicBool,
     health: Mutex<Health>,
-    /// Since when its allowance counts time.
+    /// Time origin of the signing allowance.
     created: Instant,
-    /// Wakes requests that wait for a pause to end.
+    /// Wakes requests that are waiting for a backoff to end.
     served: Notify,
 }
 
 struct Health {
     /// Average response time in seconds.
     answer_time: f64,
-    /// Failures since the last valid answer.
+    /// Failures since the last valid response.
     failures: u32,
     rests_until: Option<Instant>,
     reach: Reachability,
     allowance: SigningAllowance,
 }
 
-/// Whether a supplier can be reached.
+/// Whether a supplier is reachable.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reachability {
-    /// Reachable, as far as known.
+    /// Not known to be unreachable.
     Good,
-    /// Unreachable. It is probed and gets no requests.
+    /// Unreachable. The supplier is probed and receives no requests.
     Lost,
-    /// It answers probes, but has not accepted a request since.
+    /// The supplier responded to a probe but has not accepted a request since.
     Found,
 }
 
@@ -88,12 +88,12 @@ impl Supplier {
         }
     }
 
-    /// Its address from the newest offer.
+    /// Returns the address from the supplier's latest offer.
     pub(super) fn base(&self) -> Option<Arc<Base>> {
         self.base.load_full()
     }
 
-    /// None: it must not be called.
+    /// Sets the address. `None` means that the supplier must not be called.
     pub(super) fn set_base(&self, base: Option<Base>) {
         self.base.store(base.map(Arc::new));
     }
@@ -107,7 +107,8 @@ impl Supplier {
         }
     }
 
-    /// Its weight in load balancing, by response time and pending requests. None while it is paused.
+    /// Returns the load-balancing weight, based on response time and pending requests, or `None` while the supplier is
+    /// paused.
     pub(super) fn weight(&self) -> Option<f64> {
         let health = self.health.lock();
         let rests = health.rests_until.is_some_and(|until| Instant::now() < until);
@@ -115,7 +116,7 @@ impl Supplier {
         (!rests).then(|| 1.0 / (waiting * health.answer_time.max(ANSWER_TIME_MIN)))
     }
 
-    /// Excludes it from further sessions because of an unsigned response.
+    /// Excludes the supplier from further sessions because of an unsigned response.
     pub(super) fn distrust(&self) {
         self.is_distrusted.store(true, Ordering::Relaxed);
     }
@@ -124,14 +125,15 @@ impl Supplier {
         !self.is_distrusted.load(Ordering::Relaxed)
     }
 
-    /// Pauses it after a failure.
+    /// Pauses the supplier after a failure.
     pub(super) fn failed(&self) {
         let mut health = self.health.lock();
         health.failures = health.failures.saturating_add(1);
         health.rests_until = Some(Instant::now() + BACKOFF.pause_after(health.failures));
     }
 
-    /// Waits until a request may be signed for it, which it could claim without serving it. False if that takes too long.
+    /// Waits until the allowance permits signing a request, which the supplier could claim without serving it. Returns
+    /// `false` if the wait would be too long.
     pub(super) async fn may_sign(&self, until: Instant) -> bool {
         loop {
             let served = self.served.notified();
@@ -146,7 +148,7 @@ impl Supplier {
         }
     }
 
-    /// Counts a request that is about to be signed, or returns how long that has to wait.
+    /// Counts a request that is about to be signed, or returns the time to wait first.
     fn sign(&self) -> Result<(), Duration> {
         let (now, mut health) = (self.created.elapsed(), self.health.lock());
         if health.allowance.sign(now) {
@@ -155,41 +157,41 @@ impl Supplier {
         Err(health.allowance.pause(now))
     }
 
-    /// Counts a signed request that it has refused or not answered.
+    /// Counts a signed request that the supplier refused or did not respond to.
     pub(super) fn refused(&self) {
         let now = self.created.elapsed();
         self.health.lock().allowance.refused(now);
     }
 
-    /// A signed request has not reached it.
+    /// Records that a signed request did not reach the supplier.
     pub(super) fn unsent(&self) {
         self.health.lock().allowance.unsent();
     }
 
-    /// Notes that it has served a request.
+    /// Records that the supplier served a request.
     pub(super) fn serves(&self) {
         self.health.lock().allowance.served();
         self.served.notify_waiters();
     }
 
-    /// Notes that a part of its response has come, whose end may be far.
+    /// Records the start of a streamed response, which may last a long time.
     pub(super) fn begins(&self) {
         self.health.lock().allowance.begun();
     }
 
-    /// Notes that it has served a request with a response that came in parts.
+    /// Records the successful end of a streamed response.
     pub(super) fn ends(&self) {
         self.health.lock().allowance.ended();
         self.served.notify_waiters();
     }
 
-    /// Whether it has served nothing for so long that it gets requests only now and then.
+    /// Whether the supplier has served nothing for so long that it receives only occasional requests.
     pub(super) fn is_left(&self) -> bool {
         let now = self.created.elapsed();
         self.health.lock().allowance.pause(now) > WAIT_MAX
     }
 
-    /// Marks it as unreachable. Returns the interval for probes, unless it is being probed.
+    /// Marks the supplier as unreachable. Returns the probe interval, or `None` if it is already being probed.
     pub(super) fn lose(&self) -> Option<Duration> {
         let mut health = self.health.lock();
         match std::mem::replace(&mut health.reach, Reachability::Lost) {
@@ -199,13 +201,14 @@ impl Supplier {
         }
     }
 
-    /// Marks it as found by a probe.
+    /// Records a successful probe.
     pub(super) fn find(&self) {
         let mut health = self.health.lock();
         (health.reach, health.rests_until) = (Reachability::Found, None);
     }
 
-    /// Marks it as reachable after an accepted request. Ignored while it is unreachable: that request was sent before.
+    /// Marks the supplier as reachable after an accepted request. Ignored while it is unreachable, since that request
+    /// was sent earlier.
     pub(super) fn accept(&self) {
         let mut health = self.health.lock();
         if health.reach == Reachability::Found {
@@ -218,14 +221,14 @@ impl Supplier {
         self.health.lock().reach == Reachability::Lost
     }
 
-    /// Whether it has accepted no request since it was unreachable.
+    /// Whether the supplier has accepted no request since it became unreachable.
     pub(super) fn was_lost(&self) -> bool {
         self.health.lock().reach != Reachability::Good
     }
 }
 
 impl PendingRequest<'_> {
-    /// Resets the failures after a valid answer.
+    /// Resets the failure count after a valid response.
     pub(super) fn answered(&self) {
         let time = self.begin.elapsed().as_secs_f64();
         let mut health = self.supplier.health.lock();
@@ -259,7 +262,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_supplier_that_fails_rests_longer_each_time_until_it_answers() {
+    async fn backoff_grows_until_the_supplier_responds() {
         let supplier = Supplier::new(Account([1; 32]));
         for seconds in [1, 2, 4, 8, 16, 32, 60, 60] {
             supplier.failed();
@@ -276,11 +279,11 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_supplier_is_looked_for_once_and_less_often_if_it_serves_nothing_when_found() {
+    fn unreachable_supplier_is_probed_less_often_after_a_relapse() {
         let supplier = Supplier::new(Account([1; 32]));
         assert_eq!(supplier.lose(), Some(PROBE_INTERVAL));
         assert_eq!(supplier.lose(), None, "somebody looks for it");
-        supplier.accept(); // what was under way
+        supplier.accept(); // a request that was already in flight
         assert!(supplier.is_lost());
         assert_eq!(supplier.lose(), None, "somebody still looks for it");
         supplier.find();
@@ -293,7 +296,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn fast_suppliers_that_have_little_to_do_get_more() {
+    async fn fast_idle_suppliers_get_higher_weights() {
         let [fast, slow] = [1, 2].map(|number| Supplier::new(Account([number; 32])));
         for _ in 0..50 {
             let asking = slow.ask();
@@ -309,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn the_choice_follows_the_weights() {
+    fn choice_follows_the_weights() {
         let mut chosen = [0; 3];
         for _ in 0..3000 {
             let all = vec![(Some(1.0), 0), (None, 1), (Some(3.0), 2)];

@@ -1,8 +1,8 @@
 //! Limits the requests of each session.
 //!
-//! A request is served if the session's share covers one more, and each number only once. Pending requests count; a
-//! failed one releases its `Reservation`, so it can be sent again. After a restart the numbers are read from the log.
-//! `skipped` accounts for the relays of sampled sessions that are not in the log.
+//! A request is served if the session's share covers it and its number has not been used. Pending requests count too. A
+//! failed request releases its `Reservation`, so it can be sent again. After a restart the numbers are read from the
+//! log. `skipped` accounts for the relays of sampled sessions that are not in the log.
 
 mod skipped;
 
@@ -32,8 +32,8 @@ struct Shared {
     supplier: Account,
     channel: Arc<dyn Channel>,
     sessions: RwLock<HashMap<SessionId, Arc<MeteredSession>>>,
-    /// Asset and bond of each session that is served and not claimed yet. The free stake has to cover all of them. A bond grows with
-    /// what the session pays, so that sessions with few requests block little.
+    /// Asset and bond of each served but unclaimed session. The free stake must cover all of them. A bond grows with
+    /// the session's payout, so sessions with few requests lock little stake.
     bonds: Mutex<BTreeMap<SessionId, (String, u64)>>,
     /// Relays that were skipped before the last start.
     restored: Mutex<BTreeMap<SessionId, Skipped>>,
@@ -49,9 +49,9 @@ pub(crate) struct MeteredSession {
     pub(crate) sampler: OnceLock<Sampler>,
     /// Relays that were skipped before the last start. Their numbers are not in `counts`.
     restored: Option<Skipped>,
-    /// In which its answers are paid. Like the price, it does not change with a later offer.
+    /// The size of the pieces in which responses are paid. Like the price, it is not affected by later offers.
     piece: OnceLock<Option<Piece>>,
-    /// What the free stake is known to cover.
+    /// The bond that the free stake is known to cover.
     bond: AtomicU64,
     counts: Mutex<Counts>,
 }
@@ -61,16 +61,16 @@ struct Counts {
     /// Numbers of served and pending requests. Not a hash table, since growing one with a million entries would block
     /// all requests.
     numbers: BTreeSet<u64>,
-    /// How many of them are on disk.
+    /// Number of relays on disk.
     written: u64,
-    /// How many of them did not meet the difficulty, and the highest of their numbers.
+    /// Number of relays that did not meet the difficulty, and the highest request number among them.
     skipped: u64,
     highest_skipped: u64,
 }
 
 impl Counts {
-    /// Relays that are leaves or may become leaves. This does not depend on which pending requests meet the difficulty, so
-    /// refusals reveal nothing about them.
+    /// Returns the number of relays that are or may become leaves. This does not depend on which pending requests meet
+    /// the difficulty, so refusals reveal nothing about them.
     fn possible_leaves(&self) -> u64 {
         (self.numbers.len() as u64).saturating_sub(self.skipped)
     }
@@ -95,7 +95,7 @@ impl RelayMeter {
         }))
     }
 
-    /// A session with this supplier that is not over.
+    /// Returns a session of this supplier that has not ended.
     pub(crate) fn session(&self, id: &[u8]) -> Result<Arc<MeteredSession>, RelayError> {
         let id: SessionId = id.try_into().map_err(|_| RelayError::Session)?;
         let beat = self.0.channel.now().beat;
@@ -107,7 +107,7 @@ impl RelayMeter {
         if beat > session.header.grace_end {
             return Err(RelayError::Late);
         }
-        // The time for the claim may be over in blocks that the agent has not read.
+        // The claim window may have closed in blocks that the agent has not read yet.
         if !self
             .0
             .channel
@@ -118,7 +118,7 @@ impl RelayMeter {
         Ok(session)
     }
 
-    /// The session of a served relay, also after its grace time.
+    /// Returns the session of a served relay, even after its grace period.
     pub(crate) fn find(&self, id: &[u8]) -> Option<Arc<MeteredSession>> {
         let id: SessionId = id.try_into().ok()?;
         let known = self.0.sessions.read().get(&id).cloned();
@@ -167,7 +167,7 @@ impl RelayMeter {
         Ok(Arc::clone(sessions.entry(id).or_insert(new)))
     }
 
-    /// Pieces of the session's answers, as the supplier has offered them.
+    /// Returns the piece size of the session's responses, from the supplier's offer.
     pub(crate) fn piece(&self, session: &MeteredSession) -> Result<Option<Piece>, RelayError> {
         if let Some(piece) = session.piece.get() {
             return Ok(*piece);
@@ -178,7 +178,7 @@ impl RelayMeter {
         Ok(*session.piece.get_or_init(|| piece))
     }
 
-    /// Removes sessions that are over and unused, or too late to be claimed. Others are removed when they are claimed.
+    /// Removes sessions that ended unused or can no longer be claimed. The others are removed when they are claimed.
     fn forget_unused(&self, sessions: &mut HashMap<SessionId, Arc<MeteredSession>>, beat: u64) {
         sessions.retain(|id, session| {
             let header = &session.header;
@@ -191,7 +191,7 @@ impl RelayMeter {
         });
     }
 
-    /// Reserves the number of a request, and the bond for its claim.
+    /// Reserves a request's number and the bond for its claim.
     pub(crate) fn count(
         &self,
         session: &Arc<MeteredSession>,
@@ -211,7 +211,7 @@ impl RelayMeter {
         let stored = (counts.written + 1).saturating_mul(session.terms.weight(header));
         if requests.saturating_mul(header.price).max(stored) > header.share {
             return Err(RelayError::OverShare(
-                "the session's money for this supplier is used up",
+                "this supplier's share of the session is used up",
             ));
         }
         self.secure_bond(session, self.bond(session, counts.possible_leaves() + 1))?;
@@ -224,7 +224,7 @@ impl RelayMeter {
         })
     }
 
-    /// The bond for a claim of this many leaves.
+    /// Returns the bond for a claim of `leaves` leaves.
     fn bond(&self, session: &MeteredSession, leaves: u64) -> u64 {
         let MeteredSession { header, terms, .. } = session;
         terms.bond(
@@ -234,7 +234,7 @@ impl RelayMeter {
         )
     }
 
-    /// Releases the part of a bond that was held for requests which have not become leaves.
+    /// Releases the part of a bond that was held for requests that did not become leaves.
     fn shrink_bond(&self, session: &MeteredSession, counts: &Counts) {
         let bond = self.bond(session, counts.possible_leaves());
         session.bond.fetch_min(bond, Ordering::Relaxed);
@@ -274,7 +274,7 @@ impl RelayMeter {
         numbers: BTreeSet<u64>,
     ) {
         let Ok(session) = self.new_session(id, header.clone(), terms) else {
-            return; // it was one when its log was begun
+            return; // the session was valid when its log was created
         };
         let count = numbers.len() as u64;
         *session.counts.lock() = Counts {
@@ -287,7 +287,7 @@ impl RelayMeter {
         self.0.sessions.write().insert(id, Arc::new(session));
     }
 
-    /// Reserves the bond of an unclaimed session that pays this sum, and returns it.
+    /// Reserves and returns the bond of an unclaimed session that pays `sum`.
     pub(crate) fn hold_bond(
         &self,
         id: SessionId,
@@ -300,7 +300,7 @@ impl RelayMeter {
         bond
     }
 
-    /// What the supplier needs to claim all that it has served in this asset.
+    /// Returns the total bond that the supplier needs to claim everything it has served in `asset`.
     pub fn bonds(&self, asset: &str) -> u64 {
         let bonds = self.0.bonds.lock();
         let of_asset = bonds.values().filter(|(other, _)| other == asset);
@@ -319,7 +319,7 @@ impl RelayMeter {
         }
     }
 
-    /// Number of pending requests, and of relays that are not stored yet.
+    /// Returns the number of pending requests plus relays that are not stored yet.
     pub(crate) fn open(&self, id: &SessionId) -> u64 {
         let sessions = self.0.sessions.read();
         sessions.get(id).map_or(0, |session| {
@@ -337,11 +337,11 @@ impl RelayMeter {
         })
     }
 
-    /// Stops accepting requests of a session. To be called in the background: freeing a million numbers takes some
-    /// milliseconds.
+    /// Stops accepting requests for a session. Call this in the background, since freeing a million numbers takes
+    /// several milliseconds.
     pub(crate) fn close(&self, id: &SessionId) {
         let closed = self.0.sessions.write().remove(id);
-        drop(closed); // without the lock
+        drop(closed); // outside the lock
     }
 }
 

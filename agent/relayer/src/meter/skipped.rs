@@ -1,4 +1,4 @@
-//! Served relays that did not meet the difficulty. They are not stored, so a summary of each session is: without it, an
+//! Served relays that did not meet the difficulty. Only a per-session summary of them is stored. Without it, an
 //! application could repeat all of them for free after a restart.
 
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ impl RelayMeter {
         self.shrink_bond(session, &counts);
     }
 
-    /// Summaries of the sessions that still accept requests.
+    /// Returns the summaries of the sessions that still accept requests.
     pub(crate) fn skipped(&self) -> BTreeMap<SessionId, Skipped> {
         let mut all = self.0.restored.lock().clone();
         for (id, session) in self.0.sessions.read().iter() {

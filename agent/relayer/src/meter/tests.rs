@@ -12,7 +12,7 @@ fn meter(share: u64) -> (Arc<TestChannel>, RelayMeter, Arc<MeteredSession>) {
 }
 
 #[test]
-fn a_number_is_served_once_and_free_again_if_nothing_came_of_it() {
+fn number_is_served_once_and_released_on_failure() {
     let (_channel, meter, session) = meter(100);
     let first = meter.count(&session, 7).unwrap();
     let again = meter.count(&session, 7).err();
@@ -23,7 +23,7 @@ fn a_number_is_served_once_and_free_again_if_nothing_came_of_it() {
 }
 
 #[test]
-fn relays_under_way_count_against_the_share() {
+fn pending_relays_count_against_the_share() {
     let (_channel, meter, session) = meter(20); // two requests
     let first = meter.count(&session, 0).unwrap();
     let second = meter.count(&session, 1).unwrap();
@@ -38,7 +38,7 @@ fn relays_under_way_count_against_the_share() {
 }
 
 #[test]
-fn all_sessions_together_need_their_bonds() {
+fn stake_must_cover_the_bonds_of_all_sessions() {
     let (channel, meter, first) = meter(100);
     channel.set_stake(supplier().account(), 2 * first.header.bond - 1, 0);
     meter.count(&first, 0).unwrap().keep();
@@ -49,7 +49,7 @@ fn all_sessions_together_need_their_bonds() {
 }
 
 #[test]
-fn sessions_that_pay_little_leave_bonds_for_others() {
+fn small_sessions_leave_stake_for_other_bonds() {
     let (channel, meter, _) = meter(0);
     channel.set_bond(100 * PRICE);
     channel.set_stake(supplier().account(), 200 * PRICE, 0);
@@ -67,7 +67,7 @@ fn sessions_that_pay_little_leave_bonds_for_others() {
 }
 
 #[test]
-fn what_is_on_disk_counts_after_a_restart() {
+fn stored_relays_count_after_a_restart() {
     let (channel, meter, session) = meter(20);
     meter.resume(session.id, &session.header, session.terms, BTreeSet::from([0, 5]));
     let session = meter.session(&session.id).unwrap();
@@ -83,12 +83,12 @@ fn what_is_on_disk_counts_after_a_restart() {
     assert_eq!(meter.session(&session.id).err(), Some(RelayError::Late));
 }
 
-/// The bond of one that nobody claims would be missed until the next start.
+/// Otherwise the bond of an unclaimed session would stay locked until the next start.
 #[test]
-fn a_session_that_was_not_claimed_in_time_is_forgotten_with_its_bond() {
+fn expired_unclaimed_session_releases_its_bond() {
     let (channel, meter, first) = meter(100);
     channel.set_stake(supplier().account(), first.header.bond, 0);
-    meter.count(&first, 0).unwrap().keep(); // and the disk does not take it
+    meter.count(&first, 0).unwrap().keep(); // the relay is never written to disk
     channel.set_beat(first.header.claim_end);
     let second = meter.session(&channel.open(100).id).unwrap();
     assert!(matches!(meter.count(&second, 0), Err(RelayError::OverShare(_))));
@@ -98,7 +98,7 @@ fn a_session_that_was_not_claimed_in_time_is_forgotten_with_its_bond() {
 }
 
 #[test]
-fn sessions_that_were_never_used_are_forgotten() {
+fn unused_sessions_are_removed() {
     let (channel, meter, session) = meter(20);
     channel.set_beat(session.header.grace_end + 1);
     let next = channel.open(20);
@@ -118,7 +118,7 @@ fn requests_are_refused_while_the_freshness_gate_is_closed() {
     meter.session(&new.id).unwrap();
 }
 
-/// A session of difficulty 4 in which the supplier has committed.
+/// Creates a session of difficulty 4 in which the supplier has committed.
 fn sampled(share: u64) -> (Arc<TestChannel>, RelayMeter, Arc<MeteredSession>) {
     let (channel, meter, _) = meter(0);
     channel.set_difficulty(4);

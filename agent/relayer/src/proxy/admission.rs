@@ -1,4 +1,5 @@
-//! Where relays are checked, signed and counted, for all servers of a supplier: those of [`HttpProxy`](super::HttpProxy), and others.
+//! Verifies, signs and counts relays for all of a supplier's servers, whether or not they belong to
+//! [`HttpProxy`](super::HttpProxy).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,22 +28,23 @@ use crate::relay::{self, Hash, PayloadHash, RelayRequest, RelayResponse};
 use crate::web::body::Fault;
 
 pub(super) const OTHER_PAYLOAD: RelayError =
-    RelayError::Signature("its payload has not come in full, or is not the one that was signed");
+    RelayError::Signature("the request payload is incomplete or does not match the signature");
 
-const NO_REST: RelayError =
-    RelayError::Piece("the rest of this answer is gone; next: ask for the whole answer again");
+const NO_REST: RelayError = RelayError::Piece(
+    "the rest of this response is no longer available; next: request the whole response again",
+);
 
-/// Admits requests to the services of one account. It is the whole proxy of a supplier whose servers start by themselves.
+/// Admits requests to the services of one account. Acts as the entire proxy for a supplier that runs its own servers.
 pub struct Admission {
     channel: Arc<dyn Channel>,
     key: AccountKey,
     account: Account,
     meter: RelayMeter,
-    /// The lowest price of each service.
+    /// The minimum price of each service.
     prices: BTreeMap<String, u64>,
     /// The assets of these prices. A service without an entry is served for any asset.
     assets: BTreeMap<String, ServiceAsset>,
-    /// Tasks that wait to bind the assets.
+    /// Tasks that are waiting to bind the assets.
     binding: Mutex<JoinSet<()>>,
     waiting_max: usize,
     /// The current stream of served relays.
@@ -56,39 +58,40 @@ pub struct AdmittedRequest {
     admission: Arc<Admission>,
     session: Arc<MeteredSession>,
     pub(super) request: RelayRequest,
-    /// The request's reservation, and a slot in the queue, so the response never waits for the miner. None once it is
-    /// counted.
+    /// The request's reservation and a queue slot, so that the response never waits for the miner. `None` once the
+    /// request is counted.
     place: Option<(Reservation, OwnedPermit<Arc<Relay>>)>,
-    /// The application has got a piece of the response, and the back end has not failed. Then the request counts in any case.
+    /// Whether the application has received part of the response and the back end has not failed. If so, the request
+    /// always counts.
     has_begun: Arc<AtomicBool>,
-    /// None: the answer is paid as a whole.
+    /// `None` if the response is paid as a whole.
     pub(super) piece: Option<Piece>,
 }
 
 impl AdmittedRequest {
-    /// The session that pays for it, with its service and price.
+    /// Returns the session that pays for the request, including its service and price.
     pub fn session(&self) -> &SessionHeader {
         &self.session.header
     }
 
-    /// Signs the response. The application accepts no other.
+    /// Signs the response. The application rejects unsigned responses.
     pub fn sign(&self, payload_hash: &Hash) -> RelayResponse {
         let mut response = RelayResponse::new(&self.request.hash(), payload_hash);
         response.sign(&self.admission.key, self.admission.channel.tag());
         response
     }
 
-    /// Counts the request, so that it is claimed. To be called once the response was sent.
+    /// Counts the request so that it is claimed. Call this after the response has been sent.
     pub fn count(mut self, response: &RelayResponse) {
         self.claim(response);
     }
 
-    /// To be set while the application has a part of the response.
+    /// Returns the flag to set once the application has received part of the response.
     pub(super) fn has_begun(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.has_begun)
     }
 
-    /// Takes the rest of the answer to request `before`, if this request asks for it.
+    /// Takes the remainder of the response to request `before`, if this request was signed for it.
     pub(super) fn take_rest(&self, before: u64) -> Result<PausedResponse, RelayError> {
         let request = &self.request.request;
         if request.payload_hash != PayloadHash::of_next_piece(before).end()[..] {
@@ -100,7 +103,7 @@ impl AdmittedRequest {
             .ok_or(NO_REST)
     }
 
-    /// Keeps what follows this piece of an answer until it is asked for.
+    /// Stores the remainder of the response until it is requested.
     pub(super) fn keep(&self, rest: PausedResponse) -> Result<(), Fault> {
         self.admission.paused.keep(&self.request.request, rest)
     }
@@ -126,7 +129,8 @@ impl Drop for AdmittedRequest {
 }
 
 impl Admission {
-    /// For services with the lowest price of each. Signs responses with `key`. The sessions manager has to use the same `meter`.
+    /// Creates an admission for the services in `prices`, which maps each to its minimum price. Responses are signed
+    /// with `key`. The sessions manager must use the same `meter`.
     pub fn new(
         channel: Arc<dyn Channel>,
         key: AccountKey,
@@ -148,7 +152,7 @@ impl Admission {
         }
     }
 
-    /// Serves these services only in sessions of their asset, from [`start`](StartStop::start) on.
+    /// Restricts these services to sessions in their asset, effective from [`start`](StartStop::start).
     #[must_use]
     pub fn with_assets(self, assets: BTreeMap<String, ServiceAsset>) -> Self {
         Self { assets, ..self }
@@ -162,8 +166,8 @@ impl Admission {
         }
     }
 
-    /// Checks a request and reserves its number. The signature is verified late, since it takes longest, but before the
-    /// reservation.
+    /// Validates a request and reserves its number. Signature verification is the slowest check, so it runs last before
+    /// the reservation.
     pub(super) fn check(
         &self,
         request: &RelayRequest,
@@ -195,19 +199,19 @@ impl Admission {
             .is_some_and(|payload_hash| asked.payload_hash != payload_hash[..])
         {
             return Err(RelayError::Signature(
-                "its payload is not the one that was signed",
+                "the request payload does not match the signature",
             ));
         }
         if !request.is_signed_by(session.application, self.channel.tag()) {
             return Err(RelayError::Signature(
-                "the session's application has not signed the request",
+                "the request is not signed by the session's application",
             ));
         }
         let place = self.meter.count(&session, asked.number)?;
         Ok((session, place))
     }
 
-    /// Checks a request that will be served, and reserves what its claim needs.
+    /// Validates a request and reserves the resources for its claim.
     pub fn admit(self: &Arc<Self>, request: RelayRequest) -> Result<AdmittedRequest, RelayError> {
         self.admit_for(None, request)
     }

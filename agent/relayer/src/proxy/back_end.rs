@@ -18,21 +18,21 @@ use crate::web::reach::AllowedTargets;
 use crate::web::url::{UrlError, split_login};
 use crate::web::{FORWARDED_HOST, drop_connection_headers};
 
-/// First pause before a connection is retried, with exponential backoff.
+/// Initial delay of the exponential backoff between connection attempts.
 const PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct BackEnd {
     base: Base,
-    /// From the URL. It replaces the client's `Authorization` header.
+    /// Credentials from the URL. They replace the client's `Authorization` header.
     login: Option<HeaderValue>,
     caller: Caller,
     attempts: u32,
 }
 
 pub(super) enum Body {
-    /// In memory, so it can be sent again.
+    /// A buffered body, which can be resent.
     Whole(bytes::Bytes),
-    /// It streams.
+    /// A streamed body.
     Part(Box<HashedBody>),
 }
 
@@ -64,7 +64,7 @@ impl BackEnd {
         })
     }
 
-    /// Timeout between two pieces of a body.
+    /// Returns the timeout between two chunks of a body.
     pub(super) fn idle_time(&self) -> Duration {
         self.caller.idle_time()
     }
@@ -74,7 +74,8 @@ impl BackEnd {
         self.base.holds(uri)
     }
 
-    /// Forwards a request. Redirects in the response lead to the service, since its clients cannot reach the server itself.
+    /// Forwards a request. Redirects in the response are rewritten to point to the service, since its clients cannot
+    /// reach the back end directly.
     pub(super) async fn ask(
         &self,
         head: request::Parts,
@@ -98,7 +99,7 @@ impl BackEnd {
         }
     }
 
-    /// Retries if the server cannot be reached and the body is in memory.
+    /// Sends the request, retrying if the server is unreachable and the body is buffered.
     async fn send(
         &self,
         head: request::Parts,
@@ -110,11 +111,11 @@ impl BackEnd {
         *request.uri_mut() = self
             .base
             .join(&head.uri)
-            .ok_or_else(|| CallError::Body("its path is too long".to_owned()))?;
+            .ok_or_else(|| CallError::Body("the request path is too long".to_owned()))?;
         *request.headers_mut() = head.headers;
         let headers = request.headers_mut();
         drop_connection_headers(headers);
-        headers.remove(HOST); // that of the back end takes its place
+        headers.remove(HOST); // replaced by the back end's host
         headers.remove(&RELAY);
         if let Some(login) = &self.login {
             headers.insert(AUTHORIZATION, login.clone());

@@ -1,4 +1,4 @@
-//! Relay servers that a program registers, and that [`HttpProxy`](super::HttpProxy) runs beside its HTTP listeners.
+//! Relay servers that a program registers and that [`HttpProxy`](super::HttpProxy) runs alongside its HTTP listeners.
 //!
 //! A service whose URL is `custom:NAME` or `custom:NAME:ARGUMENT` is served by the server that the factory `NAME` creates.
 
@@ -23,7 +23,7 @@ use crate::error::{OptionError, RelayError};
 use crate::relay::{PIECE, RelayRequest, RelayResponse};
 use crate::web::{Body, FlushCallback};
 
-/// An error of a custom server, or of the source of its answer.
+/// An error from a custom server or from the source of its response.
 pub type ServerError = Box<dyn Error + Send + Sync>;
 
 type Factory = Arc<dyn Fn(ServerContext) -> Result<Arc<dyn RelayServer>, ServerError> + Send + Sync>;
@@ -40,8 +40,8 @@ pub enum RegisterError {
     InvalidName(String),
 }
 
-/// Registers a kind of relay server. To be called before the agent runs. The factory is called once for each service and
-/// ordering channel whose settings name it.
+/// Registers a kind of relay server. Call this before running the agent. The factory is called once for each service
+/// and ordering channel whose settings name it.
 pub fn register_relay_server(
     name: &str,
     factory: impl Fn(ServerContext) -> Result<Arc<dyn RelayServer>, ServerError> + Send + Sync + 'static,
@@ -58,14 +58,14 @@ pub fn register_relay_server(
 }
 
 impl BackEndSettings {
-    /// The name and the argument of the custom server that the URL names. None for other URLs.
+    /// Returns the name and argument of the custom server in the URL, or `None` for other URLs.
     pub fn custom_server(&self) -> Option<(&str, &str)> {
         let rest = self.url.strip_prefix("custom:")?;
         Some(rest.split_once(':').unwrap_or((rest, ""))).filter(|(name, _)| !name.is_empty())
     }
 }
 
-/// Creates the custom server of a service. None if the service has an HTTP back end.
+/// Creates the custom server of a service. Returns `None` if the service has an HTTP back end.
 pub(super) fn create(
     admission: &Arc<Admission>,
     service: &str,
@@ -111,7 +111,7 @@ impl ServerContext {
         &self.argument
     }
 
-    /// How long a streamed answer may pause, and how long its rest waits for the next request.
+    /// Returns how long a streamed response may stall, and how long its remainder is kept for the next request.
     pub fn idle_time(&self) -> Duration {
         self.idle_time
     }
@@ -137,7 +137,7 @@ impl ServerContext {
     }
 }
 
-/// A part of a streamed answer.
+/// A frame of a streamed response.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AnswerFrame {
     Data(Bytes),
@@ -149,17 +149,18 @@ pub enum AnswerFrame {
     },
 }
 
-/// The answer to one request: a piece if the supplier's offer has pieces, and otherwise the whole answer.
+/// The response to one request: a single piece if the supplier's offer specifies pieces, otherwise the whole response.
 ///
-/// The request is paid once the first frame was sent, even if the answer is dropped later, unless its source fails.
+/// The request is paid once the first frame has been sent, even if the response is dropped later, unless its source
+/// fails.
 pub struct StreamedAnswer {
     body: Body,
     sent: FlushCallback,
 }
 
 impl AdmittedRequest {
-    /// Streams an answer, cut into the pieces of the supplier's offer. `idle_time` limits each pause of `source`, and the wait
-    /// for the request of the next piece.
+    /// Streams a response, split into the pieces that the supplier's offer specifies. `idle_time` limits each stall of
+    /// `source` and the wait for the next piece's request.
     pub fn stream(
         self,
         source: impl Stream<Item = Result<Bytes, ServerError>> + Send + 'static,
@@ -174,8 +175,8 @@ impl AdmittedRequest {
         StreamedAnswer { body, sent }
     }
 
-    /// Streams the piece that follows the answer to request `before`. The payload of this request must be `next BEFORE` and a
-    /// line feed.
+    /// Streams the piece that follows the response to request `before`. The payload of this request must be
+    /// `next BEFORE` and a line feed.
     pub fn next_piece(self, before: u64) -> Result<StreamedAnswer, RelayError> {
         let sent = FlushCallback::default();
         let body = RequestContext::new(self, &sent).resume(before)?.into_body();
@@ -184,8 +185,8 @@ impl AdmittedRequest {
 }
 
 impl StreamedAnswer {
-    /// The next frame, or None after [`AnswerFrame::End`]. Each call confirms that the previous frame was sent, so call it
-    /// until it returns None. After an error, drop the answer.
+    /// Returns the next frame, or `None` after [`AnswerFrame::End`]. Each call confirms that the previous frame was
+    /// sent, so keep calling until it returns `None`. Drop the response after an error.
     pub async fn next(&mut self) -> Result<Option<AnswerFrame>, ServerError> {
         self.sent.flushed();
         let Some(frame) = self.body.frame().await.transpose()? else {

@@ -6,18 +6,18 @@
 //!                                                                                   RelaysObservable <──┘
 //! ```
 //!
-//! What the application has signed is the hash of a body that is still coming. A body of up to 64 KiB is read before anything is
-//! done, and one that does not fit is refused. A larger one streams, and the back end gets its last piece once the hash is right:
-//! it never has a whole request that nobody has signed.
+//! The application signs the hash of the body, which can be verified only once the body has arrived. A body of up to 64
+//! KiB is read first and refused if the hash does not match. A larger body is streamed, and its last chunk is withheld
+//! until the hash is verified, so the back end never receives a complete unsigned request.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `admission` | what all servers share: checks, keys, and the way to the miner |
-//! | `server` | one listener: from a request to its response |
-//! | `custom` | servers that a program registers, and their streamed answers |
-//! | `response` | responses that are signed at their end |
-//! | `pieces` | answers that are paid in pieces |
-//! | `back_end` | where a service is, with time limits and repeated attempts |
+//! | `admission` | state shared by all servers: checks, keys and the queue to the miner |
+//! | `server` | request handling for one listener |
+//! | `custom` | servers that a program registers, and their streamed responses |
+//! | `response` | responses with a trailing signature |
+//! | `pieces` | responses that are paid in pieces |
+//! | `back_end` | the connection to a service, with timeouts and retries |
 
 mod admission;
 mod back_end;
@@ -53,29 +53,29 @@ pub use custom::{
 };
 use server::{BackEnds, HttpServer};
 
-/// Most pending relays and relays that wait for the miner: some 40 MB.
+/// Maximum number of relays that are pending or queued for the miner: about 40 MB.
 const WAITING_MAX: usize = 65_536;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackEndSettings {
     /// Base URL of the server, or `custom:NAME[:ARGUMENT]` for a [registered](register_relay_server) one.
     pub url: String,
-    /// The lowest price for which it is served.
+    /// The minimum price at which the service is served.
     pub price_min: u64,
     pub patience: Timeouts,
-    /// Most attempts to connect.
+    /// Maximum number of connection attempts.
     pub attempts: u32,
 }
 
 #[derive(Clone, Debug)]
 pub struct RelayerProxySettings {
-    /// Its listeners. Each serves all services.
+    /// The listeners. Each serves all services.
     pub listeners: Vec<ListenerSettings>,
     /// Services by name.
     pub services: BTreeMap<String, BackEndSettings>,
     /// Additional root certificates for back ends, in DER.
     pub trusted: Vec<CertificateDer<'static>>,
-    /// Most pending relays and relays that wait for the miner. Further requests are refused.
+    /// Maximum number of relays that are pending or queued for the miner. Further requests are refused.
     pub waiting_max: usize,
     pub counts: RelayCounts,
 }
@@ -83,19 +83,19 @@ pub struct RelayerProxySettings {
 /// Requests by result.
 #[derive(Clone, Debug)]
 pub struct RelayCounts {
-    /// Served, and counted.
+    /// Requests that were served and counted.
     pub served: Counter,
-    /// Refused, by the name of the refusal.
+    /// Refused requests, by refusal name.
     pub refused: BTreeMap<&'static str, Counter>,
-    /// Started but not counted: the back end has failed, or the application has disconnected before
-    /// any of the response has left.
+    /// Requests that were started but not counted, because the back end failed or the application disconnected before
+    /// any of the response was sent.
     pub failed: Counter,
 }
 
 /// The proxy of one supplier.
 pub struct HttpProxy {
     admission: Arc<Admission>,
-    /// The listeners of the settings.
+    /// The configured listeners.
     own: Vec<Arc<HttpServer>>,
     servers: Vec<Arc<dyn RelayServer>>,
     /// Serializes starts and stops.
@@ -113,7 +113,7 @@ impl Default for RelayCounts {
 }
 
 impl BackEndSettings {
-    /// At this URL, for any price.
+    /// Returns the default settings for `url`, with no minimum price.
     pub fn new(url: &str) -> Self {
         Self {
             url: url.to_owned(),
@@ -137,7 +137,7 @@ impl Default for RelayerProxySettings {
 }
 
 impl HttpProxy {
-    /// Signs responses with `key`. The sessions manager has to use the same `meter`.
+    /// Creates a proxy that signs responses with `key`. The sessions manager must use the same `meter`.
     pub fn new(
         channel: Arc<dyn Channel>,
         key: AccountKey,
@@ -202,12 +202,12 @@ impl HttpProxy {
         self
     }
 
-    /// Where servers of another kind have their requests for these services checked and counted.
+    /// Returns the admission through which other kinds of server validate and count requests for these services.
     pub fn admission(&self) -> Arc<Admission> {
         Arc::clone(&self.admission)
     }
 
-    /// Addresses of its own listeners, once they have started.
+    /// Returns the addresses of the proxy's own listeners, once they have started.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.own.iter().filter_map(|server| server.address()).collect()
     }
@@ -215,13 +215,13 @@ impl HttpProxy {
 
 #[async_trait]
 impl StartStop for HttpProxy {
-    /// Starts all servers. The first error stops those that run.
+    /// Starts all servers. On the first error, stops those already running.
     async fn start(&self, ct: Ct) -> Result<(), RelayError> {
         let _one_at_a_time = self.running.lock().await;
         self.admission.start(ct.clone()).await?;
         for (started, server) in self.servers.iter().enumerate() {
             if let Err(error) = server.start(ct.clone()).await {
-                // The error of the start is the relevant one.
+                // Report the start error rather than a failure to stop.
                 drop(stop_all(&self.servers[..started], &ct).await);
                 return Err(error);
             }
@@ -229,7 +229,7 @@ impl StartStop for HttpProxy {
         Ok(())
     }
 
-    /// Stops all servers, also after an error of one.
+    /// Stops all servers, even if some fail to stop.
     async fn stop(&self, ct: Ct) -> Result<(), RelayError> {
         let _one_at_a_time = self.running.lock().await;
         let stopped = stop_all(&self.servers, &ct).await;

@@ -1,4 +1,4 @@
-//! Answers that are paid in pieces. What is left after one waits for the request of the next.
+//! Responses that are paid in pieces. After each piece, the remainder is kept until the next piece is requested.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -17,32 +17,32 @@ use crate::piece::Piece;
 use crate::web::Body;
 use crate::web::body::Fault;
 
-/// Each holds a connection to a back end.
+/// Maximum number of paused responses. Each holds a connection to a back end.
 const RESTS_MAX: usize = 1024;
 
-/// What comes after a piece: bytes that were read already, and the others.
+/// The data after a piece: the buffered bytes and the unread body.
 pub(super) type RemainingBody = (Bytes, Body);
 
-/// An answer whose next piece was not asked for yet.
+/// A response whose next piece has not been requested yet.
 pub(super) struct PausedResponse {
     pub(super) status: StatusCode,
     pub(super) later: RemainingBody,
     pub(super) idle_time: Duration,
 }
 
-/// By session, and number of the request for the last piece.
+/// Paused responses, keyed by session and the request number of the previous piece.
 #[derive(Default)]
 pub(super) struct PausedResponses(Arc<Mutex<HashMap<(Bytes, u64), PausedResponse>>>);
 
 impl PausedResponses {
-    /// Keeps it for as long as an answer may pause.
+    /// Stores the response until its idle timeout expires.
     pub(super) fn keep(&self, request: &Request, rest: PausedResponse) -> Result<(), Fault> {
         let key = (request.session.clone(), request.number);
         let idle_time = rest.idle_time;
         {
             let mut paused = self.0.lock();
             if paused.len() >= RESTS_MAX {
-                return Err("too many answers wait for their applications".into());
+                return Err("too many responses are waiting for their next piece to be requested".into());
             }
             paused.insert(key.clone(), rest);
         }
@@ -59,20 +59,20 @@ impl PausedResponses {
     }
 }
 
-/// One piece of an answer.
+/// One piece of a response.
 pub(super) struct PieceBody {
     piece: Piece,
-    /// None after the end of the piece.
+    /// `None` after the end of the piece.
     answer: Option<RemainingBody>,
-    /// Bytes of the piece so far.
+    /// Bytes sent in this piece so far.
     sent: u64,
-    /// When the first of them came.
+    /// When the first byte arrived.
     begun: Option<Instant>,
     later: Arc<Mutex<Option<RemainingBody>>>,
 }
 
 impl PieceBody {
-    /// Leaves in `later` what comes after the piece. Nothing: the answer has ended with it.
+    /// The data after the piece is stored in `later`, which stays empty if the response ends with this piece.
     pub(super) fn new(
         piece: Piece,
         answer: RemainingBody,

@@ -23,8 +23,8 @@ pub(super) struct RequestContext {
     out: FlushCallback,
 }
 
-/// Sets `has_begun` once a piece was written, unless the back end fails after it. An application that goes away then has to pay, or
-/// it could have all but the end of each response for nothing.
+/// Sets `has_begun` once the first chunk is written, and clears it if the back end then fails. An application that
+/// disconnects after that point must pay. Otherwise it could get all but the end of each response for free.
 fn charged_from_first_piece(body: Body, has_begun: Arc<AtomicBool>, out: FlushCallback) -> Body {
     let (failed, after_failure, mut is_first) = (Arc::clone(&has_begun), out.clone(), true);
     let body = body.map_frame(move |piece| {
@@ -48,7 +48,7 @@ impl RequestContext {
         Self { admitted, out }
     }
 
-    /// Serves the piece that follows the answer to request `before`.
+    /// Serves the piece that follows the response to request `before`.
     pub(super) fn resume(self, before: u64) -> Result<Response<Body>, RelayError> {
         let rest = self.admitted.take_rest(before)?;
         let mut response = Response::new(rest.later);
@@ -56,13 +56,13 @@ impl RequestContext {
         Ok(self.respond(response, rest.idle_time))
     }
 
-    /// Streams the response, or a piece of it, and signs that at its end.
+    /// Streams the response, or one piece of it, and signs it at the end.
     pub(super) fn respond(self, response: Response<RemainingBody>, idle_time: Duration) -> Response<Body> {
         let (mut head, answer) = response.into_parts();
         let hash = PayloadHash::of_response(head.status);
         drop_connection_headers(&mut head.headers);
         head.headers.remove(&RELAY);
-        head.headers.remove(CONTENT_LENGTH); // only a body in pieces can have a trailer
+        head.headers.remove(CONTENT_LENGTH); // only a chunked body can have trailers
         head.headers.insert(
             TRAILER,
             HeaderValue::from_static("ordain-relay, ordain-relay-piece"),
@@ -95,7 +95,7 @@ impl RequestContext {
         Response::from_parts(head, charged_from_first_piece(body.boxed(), has_begun, out))
     }
 
-    /// Signs a response without a body in its headers.
+    /// Signs a response that has no body, putting the signature in the headers.
     pub(super) fn respond_at_once(self, response: Response<Incoming>) -> Response<Body> {
         let hash = PayloadHash::of_response(response.status()).end();
         let (mut head, _) = response.into_parts();
@@ -104,7 +104,7 @@ impl RequestContext {
         Response::from_parts(head, whole(Bytes::new()))
     }
 
-    /// Signs the response, and counts it once it is fully written.
+    /// Signs the response and counts it once it is fully written.
     fn end(self, payload_hash: &Hash) -> HeaderValue {
         let response = self.admitted.sign(payload_hash);
         let (header, admitted) = (response.header(), self.admitted);

@@ -25,13 +25,13 @@ use crate::web::calls::CallError;
 use crate::web::listener::{Answer, Listener, ListenerSettings};
 use crate::web::{Body, FlushCallback, drop_connection_headers, has_body, text};
 
-/// How long a back end may take to read the rest of a request after its response.
+/// How long a back end may take to read the rest of a request after responding.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// By service.
+/// Back ends by service name.
 pub(super) type BackEnds = BTreeMap<String, BackEnd>;
 
-/// A listener with all services of its proxy.
+/// A listener that serves all services of its proxy.
 pub(super) struct HttpServer {
     relaying: RelayHandler,
     settings: ListenerSettings,
@@ -55,7 +55,7 @@ impl HttpServer {
         }
     }
 
-    /// Its address, once it has started.
+    /// Returns the bound address, once the server has started.
     pub(super) fn address(&self) -> Option<SocketAddr> {
         self.address.get().copied()
     }
@@ -67,7 +67,7 @@ impl StartStop for HttpServer {
         let opening = Listener::open(&self.settings);
         let listener = ct.run_until_cancelled(opening).await;
         let listener = listener.ok_or(RelayError::Cancelled)??;
-        let _ = self.address.set(listener.address()); // it starts once
+        let _ = self.address.set(listener.address()); // the server starts only once
         let serving = supervisor::Task::scoped("relay listener")
             .spawn(listener.serve(self.relaying.clone(), self.stop.clone()));
         *self.serving.lock() = Some(serving);
@@ -78,7 +78,7 @@ impl StartStop for HttpServer {
         self.stop.cancel();
         let serving = self.serving.lock().take();
         let Some(serving) = serving else {
-            return Ok(()); // it does not run
+            return Ok(()); // not running
         };
         let ended = ct.run_until_cancelled(serving).await;
         ended.map(drop).ok_or(RelayError::Cancelled)
@@ -117,7 +117,7 @@ impl RelayHandler {
         }
         let back_end = self.back_end(&admitted)?;
         if !back_end.has(&head.uri) {
-            let why = "the path leads out of the service; next: leave out the two dots";
+            let why = "the path points outside the service; next: remove the '..' segments";
             return Ok(text(StatusCode::BAD_REQUEST, why));
         }
         let (method, is_sent) = (head.method.clone(), Ct::new());
@@ -126,12 +126,12 @@ impl RelayHandler {
         let response = match back_end.ask(head, body, &is_sent).await {
             Ok(response) => response,
             Err(CallError::Body(reason)) => {
-                tracing::debug!("a request was not passed on: {reason}");
+                tracing::debug!("cannot forward a request: {reason}");
                 return Err(OTHER_PAYLOAD);
             }
             Err(error) => return Ok(unanswered(&error)),
         };
-        // Failures of the back end are not paid, nor requests that it has not read.
+        // Back-end failures and requests that the back end did not read are not paid.
         if response.status().is_server_error() || !is_read(response.status(), &is_sent).await {
             return Ok(not_counted(response));
         }
@@ -155,11 +155,11 @@ impl RelayHandler {
 
     fn refuse(&self, error: &RelayError) -> Response<Body> {
         let Some((name, status)) = error.refusal() else {
-            tracing::warn!("a request is not served: {error}");
+            tracing::warn!("cannot serve a request: {error}");
             // The reason names local files, so it is only logged.
             return text(
                 StatusCode::INTERNAL_SERVER_ERROR,
-                "this supplier cannot serve requests at the moment; next: try another one, or again later",
+                "this supplier cannot serve requests at the moment; next: try another supplier, or retry later",
             );
         };
         if let Some(refused) = self.admission.counts.refused.get(name) {
@@ -173,16 +173,16 @@ impl RelayHandler {
 }
 
 fn unanswered(error: &CallError) -> Response<Body> {
-    tracing::warn!("the server of a service does not do its work: {error}");
+    tracing::warn!("the request to a service's back end failed: {error}");
     let status = match error {
         CallError::Silent { .. } => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::BAD_GATEWAY,
     };
     let mut response = text(
         status,
-        "the supplier's server does not answer, and nothing was counted; next: try again, or another supplier",
+        "the supplier's server did not respond, and the request was not charged; next: retry, or try another supplier",
     );
-    // Tells the application that the request was not executed, so it can ask another supplier.
+    // Signals that the request was not executed, so the application can try another supplier.
     if matches!(error, CallError::Unreachable(_)) {
         let name = HeaderValue::from_static(DOWN);
         response.headers_mut().insert(&REFUSED, name);
@@ -191,10 +191,11 @@ fn unanswered(error: &CallError) -> Response<Body> {
 }
 
 const NO_PIECES: RelayError = RelayError::Piece(
-    "this service is paid in pieces, which this gateway does not ask for; next: buy it with a newer version, or from another supplier",
+    "this service is paid in pieces, which this gateway does not support; next: upgrade the gateway, or use \
+     another supplier",
 );
 
-/// Checks the hash of a small body. A large one is checked while it is streamed, and aborted if it is wrong.
+/// Verifies the hash of a small body. A large body is verified while it is streamed, and aborted on a mismatch.
 async fn check_body(
     back_end: &BackEnd,
     mut hash: PayloadHash,
@@ -229,7 +230,7 @@ async fn check_body(
     }
 }
 
-/// Whether the back end has read the whole request, which may be after its response.
+/// Whether the back end has read the whole request, which it may finish after responding.
 async fn is_read(status: StatusCode, is_sent: &Ct) -> bool {
     if is_sent.is_cancelled() {
         return true;
@@ -237,13 +238,13 @@ async fn is_read(status: StatusCode, is_sent: &Ct) -> bool {
     !status.is_client_error() && timeout(DRAIN_TIMEOUT, is_sent.cancelled()).await.is_ok()
 }
 
-/// Forwards an error of the back end without a signature, which tells the application that it is not counted.
+/// Forwards a back-end error without a signature, which signals to the application that the request is not counted.
 fn not_counted(response: Response<Incoming>) -> Response<Body> {
     if response.status().as_u16() < 400 {
         return text(
             StatusCode::BAD_GATEWAY,
-            "the supplier's server has answered without reading the whole request, and nothing was counted; next: send less, or \
-             try another supplier",
+            "the supplier's server responded without reading the whole request, and the request was not \
+             charged; next: send a smaller request, or try another supplier",
         );
     }
     let (mut head, body) = response.into_parts();

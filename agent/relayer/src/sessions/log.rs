@@ -4,8 +4,8 @@
 //! mark 4 | length 4 | CRC-32C of length and content 4 | content
 //! ```
 //!
-//! An incomplete record at the end, after a crash, is removed when the file is opened. A damaged record is skipped: the
-//! mark shows where the next one starts.
+//! An incomplete last record, left by a crash, is truncated when the file is opened. A corrupt record is skipped by
+//! scanning for the next mark.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 const MARK: [u8; 4] = [0xb7, 0x1e, 0x5a, 0xd3];
 const HEAD_BYTES: usize = 12;
-/// Longest content. A leaf has at most 2 KiB (`docs/spec/services.md` §1.5).
+/// Maximum content size. A leaf is at most 2 KiB (`docs/spec/services.md` §1.5).
 pub(super) const CONTENT_BYTES_MAX: usize = 4 << 10;
 const READ_BYTES: usize = 1 << 20;
 
@@ -22,15 +22,15 @@ const READ_BYTES: usize = 1 << 20;
 pub(super) struct Log {
     file: File,
     path: PathBuf,
-    /// Where the next record goes.
+    /// Offset of the next record.
     end: u64,
-    /// Records that are not written yet.
+    /// Buffered records that are not written yet.
     waiting: Vec<u8>,
 }
 
 impl Log {
-    /// Opens or creates a file, whose directory entry is durable when this returns. `each` gets the position and the
-    /// content of all records.
+    /// Opens or creates the file and makes its directory entry durable. Calls `each` with the position and content of
+    /// every record.
     pub(super) fn open(path: &Path, each: impl FnMut(u64, &[u8])) -> io::Result<Self> {
         let mut log = Self::open_unread(path)?;
         log.end = read(&mut log.file, path, each)?;
@@ -38,7 +38,7 @@ impl Log {
         if length > log.end {
             let cut = length - log.end;
             tracing::warn!(
-                "{}: the last {cut} bytes are no whole record, and are cut off: a crash has ended their writing",
+                "{}: truncating the last {cut} bytes, an incomplete record left by a crash",
                 path.display()
             );
             log.file.set_len(log.end)?;
@@ -46,7 +46,7 @@ impl Log {
         Ok(log)
     }
 
-    /// Opens a file that is no longer written, without reading it.
+    /// Opens a file that is no longer written to, without reading it.
     pub(super) fn open_unread(path: &Path) -> io::Result<Self> {
         let is_new = !path.try_exists()?;
         let mut options = OpenOptions::new();
@@ -72,7 +72,7 @@ impl Log {
         let length: usize = parts.iter().map(|part| part.len()).sum();
         if length > CONTENT_BYTES_MAX {
             return Err(io::Error::other(format!(
-                "a record of {length} bytes is too long; {CONTENT_BYTES_MAX} are allowed"
+                "a record of {length} bytes exceeds the limit of {CONTENT_BYTES_MAX} bytes"
             )));
         }
         let length = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes();
@@ -85,7 +85,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes and syncs added records. Can be retried after an error.
+    /// Writes and syncs the buffered records. Safe to retry after an error.
     pub(super) fn sync(&mut self) -> io::Result<()> {
         if self.waiting.is_empty() {
             return Ok(());
@@ -104,7 +104,7 @@ impl Log {
         Ok(())
     }
 
-    /// The content of the record at a position.
+    /// Returns the content of the record at a position.
     pub(super) fn read_at(&self, place: u64) -> io::Result<Vec<u8>> {
         let mut record = vec![0; HEAD_BYTES];
         self.file.read_exact_at(&mut record, place)?;
@@ -118,17 +118,17 @@ impl Log {
 }
 
 fn damaged() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "a record is damaged")
+    io::Error::new(io::ErrorKind::InvalidData, "a record is corrupt")
 }
 
-/// The content's length in a record's head, if it is valid.
+/// Returns the content length from a record header, if the header is valid.
 fn length(head: &[u8]) -> Option<usize> {
     let length = head.strip_prefix(&MARK)?.first_chunk()?;
     let length = usize::try_from(u32::from_be_bytes(*length)).ok()?;
     (length <= CONTENT_BYTES_MAX).then_some(length)
 }
 
-/// The content of the record at the start of `bytes`, if it is complete and valid.
+/// Returns the content of the record at the start of `bytes`, if it is complete and valid.
 fn whole(bytes: &[u8]) -> Option<&[u8]> {
     let length = length(bytes)?;
     let checksum = bytes.get(8..HEAD_BYTES)?;
@@ -139,7 +139,7 @@ fn whole(bytes: &[u8]) -> Option<&[u8]> {
 
 /// Reads a file from the start. Returns the end of its last valid record.
 fn read(file: &mut File, path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::Result<u64> {
-    // `buffer[at..]` lies at `place` in the file.
+    // `buffer[at..]` starts at file offset `place`.
     let (mut buffer, mut at, mut place, mut end) = (Vec::new(), 0, 0u64, 0u64);
     loop {
         fill(file, &mut buffer, &mut at)?;
@@ -151,7 +151,7 @@ fn read(file: &mut File, path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::R
             if place > end {
                 let lost = place - end;
                 tracing::error!(
-                    "{}: {lost} bytes behind byte {end} are damaged, and are passed over; check the disk",
+                    "{}: skipping {lost} corrupt bytes at offset {end}; check the disk",
                     path.display()
                 );
             }
@@ -167,7 +167,7 @@ fn read(file: &mut File, path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::R
     }
 }
 
-/// Fills the buffer so that it has the longest possible record after `at`, or the rest of the file.
+/// Fills the buffer until it holds a maximum-size record after `at`, or the rest of the file.
 fn fill(file: &mut File, buffer: &mut Vec<u8>, at: &mut usize) -> io::Result<()> {
     while buffer.len() - *at < HEAD_BYTES + CONTENT_BYTES_MAX {
         buffer.drain(..*at);
@@ -196,9 +196,9 @@ mod tests {
         contents
     }
 
-    /// Records of 0 to `count` - 1 bytes.
+    /// Writes records of 0 to `count - 1` bytes.
     fn written(path: &Path, count: u8) -> Vec<u8> {
-        let mut log = Log::open(path, |_, _| panic!("it is new")).unwrap();
+        let mut log = Log::open(path, |_, _| panic!("a new log has no records")).unwrap();
         for number in 0..count {
             let content = vec![number; usize::from(number)];
             log.append(&[
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_was_cut_off_anywhere_costs_only_what_was_not_whole() {
+    fn truncation_loses_only_the_incomplete_record() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("log");
         let bytes = written(&path, 6);
@@ -223,7 +223,7 @@ mod tests {
             })
             .collect();
         for cut in 0..=bytes.len() {
-            // What a crash leaves may also be as long as it should be, and empty.
+            // A crash may also leave a file of the right length with a zeroed tail.
             for filled in [cut, bytes.len()] {
                 let mut left = bytes[..cut].to_vec();
                 left.resize(filled, 0);
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_byte_costs_one_record() {
+    fn corrupt_byte_loses_one_record() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("log");
         let bytes = written(&path, 5);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_found_by_their_places_also_beyond_what_is_read_at_a_time() {
+    fn records_are_readable_by_position_across_read_buffers() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("log");
         let mut log = Log::open(&path, |_, _| {}).unwrap();

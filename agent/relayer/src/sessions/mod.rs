@@ -5,16 +5,16 @@
 //!                                                                    ^── stage: what is next, at each block
 //! ```
 //!
-//! Relays are appended to a file for each session, not to the member's store: a store with ordered keys would rewrite
-//! many pages at 10,000 relays a second. The file is deleted when the session is settled. Only the stage of a session
-//! is in the store, under `relay/tree/{session}`.
+//! Relays are appended to a per-session file rather than the member's store, because an ordered store would rewrite
+//! many pages at 10,000 relays per second. The file is deleted when the session is settled. The store holds only the
+//! session's stage, under `relay/tree/{session}`.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `stage` | what a session needs next: a pure function |
-//! | `records` | what is kept of sessions beside their relays |
-//! | `steps` | how that is done |
-//! | `writer` | relays on their way to the disk |
+//! | `stage` | a pure function that decides a session's next step |
+//! | `records` | stored session metadata |
+//! | `steps` | execution of the steps |
+//! | `writer` | writing relays to disk |
 //! | `sampling` | commitments, and the record of skipped relays |
 //! | `tree`, `log` | [`SessionTree`], and the files that implement it |
 
@@ -56,11 +56,11 @@ pub use tree::{LoggedTree, LoggedTrees, SessionTree, SessionTrees, TreeError};
 /// Settings of a sessions manager.
 #[derive(Clone, Debug)]
 pub struct RelayerSessionsManagerSettings {
-    /// Relays within this time are written together. Including the write it has to stay below 50 ms.
+    /// Relays that arrive within this time are written together. This time plus the write must stay below 50 ms.
     pub group_time: Duration,
-    /// How long a claim waits for requests that were pending at the end of the grace time.
+    /// How long a claim waits for requests that were pending at the end of the grace period.
     pub closing_time: Duration,
-    /// Pause before a failed step is retried.
+    /// Delay before a failed step is retried.
     pub pause: Duration,
     pub counts: SessionCounts,
 }
@@ -74,7 +74,7 @@ pub struct SessionCounts {
     pub income: Income,
 }
 
-/// Income by asset since the start of the program. Cheap to clone.
+/// Income by asset since the program started. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Income(Arc<Mutex<BTreeMap<String, u64>>>);
 
@@ -85,7 +85,7 @@ impl Income {
         *sum = sum.saturating_add(amount);
     }
 
-    /// The sum of each asset.
+    /// Returns the total for each asset.
     pub fn by_asset(&self) -> BTreeMap<String, u64> {
         self.0.lock().clone()
     }
@@ -105,7 +105,7 @@ impl Default for RelayerSessionsManagerSettings {
 /// Dependencies of a sessions manager.
 #[derive(Clone)]
 pub struct SessionsParts {
-    /// Where sessions are opened, claimed and paid.
+    /// The channel on which sessions are opened, claimed and paid.
     pub channel: Arc<dyn Channel>,
     /// The key of the supplier's account.
     pub key: AccountKey,
@@ -122,9 +122,9 @@ pub struct SessionsParts {
 pub struct SessionStatus {
     pub header: SessionHeader,
     pub stage: Stage,
-    /// Number of served requests. For a claimed sample, the number that it stands for.
+    /// Number of served requests. For a claimed sample, the number that the sample represents.
     pub relays: u64,
-    /// The last beat of its stage.
+    /// The last beat of the current stage.
     pub due: u64,
 }
 
@@ -144,7 +144,7 @@ struct Shared {
     known: Mutex<BTreeMap<SessionId, TreeRecord>>,
     /// Sessions that accept relays.
     active: tokio::sync::Mutex<Active>,
-    /// Cancelled when no more relays arrive; writers then end after the last one.
+    /// Cancelled when no more relays will arrive. The writers then exit after writing the last one.
     stopping: Ct,
     writers: TaskTracker,
     /// Cancelled to stop everything else.
@@ -152,7 +152,7 @@ struct Shared {
     tasks: TaskTracker,
 }
 
-/// Why a step has failed. It is retried.
+/// Why a step failed. Failed steps are retried.
 #[derive(Debug, thiserror::Error)]
 enum StepError {
     #[error(transparent)]
@@ -161,9 +161,9 @@ enum StepError {
     Tree(#[from] TreeError),
     #[error("{0}")]
     File(String),
-    #[error("it came after its session was closed")]
+    #[error("the relay arrived after its session was closed")]
     TooLate,
-    #[error("it cannot be read")]
+    #[error("cannot decode the relay")]
     Unreadable,
     #[error("{0}")]
     Refused(String),
@@ -187,13 +187,13 @@ impl From<StepError> for RelayError {
 }
 
 impl LoggedSessions {
-    /// Idle until it is started.
+    /// Creates a manager, which is idle until started.
     pub fn new(parts: SessionsParts, settings: RelayerSessionsManagerSettings) -> Self {
         let trees = LoggedTrees::new(&parts.folder, parts.key.account());
         Self::with_trees(parts, settings, Arc::new(trees))
     }
 
-    /// Like [`new`](Self::new), with another storage for the trees.
+    /// Like [`new`](Self::new), with custom storage for the trees.
     pub fn with_trees(
         parts: SessionsParts,
         settings: RelayerSessionsManagerSettings,
@@ -217,7 +217,7 @@ impl LoggedSessions {
         }))
     }
 
-    /// The unsettled sessions, sorted by id.
+    /// Returns the unsettled sessions, sorted by ID.
     pub fn status(&self) -> Vec<SessionStatus> {
         let known = self.0.known.lock();
         let status = known.iter().map(|(id, record)| {
@@ -260,7 +260,7 @@ impl StartStop for LoggedSessions {
         Ok(())
     }
 
-    /// Returns when all received relays are durable. Submitted messages continue without it.
+    /// Returns when all received relays are durable. Submitted messages stay in flight.
     async fn stop(&self, ct: Ct) -> Result<(), RelayError> {
         self.0.stopping.cancel();
         self.0.writers.close();

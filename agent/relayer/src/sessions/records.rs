@@ -21,7 +21,7 @@ impl Shared {
         [RECORDS[0], id, &self.account.0].concat()
     }
 
-    /// Stores the record of a session. Durable when this returns.
+    /// Durably stores the record of a session.
     pub(super) async fn note(&self, id: SessionId, record: TreeRecord) -> Result<(), StepError> {
         let write = Writes::from([(self.record_key(&id), Some(record.encode_to_vec()))]);
         self.records.write(write).await?;
@@ -61,7 +61,7 @@ impl Shared {
             };
             if supplier != self.account.0 {
                 tracing::warn!(
-                    "session {} was served by account {}; start the agent with its key to be paid for it",
+                    "session {} was served by account {}; start the agent with that account's key to claim the payment",
                     hex::encode(id),
                     hex::encode(supplier)
                 );
@@ -70,7 +70,7 @@ impl Shared {
             let record: TreeRecord = self.records.decode(&key, &value)?;
             match self.resume(*id, &record) {
                 Ok(tree) => active.extend(tree.map(|tree| (*id, tree))),
-                // Retried with the claim, without affecting other sessions.
+                // Retried at claim time, without affecting other sessions.
                 Err(error) => tracing::error!("session {}: {error}", hex::encode(id)),
             }
             self.known.lock().insert(*id, record);
@@ -101,7 +101,7 @@ impl Shared {
     }
 }
 
-/// The number of the request in a leaf.
+/// Returns the request number in a leaf.
 fn number(relay: &[u8]) -> Option<u64> {
     let relay = Relay::decode(relay).ok()?;
     Some(Request::decode(relay.request).ok()?.number)

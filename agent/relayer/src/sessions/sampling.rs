@@ -15,7 +15,8 @@ use super::{Shared, StepError};
 use crate::channel::{ChannelError, signed};
 use crate::meter::{SessionId, Skipped};
 
-/// After a crash, an application can repeat the skipped requests of this last interval without paying.
+/// How often the summary is stored. After a crash, an application can repeat the skipped requests of the last interval
+/// without paying.
 const SKIPPED_INTERVAL: Duration = Duration::from_secs(1);
 /// Limits the delay of a shutdown while the disk is full.
 const SKIPPED_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,13 +24,13 @@ const SKIPPED_TIMEOUT: Duration = Duration::from_secs(2);
 /// The record `relay/skipped/{supplier}`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct SkippedRecord {
-    /// By session id, in hexadecimal.
+    /// Keyed by hex-encoded session ID.
     #[prost(btree_map = "string, message", tag = "1")]
     sessions: BTreeMap<String, Skipped>,
 }
 
 impl Shared {
-    /// None if every relay of the session counts.
+    /// Returns the session's sampler, or `None` if every relay counts.
     pub(super) fn sampler(&self, session: &[u8], terms: SessionTerms) -> Option<Sampler> {
         let derive = || Sampler::derive(&self.key, self.channel.tag(), session, terms.difficulty);
         terms.is_sampled().then(derive)
@@ -39,7 +40,7 @@ impl Shared {
         loop {
             let height = self.channel.now().height;
             if let Err(error) = self.commit_all().await {
-                tracing::warn!("cannot commit to a sampled session, and will retry: {error}");
+                tracing::warn!("cannot commit to a sampled session, will retry: {error}");
                 sleep(self.settings.pause).await;
             }
             self.channel.beyond(height).await;
@@ -91,7 +92,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Stores the summary whenever it has changed, and a last time when the manager stops.
+    /// Stores the summary whenever it changes, and once more when the manager stops.
     pub(super) async fn store_skipped_periodically(&self) {
         let mut stored = BTreeMap::new();
         loop {

@@ -13,7 +13,7 @@ use services::wire::relay::{Challenged, Claimed, SessionHeader, SessionTerms, Se
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Stage {
-    /// It accepts requests.
+    /// The session accepts requests.
     Active = 0,
     /// The tree is flushed, and the claim is pending.
     Claiming = 1,
@@ -21,7 +21,7 @@ pub enum Stage {
     Claimed = 2,
     /// The claim was challenged.
     Proving = 3,
-    /// Paid, or lost.
+    /// The session was paid or lost.
     Settled = 4,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct TreeRecord {
     pub(super) header: Option<SessionHeader>,
     #[prost(enumeration = "Stage", tag = "2")]
     pub(super) stage: i32,
-    /// From stage `Claiming` on.
+    /// Set from stage `Claiming` onwards.
     #[prost(bytes = "bytes", tag = "3")]
     pub(super) root: Bytes,
     /// The last leaf proof that was sent.
@@ -67,11 +67,11 @@ pub(super) enum Step {
     Note,
     /// Prove the leaves of these challenges.
     Prove(Vec<Challenged>),
-    /// Report the result and delete the files. None if the channel has removed the session.
+    /// Report the result and delete the files. `None` if the channel has removed the session.
     Settle(Option<Settled>),
 }
 
-/// The next step. None: wait for the channel.
+/// Returns the next step, or `None` to wait for the channel.
 pub(super) fn next(header: &SessionHeader, stage: Stage, seen: &ChannelView) -> Option<Step> {
     if let Some(outcome) = seen.outcome {
         return Some(Step::Settle(Some(outcome)));
@@ -94,7 +94,7 @@ pub(super) fn next(header: &SessionHeader, stage: Stage, seen: &ChannelView) -> 
     (stage < Stage::Claimed).then_some(Step::Note)
 }
 
-/// The last beat of a stage.
+/// Returns the last beat of a stage.
 pub(super) fn due(header: &SessionHeader, stage: Stage) -> u64 {
     match stage {
         Stage::Active => header.grace_end,
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_is_made_from_the_first_to_the_last_beat_of_its_window() {
+    fn claim_is_made_throughout_its_window() {
         let step = |beat| next(&header(), Stage::Active, &seen(beat, None));
         assert_eq!([10, 20, 22].map(step), [None, None, None]);
         assert_eq!([23, 30].map(step), [Some(Step::Claim), Some(Step::Claim)]);
@@ -153,14 +153,14 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_is_noted_once_and_then_waits() {
+    fn included_claim_is_recorded_once() {
         let step = |stage| next(&header(), stage, &seen(25, Some(claimed(&[]))));
         assert_eq!(step(Stage::Claiming), Some(Step::Note));
         assert_eq!(step(Stage::Claimed), None);
     }
 
     #[test]
-    fn challenges_are_answered_until_the_last_beat_of_their_window() {
+    fn challenges_are_answered_until_their_window_ends() {
         let step =
             |beat, answered: &[bool]| next(&header(), Stage::Claimed, &seen(beat, Some(claimed(answered))));
         let open = |step: Option<Step>| match step {
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_over_when_it_is_settled_or_forgotten_and_not_while_the_state_is_behind() {
+    fn session_ends_when_settled_or_removed_but_not_during_replay() {
         let paid = Settled {
             outcome: Outcome::Paid as i32,
             paid: 7,

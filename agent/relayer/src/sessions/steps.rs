@@ -22,7 +22,7 @@ use super::{Shared, StepError};
 use crate::channel::{ChainPosition, ChannelError, signed};
 use crate::meter::SessionId;
 
-/// Interval of checks for pending requests before a claim.
+/// Polling interval while a claim waits for pending requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Shared {
@@ -31,13 +31,11 @@ impl Shared {
         let (mut busy, mut steps) = (BTreeSet::new(), FuturesUnordered::new());
         loop {
             let now = self.channel.now();
-            // On another thread, since it reads the state of each session.
+            // Runs on a blocking thread, since it reads the state of every session.
             let (shared, others) = (Arc::clone(self), busy.clone());
             let found = self.blocking(move || Ok(shared.steps(now, &others))).await;
             let found = found.unwrap_or_else(|error| {
-                tracing::error!(
-                    "sessions were not looked at, which is done again at the next block: {error}"
-                );
+                tracing::error!("cannot check the sessions; retrying at the next block: {error}");
                 Vec::new()
             });
             for (id, step) in found {
@@ -88,8 +86,8 @@ impl Shared {
             Step::Note => {
                 if record.root.is_empty() {
                     tracing::error!(
-                        "session {}: another agent with this account's key has claimed it, and what was served here is not paid; \
-                         run one agent for each account",
+                        "session {}: another agent with this account's key has claimed it, so the requests \
+                         served here will not be paid; run only one agent per account",
                         hex::encode(id)
                     );
                 }
@@ -118,7 +116,7 @@ impl Shared {
         }
         let sum = Root::from_bytes(&record.root).map_or(0, |root| root.sum());
         let bond = record.terms().bond(&header, sum, self.channel.rules());
-        self.channel.stake(&header.asset, bond).await?; // sessions that the account pays for may have taken what was free
+        self.channel.stake(&header.asset, bond).await?; // sessions that the account pays for may have used up its free stake
         let sampler = self.sampler(&id, record.terms());
         let claim = SampledClaim {
             secret: sampler.map(|sampler| sampler.secret()).unwrap_or_default(),
@@ -130,15 +128,15 @@ impl Shared {
         match self.send(&key, message, header.claim_end, "claim").await? {
             Code::Ok | Code::Same => self.claimed(id, record).await,
             Code::Poor => Err(StepError::Refused(format!(
-                "its claim needs a bond of {bond} {}, and less is staked and free; next: stake more (`ordain-agent relay stake`) \
-                 before the time that `ordain-agent relay status` shows is over",
+                "the claim needs a bond of {bond} {}, but the free stake is insufficient; next: stake more \
+                 (`ordain-agent relay stake`) before the deadline shown by `ordain-agent relay status`",
                 header.asset
             ))),
-            code => Err(StepError::Refused(format!("its claim was refused: {code}"))),
+            code => Err(StepError::Refused(format!("the claim was rejected: {code}"))),
         }
     }
 
-    /// Flushes a session's tree after its pending requests have ended.
+    /// Flushes a session's tree after its pending requests have finished.
     async fn close(&self, id: SessionId, header: &SessionHeader) -> Result<Root, StepError> {
         let until = Instant::now() + self.settings.closing_time;
         while self.meter.open(&id) > 0 && Instant::now() < until {
@@ -187,7 +185,7 @@ impl Shared {
             let key = [b"relay/proof/", &id[..], &proof.challenger[..]].concat();
             let code = self.send(&key, message, header.proof_end, "proof").await?;
             if !matches!(code, Code::Ok | Code::Same) {
-                return Err(StepError::Refused(format!("its proof was refused: {code}")));
+                return Err(StepError::Refused(format!("the proof was rejected: {code}")));
             }
         }
         Ok(())
@@ -203,8 +201,9 @@ impl Shared {
         move || trees.claimed(&header, root)
     }
 
-    /// Proofs for challenges, each with its last leaf in encoded form. They are verified as on the channel, since a wrong one
-    /// forfeits the bond immediately, while the operator may still repair the disk.
+    /// Builds the proofs for challenges, each with its last leaf in encoded form. They are first verified as the
+    /// channel would, since an invalid proof forfeits the bond immediately, whereas the operator may still be able to
+    /// repair the disk.
     pub(super) async fn show(
         &self,
         id: SessionId,
@@ -217,7 +216,8 @@ impl Shared {
         let showing = self.blocking(move || {
             let mut tree = open()?;
             if tree.get_claim_root() != Root::from_bytes(&claimed.root) {
-                let text = "cannot prove the claim: it is of another tree; the disk was restored, or another agent has made the claim";
+                let text = "cannot prove the claim: its root does not match the local tree; the disk was restored, or \
+                     another agent made the claim";
                 return Err(StepError::Refused(text.to_owned()));
             }
             let proof = |asked: &Challenged| {
@@ -263,7 +263,7 @@ impl Shared {
         self.delete(id, &record).await
     }
 
-    /// Removes the files of a session before its record, so this is repeated after a crash.
+    /// Removes a session's files before its record, so that deletion is retried after a crash.
     async fn delete(&self, id: SessionId, record: &TreeRecord) -> Result<(), StepError> {
         let open = self.opener(record);
         let deleting = self.blocking(move || Ok(open()?.delete()?));
@@ -277,7 +277,7 @@ impl Shared {
         let asset = record.header.as_ref().map_or("", |header| header.asset.as_str());
         let Some(outcome) = outcome else {
             tracing::info!(
-                "session {id} was settled while this agent was away; the account's statement has it"
+                "session {id} was settled while this agent was offline; see the account's statement"
             );
             return;
         };
@@ -285,21 +285,21 @@ impl Shared {
             Outcome::Paid => {
                 counts.paid.inc();
                 counts.income.add(asset, outcome.paid);
-                tracing::info!("session {id} has paid {} {asset}", outcome.paid);
+                tracing::info!("session {id} paid {} {asset}", outcome.paid);
                 return;
             }
-            Outcome::Unclaimed => "no claim was in a block in time",
+            Outcome::Unclaimed => "no claim was included in a block in time",
             Outcome::Silent if record.terms().bond_covers_claim => {
                 "a challenge was not answered in time, and the bond is lost"
             }
-            Outcome::Silent => "leaves that were asked for were not shown in time",
-            Outcome::Forged => "a leaf was shown that the channel does not take, and the bond is lost",
+            Outcome::Silent => "the challenged leaves were not proven in time",
+            Outcome::Forged => "the channel rejected a proven leaf, and the bond is lost",
         };
         counts.lost.inc();
         tracing::error!("session {id} will not be paid: {why}");
     }
 
-    /// Submits a message, and logs a warning after a quarter of its time.
+    /// Submits a message, and logs a warning if it is still pending after a quarter of the remaining window.
     async fn send(&self, key: &[u8], kind: Kind, last_beat: u64, what: &str) -> Result<Code, StepError> {
         let beat = self.channel.now().beat;
         let quarter = beat + last_beat.saturating_sub(beat) / 4;
@@ -310,8 +310,8 @@ impl Shared {
             () = self.after(quarter) => {}
         }
         tracing::warn!(
-            "a {what} is not in a block yet, and a quarter of its time is over; next: see what the orderers say (`ordain-agent \
-             doctor`)"
+            "a {what} is still not in a block after a quarter of its window; next: check the orderers \
+             (`ordain-agent doctor`)"
         );
         Ok(sending.await?)
     }
@@ -327,7 +327,7 @@ impl Shared {
     }
 }
 
-/// The leaves with these numbers, followed by the leaf closest to `path` if the challenge has one.
+/// Proves the leaves with these numbers, followed by the leaf closest to `path` if the challenge has one.
 fn prove_leaves(
     tree: &mut dyn SessionTree,
     numbers: &[u64],

@@ -1,4 +1,4 @@
-//! Sessions from their first relay to their end, with restarts in between.
+//! Tests of the session lifecycle, including restarts.
 
 use std::fs;
 
@@ -17,7 +17,7 @@ use crate::contracts::{MinedRelay, Miner as _, RelaysObservable};
 use crate::mining::DifficultyMiner;
 use crate::testing::{PRICE, TAG, TestChannel, sign, supplier, wait_until};
 
-/// A supplier whose agent can be started again.
+/// A supplier whose agent can be restarted.
 struct Agent {
     channel: Arc<TestChannel>,
     folder: tempfile::TempDir,
@@ -74,7 +74,7 @@ impl Agent {
         LoggedTrees::new(&self.folder.path().join("relays"), supplier().account())
     }
 
-    /// Everything that is on disk of relays.
+    /// Lists all relay files on disk.
     fn files(&self) -> Vec<PathBuf> {
         let files = fs::read_dir(self.folder.path().join("relays")).unwrap();
         let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
@@ -95,7 +95,7 @@ impl Run {
         wait_until("relays are on disk", async || self.meter.open(&id) == 0).await;
     }
 
-    /// As a crash ends it, but for what is in the middle of a write.
+    /// Stops the run as a crash would, except that writes in progress complete.
     async fn stop(self) {
         self.sessions.stop(Ct::new()).await.unwrap();
     }
@@ -105,7 +105,7 @@ impl Run {
     }
 }
 
-/// A relay that was served.
+/// Builds a served relay.
 pub(super) fn mined(session: &SessionHeader, number: u64) -> MinedRelay {
     let request = sign(session, number, (&http::Method::GET, "/"), b"");
     let relay = Relay {
@@ -120,7 +120,7 @@ pub(super) fn mined(session: &SessionHeader, number: u64) -> MinedRelay {
     }
 }
 
-/// What the claim of these relays must be.
+/// Returns the expected claim root for these relays.
 fn expected(session: &SessionHeader, numbers: std::ops::Range<u64>) -> Root {
     let leaf = |number| {
         let mined = mined(session, number);
@@ -140,7 +140,7 @@ async fn claimed(agent: &Agent, session: &SessionHeader) -> Root {
 }
 
 #[tokio::test]
-async fn a_session_is_claimed_and_nothing_is_left_when_it_is_paid() {
+async fn session_is_claimed_and_deleted_once_paid() {
     let agent = Agent::new();
     let session = agent.channel.open(1000);
     let run = agent.start().await;
@@ -161,9 +161,9 @@ async fn a_session_is_claimed_and_nothing_is_left_when_it_is_paid() {
     assert_eq!(income, [("eur".to_owned(), PRICE)].into());
 }
 
-/// In each stage the agent is started again, with a session that another run has brought there.
+/// The agent restarts in each stage, and resumes the session from the previous run.
 #[tokio::test]
-async fn a_restart_in_any_stage_changes_nothing() {
+async fn restart_in_any_stage_preserves_the_outcome() {
     let agent = Agent::new();
     let account = supplier().account();
     let session = agent.channel.open(1000);
@@ -180,7 +180,7 @@ async fn a_restart_in_any_stage_changes_nothing() {
 
     agent.channel.set_beat(session.grace_end + 1);
     agent.channel.refuse(Some(Code::Poor));
-    let run = agent.start().await; // in it, without success
+    let run = agent.start().await; // within the window, without success
     wait_until("it is tried", async || agent.channel.kinds().len() > 1).await;
     run.stop().await;
     agent.channel.refuse(None);
@@ -192,7 +192,7 @@ async fn a_restart_in_any_stage_changes_nothing() {
     agent.channel.set_beat(session.claim_end + 1);
     let numbers = [0, 1, 2, 3, 17, 18, 19, 19];
     agent.channel.challenge(&session, account, numbers);
-    let run = agent.start().await; // after it, and challenged
+    let run = agent.start().await; // after the window, with a challenge
     let is_answered = async || agent.channel.claimed_by(&session, account).unwrap().challenges[0].is_answered;
     wait_until("leaves are shown", is_answered).await;
     run.stop().await;
@@ -205,7 +205,7 @@ async fn a_restart_in_any_stage_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_claim_that_is_refused_keeps_its_tree() {
+async fn rejected_claim_keeps_its_tree() {
     let agent = Agent::new();
     let session = agent.channel.open(1000);
     let run = agent.start().await;
@@ -217,9 +217,9 @@ async fn a_claim_that_is_refused_keeps_its_tree() {
     assert_eq!(claimed(&agent, &session).await, expected(&session, 0..10));
 }
 
-/// The member pays for a session of its own, which has taken all that was staked.
+/// The member pays for a session of its own, which has reserved its entire stake.
 #[tokio::test]
-async fn a_supplier_without_a_free_stake_takes_the_bond_from_its_balance() {
+async fn missing_bond_is_staked_from_the_balance() {
     let agent = Agent::new();
     let session = agent.channel.open(1000);
     let run = agent.start().await;
@@ -231,7 +231,7 @@ async fn a_supplier_without_a_free_stake_takes_the_bond_from_its_balance() {
 }
 
 #[tokio::test]
-async fn after_a_crash_the_log_gives_the_same_root_whatever_its_end_lost() {
+async fn truncated_log_gives_the_root_of_its_intact_relays() {
     let agent = Agent::new();
     let session = agent.channel.open(1000);
     let run = agent.start().await;
@@ -239,7 +239,7 @@ async fn after_a_crash_the_log_gives_the_same_root_whatever_its_end_lost() {
     run.stop().await;
     let log = agent.files().remove(0);
     let bytes = fs::read(&log).unwrap();
-    let record = bytes.len() / 5; // the numbers have one byte each, but for 0, which has none
+    let record = bytes.len() / 5; // each number takes one byte, except 0, which takes none
     for cut in [0, 1, record - 1, record, record + 5] {
         fs::write(&log, &bytes[..bytes.len() - cut]).unwrap();
         let run = agent.start().await;
@@ -254,7 +254,7 @@ async fn after_a_crash_the_log_gives_the_same_root_whatever_its_end_lost() {
 }
 
 #[tokio::test]
-async fn relays_are_on_disk_a_moment_after_they_have_come() {
+async fn relays_are_written_shortly_after_they_arrive() {
     let agent = Agent::new();
     let session = agent.channel.open(1_000_000);
     let run = agent.start().await;
@@ -265,7 +265,7 @@ async fn relays_are_on_disk_a_moment_after_they_have_come() {
 }
 
 #[tokio::test]
-async fn a_claim_waits_for_requests_that_were_under_way() {
+async fn claim_waits_for_pending_requests() {
     let agent = Agent::new();
     let session = agent.channel.open(1000);
     let run = agent.start().await;
@@ -280,7 +280,7 @@ async fn a_claim_waits_for_requests_that_were_under_way() {
 }
 
 #[tokio::test]
-async fn relays_of_many_sessions_at_once_are_kept_apart() {
+async fn relays_of_concurrent_sessions_are_kept_separate() {
     let agent = Agent::new();
     let sessions = [(); 5].map(|()| agent.channel.open(10_000));
     let run = agent.start().await;
@@ -293,7 +293,7 @@ async fn relays_of_many_sessions_at_once_are_kept_apart() {
 }
 
 #[tokio::test]
-async fn a_session_without_a_claim_in_time_is_told_as_a_loss() {
+async fn missed_claim_is_reported_as_a_loss() {
     let agent = Agent::new();
     let session = agent.channel.open(1000);
     let run = agent.start().await;
@@ -310,7 +310,7 @@ async fn a_session_without_a_claim_in_time_is_told_as_a_loss() {
 }
 
 #[tokio::test]
-async fn a_leaf_that_the_channel_would_not_take_is_not_shown() {
+async fn invalid_leaf_is_not_submitted_as_proof() {
     let agent = Agent::new();
     let session = agent.channel.open(1000);
     let run = agent.start().await;
@@ -344,7 +344,7 @@ async fn a_leaf_that_the_channel_would_not_take_is_not_shown() {
 }
 
 #[tokio::test]
-async fn a_session_that_cannot_be_read_keeps_no_other_one_from_its_claim() {
+async fn unreadable_session_does_not_block_other_claims() {
     let agent = Agent::new();
     let sessions = [(); 2].map(|()| agent.channel.open(1000));
     let run = agent.start().await;
@@ -360,9 +360,9 @@ async fn a_session_that_cannot_be_read_keeps_no_other_one_from_its_claim() {
     assert_eq!(claimed(&agent, &sessions[1]).await, expected(&sessions[1], 0..5));
 }
 
-/// Its leaves are good for another tree than the one that was claimed.
+/// The local leaves belong to a different tree than the claimed one.
 #[tokio::test]
-async fn for_a_claim_that_another_run_has_made_nothing_is_shown() {
+async fn claim_made_by_another_run_is_not_proven() {
     let agent = Agent::new();
     let session = agent.channel.open(1000);
     let run = agent.start().await;
@@ -384,7 +384,7 @@ async fn for_a_claim_that_another_run_has_made_nothing_is_shown() {
 }
 
 #[tokio::test]
-async fn a_log_that_was_there_before_its_session_is_not_taken_over() {
+async fn leftover_log_is_not_adopted_by_a_new_session() {
     let agent = Agent::new();
     let (old, session) = (agent.channel.open(1000), agent.channel.open(1000));
     let run = agent.start().await;
@@ -410,7 +410,7 @@ async fn open_sampled(agent: &Agent) -> SessionHeader {
     session
 }
 
-/// The relays among the first `count` that meet the difficulty.
+/// Returns the relays among the first `count` that meet the difficulty.
 fn sample_of(session: &SessionHeader, count: u64) -> Vec<MinedRelay> {
     let sampler = Sampler::derive(&supplier(), &TAG, &session.id, DIFFICULTY);
     let all = (0..count).map(|number| mined(session, number));

@@ -1,4 +1,4 @@
-//! Writes relays to disk, with one sync for a group.
+//! Writes relays to disk, with one sync per batch.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -21,9 +21,9 @@ use super::{Shared, StepError};
 use crate::contracts::{MinedRelay, MinedRelaysObservable};
 use crate::meter::SessionId;
 
-/// Relays that share a sync.
+/// Maximum number of relays per sync.
 const GROUP_MAX: usize = 10_000;
-/// Pause after a failed write.
+/// Delay after a failed write.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Trees that accept relays.
@@ -64,7 +64,7 @@ impl Shared {
         let mut active = self.active.lock().await;
         let mut added: BTreeMap<SessionId, u64> = BTreeMap::new();
         for mined in group {
-            consume_budget().await; // after a slow sync there are thousands, and requests wait for this thread
+            consume_budget().await; // a slow sync leaves thousands of relays, and requests are waiting for this thread
             match self.add(&mut active, &mined).await {
                 Ok(Some(id)) => *added.entry(id).or_default() += 1,
                 Ok(None) => {}
@@ -74,7 +74,7 @@ impl Shared {
         self.sync(&mut active, added).await;
     }
 
-    /// Returns the relay's session, or None if the relay misses the difficulty.
+    /// Adds a relay and returns its session, or `None` if the relay misses the difficulty.
     async fn add(&self, active: &mut Active, mined: &MinedRelay) -> Result<Option<SessionId>, StepError> {
         let request = Request::decode(mined.relay.request.clone()).map_err(|_| StepError::Unreadable)?;
         let id: SessionId = request.session[..]
@@ -158,12 +158,14 @@ impl Shared {
             let all: Vec<_> = syncing.collect();
             for (id, synced) in join_all(all).await {
                 let Ok((synced, tree)) = synced else {
-                    continue; // the program is ending
+                    continue; // the program is shutting down
                 };
                 active.insert(id, tree);
                 match synced {
                     Ok(()) => self.meter.written(&id, added.remove(&id).unwrap_or_default()),
-                    Err(error) => tracing::error!("served requests wait to be written down: {error}"),
+                    Err(error) => {
+                        tracing::error!("cannot write served requests to disk, will retry: {error}")
+                    }
                 }
             }
             if !added.is_empty() && self.over.run_until_cancelled(sleep(PAUSE)).await.is_none() {

@@ -1,4 +1,4 @@
-//! Sessions, claims and challenges of a test.
+//! A mock channel with sessions, claims and challenges.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,15 +23,15 @@ use crate::channel::{ChainPosition, Channel, ChannelError};
 
 pub(crate) const TAG: ChannelTag = ChannelTag([9; 32]);
 pub(crate) const SERVICE: &str = "weather";
-/// Of a request.
+/// Price per request.
 pub(crate) const PRICE: u64 = 10;
-/// Of a claim.
+/// Bond per claim.
 pub(crate) const BOND: u64 = 50;
 const ASSET: &str = "eur";
-/// What an application has for each supplier, where a test does not say.
+/// The application's default share for each supplier.
 const SHARE: u64 = 10_000;
 
-/// The module `relay`, but for money: a test says itself how a session ends.
+/// A mock of the `relay` module without payments. The test decides how a session ends.
 pub(crate) struct TestChannel {
     now: watch::Sender<ChainPosition>,
     is_replaying: watch::Sender<bool>,
@@ -46,13 +46,13 @@ struct State {
     sessions: BTreeMap<Bytes, SessionHeader>,
     offers: BTreeMap<Account, String>,
     stakes: BTreeMap<Account, Staked>,
-    /// What the supplier has beside its stake.
+    /// The supplier's unstaked balance.
     balance: u64,
-    /// Of sessions that are opened from now on, in place of [`BOND`].
+    /// Overrides [`BOND`] for new sessions.
     bond: Option<u64>,
-    /// Of the service, in place of [`ASSET`].
+    /// Overrides [`ASSET`] as the service's asset.
     asset: Option<&'static str>,
-    /// Of sessions that are opened from now on.
+    /// Difficulty of new sessions.
     difficulty: u64,
     terms: BTreeMap<Bytes, SessionTerms>,
     samples: BTreeMap<Part, Sample>,
@@ -61,11 +61,11 @@ struct State {
     claims: BTreeMap<Part, Claimed>,
     outcomes: BTreeMap<Part, Settled>,
     kinds: Vec<&'static str>,
-    /// What each message is answered with in place of being judged.
+    /// If set, every message gets this code without being validated.
     refusal: Option<Code>,
-    /// Sessions that were answered so.
+    /// Number of sessions rejected with that code.
     refused: u64,
-    /// Why no session can be read.
+    /// If set, reading a session fails with this error.
     fault: Option<String>,
 }
 
@@ -80,7 +80,7 @@ impl TestChannel {
         Arc::new(channel)
     }
 
-    /// Opens a session of the application with the supplier.
+    /// Opens a session between the application and the supplier.
     pub(crate) fn open(&self, share: u64) -> SessionHeader {
         self.open_with(vec![supplier().account().to_bytes()], share)
     }
@@ -124,7 +124,7 @@ impl TestChannel {
         self.state.lock().stakes.insert(account, staked);
     }
 
-    /// Gives the supplier some money that is not staked.
+    /// Adds to the supplier's unstaked balance.
     pub(crate) fn pay(&self, amount: u64) {
         self.state.lock().balance += amount;
     }
@@ -143,7 +143,7 @@ impl TestChannel {
         self.state.lock().is_stale = !is_current;
     }
 
-    /// Later sessions have the terms of version 3, with this difficulty.
+    /// Gives later sessions the terms of version 3, with this difficulty.
     pub(crate) fn set_difficulty(&self, difficulty: u64) {
         self.state.lock().difficulty = difficulty;
     }
@@ -167,13 +167,13 @@ impl TestChannel {
         self.state.lock().bond = Some(bond);
     }
 
-    /// From now on each message has this code.
+    /// Rejects all further messages with this code.
     pub(crate) fn refuse(&self, code: Option<Code>) {
         self.state.lock().refusal = code;
         self.next_block(None);
     }
 
-    /// From now on no session can be read.
+    /// Makes all further session reads fail.
     pub(crate) fn fail(&self, reason: &str) {
         self.state.lock().fault = Some(reason.to_owned());
     }
@@ -189,7 +189,7 @@ impl TestChannel {
         });
     }
 
-    /// Ends a supplier's part.
+    /// Settles a supplier's share.
     pub(crate) fn settle(&self, session: &SessionHeader, supplier: Account, outcome: Outcome) {
         let settled = Settled {
             outcome: outcome as i32,
@@ -202,7 +202,7 @@ impl TestChannel {
         self.next_block(None);
     }
 
-    /// Puts a claim there that somebody made up.
+    /// Inserts a fabricated claim.
     pub(crate) fn claim(&self, session: &SessionHeader, supplier: Account, root: &[u8]) {
         let claimed = Claimed {
             root: Bytes::copy_from_slice(root),
@@ -213,7 +213,7 @@ impl TestChannel {
         self.next_block(None);
     }
 
-    /// Asks for leaves.
+    /// Challenges the leaves with these numbers.
     pub(crate) fn challenge(&self, session: &SessionHeader, supplier: Account, numbers: [u64; 8]) {
         let challenged = Challenged {
             challenger: application().account().to_bytes(),
@@ -237,7 +237,7 @@ impl TestChannel {
         self.state.lock().claims.get(&part).cloned()
     }
 
-    /// Kinds of the messages that were submitted, in their order.
+    /// Returns the kinds of the submitted messages, in order.
     pub(crate) fn kinds(&self) -> Vec<&'static str> {
         self.state.lock().kinds.clone()
     }
@@ -304,7 +304,7 @@ impl State {
         Code::Ok
     }
 
-    /// A leaf that is not good costs the bond.
+    /// An invalid leaf forfeits the bond.
     fn prove(&mut self, signed: &Signed) -> Code {
         let proof = Proof::decode(signed.body.clone()).unwrap();
         let supplier = Account::from_bytes(&signed.account).unwrap();

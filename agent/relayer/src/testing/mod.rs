@@ -1,8 +1,8 @@
-//! A channel whose beats a test makes, and servers on loopback.
+//! Test fixtures: a channel with manually driven beats, and loopback servers.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `channel` | sessions, claims and challenges, as far as miner and gateway need them |
+//! | `channel` | the sessions, claims and challenges that the miner and the gateway need |
 //! | `server` | the back end of a service |
 
 mod channel;
@@ -29,21 +29,21 @@ pub(crate) use channel::{BOND, PRICE, SERVICE, TAG, TestChannel};
 pub(crate) use server::{TestServer, WORDS, serving_nothing};
 
 thread_local! {
-    /// Each test has its own runtime, and so its own connections.
+    /// Each test has its own runtime, and therefore its own connections.
     static CALLER: Caller = Caller::new(Timeouts::default(), &[], AllowedTargets::Anywhere).unwrap();
 }
 
-/// Who pays.
+/// Returns the key of the paying account.
 pub(crate) fn application() -> AccountKey {
     AccountKey::from_seed([1; 32])
 }
 
-/// Who serves.
+/// Returns the key of the serving account.
 pub(crate) fn supplier() -> AccountKey {
     AccountKey::from_seed([2; 32])
 }
 
-/// A request as the application signs it for the supplier.
+/// Builds a request for the supplier, signed by the application.
 pub(crate) fn sign(
     session: &SessionHeader,
     number: u64,
@@ -61,7 +61,7 @@ pub(crate) fn sign(
     RelayRequest::sign(&application(), &TAG, request)
 }
 
-/// Sends a request, with a signed one in its header if there is one.
+/// Sends an HTTP request, with the signed request in its header if one is given.
 pub(crate) async fn ask(
     (method, url): (&Method, &str),
     body: impl Into<Bytes>,
@@ -83,13 +83,13 @@ pub(crate) async fn send(request: Request<Body>) -> Result<Response<Incoming>, C
     CALLER.with(Caller::clone).call(request, &is_sent).await
 }
 
-/// The whole body. None: it has broken off.
+/// Reads the whole body. Returns `None` if it was aborted.
 pub(crate) async fn read(response: Response<Incoming>) -> Option<Bytes> {
     let body = response.into_body().collect().await.ok()?;
     Some(body.to_bytes())
 }
 
-/// An address that refuses connections until the socket listens. Nobody else gets it meanwhile.
+/// Reserves an address that refuses connections until the socket starts listening.
 pub(crate) fn refusing() -> (TcpSocket, SocketAddr) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -97,7 +97,7 @@ pub(crate) fn refusing() -> (TcpSocket, SocketAddr) {
     (socket, address)
 }
 
-/// Looks until `is_so`, for some seconds at most.
+/// Polls `is_so` until it returns `true`, with a timeout of a few seconds.
 pub(crate) async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let looking = async {
         while !is_so().await {

@@ -22,34 +22,34 @@ use crate::web::body::{Fault, whole};
 use crate::web::{Body, FORWARDED_HOST, FORWARDED_PROTO};
 
 pub(crate) const WORDS: [&str; 3] = ["one ", "two ", "three "];
-/// Bytes of each piece of a large answer.
+/// Chunk size of a large response, in bytes.
 const PIECE: usize = 10_000;
 
-/// A server that does what the path says:
+/// A server whose behaviour depends on the path:
 ///
-/// | path | answer |
+/// | path | response |
 /// |---|---|
-/// | `/echo` | the request's body |
-/// | `/old` | the same, by HTTP/1.0 |
+/// | `/echo` | the request body |
+/// | `/old` | the request body, over HTTP/1.0 |
 /// | `/fail` | 500 |
 /// | `/none` | 204 |
 /// | `/redirect` | 302 to `/echo` |
-/// | `/link` | the URL of `/echo` where the client has asked |
-/// | `/login` | the header `Authorization` |
-/// | `/large` | 100 pieces, without a length |
+/// | `/link` | the URL of `/echo` on the host that the client used |
+/// | `/login` | the `Authorization` header |
+/// | `/large` | 100 chunks, without a length |
 /// | `/words` | [`WORDS`], each when the test allows it |
-/// | `/endless` | a piece, and then silence |
-/// | `/broken` | a piece, a moment later the connection ends |
-/// | `/torn` | the same after ten pieces |
-/// | `/silent` | never |
-/// | `/early` | 200, and the request's body is never read |
-/// | `/stuck` | never, and neither |
+/// | `/endless` | one chunk, then stalls |
+/// | `/broken` | one chunk, then closes the connection |
+/// | `/torn` | ten chunks, then closes the connection |
+/// | `/silent` | none |
+/// | `/early` | 200, without reading the request body |
+/// | `/stuck` | none, without reading the request body |
 #[derive(Clone)]
 pub(crate) struct TestServer {
     pub(crate) address: SocketAddr,
-    /// The paths of requests that came in full.
+    /// The paths of fully received requests.
     asked: Arc<Mutex<Vec<String>>>,
-    /// How many further words may be sent.
+    /// Permits for sending further words.
     pub(crate) words: Arc<Semaphore>,
 }
 
@@ -72,7 +72,7 @@ impl TestServer {
         format!("http://{}", self.address)
     }
 
-    /// How many requests came in full.
+    /// Returns the number of fully received requests.
     pub(crate) fn count(&self) -> usize {
         self.asked.lock().len()
     }
@@ -91,7 +91,7 @@ impl TestServer {
     async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
         let path = request.uri().path().to_owned();
         if path == "/stuck" {
-            return std::future::pending().await; // with the request in its hands
+            return std::future::pending().await; // keeps the request alive without reading it
         }
         if path == "/early" {
             tokio::spawn(async move {
@@ -139,7 +139,7 @@ impl TestServer {
     }
 }
 
-/// A supplier that says the same to each request: the name of a refusal, or that its server has failed. Returns its URL.
+/// Starts a supplier that responds to every request with the same refusal or back-end failure. Returns its URL.
 pub(crate) async fn serving_nothing(answer: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());

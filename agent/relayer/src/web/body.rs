@@ -1,4 +1,4 @@
-//! Bodies that are hashed while they are streamed. At most [`SMALL_BYTES`] and one piece are in memory.
+//! Bodies that are hashed while they are streamed. At most [`SMALL_BYTES`] plus one chunk is held in memory.
 
 use std::error::Error;
 use std::pin::Pin;
@@ -17,12 +17,12 @@ use crate::relay::{Hash, PayloadHash};
 /// Bodies up to this size are read in full first.
 pub(crate) const SMALL_BYTES: usize = 64 << 10;
 
-/// Why a body is aborted.
+/// The error that aborts a body.
 pub(crate) type Fault = Box<dyn Error + Send + Sync>;
 
 pub type Body = UnsyncBoxBody<Bytes, Fault>;
 
-/// A body from memory.
+/// Creates an in-memory body.
 pub(crate) fn whole(bytes: impl Into<Bytes>) -> Body {
     Full::new(bytes.into())
         .map_err(|never| match never {})
@@ -33,15 +33,15 @@ pub(crate) fn passed_on(body: Incoming) -> Body {
     body.map_err(Into::into).boxed_unsync()
 }
 
-/// A body whose start was read.
+/// A body that has been read in part or in full.
 pub(crate) enum PartialBody {
-    /// All of it, with its trailers.
+    /// The complete body and its trailers.
     Whole(Bytes, HeaderMap),
-    /// The start, and the rest of a longer one.
+    /// The start of a longer body, and its unread remainder.
     Part(Bytes, Incoming),
 }
 
-/// Reads a body, until it has ended or is longer than `bytes_max`.
+/// Reads a body until it ends or exceeds `bytes_max`.
 pub(crate) async fn begin(
     body: Incoming,
     bytes_max: usize,
@@ -50,7 +50,7 @@ pub(crate) async fn begin(
     begin_until(body, bytes_max, idle_time, None).await
 }
 
-/// The same, but a body that has not ended by then is a part too.
+/// Like [`begin`], but also returns a partial body when the deadline `until` passes.
 pub(crate) async fn begin_until(
     mut body: Incoming,
     bytes_max: usize,
@@ -74,7 +74,7 @@ pub(crate) async fn begin_until(
             Ok(piece) => read.add(piece),
             Err(other) => {
                 trailers = other.into_trailers().unwrap_or_default();
-                break; // they are the last
+                break; // trailers end the body
             }
         }
         if read.length() > bytes_max {
@@ -84,7 +84,7 @@ pub(crate) async fn begin_until(
     Ok(PartialBody::Whole(read.end(), trailers))
 }
 
-/// Joins pieces. A single one is not copied.
+/// Concatenates chunks. A single chunk is not copied.
 #[derive(Default)]
 struct BodyBuffer {
     first: Bytes,
@@ -122,18 +122,18 @@ pub(crate) type AtEnd = Box<dyn FnOnce(Hash, HeaderMap) -> Result<HeaderMap, Fau
 
 /// A body that is hashed while it is forwarded.
 pub(crate) struct HashedBody {
-    /// The part that was read before.
+    /// The part that has already been read.
     start: Bytes,
     rest: Body,
     hash: PayloadHash,
     trailers: HeaderMap,
-    /// None after the end.
+    /// `None` after the end of the body.
     at_end: Option<AtEnd>,
-    /// Whether the last piece is held back until `at_end` has succeeded.
+    /// Whether the last chunk is withheld until `at_end` has succeeded.
     holds_back: bool,
     held: Option<Bytes>,
     idle_time: Duration,
-    /// Timeout for the next piece.
+    /// Timeout for the next chunk.
     idle: Option<Pin<Box<Sleep>>>,
 }
 
@@ -158,7 +158,7 @@ impl HashedBody {
         }
     }
 
-    /// Holds the last piece back until the end is checked, for receivers that know the length.
+    /// Withholds the last chunk until the body is verified, for receivers that know the length.
     pub(crate) fn holding_back(mut self) -> Self {
         self.holds_back = true;
         self
@@ -225,7 +225,7 @@ impl HttpBody for HashedBody {
 
 fn too_slow(idle_time: Duration) -> Fault {
     format!(
-        "nothing more of the body has come for {idle_time:?}; next: raise Relay.IdleTime, if it pauses longer"
+        "no body data was received for {idle_time:?}; next: raise Relay.IdleTime if longer pauses are expected"
     )
     .into()
 }

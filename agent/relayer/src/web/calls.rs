@@ -21,16 +21,16 @@ use super::body::Body;
 use super::reach::{AllowedTargets, Resolver};
 use super::whole_text;
 
-/// How long idle connections are kept. Shorter than for common servers, which close them after 5 s and would lose a
-/// request sent at that moment.
+/// How long idle connections are kept. Common servers close them after 5 s, which would lose a request sent at that
+/// moment.
 const IDLE_TIME: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
     pub connect: Duration,
-    /// Between the sent request and the head of the response.
+    /// Timeout between sending the request and receiving the response headers.
     pub answer: Duration,
-    /// Between two pieces of a body.
+    /// Timeout between two chunks of a body.
     pub idle: Duration,
 }
 
@@ -51,26 +51,26 @@ pub(crate) struct Caller {
     timeouts: Timeouts,
 }
 
-/// Why a call has failed.
+/// Why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CallError {
-    /// Not connected, so nothing was sent.
-    #[error("it cannot be reached: {0}")]
+    /// The connection failed, so nothing was sent.
+    #[error("the server cannot be reached: {0}")]
     Unreachable(String),
     /// The request may have been executed.
-    #[error("it has not answered within {time:?}; next: raise {setting}, if it needs longer")]
+    #[error("the server did not respond within {time:?}; next: raise {setting} if it needs more time")]
     Silent { time: Duration, setting: &'static str },
-    /// It may have done what it was asked for.
-    #[error("the connection broke off: {0}")]
+    /// The connection was lost. The request may have been executed.
+    #[error("the connection was lost: {0}")]
     Broken(String),
-    /// The request's body was aborted.
-    #[error("the request has not come in full: {0}")]
+    /// The request body was aborted.
+    #[error("the request body is incomplete: {0}")]
     Body(String),
 }
 
 impl Caller {
-    /// Trusts the system's root certificates and those in `trusted`, in DER. Redirects are answers like others. Whether an address in a
-    /// URL may be called is for [`Base::is_within`] to say.
+    /// Creates a client that trusts the system's root certificates and those in `trusted`, in DER. Redirects are not
+    /// followed. Callers must check IP addresses in URLs with [`Base::is_within`].
     pub(crate) fn new(
         timeouts: Timeouts,
         trusted: &[CertificateDer<'static>],
@@ -79,7 +79,7 @@ impl Caller {
         let of_machine = rustls_native_certs::load_native_certs().certs;
         let authorities = of_machine.iter().chain(trusted).map(AsRef::as_ref);
         let mut tls = ClientTls::for_authorities(authorities, None)?.config_for("http/1.1");
-        tls.alpn_protocols.clear(); // the connector names its own
+        tls.alpn_protocols.clear(); // the connector sets its own protocols
         let mut tcp = HttpConnector::new_with_resolver(reach.resolver());
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -96,8 +96,8 @@ impl Caller {
         Ok(Self { client, timeouts })
     }
 
-    /// Sends a request and returns the head of the response. `is_sent` is cancelled when the whole request was sent,
-    /// which starts the timeout for the answer. Before that, the server has to keep reading.
+    /// Sends a request and returns once the response headers arrive. `is_sent` is cancelled when the whole request has
+    /// been sent, which starts the response timeout. Until then, the server must keep reading.
     pub(crate) async fn call(
         &self,
         request: Request<Body>,
@@ -124,7 +124,7 @@ impl Caller {
     /// Completes when the server has exceeded a timeout.
     async fn out_of_time(&self, is_sent: &Ct, taken: &AtomicU64) -> CallError {
         let Timeouts { answer, idle, .. } = self.timeouts;
-        // The client's own pauses are limited to `idle`, so a longer one is caused by the server.
+        // The client's own pauses are limited to `idle`, so a longer stall is caused by the server.
         let (pause, mut before) = (2 * idle, 0);
         while is_sent.run_until_cancelled(sleep(pause)).await.is_some() {
             let now = taken.load(Ordering::Relaxed);
@@ -143,13 +143,13 @@ impl Caller {
         }
     }
 
-    /// Timeout between two pieces of a body.
+    /// Returns the timeout between two chunks of a body.
     pub(crate) fn idle_time(&self) -> Duration {
         self.timeouts.idle
     }
 }
 
-/// Counts the pieces that are read of a body.
+/// Counts the chunks read from a body.
 fn counted(body: Body, taken: &Arc<AtomicU64>) -> Body {
     let taken = Arc::clone(taken);
     let counted = body.map_frame(move |piece| {
@@ -177,12 +177,13 @@ fn fault(error: &hyper_util::client::legacy::Error) -> CallError {
 pub(crate) struct Base {
     scheme: Scheme,
     authority: http::uri::Authority,
-    /// Without a slash at its end.
+    /// Has no trailing slash.
     path: String,
 }
 
 impl Base {
-    /// Parses a URL such as `https://shop.example/api`. None if it is not an HTTP URL, or has a login or a query.
+    /// Parses a URL such as `https://shop.example/api`. Returns `None` if it is not an HTTP URL, or has credentials or
+    /// a query.
     pub(crate) fn parse(url: &str) -> Option<Self> {
         let uri = super::url::parse(url).ok()?;
         Some(Self {
@@ -192,7 +193,7 @@ impl Base {
         })
     }
 
-    /// Whether its host may be called, if that is an address. Names are looked up for each connection.
+    /// Whether the host is allowed, if it is an IP address. Host names are checked when resolved for each connection.
     pub(crate) fn is_within(&self, reach: AllowedTargets) -> bool {
         let host = self.authority.host();
         let address = host.trim_start_matches('[').trim_end_matches(']').parse();
@@ -211,7 +212,7 @@ impl Base {
         parts.all(|part| part.split(';').next() != Some(".."))
     }
 
-    /// The URL of a request with the path and query of `asked`.
+    /// Appends the path and query of `asked` to this URL.
     pub(crate) fn join(&self, asked: &Uri) -> Option<Uri> {
         let asked = asked.path_and_query().cloned();
         let asked = asked.unwrap_or_else(|| PathAndQuery::from_static("/"));
@@ -227,8 +228,8 @@ impl Base {
         Uri::from_parts(parts).ok()
     }
 
-    /// The inverse of [`join`](Self::join) for a redirect of this server. None: it leads elsewhere. The server may have taken
-    /// `client_host`, where its client has asked, for its own name.
+    /// The inverse of [`join`](Self::join), for a redirect from this server. Returns `None` if the redirect points
+    /// elsewhere. The server may use `client_host`, the host that the client requested, as its own name.
     pub(crate) fn path_within(&self, location: &str, client_host: Option<&str>) -> Option<String> {
         let path = if location.starts_with('/') && !location.starts_with("//") {
             location
@@ -244,7 +245,7 @@ impl Base {
         };
         let path = path.strip_prefix(self.path.as_str())?;
         match path.as_bytes() {
-            // Clients would take what follows two slashes for a host.
+            // Clients would interpret the text after two slashes as a host.
             [b'/', b'/' | b'\\', ..] => Some(format!("/.{path}")),
             [b'/', ..] => Some(path.to_owned()),
             [] | [b'?' | b'#', ..] => Some(format!("/{path}")),
@@ -258,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_put_behind_that_of_the_server() {
+    fn request_path_is_appended_to_the_base_path() {
         let join = |base: &str, asked: &str| {
             let joined = Base::parse(base).unwrap().join(&asked.parse().unwrap());
             joined.unwrap().to_string()
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn redirects_of_a_server_lead_to_the_same_path_of_the_service() {
+    fn server_redirects_map_to_service_paths() {
         let within = |base: &str, location: &str| {
             let base = Base::parse(base).unwrap();
             base.path_within(location, Some("gateway:9055"))

@@ -1,7 +1,7 @@
 //! A connection that reports when a response was fully written.
 //!
-//! The HTTP library does not report this. It buffers the last piece of a body, and its next successful flush covers all
-//! that was buffered.
+//! The HTTP library does not report this. It buffers the last chunk of a body, and its next successful flush covers
+//! everything buffered.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -18,7 +18,7 @@ type Callback = Box<dyn FnOnce() + Send>;
 pub(crate) struct FlushCallback(Arc<Mutex<Option<Callback>>>);
 
 impl FlushCallback {
-    /// Calls `act` when everything that the library has buffered so far is written. To be called with the last piece.
+    /// Calls `act` once everything that the library has buffered so far is written. Call this with the last chunk.
     pub(crate) fn then(&self, act: impl FnOnce() + Send + 'static) {
         *self.0.lock() = Some(Box::new(act));
     }
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_response_is_out_once_when_the_connection_is_flushed() {
+    async fn callback_runs_once_when_the_connection_is_flushed() {
         let (near, far) = tokio::io::duplex(64);
         let (out, count) = (FlushCallback::default(), Arc::new(AtomicUsize::new(0)));
         let mut watched = FlushObserver::new(near, out.clone());

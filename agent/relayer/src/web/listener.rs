@@ -1,4 +1,4 @@
-//! HTTP listener: a task for each connection, with timeouts and a graceful stop.
+//! HTTP listener with one task per connection, timeouts and graceful shutdown.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -20,9 +20,9 @@ use super::flush::{FlushCallback, FlushObserver};
 use super::text;
 use crate::error::RelayError;
 
-/// Bound on a TLS handshake.
+/// TLS handshake timeout.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
-/// Timeout of idle connections and of request heads. Longer than our own clients keep connections.
+/// Timeout for idle connections and request headers. Longer than our own clients' idle timeout.
 const HEADER_TIME: Duration = Duration::from_secs(30);
 /// How often TLS files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
@@ -30,13 +30,13 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerSettings {
     pub listen: Listen,
-    /// None: plain HTTP.
+    /// `None` for plain HTTP.
     pub tls: Option<ServerTls>,
     pub connections_max: usize,
 }
 
 impl ListenerSettings {
-    /// Plain HTTP with the default limit of connections.
+    /// Returns settings for plain HTTP with the default connection limit.
     pub fn new(listen: Listen) -> Self {
         Self {
             listen,
@@ -48,7 +48,7 @@ impl ListenerSettings {
 
 /// Request handler of a listener.
 pub(crate) trait Answer: Clone + Send + Sync + 'static {
-    /// `out` belongs to the connection of the request.
+    /// Handles a request. `out` is the flush callback of the request's connection.
     fn answer(
         &self,
         request: Request<RequestBody>,
@@ -61,7 +61,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Starts to listen. TLS files are reloaded when they change.
+    /// Starts listening. TLS files are reloaded when they change.
     pub(crate) async fn open(settings: &ListenerSettings) -> Result<Self, RelayError> {
         let failed = |reason: String| RelayError::Listen {
             listen: settings.listen.to_string(),
@@ -93,8 +93,8 @@ impl Listener {
         self.incoming.local_addr()
     }
 
-    /// Serves until `stop` is cancelled. Pending requests then have a few seconds, and all connections are closed when
-    /// this returns.
+    /// Serves until `stop` is cancelled. Pending requests then get a few seconds to finish. All connections are closed
+    /// when this returns.
     pub(crate) async fn serve(self, answers: impl Answer, stop: Ct) {
         let mut http1 = http1::Builder::new();
         http1.timer(TokioTimer::new()).header_read_timeout(HEADER_TIME);
@@ -109,7 +109,7 @@ impl Listener {
 
 fn read_again(acceptor: &Acceptor) {
     if let Err(error) = acceptor.reload() {
-        tracing::error!("TLS files are kept as they were: {error}");
+        tracing::error!("cannot reload the TLS files, keeping the previous ones: {error}");
     }
 }
 
@@ -131,7 +131,7 @@ async fn serve_connection(http1: &http1::Builder, connection: Connection, answer
 fn no_room() -> Response<Body> {
     let mut response = text(
         StatusCode::SERVICE_UNAVAILABLE,
-        "this listener has as many connections as it may have",
+        "this listener has reached its connection limit",
     );
     let close = HeaderValue::from_static("close");
     response.headers_mut().insert(CONNECTION, close);

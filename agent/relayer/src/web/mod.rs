@@ -1,12 +1,12 @@
-//! HTTP/1.1 on both sides of proxy and gateway.
+//! HTTP/1.1 clients and servers for the proxy and the gateway.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`body`] | bodies that are hashed while they pass |
-//! | [`calls`] | calls to servers elsewhere, on connections that stay open |
-//! | [`reach`] | which addresses are called |
-//! | [`url`] | which URLs are accepted |
-//! | [`listener`] | connections that are served, and when a response has left |
+//! | [`body`] | bodies that are hashed while they stream |
+//! | [`calls`] | the HTTP client, with persistent connections |
+//! | [`reach`] | allowed target addresses |
+//! | [`url`] | URL validation |
+//! | [`listener`] | the HTTP server, which reports when a response is fully written |
 
 pub(crate) mod body;
 pub(crate) mod calls;
@@ -24,7 +24,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
 pub use body::Body;
 pub(crate) use flush::FlushCallback;
 
-/// Host and scheme at which the client has asked, for servers that build links from them.
+/// The host and scheme that the client requested, for servers that build links from them.
 pub(crate) const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 pub(crate) const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
@@ -65,7 +65,7 @@ pub(crate) fn text(status: StatusCode, text: &str) -> Response<Body> {
     response
 }
 
-/// An error with its sources.
+/// Formats an error with its chain of sources.
 pub(crate) fn whole_text(error: &dyn std::error::Error) -> String {
     let (mut text, mut behind) = (error.to_string(), error.source());
     while let Some(error) = behind {

@@ -1,4 +1,5 @@
-//! Which addresses are called. Whoever offers a service chooses one, and must not lead a gateway to servers of its own network.
+//! Allowed target addresses. Suppliers choose their own address, and must not be able to direct a gateway to servers in
+//! its own network.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -11,15 +12,15 @@ use tower::util::ServiceFn;
 /// Where a caller may connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AllowedTargets {
-    /// To any address.
+    /// Any address.
     Anywhere,
-    /// To this machine and to all networks.
+    /// This machine and all networks.
     Loopback,
-    /// To all networks, private ones included: members often meet in one.
+    /// All networks, including private ones, which members often share.
     Networks,
 }
 
-/// Looks up host names.
+/// Resolves host names.
 pub(super) type Resolver = ServiceFn<fn(Name) -> BoxFuture<'static, io::Result<vec::IntoIter<SocketAddr>>>>;
 
 impl AllowedTargets {
@@ -32,7 +33,7 @@ impl AllowedTargets {
         }
     }
 
-    /// Finds only addresses that may be called.
+    /// Returns a resolver that yields only allowed addresses.
     pub(super) fn resolver(self) -> Resolver {
         tower::service_fn(match self {
             Self::Anywhere => |name| look_up(name, Self::Anywhere).boxed(),
@@ -48,13 +49,17 @@ async fn look_up(name: Name, reach: AllowedTargets) -> io::Result<vec::IntoIter<
     match others.first() {
         Some(other) if allowed.is_empty() => Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
-            format!("{} is {}, which is not called", name.as_str(), other.ip()),
+            format!(
+                "{} resolves to {}, which is not an allowed address",
+                name.as_str(),
+                other.ip()
+            ),
         )),
         _ => Ok(allowed.into_iter()),
     }
 }
 
-/// Addresses without a server, and those where clouds tell a machine its secrets.
+/// Whether the address cannot host a server, or is in a range where clouds serve instance metadata.
 fn is_special(address: IpAddr) -> bool {
     let address = address.to_canonical();
     let is_local = match address {
@@ -68,9 +73,9 @@ fn is_special(address: IpAddr) -> bool {
 mod tests {
     use super::*;
 
-    /// Nothing is connected here.
+    /// This test opens no connections.
     #[test]
-    fn addresses_of_networks_or_of_this_machine_are_called_and_special_ones_never() {
+    fn special_addresses_are_denied_unless_any_target_is_allowed() {
         let reaches = |text: &str| {
             let address = text.parse().unwrap();
             [AllowedTargets::Loopback, AllowedTargets::Networks].map(|reach| reach.allows(address))
@@ -97,10 +102,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_of_this_machine_has_no_address_for_who_calls_others_alone() {
+    async fn localhost_does_not_resolve_unless_loopback_is_allowed() {
         let look_up = async |reach| look_up("localhost".parse().unwrap(), reach).await;
         let refused = look_up(AllowedTargets::Networks).await.unwrap_err().to_string();
-        assert!(refused.contains("which is not called"), "{refused}");
+        assert!(refused.contains("which is not an allowed address"), "{refused}");
         assert!(look_up(AllowedTargets::Loopback).await.unwrap().count() > 0);
     }
 }

@@ -1,4 +1,4 @@
-//! Which URLs suppliers and back ends may have. Errors never quote a URL, since it can hold a password.
+//! Validation of supplier and back-end URLs. Errors never quote a URL, since it can contain a password.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,12 +19,12 @@ pub enum UrlError {
     Login,
 }
 
-/// Checks the address in a supplier's offer. Its fragment names the size of pieces.
+/// Validates the address in a supplier's offer. Its fragment specifies the piece size.
 pub fn check_supplier_url(url: &str) -> Result<(), UrlError> {
     parse(url).map(drop)
 }
 
-/// Parses an HTTP URL without login or query.
+/// Parses an HTTP URL that has no credentials or query.
 pub(crate) fn parse(url: &str) -> Result<Uri, UrlError> {
     let uri: Uri = url.parse().map_err(|_| UrlError::NotHttp)?;
     if uri
@@ -42,7 +42,7 @@ pub(crate) fn parse(url: &str) -> Result<Uri, UrlError> {
     Ok(uri)
 }
 
-/// Splits the URL of a back end into the URL without its login, and the login as an `Authorization` header.
+/// Splits a back-end URL into the URL without credentials and an `Authorization` header with the credentials.
 pub(crate) fn split_login(url: &str) -> Result<(String, Option<HeaderValue>), UrlError> {
     if url.contains('#') {
         return Err(UrlError::Fragment);
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn login_of_a_back_end_becomes_basic_authentication() {
+    fn back_end_login_becomes_basic_authentication() {
         for (login, decoded) in [
             ("me:p%40ss%2F", "me:p@ss/"),
             ("token", "token:"),

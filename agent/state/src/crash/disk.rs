@@ -1,7 +1,7 @@
-//! A disk in memory whose power goes when a test says so, and that can fail for a while.
+//! An in-memory disk with injectable power cuts and temporary failures.
 //!
-//! It keeps apart what was synced from what was only written. After the cut every call fails; what is there when the power comes
-//! back is decided by a seed: all that was synced, and of each later write all, nothing, or some of its sectors.
+//! The disk tracks synced and unsynced data separately. After a power cut every call fails. A seed decides what
+//! survives: all synced data, and all, none or some sectors of each later write.
 
 use std::fmt;
 use std::io;
@@ -15,29 +15,29 @@ use redb::{BackendError, StorageBackend};
 /// The unit that a power cut keeps or loses as a whole.
 const SECTOR_BYTES: usize = 512;
 
-/// A disk with one file. Clones are the same disk.
+/// A disk with one file. Clones share the same disk.
 #[derive(Clone, Default)]
 pub struct Disk(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
     content: Vec<u8>,
-    /// What a power cut keeps for sure.
+    /// The content that is guaranteed to survive a power cut.
     synced: Vec<u8>,
-    /// What has happened since, in order.
+    /// Changes since the last sync, in order.
     changes: Vec<Change>,
-    /// Changes and syncs so far.
+    /// Number of changes and syncs so far.
     steps: u64,
-    /// The power goes in the middle of the step after so many.
+    /// The power is cut during the step that follows this many steps.
     cut_after: Option<u64>,
     trouble: Option<Trouble>,
 }
 
-/// What a disk does until it is mended.
+/// A failure mode that lasts until it is cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
     Full,
-    /// Each sync fails, and what was written before it is lost.
+    /// Every sync fails and discards the unsynced writes.
     FailsAtSync,
 }
 
@@ -60,7 +60,7 @@ impl State {
         self.cut_after.is_some_and(|cut| self.steps > cut)
     }
 
-    /// Begins a step. An error: the power goes in the middle of it, or is gone.
+    /// Begins a step. Fails if the power is cut during this step or is already off.
     fn step(&mut self) -> Result<(), BackendError> {
         self.steps += u64::from(!self.is_off());
         self.check_power()
@@ -83,7 +83,7 @@ impl State {
             change.apply(&mut self.content);
         }
         if !was_off {
-            self.changes.push(change); // the one that is cut off may still reach the disk
+            self.changes.push(change); // the interrupted change may still reach the disk
         }
         stepped
     }
@@ -103,35 +103,35 @@ impl State {
 }
 
 impl Disk {
-    /// Changes and syncs so far.
+    /// Returns the number of changes and syncs so far.
     pub fn steps(&self) -> u64 {
         self.0.lock().steps
     }
 
-    /// Lets so many more steps through; the power goes in the middle of the next one.
+    /// Allows `steps` more steps, and cuts the power during the next one.
     pub fn cut_after(&self, steps: u64) {
         let mut state = self.0.lock();
         state.cut_after = Some(state.steps + steps);
     }
 
-    /// Fails in this way from now on; none: it is mended.
+    /// Sets the failure mode, or clears it with `None`.
     pub fn fail(&self, trouble: Option<Trouble>) {
         self.0.lock().trouble = trouble;
     }
 
-    /// Whether the power has gone.
+    /// Whether the power is off.
     pub fn is_off(&self) -> bool {
         self.0.lock().is_off()
     }
 
-    /// The disk as it is when the power comes back after a cut at this moment.
+    /// Returns the disk as it would be found after a power cut at this moment.
     #[must_use]
     pub fn survivor(&self, seed: u64) -> Self {
         let state = self.0.lock();
         let mut random = StdRng::seed_from_u64(seed);
         let mut content = state.synced.clone();
         let is_length = |change: &&Change| matches!(change, Change::Length(_));
-        // Of changes of the length the earliest ones survive.
+        // A prefix of the length changes survives.
         let lengths = state.changes.iter().filter(is_length).count();
         let mut lengths_left = random.random_range(0..=lengths);
         for change in &state.changes {
@@ -167,7 +167,7 @@ fn write_part(content: &mut [u8], at: usize, bytes: &[u8], random: &mut StdRng) 
 }
 
 fn place(offset: u64) -> usize {
-    usize::try_from(offset).expect("a small disk")
+    usize::try_from(offset).expect("the offset fits in usize")
 }
 
 impl StorageBackend for Disk {

@@ -1,4 +1,5 @@
-//! Messages that have to come to be in a block. The orderer puts each of them into one at once, and the agent may not see that.
+//! Crash tests for submitted messages. The orderer puts each message in a block immediately, but the agent may not see
+//! that block.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -49,7 +50,7 @@ impl Agent {
         Self { life, submitter }
     }
 
-    /// Submits one message after the other, until all are sent or the disk has failed.
+    /// Submits the messages in sequence, until all are sent or the disk fails.
     async fn submit_all(&self, orderer: &FakeOrderer) {
         for number in 0..MESSAGES {
             let is_sent = async {
@@ -76,7 +77,7 @@ impl Agent {
     }
 }
 
-/// One that counts for nothing, and has a code nevertheless.
+/// Builds a message that has no effect but still gets a result code.
 fn message(number: usize) -> SetupMessage {
     let signed = SignedSetup {
         body: Bytes::copy_from_slice(&number.to_be_bytes()),
@@ -87,21 +88,21 @@ fn message(number: usize) -> SetupMessage {
     }
 }
 
-/// The envelopes that an orderer was sent.
+/// Returns the envelopes that the orderer received.
 fn ordered(orderer: &FakeOrderer) -> Vec<Bytes> {
     let blocks = orderer.blocks();
     let entries = blocks[1..].iter().map(|block| block.decode().unwrap().data);
     entries.flat_map(|data| data.unwrap_or_default().data).collect()
 }
 
-/// The envelopes on a disk that are to be in a block.
+/// Returns the pending envelopes stored on the disk.
 fn kept(own: &Store) -> Vec<Bytes> {
     let records = own.view().unwrap().scan(b"out/", b"out0", 99).unwrap();
     let read = |value: Vec<u8>| Submission::decode(&value[..]).unwrap().envelope;
     records.into_iter().map(|(_, value)| read(value)).collect()
 }
 
-/// Returns the steps of the disk. With `sees_blocks` false no message is ever done with before the restart.
+/// Returns the number of disk steps. If `sees_blocks` is false, no message completes before the restart.
 async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
     let faults = Faults {
         height_max: (!sees_blocks).then_some(1),
@@ -133,8 +134,11 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
     let agent = Agent::start(address, &own);
     agent.wait_until_all_are_in_a_block().await;
     let sent = ordered(&orderer);
-    assert!(left.iter().all(|left| sent.contains(left)), "it is in no block");
-    assert_eq!(kept(&own), Vec::<Bytes>::new(), "it is done with");
+    assert!(
+        left.iter().all(|left| sent.contains(left)),
+        "a pending message is not in any block"
+    );
+    assert_eq!(kept(&own), Vec::<Bytes>::new(), "no message is still pending");
     agent.life.end().await;
     steps
 }
@@ -143,15 +147,15 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
 async fn a_message_is_on_disk_before_it_is_sent_and_comes_into_a_block_after_any_cut() {
     for sees_blocks in [false, true] {
         let play_in_time = |cut| timeout(TIMEOUT, play(sees_blocks, cut));
-        let steps = play_in_time(None).await.expect("it goes on");
+        let steps = play_in_time(None).await.expect("the scenario completes");
         for cut in cuts(steps, CUTS_MAX) {
             let played = play_in_time(Some(cut)).await;
-            assert!(played.is_ok(), "cut {cut}: it does not go on");
+            assert!(played.is_ok(), "cut {cut}: the scenario timed out");
         }
     }
 }
 
-/// It could not see what becomes of them, and would send them for ever.
+/// Otherwise the agent would not recognise the messages in blocks, and would resend them forever.
 #[tokio::test]
 async fn messages_that_are_left_are_signed_anew_after_a_new_certificate() {
     let faults = Faults {
@@ -168,11 +172,11 @@ async fn messages_that_are_left_are_signed_anew_after_a_new_certificate() {
     let (_orderer, address) = orderer.start_beside(Faults::default()).await;
     let agent = Agent::start_as(client_of("bank", &[address]), &own);
     let done = timeout(TIMEOUT, agent.wait_until_all_are_in_a_block()).await;
-    done.expect("they are done with");
+    done.expect("the messages complete");
     agent.life.end().await;
 }
 
-/// The agent has read no block yet, and does not know by which rules the channel goes.
+/// The agent has not read any block yet, so the channel's rules version is unknown to it.
 #[tokio::test]
 async fn a_message_that_was_signed_for_older_rules_is_signed_anew() {
     let blocks = Chain::new(Rules::default()).sealed();
@@ -182,7 +186,9 @@ async fn a_message_that_was_signed_for_older_rules_is_signed_anew() {
         kind: Some(clock_message::Kind::Wake(Wake { until_beat: 20 })),
     };
     let submitted = agent.submitter.submit(b"wake", clock::NAME, &message);
-    let code = timeout(TIMEOUT, submitted).await.expect("it is in a block");
+    let code = timeout(TIMEOUT, submitted)
+        .await
+        .expect("the message is included in a block");
     assert_eq!(code.unwrap(), Code::Ok);
     agent.life.end().await;
 }

@@ -1,14 +1,14 @@
-//! Power cuts at every write: what was promised is there afterwards, and everything else whole or not at all.
+//! Simulates a power cut at every write. Acknowledged writes must survive, and all other writes must be atomic.
 //!
-//! A scenario runs once to count the steps of its disk, and then again for each of them, in the middle of which the power goes.
+//! A scenario runs once to count its disk steps, and then once per step with a power cut during that step.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `disk` | a disk that forgets what was not synced |
+//! | `disk` | a disk that loses unsynced data |
 //! | `store` | records |
-//! | `messages` | what is to be in a block |
+//! | `messages` | pending submissions |
 //!
-//! The same for the watcher, the replica and two whole agents stands beside them.
+//! The corresponding tests for the watcher, the replica and two complete agents are next to those components.
 
 pub mod disk;
 #[cfg(test)]
@@ -21,15 +21,15 @@ use std::path::Path;
 use crate::store::Store;
 use disk::Disk;
 
-/// The steps in which to cut off a scenario that takes so many: all of them, or `most` of them, evenly spread.
+/// Returns the steps at which to cut a scenario of `steps` steps: all of them, or `most` evenly spaced ones.
 pub fn cuts(steps: u64, most: u64) -> impl Iterator<Item = u64> {
     assert!(steps > 0, "nothing was written");
     let stride = steps.div_ceil(most);
     (0..steps.div_ceil(stride)).map(move |cut| cut * stride)
 }
 
-/// Opens what is on a disk.
+/// Opens the store on a disk.
 pub fn open(disk: &Disk) -> Store {
     let store = Store::on(disk.clone(), Path::new("disk"));
-    store.expect("a power cut leaves a store that opens")
+    store.expect("the store opens after a power cut")
 }

@@ -1,4 +1,5 @@
-//! Writers who share syncs, each with a number that it writes under two keys, and pages that come and go with it.
+//! Crash tests for concurrent writers that share syncs. Each writes a number under two keys, and replaces a large page
+//! with it.
 
 use std::iter::zip;
 use std::path::Path;
@@ -19,7 +20,7 @@ const CUTS_MAX: u64 = 300;
 const TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The last number that each writer was told is kept.
+/// The last acknowledged number of each writer.
 type Told = [u64; WRITERS];
 
 fn key(writer: usize, name: &str) -> Vec<u8> {
@@ -30,7 +31,7 @@ fn page(writer: usize, number: u64) -> Vec<u8> {
     key(writer, &format!("page {number:02}"))
 }
 
-/// What a writer writes as one.
+/// Builds one atomic batch of a writer.
 fn batch(writer: usize, number: u64) -> Writes {
     let value = Some(number.to_be_bytes().to_vec());
     Writes::from([
@@ -41,7 +42,7 @@ fn batch(writer: usize, number: u64) -> Writes {
     ])
 }
 
-/// Goes on until all is written or the disk fails.
+/// Writes until all rounds are done or the disk fails.
 async fn write_all(store: &Store) -> Told {
     let mut told = Told::default();
     for number in 1..=ROUNDS {
@@ -89,7 +90,7 @@ async fn what_was_kept_survives_a_power_cut_and_the_rest_is_there_whole_or_not_a
         disk.cut_after(cut);
         let told = write_all(&store).await;
         check(&open(&disk.survivor(cut)), told, cut);
-        // And once more, while the store is opened again.
+        // Cut the power again while the store is being reopened.
         let again = disk.survivor(cut);
         again.cut_after(cut % 16);
         drop(Store::on(again.clone(), "disk".as_ref()));

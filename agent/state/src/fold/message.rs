@@ -1,4 +1,4 @@
-//! One message of a block: an envelope for a module.
+//! A message in a block: an envelope addressed to a module.
 
 use std::cell::OnceCell;
 
@@ -14,15 +14,16 @@ use sdk::envelope::{EnvelopeSigner, SignedEnvelope};
 use crate::account::ChannelTag;
 use crate::modules::RulesVersion;
 
-/// The data of a message that names its channel. Fabric's peers read it as a transaction, which has no field of this number, and so
-/// their event streams go on.
+/// The data of a message that names its channel. Fabric peers parse it as a transaction, which has no field with this
+/// number, so their event streams keep working.
 #[derive(Clone, PartialEq, prost::Message)]
 struct WrappedMessage {
     #[prost(bytes = "bytes", tag = "1000")]
     message: Bytes,
 }
 
-/// Signs a message for a module. From version 2 of the rules on it names its channel, so that nobody can send it to another one.
+/// Signs a message for a module. Since rules version 2 the message names its channel, so it cannot be replayed on
+/// another channel.
 pub fn sign(
     signer: &EnvelopeSigner,
     channel: &ChannelTag,
@@ -34,7 +35,7 @@ pub fn sign(
     signer.message(&application, data)
 }
 
-/// The same, unless the HSM with the key fails.
+/// Like [`sign`], but returns an error if the HSM that holds the key fails.
 pub(crate) fn try_sign(
     signer: &EnvelopeSigner,
     channel: &ChannelTag,
@@ -46,7 +47,7 @@ pub(crate) fn try_sign(
     signer.try_message(&application, data)
 }
 
-/// The name in the header of a message, and its data.
+/// Returns the name for a message's header, and the message data.
 fn addressed(channel: &ChannelTag, rules: RulesVersion, module: &str, data: Bytes) -> (String, Bytes) {
     if rules == RulesVersion::V1 {
         return (module.to_owned(), data);
@@ -55,26 +56,26 @@ fn addressed(channel: &ChannelTag, rules: RulesVersion, module: &str, data: Byte
     (format!("{module} {}", hex::encode(channel.0)), wrapped.into())
 }
 
-/// A message for a module, as it stands in a block.
+/// A message for a module, as read from a block.
 #[derive(Clone, Debug)]
 pub struct Message {
     pub module: String,
-    /// The channel that it names.
+    /// The channel that the message names.
     pub(crate) channel: Option<ChannelTag>,
     pub data: Bytes,
-    /// The sender's date, in seconds since 1970. No rule may look at it.
+    /// The sender's timestamp, in seconds since 1970. Rules must not depend on it.
     pub sent_at: i64,
     payload: Bytes,
     signature: Bytes,
     header: SignatureHeader,
-    /// The signatures that it will ask for were checked already.
+    /// Whether the account signatures in the message have already been verified.
     pub(super) is_checked: bool,
-    /// Found out when a module asks.
+    /// Computed on first use.
     organisation: OnceCell<Option<String>>,
 }
 
 impl Message {
-    /// Reads a block entry. None if it is no message for a module.
+    /// Parses a block entry. Returns `None` if it is not a message for a module.
     pub fn read(entry: Bytes) -> Option<Self> {
         let opened = Opened::open(entry).ok()?;
         let header = &opened.channel_header;
@@ -106,13 +107,14 @@ impl Message {
         })
     }
 
-    /// The MSP ID that the sender claims. Enough to say no; [`organisation`](Self::organisation) says yes.
+    /// Returns the sender's unverified MSP ID. It is enough to reject a message. To accept one, use
+    /// [`organisation`](Self::organisation).
     pub fn claimed_organisation(&self) -> Option<String> {
         let creator = SerializedIdentity::decode(self.header.creator.clone()).ok()?;
         Some(creator.mspid)
     }
 
-    /// The MSP ID of the sender, if it is a valid identity under `config` and has signed the envelope.
+    /// Returns the sender's MSP ID, if the sender is a valid identity under `config` and has signed the envelope.
     pub fn organisation(&self, config: &Bundle) -> Option<&str> {
         let found = self.organisation.get_or_init(|| {
             let identity = config.identify(&self.header.creator).ok()?;
@@ -123,18 +125,19 @@ impl Message {
         found.as_deref()
     }
 
-    /// Whether its sender is who `principal` asks for.
+    /// Whether the sender satisfies `principal`.
     pub(crate) fn satisfies(&self, principal: &MspPrincipal, config: &Bundle) -> bool {
         let sender = config.identify(&self.header.creator);
         sender.is_ok_and(|sender| sender.satisfies(&config.msps().principal(principal)))
     }
 
-    /// It is for another channel, or may be: nobody's organisation has said it here. What accounts have signed in it still counts.
+    /// Treats the message as sent by no organisation, because it may be meant for another channel. Account signatures
+    /// in it remain valid.
     pub(super) fn forget_organisation(&self) {
-        let _ = self.organisation.set(None); // it was set before where the block is folded again
+        let _ = self.organisation.set(None); // already set if the block is being applied again
     }
 
-    /// Nonce and creator, which give the transaction its id.
+    /// Returns the nonce and creator, which determine the transaction ID.
     pub fn signature_header(&self) -> &SignatureHeader {
         &self.header
     }

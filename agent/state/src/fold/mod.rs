@@ -1,11 +1,11 @@
-//! From blocks to state: a function that every agent computes alike.
+//! The fold: a deterministic function that applies blocks to the state.
 //!
 //! ```text
 //! block ──> messages in order ──> modules: a code each, writes ──> clock ──> due entries ──> Folded
 //! ```
 //!
-//! Nothing here reads a clock, a disk or a network. Whoever drives it reads the state from a [`Source`] and keeps what comes
-//! back as one write. Source: `docs/spec/services.md` §1 and §7.
+//! This module does not access a clock, a disk or the network. The caller provides the state as a [`Source`] and stores
+//! the result in one atomic write. Source: `docs/spec/services.md` §1 and §7.
 
 mod message;
 mod module;
@@ -33,51 +33,51 @@ pub use module::{BlockCtx, Code, Module, beats};
 use state::{MessageEffects, due_until, module_of, read_due, scan};
 pub use state::{Source, SourceError, StateTx, Writes, key, record_key};
 
-/// Due entries that run at the end of one block; the rest follow in the next ones.
+/// Maximum number of due entries that run at the end of one block. The rest run in later blocks.
 const DUE_MAX: usize = 1000;
 
-/// Something that a module tells whoever follows the channel.
+/// An event that a module emits to the channel's subscribers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     pub module: String,
     /// Name of the message in `data`, in the module's package.
     pub kind: String,
-    /// Encoded.
+    /// The encoded message.
     pub data: Bytes,
 }
 
-/// A block as the fold needs it.
+/// A parsed block, the input of the fold.
 #[derive(Debug)]
 pub struct BlockIn {
     pub number: u64,
-    /// The messages in it, by their place in the block. Other envelopes are left out.
+    /// The messages with their positions in the block. Other envelopes are omitted.
     pub messages: Vec<(usize, Message)>,
-    /// What is known of their signatures.
+    /// The signatures that have already been verified.
     checked: Arc<Verdicts>,
 }
 
-/// Signatures by accounts, and whether they are good.
+/// Verification results of account signatures.
 type Verdicts = BTreeMap<Claim, bool>;
 
-/// What a block comes to.
+/// The result of applying a block.
 #[derive(Debug, Default)]
 pub struct Folded {
-    /// To be kept as one.
+    /// Must be stored atomically.
     pub writes: Writes,
-    /// Of each message, by its place in the block.
+    /// The result code of each message, with its position in the block.
     pub codes: Vec<(usize, Code)>,
-    /// In their order, with the place of the message that they come from; none for what came at the end of the block.
+    /// The events in order, each with the position of its message, or `None` if it was emitted at the end of the block.
     pub events: Vec<(Option<usize>, Event)>,
-    /// The beat that its end has made.
+    /// The new beat, if the block advanced the clock.
     pub new_beat: Option<u64>,
 }
 
-/// Why a block cannot be folded. Nothing of it was kept.
+/// Why a block cannot be applied. None of its changes were stored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FoldError {
     #[error(transparent)]
     Source(#[from] SourceError),
-    /// The channel has moved on to rules that this program does not have.
+    /// The channel has switched to rules that this program does not support.
     #[error(
         "from block {block} on the channel goes by version {version} of the rules for `{module}`, which this program does \
          not have; install a newer one, which goes on where this one has stopped"
@@ -96,18 +96,18 @@ pub struct Fold {
     rules: Rules,
 }
 
-/// The block under way.
+/// The block that is being applied.
 struct Run<'a> {
     source: &'a dyn Source,
     fault: RefCell<Option<SourceError>>,
     folded: Folded,
 }
 
-/// Those of a setup, by name.
+/// The modules of a setup, by name.
 type Modules = BTreeMap<&'static str, Arc<dyn Module>>;
 
 impl Fold {
-    /// For the channel with this tag, by these rules.
+    /// Creates the fold for the channel with this tag.
     pub fn new(channel: ChannelTag, rules: Rules) -> Self {
         Self { channel, rules }
     }
@@ -116,7 +116,7 @@ impl Fold {
         &self.channel
     }
 
-    /// Reads a block with these entries.
+    /// Parses the entries of a block.
     pub fn read(number: u64, entries: impl IntoIterator<Item = Bytes>) -> BlockIn {
         let entries = entries.into_iter().enumerate();
         let messages = entries.filter_map(|(place, entry)| Some((place, Message::read(entry)?)));
@@ -127,10 +127,10 @@ impl Fold {
         }
     }
 
-    /// Checks signatures of some blocks that come next, as far as the state before them tells by which keys: many together take
-    /// less time. [`fold`](Self::fold) checks the rest.
+    /// Verifies the signatures of upcoming blocks in one batch, which is faster. Covers only signatures whose keys
+    /// follow from the current state. [`fold`](Self::fold) verifies the rest.
     pub fn check<'a>(&self, source: &dyn Source, blocks: impl IntoIterator<Item = &'a mut BlockIn>) {
-        // A disk that fails here fails the fold too, which tells.
+        // A disk error is ignored here, because the fold will encounter and report it too.
         let (none, fault) = (Writes::new(), RefCell::default());
         let setup = setup::current(&StateTx::new(source, &none, &fault, setup::NAME));
         let Ok(modules) = self.modules(&setup, 0) else {
@@ -152,7 +152,7 @@ impl Fold {
         }
     }
 
-    /// Folds the next block under the config that was in force before it.
+    /// Applies the next block, using the config that was active before it.
     pub fn fold(&self, source: &dyn Source, block: &BlockIn, config: &Bundle) -> Result<Folded, FoldError> {
         let mut run = Run {
             source,
@@ -175,7 +175,7 @@ impl Fold {
         };
         for (place, message) in &block.messages {
             match (ctx.rules, message.channel) {
-                // The first release takes it for none.
+                // The first release does not recognise this as a message.
                 (RulesVersion::V1, Some(_)) => continue,
                 (RulesVersion::V1, None) => {}
                 (_, channel) if channel == Some(self.channel) => {}
@@ -201,7 +201,7 @@ impl Fold {
         Ok(run.folded)
     }
 
-    /// The modules of a setup by name. `setup` is always one of them.
+    /// Returns the modules of a setup by name, always including `setup`.
     fn modules(&self, setup: &Setup, block: u64) -> Result<Modules, FoldError> {
         let listed = setup
             .modules
@@ -220,7 +220,8 @@ impl Fold {
         Ok(found.map(|module| (module.name(), Arc::clone(module))).collect())
     }
 
-    /// What of a setup this program lacks, with the first block that needs it: to be said before that block comes.
+    /// Returns the rules of a setup that this program lacks, with the first block that needs them, so that they can be
+    /// reported in advance.
     pub fn missing(&self, setup: &Setup) -> Option<FoldError> {
         self.modules(setup, setup.from_block).err()
     }
@@ -236,7 +237,7 @@ impl Run<'_> {
         Ok(result)
     }
 
-    /// Keeps what is done, unless the module fails.
+    /// Runs `act` and keeps its changes, unless it panics.
     fn guarded(&mut self, module: &str, act: impl FnOnce(&mut StateTx<'_>)) -> Result<(), FoldError> {
         let mut state = StateTx::new(self.source, &self.folded.writes, &self.fault, module);
         let acted = catch_unwind(AssertUnwindSafe(|| act(&mut state)));
@@ -269,7 +270,7 @@ impl Run<'_> {
         Ok(code)
     }
 
-    /// Runs what is due up to `beat`.
+    /// Runs the entries that are due by `beat`.
     fn run_due(&mut self, beat: u64, modules: &Modules, block: &BlockCtx<'_>) -> Result<(), FoldError> {
         let (from, to) = due_until(beat);
         let due = scan(self.source, &[&self.folded.writes], (&from, &to), DUE_MAX)?;
@@ -305,7 +306,7 @@ impl Run<'_> {
         self.fault.take().map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Checks the accounts' signatures of a block that were not checked before.
+    /// Verifies the block's remaining account signatures.
     fn check_signatures(
         &self,
         channel: &ChannelTag,
@@ -324,7 +325,7 @@ impl Run<'_> {
     }
 }
 
-/// The signatures that a message will ask for. None if its module fails.
+/// Returns the signatures that a message will need. The list is empty if its module panics.
 fn claims_of(
     module: &dyn Module,
     state: &StateTx<'_>,
@@ -336,14 +337,14 @@ fn claims_of(
 }
 
 fn judge(mut claims: Vec<Claim>) -> Verdicts {
-    // Those of one account together, which costs less.
+    // Group the claims by account, which makes verification cheaper.
     claims.sort_unstable();
     claims.dedup();
     let verdicts = Claim::verify_each(&claims);
     claims.into_iter().zip(verdicts).collect()
 }
 
-/// The digests of the modules after a block: each covers what its module has written since the first block.
+/// Computes the module digests after a block. Each covers all writes of its module since the first block.
 pub fn digests(before: &[Digest], number: u64, writes: &Writes) -> Vec<Digest> {
     let mut changed: BTreeMap<&str, Sha256> = BTreeMap::new();
     for (key, value) in writes {

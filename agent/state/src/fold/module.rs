@@ -1,4 +1,4 @@
-//! What an application of a channel is to the fold: a module, which turns messages into writes.
+//! Modules: the channel applications that turn messages into writes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,64 +15,66 @@ use crate::wire::setup::Setup;
 
 /// The rules for one kind of message.
 ///
-/// They must come to the same on every agent: no clock, no random numbers, no floating point, nothing from outside, and no map
-/// with random order. A panic drops what the message has done so far.
+/// Rules must be deterministic: no clock, random numbers, floating point, external input or maps with random order. A
+/// panic discards the message's changes.
 pub trait Module: Send + Sync {
-    /// As envelopes and the [`Setup`] name it.
+    /// Returns the name that envelopes and the [`Setup`] use.
     fn name(&self) -> &'static str;
 
-    /// Of these rules. A change of them is a new version, and the old one stays for the blocks of its time.
+    /// Returns the version of these rules. Any change requires a new version, and the old version remains for older
+    /// blocks.
     fn version(&self) -> u32 {
         1
     }
 
-    /// Whether it has this app. Setups name it `module/app`, and an agent without it stops as without a module.
+    /// Whether the module supports this app. Setups name it `module/app`. A missing app stops the agent just like a
+    /// missing module.
     fn has_app(&self, _name: &str, _version: u32) -> bool {
         false
     }
 
-    /// Judges a message. Only [`Code::Ok`] keeps what was written.
+    /// Applies a message. Its writes are kept only if the result is [`Code::Ok`].
     fn apply(&self, state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) -> Code;
 
-    /// A beat has come for which [`StateTx::set_due`] was called; `block` is at that beat.
+    /// Called when a beat set with [`StateTx::set_due`] is reached. `block` has that beat.
     fn due(&self, _state: &mut StateTx<'_>, _key: &[u8], _block: &BlockCtx<'_>) {}
 
-    /// All messages of a block were judged.
+    /// Called after all messages of a block have been applied.
     fn end_of_block(&self, _state: &mut StateTx<'_>, _block: &BlockCtx<'_>) {}
 
-    /// Signatures by accounts that `message` will ask for, as far as the state before the block tells. They are checked
-    /// together, which takes less time; leaving any out changes nothing else.
+    /// Returns the account signatures that `message` will need, based on the state before the block. They are verified
+    /// in a batch, which is faster. Omitting some affects only performance.
     fn claims(&self, _state: &StateTx<'_>, _message: &Message, _channel: &ChannelTag) -> Vec<Claim> {
         Vec::new()
     }
 }
 
-/// What became of a message. Each agent gives it the same.
+/// The result of a message, which is the same on every agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Code {
     Ok = 0,
-    /// What it wants stands already.
+    /// The requested change is already in effect.
     Same = 1,
-    /// Its form, a limit, or a sum that does not fit.
+    /// The message is malformed, exceeds a limit, or overflows a sum.
     Bad = 2,
-    /// A signature that is not valid.
+    /// A signature is invalid.
     BadSignature = 3,
-    /// The sender has no right to it.
+    /// The sender is not authorised.
     Denied = 4,
-    /// Too little free money.
+    /// Insufficient free funds.
     Poor = 5,
     Early = 6,
     Late = 7,
-    /// There is no such thing.
+    /// The referenced object does not exist.
     Unknown = 8,
-    /// The module has failed.
+    /// The module panicked.
     Panic = 9,
-    /// Its number is not the next one.
+    /// The message does not have the next sequence number.
     OldNumber = 10,
-    /// Nobody who may has asked for the payment channel to be closed.
+    /// No authorised party has asked to close the payment channel.
     NoRequest = 11,
-    /// No move is possible without the other part.
+    /// No move is possible without the other party.
     NoMoves = 12,
 }
 
@@ -93,7 +95,7 @@ impl Code {
         (Self::NoMoves, "NO_MOVES"),
     ];
 
-    /// The one with this number.
+    /// Returns the code with this number.
     pub fn from_number(number: u8) -> Option<Self> {
         Some(Self::ALL.get(usize::from(number))?.0)
     }
@@ -105,21 +107,21 @@ impl fmt::Display for Code {
     }
 }
 
-/// What holds while a block is folded.
+/// The context in which a block is applied.
 pub struct BlockCtx<'a> {
     pub number: u64,
-    /// The beat in force: for messages that of the block's start, for due entries their own.
+    /// The current beat: for messages the beat at the start of the block, for due entries their own beat.
     pub beat: u64,
     pub channel: ChannelTag,
-    /// By which rules; before the first one there are only defaults.
+    /// The active setup. It has default values before the first setup.
     pub setup: &'a Setup,
-    /// The version of all rules that it names.
+    /// The rules version that the setup selects.
     pub rules: RulesVersion,
-    /// The config in force at the block's start.
+    /// The config that was active at the start of the block.
     pub config: &'a Bundle,
-    /// Signatures that were checked before the messages, with the verdicts.
+    /// Results of the signatures that were verified in advance.
     pub checked: [&'a BTreeMap<Claim, bool>; 2],
-    /// What can be voted on, with all modules that this program has.
+    /// The resolution types of all modules in this program.
     pub types: &'a Types,
 }
 
@@ -130,19 +132,19 @@ impl BlockCtx<'_> {
         claim.is_some_and(|claim| self.is_good(&claim))
     }
 
-    /// The same for a claim that was made before.
+    /// Like [`is_signed`](Self::is_signed), for an existing claim.
     pub fn is_good(&self, claim: &Claim) -> bool {
         let checked = self.checked.iter().find_map(|checked| checked.get(claim));
         checked.copied().unwrap_or_else(|| claim.verify())
     }
 
-    /// How many beats last at least so long.
+    /// Converts a duration to beats, rounding up.
     pub fn beats(&self, duration: Duration) -> u64 {
         beats(self.setup, duration)
     }
 }
 
-/// How many beats of a channel with this setup last at least so long.
+/// Converts a duration to beats of a channel with this setup, rounding up.
 pub fn beats(setup: &Setup, duration: Duration) -> u64 {
     let millis = u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
     millis.div_ceil(setup.interval_ms.max(1))
@@ -153,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_is_found_by_its_number() {
+    fn code_round_trips_through_its_number() {
         for (at, (code, name)) in (0..).zip(Code::ALL) {
             assert_eq!(Code::from_number(at), Some(code));
             assert_eq!(code.to_string(), name);

@@ -1,4 +1,4 @@
-//! The state of a channel as modules see it: everybody reads everything, and each writes its own.
+//! The channel state as modules see it. A module can read all records, but write only its own.
 //!
 //! ```text
 //! Source, as the last block left it <── writes of this block <── writes of one message, kept if its code is OK
@@ -14,34 +14,34 @@ use prost::Message;
 
 use super::Event;
 
-/// Area of the modules' records.
+/// Key prefix of the modules' records.
 const RECORDS: u8 = b's';
-/// Area of the deadline index.
+/// Key prefix of the deadline index.
 const DUE: u8 = b'd';
 /// First bytes of the keys that the fold writes.
 pub(crate) const STATE_AREAS: [u8; 2] = [DUE, RECORDS];
-/// Records that are read at a time.
+/// Number of records read per scan.
 pub(crate) const PAGE: usize = 1000;
 
-/// New values by key; none where a key is removed.
+/// New values by key. `None` removes the key.
 pub type Writes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 /// A key with its value.
 pub type Record = (Vec<u8>, Vec<u8>);
 
-/// The store has failed, or a record in it is damaged. The block is folded again when it works.
+/// The store failed, or contains a corrupt record. The block is applied again once the store works.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the state cannot be read: {0}")]
 pub struct SourceError(pub String);
 
-/// The state that a block is folded onto.
+/// The state to which a block is applied.
 pub trait Source {
-    /// The value of a key.
+    /// Returns the value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError>;
-    /// The first `max` records from `from` up to, and not including, `to`, in key order.
+    /// Returns the first `max` records from `from` (inclusive) to `to` (exclusive), in key order.
     fn scan(&self, from: &[u8], to: &[u8], max: usize) -> Result<Vec<Record>, SourceError>;
 }
 
-/// In memory: for tests, and for what is tried out.
+/// In-memory state, for tests and dry runs.
 impl Source for BTreeMap<Vec<u8>, Vec<u8>> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError> {
         Ok(BTreeMap::get(self, key).cloned())
@@ -59,10 +59,10 @@ pub fn key(parts: &[&[u8]]) -> Vec<u8> {
     parts.concat()
 }
 
-/// What one message, or one due entry, reads and writes.
+/// The transaction of one message or one due entry.
 ///
-/// A failure of the store shows as a missing value here, and stops the fold before anything is kept: modules need not
-/// think of it.
+/// A store failure appears as a missing value, and aborts the fold before anything is stored, so modules do not need to
+/// handle it.
 pub struct StateTx<'a> {
     source: &'a dyn Source,
     block: &'a Writes,
@@ -72,14 +72,14 @@ pub struct StateTx<'a> {
     events: Vec<Event>,
 }
 
-/// What a message has done, to be kept or dropped as a whole.
+/// The changes of a message, which are kept or discarded as a whole.
 #[derive(Debug, Default)]
 pub(super) struct MessageEffects {
     pub(super) writes: Writes,
     pub(super) events: Vec<Event>,
 }
 
-/// What lies below the writes of a message, for what is tried within it.
+/// The state beneath a message's writes, used by nested transactions.
 struct BaseLayer<'a> {
     source: &'a dyn Source,
     block: &'a Writes,
@@ -122,23 +122,24 @@ impl<'a> StateTx<'a> {
         }
     }
 
-    /// A record of this module.
+    /// Reads a record of this module.
     pub fn read<M: Message + Default>(&self, key: &[u8]) -> Option<M> {
         self.read_of(self.module, key)
     }
 
-    /// A record of any module.
+    /// Reads a record of any module.
     pub fn read_of<M: Message + Default>(&self, module: &str, key: &[u8]) -> Option<M> {
         let key = record_key(module, key);
         self.decode(&key, &self.get(&key)?)
     }
 
-    /// Records of this module whose keys begin with `prefix`, in key order, at most `max`. The keys lack the prefix.
+    /// Lists up to `max` records of this module whose keys start with `prefix`, in key order. The prefix is stripped
+    /// from the keys.
     pub fn list<M: Message + Default>(&self, prefix: &[u8], max: usize) -> Vec<(Vec<u8>, M)> {
         self.list_of(self.module, prefix, max)
     }
 
-    /// Such records of any module.
+    /// Like [`list`](Self::list), for any module.
     pub fn list_of<M: Message + Default>(
         &self,
         module: &str,
@@ -148,7 +149,7 @@ impl<'a> StateTx<'a> {
         self.list_from(module, prefix, b"", max)
     }
 
-    /// Those whose keys are `first` or higher behind the prefix.
+    /// Like [`list_of`](Self::list_of), starting at the key `first` within the prefix.
     pub fn list_from<M: Message + Default>(
         &self,
         module: &str,
@@ -163,7 +164,7 @@ impl<'a> StateTx<'a> {
         records.filter_map(read).collect()
     }
 
-    /// A damaged record stops the block: to go on without it would lead to another state than everybody else's.
+    /// A corrupt record aborts the block, since continuing without it would make the state diverge from other agents.
     fn decode<M: Message + Default>(&self, key: &[u8], value: &[u8]) -> Option<M> {
         let decoded = M::decode(value);
         let damaged = |error| {
@@ -188,7 +189,7 @@ impl<'a> StateTx<'a> {
         self.writes.insert(record_key(self.module, key), None);
     }
 
-    /// Has the clock reach `beat`, at which the module's `due` is called with `key`.
+    /// Keeps the clock running until `beat`, at which the module's `due` is called with `key`.
     pub fn set_due(&mut self, beat: u64, key: &[u8]) {
         let key = due_key(beat, self.module, key);
         self.writes.insert(key, Some(Vec::new()));
@@ -203,7 +204,7 @@ impl<'a> StateTx<'a> {
         !self.scan(&[DUE], &[DUE + 1], 1).is_empty()
     }
 
-    /// Tells whoever follows the channel.
+    /// Emits an event to the channel's subscribers.
     pub fn tell<M: Message>(&mut self, kind: &'static str, event: &M) {
         self.events.push(Event {
             module: self.module.to_owned(),
@@ -212,7 +213,7 @@ impl<'a> StateTx<'a> {
         });
     }
 
-    /// Does something in the name of another module: money moves only through `asset`.
+    /// Runs `act` on behalf of another module. For example, funds move only through `asset`.
     pub fn within<T>(&mut self, module: &'a str, act: impl FnOnce(&mut Self) -> T) -> T {
         let own = std::mem::replace(&mut self.module, module);
         let done = act(self);
@@ -220,7 +221,7 @@ impl<'a> StateTx<'a> {
         done
     }
 
-    /// Does something in the name of a module that is kept only if it succeeds. None: it has panicked.
+    /// Runs `act` on behalf of a module, and keeps its changes only if it succeeds. Returns `None` if it panics.
     pub fn attempt<T, E>(
         &mut self,
         module: &str,
@@ -240,7 +241,7 @@ impl<'a> StateTx<'a> {
         acted
     }
 
-    /// Name of the module that this is for.
+    /// Returns the name of the current module.
     pub fn module(&self) -> &'a str {
         self.module
     }
@@ -263,7 +264,7 @@ impl<'a> StateTx<'a> {
     }
 }
 
-/// The first `max` records of a range, with later writes over earlier ones.
+/// Returns the first `max` records of a range. Later layers override earlier ones.
 pub fn scan(
     source: &dyn Source,
     layers: &[&Writes],
@@ -272,7 +273,7 @@ pub fn scan(
 ) -> Result<Vec<Record>, SourceError> {
     let range = (Bound::Included(from), Bound::Excluded(to));
     let written = layers.iter().flat_map(|layer| layer.range::<[u8], _>(range));
-    // Each removed key can hide one record. What lies behind that many is not needed, however much a block has written.
+    // Each removed key can hide one record, so no more records than this are needed, however much a block has written.
     let removed = written.filter(|(_, value)| value.is_none()).count();
     let enough = max.saturating_add(removed);
     let found = source.scan(from, to, enough)?;
@@ -306,17 +307,17 @@ pub(crate) fn each_record<E: From<SourceError>>(
     }
 }
 
-/// Whether the fold writes this key. The number of the file's format lies among the records too.
+/// Whether the fold writes this key. The file format version is stored among the records too.
 pub(crate) fn is_state(key: &[u8]) -> bool {
     key.first() == Some(&DUE) || module_of(key).is_some()
 }
 
-/// Where the record of a module lies.
+/// Returns the store key of a module's record.
 pub fn record_key(module: &str, key: &[u8]) -> Vec<u8> {
     [&[RECORDS], module.as_bytes(), &[0], key].concat()
 }
 
-/// The name of the module whose record lies there.
+/// Returns the name of the module that owns a store key.
 pub(super) fn module_of(key: &[u8]) -> Option<&str> {
     let rest = key.strip_prefix(&[RECORDS])?;
     let end = rest.iter().position(|byte| *byte == 0)?;
@@ -327,7 +328,7 @@ fn due_key(beat: u64, module: &str, key: &[u8]) -> Vec<u8> {
     [&[DUE], &beat.to_be_bytes()[..], module.as_bytes(), &[0], key].concat()
 }
 
-/// The range of everything that is due up to `beat`.
+/// Returns the key range of all entries that are due by `beat`.
 pub(super) fn due_until(beat: u64) -> (Vec<u8>, Vec<u8>) {
     let end = match beat.checked_add(1) {
         Some(next) => [&[DUE], &next.to_be_bytes()[..]].concat(),
@@ -336,7 +337,7 @@ pub(super) fn due_until(beat: u64) -> (Vec<u8>, Vec<u8>) {
     (vec![DUE], end)
 }
 
-/// Beat, module and key of a due entry.
+/// Decodes the beat, module and key of a due entry.
 pub(super) fn read_due(entry: &[u8]) -> Option<(u64, &str, &[u8])> {
     let (beat, rest) = entry.strip_prefix(&[DUE])?.split_first_chunk()?;
     let end = rest.iter().position(|byte| *byte == 0)?;
@@ -344,7 +345,7 @@ pub(super) fn read_due(entry: &[u8]) -> Option<(u64, &str, &[u8])> {
     Some((u64::from_be_bytes(*beat), module, &rest[end + 1..]))
 }
 
-/// The first key behind all that begin with `prefix`.
+/// Returns the first key after all keys that start with `prefix`.
 pub fn after_prefix(prefix: &[u8]) -> Vec<u8> {
     let kept = prefix.iter().rposition(|byte| *byte != u8::MAX);
     let mut end = prefix[..kept.map_or(0, |at| at + 1)].to_vec();
@@ -366,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_sees_the_newest_layer_and_still_fills_up() {
+    fn scan_prefers_the_newest_layer_and_fills_its_limit() {
         let source = all(&[("a1", "old"), ("a2", "old"), ("a3", "old"), ("b", "other")]);
         let below = Writes::from([(b"a1".to_vec(), None), (b"a2".to_vec(), Some(b"new".to_vec()))]);
         let above = Writes::from([(b"a0".to_vec(), Some(b"first".to_vec()))]);
@@ -378,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_record_is_a_fault_of_the_store() {
+    fn corrupt_record_is_a_store_fault() {
         let source = BTreeMap::from([(record_key("test", b"a1"), vec![0xff])]);
         let (none, fault) = (Writes::new(), RefCell::default());
         let state = StateTx::new(&source, &none, &fault, "test");
@@ -390,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_tried_in_vain_leaves_nothing_behind() {
+    fn failed_attempt_leaves_no_changes() {
         let (source, block, fault) = (BTreeMap::new(), Writes::new(), RefCell::default());
         let mut state = StateTx::new(&source, &block, &fault, "test");
         state.write(b"a", &1u64);
@@ -416,7 +417,7 @@ mod tests {
         assert!(state.done().events.is_empty());
     }
 
-    /// Has records without end, and tells how many it was asked for.
+    /// A source with unlimited records that remembers how many were requested.
     struct Endless(Cell<usize>);
 
     impl Source for Endless {
@@ -431,9 +432,9 @@ mod tests {
         }
     }
 
-    /// A block that writes much would otherwise make each of the next ones slower.
+    /// Otherwise a block with many writes would slow down every following block.
     #[test]
-    fn a_scan_reads_no_more_than_it_may_need() {
+    fn scan_reads_no_more_records_than_needed() {
         let written = |number: usize| ([b"a", &number.to_be_bytes()[..]].concat(), Some(vec![1]));
         let mut writes: Writes = (0..1000).map(written).collect();
         writes.insert(written(0).0, None);
@@ -444,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn due_entries_are_in_the_order_of_their_beats() {
+    fn due_entries_are_ordered_by_beat() {
         let early = due_key(2, "z", b"1");
         let late = due_key(256, "a", b"1");
         assert!(early < late);
@@ -456,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_prefix_is_behind_all_of_it() {
+    fn after_prefix_sorts_after_all_matching_keys() {
         assert_eq!(after_prefix(b"ab"), b"ac");
         assert_eq!(after_prefix(&[1, 255]), [2]);
         assert!(after_prefix(&[255]).is_empty());

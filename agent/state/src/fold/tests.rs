@@ -1,4 +1,4 @@
-//! What no block can do to a channel: `docs/spec/services.md` §7.5, as far as it needs no agent.
+//! Robustness against hostile blocks: the cases of `docs/spec/services.md` §7.5 that need no agent.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -15,7 +15,7 @@ use crate::wire::settlement::{Open, Reveal, SettlementMessage, settlement_messag
 
 const FRAGILE: &str = "fragile";
 
-/// Notes each message with its block, and two beats later that beat. Some make it panic in the middle.
+/// Records each message with its block, and the beat two beats later. Some messages make it panic midway.
 struct Fragile;
 
 impl Module for Fragile {
@@ -36,7 +36,7 @@ impl Module for Fragile {
     }
 }
 
-/// A channel with this module, and with these tickers; none: the organisation of the orderers.
+/// Creates a channel with this module and these tickers. An empty list selects the orderer organisation.
 fn channel(tickers: &[&str]) -> Chain {
     let mut chain = Chain::bare(Rules::default().with(Fragile));
     let mut setup = chain.setup();
@@ -55,7 +55,7 @@ fn noted(chain: &Chain, text: &str) -> Option<u64> {
 }
 
 #[test]
-fn a_panic_in_a_module_costs_that_message_or_deadline_alone() {
+fn module_panic_affects_only_its_message_or_deadline() {
     let mut chain = channel(&[]);
     let messages = ["first", "bad message", "bad deadline", "last"].map(say);
     let codes = chain.send(messages.into());
@@ -70,7 +70,7 @@ fn a_panic_in_a_module_costs_that_message_or_deadline_alone() {
 }
 
 #[test]
-fn a_flood_of_blocks_moves_no_beat_and_ticks_alone_meet_a_deadline() {
+fn only_ticks_advance_the_beat_and_trigger_deadlines() {
     let mut chain = channel(&[]);
     chain.send(vec![say("bell")]);
     for _ in 0..1000 {
@@ -78,13 +78,13 @@ fn a_flood_of_blocks_moves_no_beat_and_ticks_alone_meet_a_deadline() {
     }
     assert_eq!((chain.beat(), noted(&chain, "bell")), (0, Some(3)));
     assert!(chain.read(clock::is_needed));
-    chain.wait_until(2); // by nothing else than ticks
+    chain.wait_until(2); // only ticks are sent
     assert_eq!(noted(&chain, "bell"), Some(1002));
     assert!(!chain.read(clock::is_needed), "the clock rests again");
 }
 
 #[test]
-fn of_three_tickers_one_may_be_dishonest_or_dead() {
+fn clock_tolerates_one_faulty_ticker_of_three() {
     let mut chain = channel(&["bank", "north", "south"]);
     let hasty = vec![tick("south", 1), tick("south", 1), tick("south", 2)];
     assert_eq!(chain.send(hasty), [Code::Ok, Code::Same, Code::Early]);
@@ -95,7 +95,7 @@ fn of_three_tickers_one_may_be_dishonest_or_dead() {
     assert_eq!(chain.beat(), 0, "it needs an honest one");
     chain.send(vec![tick("bank", 1)]);
     assert_eq!(chain.beat(), 1);
-    // From now on the third one is silent.
+    // From now on the third ticker is silent.
     chain.send(vec![tick("north", 2)]);
     chain.send(vec![tick("bank", 2)]);
     assert_eq!(chain.beat(), 2);
@@ -125,7 +125,7 @@ fn garbage_and_oversized_messages_change_nothing() {
     assert!(chain.state == before);
 }
 
-/// An order that its account has signed.
+/// Builds a transfer signed by its account.
 fn transfer(chain: &Chain, from: &AccountKey, amount: u64, note: String) -> Bytes {
     let transfer = Transfer {
         number: chain.read(|state| asset::next_order(state, from.account())),
@@ -145,7 +145,7 @@ fn transfer(chain: &Chain, from: &AccountKey, amount: u64, note: String) -> Byte
 }
 
 #[test]
-fn a_message_that_comes_twice_or_late_counts_once() {
+fn duplicate_or_late_message_is_applied_once() {
     let mut chain = Chain::new(Rules::default());
     for key in [alice(), bob()] {
         chain.issue(key.account(), 50);
@@ -192,7 +192,7 @@ fn a_message_that_comes_twice_or_late_counts_once() {
 }
 
 #[test]
-fn a_setup_that_names_no_block_holds_from_the_next_one_on_and_does_no_harm_twice() {
+fn setup_without_a_block_applies_next_and_is_idempotent() {
     let mut chain = Chain::bare(Rules::default());
     let setup = Setup {
         from_block: 0,
@@ -205,9 +205,9 @@ fn a_setup_that_names_no_block_holds_from_the_next_one_on_and_does_no_harm_twice
     assert_eq!((now.sequence, now.from_block), (1, 2));
 }
 
-/// It has the same members with the same certificates, and whoever has the old blocks can send what is in them.
+/// The new channel has the same members and certificates, so anyone with the old blocks can replay their messages.
 #[test]
-fn what_organisations_have_said_on_another_channel_of_the_same_name_is_worth_nothing() {
+fn organisation_messages_replayed_from_another_channel_are_rejected() {
     let mut old = Chain::new(Rules::default());
     old.issue(alice().account(), 50);
     old.wait_until(1);
@@ -221,9 +221,9 @@ fn what_organisations_have_said_on_another_channel_of_the_same_name_is_worth_not
     assert_eq!((new.balance(alice().account()), new.beat()), (0, 0));
 }
 
-/// As the first release signs, which names no channel.
+/// The first release signs messages without naming a channel.
 #[test]
-fn newer_rules_take_old_messages_from_accounts_and_not_from_organisations() {
+fn newer_rules_accept_legacy_messages_only_from_accounts() {
     let mut chain = Chain::new(Rules::default());
     chain.issue(alice().account(), 50);
     let order = Message::read(transfer(&chain, &alice(), 5, String::new())).unwrap();
@@ -233,7 +233,7 @@ fn newer_rules_take_old_messages_from_accounts_and_not_from_organisations() {
     assert_eq!(chain.send(vec![order, tick]), [Code::Ok, Code::BadSignature]);
 }
 
-/// The data of a transaction, as Fabric's peers read it for their event streams.
+/// Transaction data, as Fabric peers parse it for their event streams.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Transaction {
     #[prost(message, repeated, tag = "1")]
@@ -241,7 +241,7 @@ struct Transaction {
 }
 
 #[test]
-fn peers_of_fabric_read_a_message_as_a_transaction_without_actions() {
+fn fabric_peers_parse_a_message_as_an_empty_transaction() {
     let opened = protos::envelope::Opened::open(tick("orderers", 1)).unwrap();
     assert_eq!(Transaction::decode(opened.data), Ok(Transaction::default()));
 }

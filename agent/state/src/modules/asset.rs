@@ -1,16 +1,16 @@
-//! Module `asset`: money of accounts.
+//! The `asset` module: account balances.
 //!
 //! | key | record |
 //! |---|---|
 //! | `acct/{account}/{asset}` | balance |
-//! | `acct/{account}/next` | number of its next order |
+//! | `acct/{account}/next` | the account's next order number |
 //! | `asset/{name}` | [`Total`]: in circulation, next issue, next redemption |
-//! | `held/{module}/{asset}` | what a module has taken from accounts and not given back |
+//! | `held/{module}/{asset}` | funds that a module has taken from accounts and not returned |
 //! | `rejected/{tx id}` | an `Issue` that was rejected without using up a number |
-//! | `redeemed/{asset}/{number}` | [`Redeemed`] of an outside asset, for those who sign its payment |
+//! | `redeemed/{asset}/{number}` | [`Redeemed`] of an external asset, for the voters who sign its payment |
 //!
-//! Money moves only through the functions here, so for each asset all balances and all that modules hold make up its total.
-//! Source: `docs/spec/services.md` §1.4.
+//! Funds move only through the functions in this file, so for each asset the balances and the modules' holdings add up
+//! to its total. Source: `docs/spec/services.md` §1.4.
 
 use std::collections::BTreeMap;
 
@@ -29,24 +29,24 @@ use crate::wire::setup::asset::Source as Backing;
 use crate::wire::setup::{Asset, Setup};
 
 pub const NAME: &str = "asset";
-/// What an order to transfer is signed for.
+/// The signature purpose of a transfer order.
 pub const TRANSFER: Purpose = Purpose {
     module: NAME,
     kind: "transfer",
 };
-/// What an order to redeem is signed for.
+/// The signature purpose of a redemption order.
 pub const REDEEM: Purpose = Purpose {
     module: NAME,
     kind: "redeem",
 };
 
-/// Stands beside an account's balances, so no asset has this name.
+/// Shares a key prefix with an account's balances, so no asset may have this name.
 pub(super) const NEXT: &str = "next";
 const TEXT_BYTES_MAX: usize = 64;
 const ADDRESS_DIGITS: usize = 40;
-/// Redemptions that are summed up.
+/// Maximum number of redemptions that are summed.
 const SUMMED_MAX: u64 = 1000;
-/// Each needs a mistake of the organisation itself, so this is far more than an honest one makes.
+/// Each record requires a mistake by the organisation itself, so an honest one stays far below this limit.
 const REJECTED_ISSUES: Quota = Quota {
     kind: "rejected",
     max: 100_000,
@@ -122,8 +122,8 @@ fn issue(
     book(state, account, &issue.asset, Change::In(issue.amount), &entry)
 }
 
-/// Makes the rejection of an `Issue` final. Only the issuer can use up a number. If the sender may become the issuer by a later
-/// setup, its envelope is remembered instead.
+/// Makes the rejection of an `Issue` final. Only the issuer can use up a number. If a later setup could make the sender
+/// the issuer, the envelope is recorded instead.
 pub(super) fn void_issue(state: &mut StateTx<'_>, issue: &Issue, message: &Message, block: &BlockCtx<'_>) {
     let mut total = total(state, &issue.asset);
     if issue.number < total.next_issue || was_rejected(state, message) {
@@ -204,28 +204,28 @@ fn redeem(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>) -> Resul
     check_order(order, REDEEM, block)
 }
 
-/// Whether its account has signed an order, of whatever module. To be called last, since it takes the longest: what was written
-/// before goes with a bad signature.
+/// Verifies the account's signature on an order of any module. Call this last, since it is the slowest check. An
+/// invalid signature discards the earlier writes.
 pub fn check_order(order: &Order, purpose: Purpose, block: &BlockCtx<'_>) -> Result<(), Code> {
     let account = Account::from_bytes(&order.account).map_err(|_| Code::Bad)?;
     let is_signed = block.is_signed(purpose, account, &order.body, &order.signature);
     is_signed.then_some(()).ok_or(Code::BadSignature)
 }
 
-/// An asset of the setup in force.
+/// Looks up an asset in the active setup.
 pub(super) fn known<'a>(block: &'a BlockCtx<'_>, name: &str) -> Result<&'a Asset, Code> {
     let mut assets = block.setup.assets.iter();
     assets.find(|asset| asset.name == name).ok_or(Code::Unknown)
 }
 
-/// The smallest amount that can be redeemed: each payment costs something.
+/// Returns the minimum amount that can be redeemed. A minimum exists because each payment has a cost.
 pub fn smallest_redemption(setup: &Setup, asset: &str) -> u64 {
     let mut named = setup.modules.iter().filter_map(setup::smallest_redemption_in);
     let named = named.find(|(name, _)| *name == asset);
     named.map_or(1, |(_, amount)| amount.max(1))
 }
 
-/// Whether the issuer, or the outside contract, can pay to there.
+/// Whether `to` is a valid destination for the issuer or the external contract.
 fn fits(asset: &Asset, to: &str) -> bool {
     match &asset.source {
         Some(Backing::Outside(_)) => {
@@ -236,7 +236,8 @@ fn fits(asset: &Asset, to: &str) -> bool {
     }
 }
 
-/// Counts an order of an account, of whatever module: it works once, and only as the next one.
+/// Consumes the order number of an account, for any module. Only the next number is accepted, so each order is applied
+/// once.
 pub fn count_order(state: &mut StateTx<'_>, account: Account, number: u64) -> Result<(), Code> {
     let next = next_order(state, account);
     if number != next {
@@ -251,13 +252,13 @@ pub(super) fn set_next_order(state: &mut StateTx<'_>, account: Account, next: u6
     state.within(NAME, |state| state.write(&key, &next));
 }
 
-/// The number of an account's next order.
+/// Returns an account's next order number.
 pub fn next_order(state: &StateTx<'_>, account: Account) -> u64 {
     let key = key(&[b"acct/", &account.0, b"/", NEXT.as_bytes()]);
     state.read_of(NAME, &key).unwrap_or_default()
 }
 
-/// Whether an account has money here, or has signed an order.
+/// Whether an account has a balance or has signed an order.
 pub fn is_known(state: &StateTx<'_>, account: Account) -> bool {
     let records = key(&[b"acct/", &account.0, b"/"]);
     !state.list_of::<u64>(NAME, &records, 1).is_empty()
@@ -269,7 +270,7 @@ pub fn balance(state: &StateTx<'_>, account: Account, asset: &str) -> u64 {
         .unwrap_or_default()
 }
 
-/// A redemption of an outside asset, by its number.
+/// Looks up a redemption of an external asset by number.
 pub fn redeemed(state: &StateTx<'_>, asset: &str, number: u64) -> Option<Redeemed> {
     state.read_of(NAME, &redeemed_key(asset, number))
 }
@@ -291,7 +292,8 @@ fn held_key(module: &str, asset: &str) -> Vec<u8> {
     key(&[b"held/", module.as_bytes(), b"/", asset.as_bytes()])
 }
 
-/// Of each asset, what is in circulation, and what accounts and modules have of it. The two are equal, or the rules are wrong.
+/// Returns, for each asset, the amount in circulation and the sum held by accounts and modules. A difference indicates
+/// a bug in the rules.
 pub fn sums(source: &dyn Source) -> Result<BTreeMap<String, (u64, u64)>, SourceError> {
     let mut sums: BTreeMap<String, (u64, u64)> = BTreeMap::new();
     each_record(source, NAME, b"asset/", |key, value| {
@@ -308,7 +310,8 @@ pub fn sums(source: &dyn Source) -> Result<BTreeMap<String, (u64, u64)>, SourceE
     Ok(sums)
 }
 
-/// What the outside contract of an asset must have: all that is in circulation, and the redemptions that it has not paid.
+/// Returns the amount that an asset's external contract must hold: the amount in circulation plus the unpaid
+/// redemptions.
 pub fn owed(state: &StateTx<'_>, asset: &str, unpaid: &[u64]) -> u64 {
     let amounts = unpaid
         .iter()
@@ -316,22 +319,23 @@ pub fn owed(state: &StateTx<'_>, asset: &str, unpaid: &[u64]) -> u64 {
     amounts.fold(in_circulation(state, asset), u64::saturating_add)
 }
 
-/// How much of an asset there is on the channel.
+/// Returns the amount of an asset on the channel.
 pub(super) fn in_circulation(state: &StateTx<'_>, asset: &str) -> u64 {
     total(state, asset).amount
 }
 
-/// The number of an asset's next `Issue`.
+/// Returns the number of an asset's next `Issue`.
 pub fn next_issue(state: &StateTx<'_>, asset: &str) -> u64 {
     total(state, asset).next_issue
 }
 
-/// The number of an asset's next redemption.
+/// Returns the number of an asset's next redemption.
 pub fn next_redemption(state: &StateTx<'_>, asset: &str) -> u64 {
     total(state, asset).next_redemption
 }
 
-/// What has left the channel, and the outside contract may not have paid: of many redemptions only the oldest.
+/// Returns the redeemed amount that the external contract may not have paid yet. If there are many redemptions, only
+/// the oldest are summed.
 pub(super) fn unpaid(state: &StateTx<'_>, asset: &str) -> u64 {
     let paid = resolution::paid(state, asset);
     let unpaid = paid..next_redemption(state, asset).min(paid.saturating_add(SUMMED_MAX));
@@ -339,12 +343,12 @@ pub(super) fn unpaid(state: &StateTx<'_>, asset: &str) -> u64 {
     amounts.fold(0, u64::saturating_add)
 }
 
-/// What a module has taken from accounts and not given back.
+/// Returns the amount that a module has taken from accounts and not returned.
 pub fn held(state: &StateTx<'_>, module: &str, asset: &str) -> u64 {
     state.read_of(NAME, &held_key(module, asset)).unwrap_or_default()
 }
 
-/// A module takes money from an account, and has it until it gives it back.
+/// Moves funds from an account into the custody of the current module.
 pub fn take(state: &mut StateTx<'_>, account: Account, asset: &str, amount: u64) -> Result<(), Code> {
     let module = state.module();
     custody::check_stays(state, module)?;
@@ -358,7 +362,7 @@ pub fn take(state: &mut StateTx<'_>, account: Account, asset: &str, amount: u64)
     })
 }
 
-/// A module gives money that it has taken to an account.
+/// Moves funds from the custody of the current module to an account.
 pub fn give(state: &mut StateTx<'_>, account: Account, asset: &str, amount: u64) -> Result<(), Code> {
     let module = state.module();
     state.within(NAME, |state| {
@@ -371,7 +375,8 @@ pub fn give(state: &mut StateTx<'_>, account: Account, asset: &str, amount: u64)
     })
 }
 
-/// Money of an outside asset has come to its contract, so there is more in circulation. For nobody but the voters.
+/// Credits a deposit in an asset's external contract, which increases the amount in circulation. Only voters may
+/// trigger this.
 pub(super) fn deposit(
     state: &mut StateTx<'_>,
     account: Account,
@@ -389,14 +394,14 @@ pub(super) fn deposit(
     })
 }
 
-/// How much a balance changes.
+/// A change to a balance.
 #[derive(Clone, Copy, Debug)]
 enum Change {
     In(u64),
     Out(u64),
 }
 
-/// What a statement says of a change.
+/// The description of a balance change in an account statement.
 struct Entry<'a> {
     reason: &'a str,
     other: Option<Account>,

@@ -1,13 +1,14 @@
-//! Module `clock`: the channel's time, in beats.
+//! The `clock` module: the channel's logical time, in beats.
 //!
-//! Blocks are cut only when there is traffic, and senders choose their dates, so windows count beats. One more has come when the
-//! majority of the tickers have said so, each after an interval by its own clock.
+//! Blocks are cut only when there is traffic, and senders choose their own timestamps, so windows are measured in
+//! beats. The beat advances when a majority of the tickers have ticked, each after waiting one interval on its own
+//! clock.
 //!
 //! | key | record |
 //! |---|---|
-//! | `beat` | the one in force; a [`Tick`] without digests |
-//! | `ticked/{organisation}` | has ticked for the next one |
-//! | `wake/{organisation}` | until when it keeps the clock going |
+//! | `beat` | the current beat, as a [`Tick`] without digests |
+//! | `ticked/{organisation}` | present if it has ticked for the next beat |
+//! | `wake/{organisation}` | the beat until which it keeps the clock running |
 //!
 //! Source: `docs/spec/services.md` §1.2.
 
@@ -20,9 +21,11 @@ use crate::wire::clock::clock_message::Kind;
 use crate::wire::clock::{ClockMessage, Tick, Ticked, Wake};
 
 pub const NAME: &str = "clock";
-/// How far ahead an organisation could keep the clock going by the first rules, and how long a lock of a paid dispute does.
+/// How far ahead an organisation can keep the clock running under rules version 1. Also the limit for a lock of a paid
+/// dispute.
 pub const WAKE_MAX: Duration = Duration::from_hours(30 * 24);
-/// Every ticker speaks at each beat, some ten thousand times a day. So whoever wants that has to say it again each hour.
+/// A running clock costs one message per ticker and beat, about ten thousand a day, so a wake request must be renewed
+/// every hour.
 const WAKE_MAX_V2: Duration = Duration::from_hours(1);
 
 const BEAT: &[u8] = b"beat";
@@ -70,7 +73,7 @@ fn tick(state: &mut StateTx<'_>, tick: &Tick, message: &Message, block: &BlockCt
     let named = block.setup.tickers.iter();
     let named = named.map(|name| OrgPrincipal::of(name, block.rules));
     let own: Vec<_> = named.filter(|ticker| ticker.organisation == claimed).collect();
-    // The organisations of the orderers may stand in for those that the setup names, and need no role then.
+    // Orderer organisations may stand in for the tickers that the setup names, in which case they need no role.
     if !own.is_empty() && !own.iter().any(|ticker| ticker.is_sender(message, block)) {
         return Code::Denied;
     }
@@ -114,7 +117,7 @@ fn wake(state: &mut StateTx<'_>, wake: Wake, message: &Message, block: &BlockCtx
     Code::Ok
 }
 
-/// How far ahead an organisation may keep the clock going.
+/// Returns how far ahead an organisation may keep the clock running.
 pub fn wake_max(rules: RulesVersion) -> Duration {
     match rules {
         RulesVersion::V1 => WAKE_MAX,
@@ -122,17 +125,17 @@ pub fn wake_max(rules: RulesVersion) -> Duration {
     }
 }
 
-/// How many of so many tickers make a beat.
+/// Returns the number of ticks required for a beat.
 fn needed(tickers: usize) -> usize {
     tickers / 2 + 1
 }
 
-/// Whether anything waits for a beat. The clock rests where nothing does.
+/// Whether anything is waiting for a beat. Otherwise the clock is idle.
 pub fn is_needed(state: &StateTx<'_>) -> bool {
     state.has_due()
 }
 
-/// Until when an organisation keeps the clock going; 0 if it never has.
+/// Returns the beat until which an organisation keeps the clock running, or 0 if it never has.
 pub fn awake_until(state: &StateTx<'_>, organisation: &str) -> u64 {
     let wake: Option<Wake> = state.read_of(NAME, &key(&[WAKE, organisation.as_bytes()]));
     wake.unwrap_or_default().until_beat
@@ -143,7 +146,8 @@ pub fn beat(state: &StateTx<'_>) -> u64 {
 }
 
 impl Clock {
-    /// The end of a block: whether it makes a new beat. Organisations that do not tick any more do not count.
+    /// Advances the beat at the end of a block if enough tickers have ticked, and returns whether it did. Former
+    /// tickers do not count.
     pub fn advance(state: &mut StateTx<'_>, block: &BlockCtx<'_>) -> bool {
         if block.setup.sequence == 0 {
             return false;
@@ -174,9 +178,9 @@ mod tests {
     use crate::modules::resolution::testing::config_without;
     use crate::testing::{Chain, tick_for};
 
-    /// Nobody could close a payment channel any more.
+    /// Otherwise no payment channel could be closed any more.
     #[test]
-    fn the_orderers_tick_once_all_named_tickers_have_left_the_channel() {
+    fn orderers_tick_after_all_named_tickers_have_left() {
         for (rules, codes) in [
             (RulesVersion::V1, [Code::Denied, Code::Denied]),
             (RulesVersion::V2, [Code::Denied, Code::Ok]),
@@ -194,9 +198,9 @@ mod tests {
         }
     }
 
-    /// It makes all tickers speak at each beat.
+    /// A running clock makes every ticker send a message at each beat.
     #[test]
-    fn a_member_that_is_gone_keeps_the_clock_going_for_an_hour_at_most() {
+    fn wake_request_lasts_at_most_an_hour() {
         let second = Duration::from_secs(1);
         for (rules, longest) in [(RulesVersion::V1, 30 * 24), (RulesVersion::V2, 1)] {
             let mut chain = Chain::with(Rules::default(), |setup| rules.name_in(setup));

@@ -1,6 +1,7 @@
-//! What a setup may say about contracts that hold the money of assets on other chains.
+//! Constraints on a setup's escrow contracts, which hold the funds of assets on other chains.
 //!
-//! Version 1 of the rules asks for nothing here. Agents also ask before they send a setup, since that version cannot be taken back.
+//! Rules version 1 enforces none of them. Agents also check them before submitting a setup, since that version cannot
+//! be changed retroactively.
 //!
 //! Source: `docs/spec/services.md` §1.3, §3.6.
 
@@ -13,18 +14,20 @@ use crate::wire::resolution::VoterRecord;
 use crate::wire::setup::asset::Source;
 use crate::wire::setup::{Asset, Setup, Voter};
 
-/// Voters with a release key whom one Ethereum transaction can make known to a contract. It may use 2^24 gas, and as many new voters
-/// take 10.4 million. Agents add a quarter; the tests of the contract compare.
+/// Maximum number of voters with a release key that one Ethereum transaction can register in a contract. A transaction
+/// may use 2^24 gas, and this many new voters take 10.4 million. Agents add a quarter. The contract's tests check this
+/// bound.
 pub const RELEASE_KEYS_MAX: usize = 200;
 
-/// Why a setup cannot hold.
+/// Why a setup is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EscrowError {
-    /// Both would number their redemptions from 0 on, and the contract pays each number once.
+    /// Two assets share a contract. Both would number their redemptions from 0, and the contract pays each number only
+    /// once.
     SharedContract([String; 2]),
-    /// It names the smallest redemption of an asset that there is not.
+    /// The setup specifies a minimum redemption for an unknown asset.
     UnknownAsset(String),
-    /// So many voters have a release key.
+    /// Too many voters have a release key.
     TooManyKeys(usize),
 }
 
@@ -51,7 +54,7 @@ impl fmt::Display for EscrowError {
     }
 }
 
-/// Whether a setup can follow the one before it.
+/// Checks that a setup may follow the previous one.
 pub fn check(state: &StateTx<'_>, setup: &Setup, last: &Setup) -> Result<(), EscrowError> {
     let is_known = |name: &str| setup.assets.iter().any(|asset| asset.name == name);
     let mut smallest = setup.modules.iter().filter_map(smallest_redemption_in);
@@ -60,7 +63,7 @@ pub fn check(state: &StateTx<'_>, setup: &Setup, last: &Setup) -> Result<(), Esc
     }
     let is_outside = |asset: &&Asset| matches!(asset.source, Some(Source::Outside(_)));
     let outside: Vec<_> = setup.assets.iter().filter(is_outside).collect();
-    // Those that have shared one before have to stay.
+    // Assets that already share a contract are exempt, since they cannot be removed.
     let is_new = |asset: &&&Asset| !last.assets.iter().any(|old| old.name == asset.name);
     for new in outside.iter().filter(is_new) {
         let mut others = outside.iter().filter(|other| other.name != new.name);
@@ -81,13 +84,13 @@ pub fn check(state: &StateTx<'_>, setup: &Setup, last: &Setup) -> Result<(), Esc
     Ok(())
 }
 
-/// How many voters have one.
+/// Returns the number of voters with a release key.
 fn release_keys(state: &StateTx<'_>) -> usize {
     let can_sign = |voter: &VoterRecord| voter.power > 0 && !voter.release_key.is_empty();
     voters(state).into_values().filter(can_sign).count()
 }
 
-/// Whether the contracts of a setup can still be told of all voters.
+/// Whether the list of voters is still small enough for the setup's contracts.
 pub(super) fn has_room(state: &StateTx<'_>, setup: &Setup) -> bool {
     let is_outside = |asset: &Asset| matches!(asset.source, Some(Source::Outside(_)));
     !setup.assets.iter().any(is_outside) || release_keys(state) <= RELEASE_KEYS_MAX
@@ -108,12 +111,12 @@ mod tests {
     use crate::wire::resolution::{Outcome, ValidatorJoin};
     use crate::wire::setup::Outside;
 
-    /// The next setup of a channel whose two voters hold ether.
+    /// Builds the next setup of a channel whose two voters hold ether.
     fn next(chain: &Chain) -> Setup {
         next_setup(chain, &[("bank", 1), ("north", 1)])
     }
 
-    /// With another asset that this contract holds.
+    /// Adds an asset that is held by this contract.
     fn add_asset(setup: &mut Setup, name: &str, contract: u8) {
         let outside = Outside {
             chain_id: 5,
@@ -126,9 +129,9 @@ mod tests {
         });
     }
 
-    /// The redemptions of each asset are numbered from 0 on, and a contract pays each number once.
+    /// Each asset's redemptions are numbered from 0, and a contract pays each number only once.
     #[test]
-    fn two_assets_cannot_have_the_same_contract() {
+    fn two_assets_cannot_share_a_contract() {
         let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1)]);
         for (contract, code) in [(7, Code::Bad), (8, Code::Ok)] {
             let mut next = next(&chain);
@@ -138,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn assets_that_have_shared_a_contract_before_do_not_keep_a_channel_from_newer_setups() {
+    fn previously_shared_contract_does_not_block_new_setups() {
         let mut chain = Chain::bare(Rules::default());
         let mut shared = next(&chain);
         add_asset(&mut shared, "twin", 7);
@@ -152,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn redemptions_below_the_smallest_one_of_the_setup_are_refused() {
+    fn redemption_below_the_minimum_is_rejected() {
         let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1)]);
         let item = full(CREDIT_ACCOUNT, &deposit(1, 100), 1, 1);
         let votes = ["bank", "north"].map(|by| vote(by, 1, vec![item.clone()]));
@@ -166,9 +169,9 @@ mod tests {
         assert_eq!(redeem(&mut chain, &key(1), 10), Code::Ok);
     }
 
-    /// The first release takes the amount for the version of a module that it lacks.
+    /// The first release interprets the amount as the version of a module that it lacks.
     #[test]
-    fn a_smallest_redemption_stops_agents_where_the_first_rules_are_in_force() {
+    fn minimum_redemption_stops_agents_under_rules_version_1() {
         let chain = Chain::new(Rules::default());
         let mut named = next(&chain);
         named.modules.push(setup::smallest_redemption(ETHER, 10));
@@ -189,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_voters_get_a_release_key_than_a_contract_can_be_told_of() {
+    fn release_keys_are_limited_to_the_contract_capacity() {
         let chain = Chain::new(Rules::default());
         let last = chain.read(setup::current);
         for (count, is_sound) in [(RELEASE_KEYS_MAX, true), (RELEASE_KEYS_MAX + 1, false)] {
@@ -206,8 +209,8 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_for_one_voter_too_many_fails() {
-        // The first rules take names that no organisation has.
+    fn vote_to_exceed_the_voter_limit_fails() {
+        // Rules version 1 accepts names of unknown organisations.
         let mut chain = Chain::bare(Rules::default());
         let mut full_list = next(&chain);
         full_list.voters = voters_with_keys(RELEASE_KEYS_MAX);

@@ -1,22 +1,22 @@
-//! The rules that come with the program.
+//! The built-in rules.
 //!
-//! | module | what its messages are about |
+//! | module | subject |
 //! |---|---|
-//! | [`setup`] | who ticks, votes and issues, with which rules from which block on |
+//! | [`setup`] | tickers, voters, issuers, and which rules apply from which block |
 //! | [`clock`] | beats, the unit of every window |
-//! | [`asset`] | money of accounts |
-//! | [`settlement`] | payment channels, and what is left of them in a dispute |
-//! | [`swap_channel`] | payment channels that hold money of two ordering channels |
-//! | [`resolution`] | what organisations vote on |
-//! | [`relay`] | metered service between members |
-//! | [`custody`] | no setup leaves money behind: no module, but a rule for all |
-//! | [`escrow`] | contracts on other chains that hold money: no module either |
-//! | [`voter_delay`] | how long a change of an escrow's voters waits |
+//! | [`asset`] | account balances |
+//! | [`settlement`] | payment channels and their disputes |
+//! | [`swap_channel`] | payment channels that hold funds on two ordering channels |
+//! | [`resolution`] | voting by organisations |
+//! | [`relay`] | metered services between members |
+//! | [`custody`] | shared rule: a setup must not strand funds |
+//! | [`escrow`] | shared rule: constraints on contracts that hold funds on other chains |
+//! | [`voter_delay`] | the delay of a change to an escrow's voters |
 //! | `rejections` | a rejected order is never executed later |
-//! | `quota` | limits of records that cost nothing to create |
-//! | [`principal`] | who speaks for an organisation |
-//! | [`sums`] | whether all money adds up: no module either |
-//! | [`version`] | that of all these rules: no module either |
+//! | `quota` | limits on records that cost nothing to create |
+//! | [`principal`] | which identities act for an organisation |
+//! | [`sums`] | helper: checks that all funds add up |
+//! | [`version`] | helper: the overall rules version |
 
 pub mod asset;
 pub mod clock;
@@ -50,15 +50,15 @@ pub use setup::Setups;
 pub use swap_channel::SwapChannels;
 pub use version::RulesVersion;
 
-/// Size of the largest envelopes that members send: votes, and proofs of metered services, with a certificate. A channel has to take
-/// them (`absolute_max_bytes` of its config).
+/// Size of the largest envelopes that members send: votes and proofs of metered services, including a certificate. A
+/// channel's `absolute_max_bytes` must allow this size.
 pub const ENVELOPE_BYTES_MAX: u32 = 96 << 10;
 
-/// The modules that a program has, in all versions that it knows, and what can be voted on.
+/// All module versions that a program supports, and the resolution types.
 #[derive(Clone)]
 pub struct Rules(Vec<Arc<dyn Module>>, Types);
 
-/// Those that come with the program.
+/// The built-in modules.
 impl Default for Rules {
     fn default() -> Self {
         Self::of(vec![
@@ -74,7 +74,7 @@ impl Default for Rules {
 }
 
 impl Rules {
-    /// Not even those that come with the program.
+    /// Creates rules without any modules, not even the built-in ones.
     pub fn none() -> Self {
         Self::of(Vec::new())
     }
@@ -83,7 +83,7 @@ impl Rules {
         Self(modules, Types::default())
     }
 
-    /// With a module of an application of its own. It takes the place of one with the same name and version.
+    /// Adds a custom module, replacing any module with the same name and version.
     #[must_use]
     pub fn with(mut self, module: impl Module + 'static) -> Self {
         let is_other =
@@ -93,9 +93,9 @@ impl Rules {
         self
     }
 
-    /// Lets organisations vote on something that a module of these rules carries out. It can be voted on while the setup in
-    /// force has this version of the module. The module should be the application's own, since every agent that has it must have
-    /// this type too.
+    /// Registers a resolution type that a module of these rules executes. Organisations can vote on it while the active
+    /// setup has this version of the module. The module should be the application's own, since every agent that has the
+    /// module must also have this type.
     pub fn register_resolution(
         &mut self,
         module: &str,
@@ -116,13 +116,13 @@ impl Rules {
         &self.1
     }
 
-    /// The module of that name and version.
+    /// Returns the module with this name and version.
     pub fn find(&self, name: &str, version: u32) -> Option<&Arc<dyn Module>> {
         let is_it = |module: &&Arc<dyn Module>| module.name() == name && module.version() == version;
         self.0.iter().find(is_it)
     }
 
-    /// Whether the program has what a setup names so: a module, an app of one, or the version of all rules.
+    /// Whether the program supports a name in a setup: a module, a module's app, or the rules version.
     pub(crate) fn has(&self, name: &str, version: u32) -> bool {
         let has_app = |(module, app): (&str, &str)| {
             let mut modules = self.0.iter().filter(|found| found.name() == module);

@@ -1,7 +1,7 @@
-//! Who speaks for an organisation.
+//! The identities that may act for an organisation.
 //!
-//! Setups name it by its MSP id, or as policies do with a role, such as `BankMSP.admin`: then only its identities with that role do.
-//! Version 1 of the rules knows no roles.
+//! A setup names an organisation by its MSP ID, optionally with a role as in policies, such as `BankMSP.admin`. With a
+//! role, only identities that have it may act. Rules version 1 does not support roles.
 
 use configtx::Bundle;
 use prost::Message as _;
@@ -19,12 +19,12 @@ const ROLES: [(&str, MspRoleType); 4] = [
     ("peer", MspRoleType::Peer),
 ];
 
-/// An organisation as a setup names it.
+/// An organisation and optional role, as named in a setup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OrgPrincipal<'a> {
-    /// Its MSP id.
+    /// The MSP ID.
     pub organisation: &'a str,
-    /// Name of the role that its identities need; empty: any.
+    /// The required role. Empty allows any role.
     pub role: &'a str,
 }
 
@@ -36,7 +36,7 @@ impl<'a> OrgPrincipal<'a> {
         Self { organisation, role }
     }
 
-    /// Whether the sender of a message has the role. That it is of the organisation was checked before.
+    /// Whether the sender of a message has the role. The caller must have verified its organisation.
     pub(crate) fn is_sender(self, message: &Message, block: &BlockCtx<'_>) -> bool {
         self.role.is_empty()
             || self
@@ -52,7 +52,7 @@ impl<'a> OrgPrincipal<'a> {
         })
     }
 
-    /// Whether the channel has that organisation.
+    /// Whether the organisation is in the channel config.
     pub(crate) fn is_in(self, config: &Bundle) -> bool {
         config.msps().msp(self.organisation).is_some()
     }
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_has_a_role_only_by_newer_rules() {
+    fn role_suffix_is_parsed_only_under_newer_rules() {
         let of = |name| OrgPrincipal::of(name, RulesVersion::V2);
         let principal = |organisation, role| OrgPrincipal { organisation, role };
         assert_eq!(of("bank.example.admin"), principal("bank.example", "admin"));
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn issuing_ticking_and_voting_need_the_role_that_the_setup_names() {
+    fn issuing_ticking_and_voting_require_the_named_role() {
         let mut chain = Chain::with(Rules::default(), name_admins);
         let issue = Issue {
             asset: EURO.to_owned(),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_finds_the_role_that_its_identity_lacks() {
+    fn agent_detects_the_role_its_identity_lacks() {
         let chain = Chain::with(Rules::default(), name_admins);
         let setup = chain.read(setup::current);
         let missing = |organisation, signer: sdk::envelope::EnvelopeSigner| {
@@ -160,9 +160,9 @@ mod tests {
         assert_eq!(missing("north", user("north")), None);
     }
 
-    /// Nobody could speak for it any more.
+    /// No identity could act for the organisation any more.
     #[test]
-    fn a_name_that_would_stand_for_another_organisation_by_newer_rules_is_found() {
+    fn name_that_changes_meaning_under_newer_rules_is_detected() {
         let chain = Chain::new(Rules::default());
         let raised = Setup {
             tickers: vec!["west.peer".to_owned()],
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setup_with_a_name_that_no_organisation_has_is_refused() {
+    fn setup_naming_an_unknown_organisation_is_rejected() {
         let mut chain = Chain::new(Rules::default());
         let last = chain.read(setup::current);
         for (name, code) in [("bnak", Code::Bad), ("bank.amdin", Code::Bad), (ADMIN, Code::Ok)] {

@@ -1,7 +1,7 @@
-//! Limits permanent records that cost nothing to create, from version 3 of the rules on.
+//! Limits permanent records that cost nothing to create, starting with rules version 3.
 //!
-//! Accounts are free too, so a record counts against the organisation that sends the envelope: `quota/{kind}/{organisation}` in
-//! the record's module. No organisation can use up the quota of another.
+//! Accounts are free too, so a record counts against the organisation that sends the envelope, under
+//! `quota/{kind}/{organisation}` in the record's module. No organisation can use up another's quota.
 //!
 //! Source: `docs/spec/services.md` §1.5.
 

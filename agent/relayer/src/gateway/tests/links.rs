@@ -1,11 +1,11 @@
-//! Where redirects and links of a back end lead.
+//! Rewriting of a back end's redirects and links.
 
 use http::header::LOCATION;
 
 use super::*;
 
 #[tokio::test]
-async fn redirects_and_links_of_a_back_end_lead_to_the_gateway() {
+async fn back_end_redirects_and_links_point_to_the_gateway() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     let url = format!("http://{}", relays.serve(&listener()).await.unwrap());

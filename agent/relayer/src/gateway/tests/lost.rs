@@ -1,4 +1,4 @@
-//! Suppliers that cannot be reached, beside others and alone.
+//! Unreachable suppliers, with and without reachable ones.
 
 use services::wire::relay::Outcome;
 use tokio::io::copy_bidirectional;
@@ -9,11 +9,12 @@ use super::*;
 use crate::gateway::keeper::IDLE_MAX;
 use crate::testing::refusing;
 
-/// What the session has that is open before the gateway starts.
+/// The share of the session that is opened before the gateway starts.
 const SHARE: u64 = 100 * PRICE;
 const LOST: u8 = 2;
 
-/// Opens a session with a supplier that cannot be reached before somebody listens there, and passes all on to it.
+/// Opens a session with a supplier that is unreachable until the test listens on the returned socket and forwards
+/// connections to it.
 async fn lose_one(market: &Market) -> (TcpSocket, Shop) {
     let shop = shop(&market.channel, LOST).await;
     let (socket, address) = refusing();
@@ -26,19 +27,19 @@ async fn pass_on(listener: TcpListener, to: SocketAddr) {
     while let Ok((mut near, _)) = listener.accept().await {
         tokio::spawn(async move {
             let mut far = TcpStream::connect(to).await.unwrap();
-            let _ = copy_bidirectional(&mut near, &mut far).await; // whoever goes away ends it
+            let _ = copy_bidirectional(&mut near, &mut far).await; // ends when either side disconnects
         });
     }
 }
 
-/// Asks for something that must not be done twice.
+/// Sends a non-idempotent request.
 async fn post(relays: &Relays) -> Result<StatusCode, GatewayError> {
     let request = Request::post("/echo").body(Bytes::new()).unwrap();
     relays.send(request).await.map(|response| response.status())
 }
 
 #[tokio::test]
-async fn a_supplier_that_does_not_answer_is_left() {
+async fn unresponsive_supplier_is_avoided() {
     let market = Market::new(2).await;
     let relays = market.relays(|_| {});
     assert_eq!(get(&relays, "/echo").await, Ok(StatusCode::OK));
@@ -56,7 +57,7 @@ async fn a_supplier_that_does_not_answer_is_left() {
 }
 
 #[tokio::test]
-async fn others_take_the_place_of_suppliers_that_cannot_be_reached() {
+async fn unreachable_suppliers_are_replaced() {
     let market = Market::new(2).await;
     let _lost = lose_one(&market).await;
     let relays = market.relays(|_| {});
@@ -67,7 +68,7 @@ async fn others_take_the_place_of_suppliers_that_cannot_be_reached() {
 }
 
 #[tokio::test]
-async fn others_do_what_a_supplier_without_its_server_has_not_done() {
+async fn request_fails_over_when_a_back_end_is_down() {
     let market = Market::new(1).await;
     let (_socket, address) = refusing();
     let unused = TestServer::start().await;
@@ -79,7 +80,7 @@ async fn others_do_what_a_supplier_without_its_server_has_not_done() {
 }
 
 #[tokio::test]
-async fn while_nobody_can_be_reached_clients_learn_it_at_once_and_a_supplier_that_is_back_is_found() {
+async fn requests_fail_fast_until_a_supplier_recovers() {
     let market = Market::new(0).await;
     let (socket, shop) = lose_one(&market).await;
     let (_other, address) = refusing();
@@ -114,7 +115,7 @@ async fn while_nobody_can_be_reached_clients_learn_it_at_once_and_a_supplier_tha
 }
 
 #[tokio::test]
-async fn where_the_stake_is_too_small_for_others_the_client_learns_what_to_do() {
+async fn insufficient_stake_for_failover_is_reported_with_advice() {
     let market = Market::new(1).await;
     let _lost = lose_one(&market).await;
     market.channel.refuse(Some(Code::Poor));
@@ -125,7 +126,7 @@ async fn where_the_stake_is_too_small_for_others_the_client_learns_what_to_do() 
 }
 
 #[tokio::test]
-async fn a_supplier_that_has_moved_is_found_where_its_newest_offer_says() {
+async fn moved_supplier_is_reached_at_its_latest_offer() {
     let market = Market::new(0).await;
     let (_socket, shop) = lose_one(&market).await;
     let relays = market.relays(|_| {});
@@ -137,12 +138,12 @@ async fn a_supplier_that_has_moved_is_found_where_its_newest_offer_says() {
     assert_eq!(market.channel.opened(), 1, "its session goes on");
 }
 
-/// The gateway still waits for the answer of another one then.
+/// The supplier recovers while the gateway is still probing another one.
 #[tokio::test]
-async fn a_supplier_that_is_back_at_once_serves_those_who_wait_and_needs_no_other_session() {
+async fn quickly_recovered_supplier_serves_waiters_without_a_new_session() {
     let market = Market::new(1).await;
     let (slow, address) = refusing();
-    let slow = slow.listen(16).unwrap(); // it takes connections, and says nothing for now
+    let slow = slow.listen(16).unwrap(); // accepts connections but does not respond yet
     let other = &market.suppliers[0];
     market.channel.offer(other.account, &format!("http://{address}"));
     let (socket, shop) = lose_one(&market).await;
@@ -157,7 +158,7 @@ async fn a_supplier_that_is_back_at_once_serves_those_who_wait_and_needs_no_othe
     assert!(!is_given_up, "it is there: {answered:?}");
 
     tokio::spawn(pass_on(slow, other.proxy.addresses()[0]));
-    market.channel.open(SHARE); // the gateway sees it when it is done with the other one
+    market.channel.open(SHARE); // the gateway sees this session once the probe is done
     market.channel.set_beat(1);
     let is_seen = async || relays.0.sessions.borrow().len() > 1;
     wait_until("the gateway has decided", is_seen).await;
@@ -165,7 +166,7 @@ async fn a_supplier_that_is_back_at_once_serves_those_who_wait_and_needs_no_othe
 }
 
 #[tokio::test]
-async fn a_supplier_that_is_gone_gets_no_session_after_its_last_one() {
+async fn unreachable_supplier_gets_no_further_session() {
     let market = Market::new(0).await;
     let (_socket, shop) = lose_one(&market).await;
     let relays = market.relays(|_| {});
@@ -178,9 +179,9 @@ async fn a_supplier_that_is_gone_gets_no_session_after_its_last_one() {
     assert_eq!(market.channel.opened(), 1);
 }
 
-/// Their agents answer, so that only a request in a session shows it.
+/// The agents respond to probes, so only a request in a session reveals the failure.
 #[tokio::test]
-async fn where_no_supplier_can_serve_anything_few_sessions_reserve_money() {
+async fn idle_sessions_are_limited_when_all_back_ends_fail() {
     let market = Market::new(0).await;
     let (_socket, address) = refusing();
     let mut shops = Vec::new();
@@ -193,13 +194,13 @@ async fn where_no_supplier_can_serve_anything_few_sessions_reserve_money() {
         settings.opening_time = Duration::from_secs(30);
     });
     let refused = post(&relays).await.unwrap_err().to_string();
-    assert!(refused.contains("reserve still more money"), "{refused}");
+    assert!(refused.contains("reserve more funds"), "{refused}");
     assert_eq!(market.channel.opened(), IDLE_MAX as u64);
 }
 
-/// No further request in the last session can show that it serves again.
+/// No further request in the previous session can reveal that the supplier has recovered.
 #[tokio::test]
-async fn a_supplier_that_is_back_after_its_money_was_used_up_gets_the_next_session() {
+async fn recovered_supplier_with_exhausted_share_gets_the_next_session() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     assert_eq!(post(&relays).await, Ok(StatusCode::OK));

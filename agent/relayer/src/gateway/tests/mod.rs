@@ -1,4 +1,4 @@
-//! Any HTTP client, the gateway, suppliers and a channel, over real connections.
+//! Tests of an HTTP client, the gateway, suppliers and a channel over real connections.
 
 mod assets;
 mod links;
@@ -51,7 +51,7 @@ async fn shop(channel: &Arc<TestChannel>, number: u8) -> Shop {
     shop_with(channel, number, back_end, url).await
 }
 
-/// With a server that may be elsewhere than its supplier thinks.
+/// Starts a supplier whose configured `url` may differ from the address of its back end.
 async fn shop_with(channel: &Arc<TestChannel>, number: u8, back_end: TestServer, url: String) -> Shop {
     let key = AccountKey::from_seed([number; 32]);
     let (account, counts) = (key.account(), RelayCounts::default());
@@ -118,13 +118,13 @@ async fn get(relays: &Relays, path: &str) -> Result<StatusCode, GatewayError> {
     relays.send(request).await.map(|response| response.status())
 }
 
-/// The session that the gateway has opened.
+/// Returns the session that the gateway opened.
 fn session(relays: &Relays) -> SessionHeader {
     relays.0.sessions.borrow()[0].header.clone()
 }
 
 #[tokio::test]
-async fn any_http_client_uses_a_metered_service_unchanged() {
+async fn plain_http_client_can_use_a_metered_service() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     let url = format!("http://{}", relays.serve(&listener()).await.unwrap());
@@ -172,7 +172,7 @@ async fn request_is_refused_only_above_the_configured_size() {
 
 #[tokio::test]
 async fn requests_are_spread_over_the_suppliers_of_a_session() {
-    // The choice is random, and a supplier counts as slow until it has answered several times.
+    // The choice is random, and a supplier counts as slow until it has responded several times.
     const REQUESTS: u64 = 600;
     let market = Market::new(3).await;
     let relays = market.relays(|_| {});
@@ -191,10 +191,10 @@ async fn requests_are_spread_over_the_suppliers_of_a_session() {
 }
 
 #[tokio::test]
-async fn a_response_that_was_not_signed_is_shown_to_nobody() {
+async fn unsigned_response_never_reaches_the_client() {
     let market = Market::new(1).await;
     let (cheat, account) = (TestServer::start().await, Account([3; 32]));
-    market.channel.offer(account, &cheat.url()); // takes requests, and signs nothing
+    market.channel.offer(account, &cheat.url()); // accepts requests but signs nothing
     for path in ["/echo", "/large"] {
         let relays = market.relays(|settings| settings.suppliers = vec![account]);
         let request = Request::get(path).body(Bytes::new()).unwrap();
@@ -213,21 +213,21 @@ async fn a_response_that_was_not_signed_is_shown_to_nobody() {
     assert_eq!(market.channel.opened(), 1);
 }
 
-/// It can claim them all.
+/// The supplier could claim every signed request.
 #[tokio::test]
-async fn a_supplier_that_is_busy_for_long_gets_few_signed_requests() {
+async fn persistently_busy_supplier_gets_few_signed_requests() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
-    drop(market.suppliers[0].proxy.served_relays()); // nobody takes its relays
+    drop(market.suppliers[0].proxy.served_relays()); // its relays have no consumer
     let refused = get(&relays, "/echo").await.unwrap_err().to_string();
     assert!(refused.contains("Busy"), "{refused}");
     let signed = relays.sessions().unwrap()[0].signed;
     assert!((2..10).contains(&signed), "{signed}");
 }
 
-/// Each session reserves money, whether its suppliers serve anything or not.
+/// Each session reserves funds, whether or not its suppliers serve anything.
 #[tokio::test]
-async fn a_supplier_that_takes_no_requests_gets_no_further_session() {
+async fn supplier_refusing_all_requests_gets_no_further_session() {
     let market = Market::new(1).await;
     let account = market.suppliers[0].account;
     market.channel.set_stake(account, 0, 0); // so it could not claim anything
@@ -245,7 +245,7 @@ async fn a_supplier_that_takes_no_requests_gets_no_further_session() {
 }
 
 #[tokio::test]
-async fn what_may_have_been_done_is_asked_of_others_only_if_that_does_no_harm() {
+async fn possibly_executed_request_is_retried_only_if_idempotent() {
     let market = Market::new(2).await;
     let relays = market.relays(|settings| settings.patience.answer = Duration::from_millis(300));
     let post = |path: &str| Request::post(path).body(Bytes::new()).unwrap();
@@ -267,7 +267,7 @@ async fn what_may_have_been_done_is_asked_of_others_only_if_that_does_no_harm() 
 }
 
 #[tokio::test]
-async fn the_next_session_is_there_before_the_last_one_ends() {
+async fn next_session_opens_before_the_current_one_ends() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     get(&relays, "/echo").await.unwrap();
@@ -288,7 +288,7 @@ async fn the_next_session_is_there_before_the_last_one_ends() {
 }
 
 #[tokio::test]
-async fn a_gateway_that_nobody_uses_opens_no_session() {
+async fn idle_gateway_opens_no_session() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     get(&relays, "/echo").await.unwrap();
@@ -304,7 +304,7 @@ async fn a_gateway_that_nobody_uses_opens_no_session() {
 }
 
 #[tokio::test]
-async fn without_a_session_the_client_learns_why() {
+async fn failure_to_open_a_session_is_reported_to_the_client() {
     let market = Market::new(1).await;
     market.channel.refuse(Some(Code::Poor));
     let relays = market.relays(|_| {});
@@ -319,12 +319,12 @@ async fn without_a_session_the_client_learns_why() {
     assert!(refused.contains("highest price"), "{refused}");
 }
 
-/// The orders of all gateways stay in the channel's blocks for ever.
+/// Every gateway's orders stay in the channel's blocks permanently.
 #[tokio::test(start_paused = true)]
-async fn a_session_that_is_refused_is_ordered_less_and_less_often() {
+async fn rejected_session_is_retried_with_backoff() {
     let market = Market::new(1).await;
     market.channel.refuse(Some(Code::Poor));
-    // Bound first, since the paused clock does not wait for the disk.
+    // Bind first, since the paused clock does not wait for disk I/O.
     let asset = ServiceAsset::open(&market.records, Role::Buyer, SERVICE, None).unwrap();
     asset.bind(&*market.channel).await;
     let relays = market.relays(|settings| settings.opening_time = Duration::from_mins(1));
@@ -337,7 +337,7 @@ async fn a_session_that_is_refused_is_ordered_less_and_less_often() {
 }
 
 #[tokio::test]
-async fn numbers_go_on_after_a_restart() {
+async fn request_numbers_continue_after_a_restart() {
     let market = Market::new(1).await;
     for run in 1..4 {
         let relays = market.relays(|_| {});
@@ -346,14 +346,14 @@ async fn numbers_go_on_after_a_restart() {
         }
         assert_eq!(market.channel.opened(), 1, "run {run} goes on with the session");
         if run == 2 {
-            drop(relays); // as after a crash
+            drop(relays); // simulates a crash
         } else {
             relays.stop().await.unwrap();
         }
     }
 }
 
-/// A claim with so many requests.
+/// Adds a claim of `count` requests.
 fn claim(market: &Market, session: &SessionHeader, supplier: Account, count: u64) {
     let root = [
         [0; 8],
@@ -379,7 +379,7 @@ async fn challenged(market: &Market, relays: &Relays, count: u64) -> Option<BTre
     };
     relays.0.doubt(now, &mut BTreeSet::new()).unwrap();
     relays.0.tasks.close();
-    let is_challenged = async || relays.0.tasks.len() == 1; // the keeper alone is left
+    let is_challenged = async || relays.0.tasks.len() == 1; // only the keeper task remains
     wait_until("it is decided", is_challenged).await;
     let claimed = market.channel.claimed_by(&session, account).unwrap();
     let asked = claimed.challenges.first()?;
@@ -388,7 +388,7 @@ async fn challenged(market: &Market, relays: &Relays, count: u64) -> Option<BTre
 }
 
 #[tokio::test]
-async fn a_claim_of_more_than_was_signed_is_challenged_with_random_numbers() {
+async fn claim_above_signed_count_is_challenged_with_random_numbers() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     let numbers = challenged(&market, &relays, 1_000_000).await.unwrap();
@@ -399,7 +399,7 @@ async fn a_claim_of_more_than_was_signed_is_challenged_with_random_numbers() {
 }
 
 #[tokio::test]
-async fn a_session_tells_what_was_signed_and_whether_a_claim_is_doubted() {
+async fn session_status_reports_signed_count_and_suspect_claims() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     for _ in 0..3 {
@@ -414,14 +414,14 @@ async fn a_session_tells_what_was_signed_and_whether_a_claim_is_doubted() {
 }
 
 #[tokio::test]
-async fn an_honest_claim_is_paid_without_a_question() {
+async fn honest_claim_is_paid_without_a_challenge() {
     let market = Market::new(1).await;
     let relays = market.relays(|settings| settings.challenge_above = Some(PRICE));
     assert_eq!(challenged(&market, &relays, 1).await, None);
 }
 
 #[tokio::test]
-async fn a_claim_above_the_amount_of_the_settings_is_always_challenged() {
+async fn claim_above_the_threshold_is_always_challenged() {
     let market = Market::new(1).await;
     let relays = market.relays(|settings| settings.challenge_above = Some(PRICE - 1));
     assert_eq!(challenged(&market, &relays, 1).await, Some(BTreeSet::from([0])));

@@ -1,4 +1,4 @@
-//! Sampled sessions on the application's side.
+//! Sampled sessions on the application side.
 
 use super::*;
 
@@ -47,7 +47,7 @@ async fn nothing_is_signed_before_the_commitment_and_every_claim_is_challenged()
 }
 
 #[tokio::test(start_paused = true)]
-async fn supplier_that_never_commits_is_left_after_the_timeout() {
+async fn supplier_that_never_commits_is_dropped_after_the_timeout() {
     let market = Market::new(1).await;
     market.channel.set_difficulty(4);
     let header = market.channel.open(1000);

@@ -1,4 +1,4 @@
-//! Answers that come slowly, as events and the words of a model do.
+//! Slowly streamed responses, such as events or the output of a language model.
 
 use super::*;
 use crate::piece::Piece;
@@ -11,14 +11,14 @@ async fn begin(relays: &Relays, path: &str) -> Body {
     relays.send(request).await.unwrap().into_body()
 }
 
-/// Each word is sent after the one before has arrived, and a pause.
+/// Reads a response in which each word is sent `pause` after the previous one has arrived.
 async fn read_words(relays: &Relays, server: &TestServer, pause: Duration) {
     let mut answer = begin(relays, "/words").await;
     for word in WORDS {
         sleep(pause).await;
         server.words.add_permits(1);
         let next = tokio::time::timeout(Duration::from_secs(30), answer.frame());
-        let next = next.await.expect("it is held back").unwrap().unwrap();
+        let next = next.await.expect("the word is not buffered").unwrap().unwrap();
         assert_eq!(next.into_data().unwrap(), word);
     }
     assert!(answer.frame().await.is_none());
@@ -33,7 +33,7 @@ async fn each_word_arrives_before_the_next_one_is_sent() {
 }
 
 #[tokio::test]
-async fn an_answer_is_paid_by_time_where_the_offer_says_so() {
+async fn response_is_paid_by_time_if_the_offer_specifies_it() {
     let market = market_of(Piece::Time(Duration::from_secs(1))).await;
     let relays = market.relays(|_| {});
     let pause = Duration::from_millis(600);
@@ -44,7 +44,7 @@ async fn an_answer_is_paid_by_time_where_the_offer_says_so() {
 }
 
 #[tokio::test]
-async fn a_client_gets_what_has_come_of_an_answer_that_never_ends() {
+async fn client_receives_data_from_an_endless_response() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     let url = format!("http://{}/endless", relays.serve(&listener()).await.unwrap());
@@ -56,9 +56,9 @@ async fn a_client_gets_what_has_come_of_an_answer_that_never_ends() {
     wait_until("it is paid", async || market.served() == [1]).await;
 }
 
-/// More of them than a supplier may leave unanswered.
+/// Opens more feeds than the limit on a supplier's unserved requests.
 #[tokio::test]
-async fn many_feeds_that_never_end_keep_no_other_request_waiting() {
+async fn many_endless_feeds_do_not_block_other_requests() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     let mut feeds = Vec::new();
@@ -75,18 +75,18 @@ async fn many_feeds_that_never_end_keep_no_other_request_waiting() {
 }
 
 #[tokio::test]
-async fn a_client_notices_that_a_slow_answer_has_broken_off() {
+async fn client_detects_an_interrupted_slow_response() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     let request = Request::get("/broken").body(Bytes::new()).unwrap();
     if let Ok(answer) = relays.send(request).await {
         assert!(answer.into_body().collect().await.is_err());
-    } // or it has broken off before the client had any of it
+    } // otherwise the response failed before the client received any of it
     assert_eq!(market.served(), [0], "nothing was paid");
     assert_eq!(get(&relays, "/echo").await, Ok(StatusCode::OK));
 }
 
-/// A market where answers are paid in pieces.
+/// Creates a market in which responses are paid in pieces.
 async fn market_of(piece: Piece) -> Market {
     let market = Market::new(1).await;
     offer(&market.channel, &market.suppliers[0], piece);
@@ -98,7 +98,7 @@ fn offer(channel: &TestChannel, shop: &Shop, piece: Piece) {
     channel.offer(shop.account, &piece.offer(&url));
 }
 
-/// How many bytes come, and whether the answer ends as it should.
+/// Returns the number of bytes received, and whether the response ended cleanly.
 async fn read_all(mut answer: Body) -> (usize, bool) {
     let mut bytes = 0;
     while let Some(frame) = answer.frame().await {
@@ -111,7 +111,7 @@ async fn read_all(mut answer: Body) -> (usize, bool) {
 }
 
 #[tokio::test]
-async fn each_piece_of_an_answer_is_signed_and_paid() {
+async fn each_response_piece_is_signed_and_paid() {
     let market = market_of(PIECE).await;
     let relays = market.relays(|_| {});
     let large = begin(&relays, "/large").await;
@@ -126,7 +126,7 @@ async fn each_piece_of_an_answer_is_signed_and_paid() {
 }
 
 #[tokio::test]
-async fn nothing_more_is_signed_for_a_client_that_has_gone() {
+async fn nothing_is_signed_after_the_client_disconnects() {
     let market = market_of(PIECE).await;
     let relays = market.relays(|_| {});
     let mut large = begin(&relays, "/large").await;
@@ -137,7 +137,7 @@ async fn nothing_more_is_signed_for_a_client_that_has_gone() {
 }
 
 #[tokio::test]
-async fn a_piece_that_the_server_breaks_off_is_not_paid() {
+async fn piece_aborted_by_the_server_is_not_paid() {
     let market = market_of(PIECE).await;
     let relays = market.relays(|_| {});
     let torn = begin(&relays, "/torn").await;
@@ -149,7 +149,7 @@ async fn a_piece_that_the_server_breaks_off_is_not_paid() {
 }
 
 #[tokio::test]
-async fn a_gateway_pays_no_more_pieces_than_its_settings_say() {
+async fn gateway_pays_at_most_the_configured_number_of_pieces() {
     let market = market_of(PIECE).await;
     let relays = market.relays(|settings| settings.pieces_max = 3);
     let large = begin(&relays, "/large").await;
@@ -157,9 +157,9 @@ async fn a_gateway_pays_no_more_pieces_than_its_settings_say() {
     assert_eq!(relays.sessions().unwrap()[0].signed, 3);
 }
 
-/// The supplier offers large pieces, and sends small ones.
+/// The supplier offers large pieces but sends small ones.
 #[tokio::test]
-async fn a_supplier_whose_pieces_are_too_short_is_paid_for_one() {
+async fn supplier_sending_short_pieces_is_paid_for_one() {
     let market = Market::new(0).await;
     let cheat = shop(&market.channel, 2).await;
     offer(&market.channel, &cheat, PIECE);

@@ -1,12 +1,12 @@
-//! Suppliers and web pages that nobody vouches for, and records from a backup.
+//! Untrusted suppliers and web pages, and records restored from a backup.
 
 use super::*;
 use crate::testing::{send, serving_nothing};
 use crate::web::body::whole;
 
-/// It could claim its whole share for nothing, session after session.
+/// Otherwise the supplier could claim its whole share in every session without serving anything.
 #[tokio::test]
-async fn a_supplier_that_serves_nothing_is_left_whatever_it_says() {
+async fn supplier_serving_nothing_is_dropped_regardless_of_its_refusal() {
     let cheat = Account([3; 32]);
     let asking = ["Busy", "Repeated", "Late", "Down", "500"].map(|answer| async move {
         let market = Market::new(0).await;
@@ -29,9 +29,9 @@ async fn a_supplier_that_serves_nothing_is_left_whatever_it_says() {
     join_all(asking).await;
 }
 
-/// As behind a proxy that drops trailers until somebody corrects it.
+/// Simulates a proxy that drops trailers until it is reconfigured.
 #[tokio::test]
-async fn a_supplier_without_signatures_is_asked_again_after_a_rest() {
+async fn supplier_without_signatures_is_retried_after_a_backoff() {
     let market = Market::new(0).await;
     let server = TestServer::start().await;
     market.channel.offer(Account([3; 32]), &server.url());
@@ -45,7 +45,7 @@ async fn a_supplier_without_signatures_is_asked_again_after_a_rest() {
 }
 
 #[tokio::test]
-async fn an_agent_that_was_restored_from_a_backup_goes_on_with_its_session() {
+async fn agent_restored_from_backup_resumes_its_session() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     for _ in 0..100 {
@@ -66,9 +66,9 @@ async fn an_agent_that_was_restored_from_a_backup_goes_on_with_its_session() {
     assert_eq!(older.suppliers[0].counts.refused["Repeated"].get(), 1);
 }
 
-/// Anybody can offer a service there.
+/// Any account can offer a service at a loopback address.
 #[tokio::test]
-async fn offers_on_this_machine_are_called_only_where_the_settings_say_so() {
+async fn loopback_offers_are_called_only_if_enabled() {
     let market = Market::new(0).await;
     let server = TestServer::start().await;
     for host in ["127.0.0.1", "localhost"] {
@@ -82,7 +82,7 @@ async fn offers_on_this_machine_are_called_only_where_the_settings_say_so() {
 }
 
 #[tokio::test]
-async fn a_redirect_is_passed_on_and_not_followed() {
+async fn redirect_is_forwarded_and_not_followed() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     assert_eq!(get(&relays, "/redirect").await, Ok(StatusCode::FOUND));
@@ -90,7 +90,7 @@ async fn a_redirect_is_passed_on_and_not_followed() {
 }
 
 #[tokio::test]
-async fn a_web_page_of_another_site_spends_nothing() {
+async fn cross_site_request_spends_nothing() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     let url = format!("http://{}/echo", relays.serve(&listener()).await.unwrap());

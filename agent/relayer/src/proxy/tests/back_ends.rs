@@ -1,4 +1,4 @@
-//! Servers behind a service that are slow, old, strange, or not there.
+//! Back ends that are slow, outdated, misbehaving or down.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use super::*;
 use crate::relay::{DOWN, RelayResponse};
 use crate::testing::refusing;
 
-/// More than all buffers on the way hold.
+/// Larger than all intermediate buffers combined.
 const MUCH: usize = 20_000_000;
 
-/// Such as `python3 -m http.server`: its own responses cannot have trailers.
+/// For example `python3 -m http.server`, whose responses cannot have trailers.
 #[tokio::test]
-async fn a_back_end_of_http_1_0_is_paid_like_any_other() {
+async fn http_1_0_back_end_is_paid_normally() {
     let mut setup = TestProxy::new().await;
     let session = setup.channel.open(1000);
     let url = setup.url("/old");
@@ -26,14 +26,14 @@ async fn a_back_end_of_http_1_0_is_paid_like_any_other() {
 }
 
 #[tokio::test]
-async fn a_back_end_that_fails_is_passed_on_and_not_counted() {
+async fn back_end_failure_is_forwarded_and_not_counted() {
     let setup = TestProxy::with(|settings| {
         for service in settings.services.values_mut() {
             service.patience.answer = Duration::from_millis(300);
         }
     });
     let setup = setup.await;
-    let session = setup.channel.open(PRICE); // for one request
+    let session = setup.channel.open(PRICE); // enough for one request
     let url = setup.url("/fail");
     let signed = sign(&session, 0, (GET, &url), b"");
     let response = ask((GET, &url), "", Some(&signed)).await.unwrap();
@@ -52,21 +52,21 @@ async fn a_back_end_that_fails_is_passed_on_and_not_counted() {
     );
 }
 
-/// Without a signature a gateway would take it for a cheat's.
+/// The response would be unsigned, so a gateway would treat the supplier as dishonest.
 #[tokio::test]
-async fn a_success_without_the_whole_request_is_not_passed_on() {
+async fn success_before_reading_the_request_is_not_forwarded() {
     let setup = TestProxy::new().await;
     let session = setup.channel.open(1000);
     let (url, body) = (setup.url("/early"), vec![1; MUCH]);
     let signed = sign(&session, 0, (POST, &url), &body);
-    // The connection may end while the rest of the request is on its way.
+    // The connection may close while the rest of the request is in flight.
     let answered = ask((POST, &url), body, Some(&signed)).await;
     assert!(!matches!(answered, Ok(answered) if answered.status().is_success()));
     wait_until("the request is given up", async || setup.counts.failed.get() == 1).await;
 }
 
 #[tokio::test]
-async fn a_back_end_that_stops_reading_a_request_is_given_up() {
+async fn back_end_that_stops_reading_times_out() {
     let setup = TestProxy::with(|settings| {
         for service in settings.services.values_mut() {
             service.patience.idle = Duration::from_millis(200);
@@ -83,7 +83,7 @@ async fn a_back_end_that_stops_reading_a_request_is_given_up() {
 }
 
 #[tokio::test]
-async fn applications_reach_nothing_beside_the_path_of_a_service() {
+async fn paths_outside_the_service_are_unreachable() {
     let setup = TestProxy::with(|settings| {
         for service in settings.services.values_mut() {
             service.url.push_str("/v2");
@@ -103,7 +103,7 @@ async fn applications_reach_nothing_beside_the_path_of_a_service() {
 }
 
 #[tokio::test]
-async fn an_application_learns_that_nothing_was_done_where_the_back_end_is_down() {
+async fn unreachable_back_end_is_reported_as_not_executed() {
     let (_socket, address) = refusing();
     let setup = TestProxy::with(move |settings| {
         let service = back_end(&format!("http://{address}"));
@@ -120,7 +120,7 @@ async fn an_application_learns_that_nothing_was_done_where_the_back_end_is_down(
 }
 
 #[tokio::test]
-async fn a_back_end_that_is_starting_is_tried_again() {
+async fn connection_to_a_starting_back_end_is_retried() {
     let (socket, address) = refusing();
     let setup = TestProxy::with(move |settings| {
         let service = BackEndSettings {

@@ -1,4 +1,4 @@
-//! Registered servers, and their streamed answers.
+//! Registered servers and their streamed responses.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::relay::{Hash, hash_before_more};
 
 const IDLE: Duration = Duration::from_mins(1);
 
-/// Tests call its context directly.
+/// A server that records its contexts, which the tests call directly.
 #[derive(Default)]
 struct Recorder {
     contexts: Mutex<BTreeMap<String, ServerContext>>,
@@ -33,7 +33,7 @@ impl StartStop for Recorder {
 
 impl RelayServer for Recorder {}
 
-/// A proxy whose two services have custom servers. `name` must be unique in the process.
+/// Starts a proxy whose two services have custom servers. `name` must be unique in the process.
 async fn serving_custom(name: &str) -> (TestProxy, Arc<Recorder>, ServerContext) {
     let recorder = Arc::<Recorder>::default();
     let server = Arc::clone(&recorder);
@@ -58,7 +58,7 @@ fn request(session: &SessionHeader, number: u64, payload_hash: Hash) -> RelayReq
     RelayRequest::sign(&application(), &TAG, request)
 }
 
-/// Reads a piece and verifies its signature. Returns its length, and whether another one follows.
+/// Reads a piece and verifies its signature. Returns its length and whether another piece follows.
 async fn read_piece(request: &RelayRequest, mut answer: StreamedAnswer) -> (usize, bool) {
     let (mut hash, mut length, mut end) = (PayloadHash::of_response(StatusCode::OK), 0, None);
     while let Some(frame) = answer.next().await.unwrap() {

@@ -1,4 +1,4 @@
-//! The proxy between an application and a back end, over real connections.
+//! Tests of the proxy between an application and a back end, over real connections.
 
 mod back_ends;
 mod custom;
@@ -93,7 +93,7 @@ impl TestProxy {
 }
 
 #[tokio::test]
-async fn each_reason_to_refuse_a_request_has_its_name() {
+async fn each_refusal_is_reported_by_name() {
     let setup = TestProxy::new().await;
     let session = setup.channel.open(2 * PRICE);
     let signed = |number| sign(&session, number, (GET, "/"), b"");
@@ -137,7 +137,7 @@ async fn request_too_long_for_a_leaf_is_not_admitted() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_the_disk_of_a_supplier_is_told_to_nobody_else() {
+async fn supplier_disk_errors_are_not_exposed_to_clients() {
     let setup = TestProxy::new().await;
     let session = setup.channel.open(1000);
     setup
@@ -152,7 +152,7 @@ async fn what_is_wrong_with_the_disk_of_a_supplier_is_told_to_nobody_else() {
 }
 
 #[tokio::test]
-async fn a_session_below_the_lowest_price_is_not_served() {
+async fn session_below_the_minimum_price_is_refused() {
     let setup = TestProxy::with(|settings| {
         for service in settings.services.values_mut() {
             service.price_min = PRICE + 1;
@@ -165,7 +165,7 @@ async fn a_session_below_the_lowest_price_is_not_served() {
 }
 
 #[tokio::test]
-async fn session_in_another_asset_than_the_lowest_price_is_refused() {
+async fn session_in_a_different_asset_is_refused() {
     let (channel, folder) = (TestChannel::new(), tempfile::tempdir().unwrap());
     let records = services::store::Store::open(&folder.path().join("own.redb")).unwrap();
     let asset = ServiceAsset::open(&records, crate::asset::Role::Supplier, SERVICE, None).unwrap();
@@ -188,9 +188,9 @@ async fn session_in_another_asset_than_the_lowest_price_is_refused() {
     assert_eq!(refusal(), Some("Service"));
 }
 
-/// Or it would get whole answers for the price of a piece.
+/// Otherwise the gateway would get whole responses for the price of one piece.
 #[tokio::test]
-async fn a_gateway_that_knows_no_pieces_is_refused_where_they_are_paid() {
+async fn gateway_without_piece_support_is_refused() {
     let setup = TestProxy::new().await;
     let offer = format!("{}#piece=64KB", setup.url);
     setup.channel.offer(supplier().account(), &offer);
@@ -201,7 +201,7 @@ async fn a_gateway_that_knows_no_pieces_is_refused_where_they_are_paid() {
 }
 
 #[tokio::test]
-async fn a_response_is_signed_and_its_relay_can_be_claimed() {
+async fn response_is_signed_and_its_relay_is_claimable() {
     let mut setup = TestProxy::new().await;
     let session = setup.channel.open(1000);
     let bodies = [Vec::new(), vec![1; 1000], vec![2; 300_000]];
@@ -225,7 +225,7 @@ async fn a_response_is_signed_and_its_relay_can_be_claimed() {
 
 /// Such a response has no trailers.
 #[tokio::test]
-async fn a_response_without_a_body_is_signed_in_its_head() {
+async fn bodyless_response_is_signed_in_its_headers() {
     let mut setup = TestProxy::new().await;
     let session = setup.channel.open(1000);
     for (number, method, path) in [(0, &Method::HEAD, "/echo"), (1, GET, "/none")] {
@@ -240,7 +240,7 @@ async fn a_response_without_a_body_is_signed_in_its_head() {
 }
 
 #[tokio::test]
-async fn a_request_is_served_in_the_grace_time_and_refused_after_it() {
+async fn requests_are_served_until_the_grace_period_ends() {
     let setup = TestProxy::new().await;
     let session = setup.channel.open(1000);
     setup.channel.set_beat(session.session_end + 1);
@@ -252,7 +252,7 @@ async fn a_request_is_served_in_the_grace_time_and_refused_after_it() {
 }
 
 #[tokio::test]
-async fn an_application_that_goes_away_in_the_middle_pays() {
+async fn application_disconnecting_mid_response_still_pays() {
     let mut setup = TestProxy::new().await;
     let session = setup.channel.open(1000);
     let url = setup.url("/endless");
@@ -268,7 +268,7 @@ async fn an_application_that_goes_away_in_the_middle_pays() {
 }
 
 #[tokio::test]
-async fn a_response_that_the_back_end_breaks_off_is_not_counted() {
+async fn response_aborted_by_the_back_end_is_not_counted() {
     let setup = TestProxy::new().await;
     let session = setup.channel.open(1000);
     let url = setup.url("/broken");
@@ -280,7 +280,7 @@ async fn a_response_that_the_back_end_breaks_off_is_not_counted() {
 }
 
 #[tokio::test]
-async fn one_signed_request_is_served_once_of_1000_times() {
+async fn request_sent_1000_times_is_served_once() {
     let setup = TestProxy::new().await;
     let session = setup.channel.open(1000 * PRICE);
     let url = setup.url("/echo");
@@ -291,13 +291,13 @@ async fn one_signed_request_is_served_once_of_1000_times() {
     });
     let statuses = futures::stream::iter(sending).buffer_unordered(20);
     let statuses: Vec<_> = statuses.collect().await;
-    // Those that came while the first one was under way are refused as well.
+    // Duplicates that arrived while the first request was in flight are refused too.
     assert_eq!(statuses.iter().filter(|status| status.is_success()).count(), 1);
     assert_eq!(setup.back_end.count(), 1);
 }
 
 #[tokio::test]
-async fn a_body_that_was_not_signed_never_reaches_the_back_end_in_full() {
+async fn unsigned_body_never_fully_reaches_the_back_end() {
     let setup = TestProxy::new().await;
     let session = setup.channel.open(1000);
     let url = setup.url("/echo");
@@ -306,7 +306,7 @@ async fn a_body_that_was_not_signed_never_reaches_the_back_end_in_full() {
         let mut other = vec![1; length];
         other[length - 1] = 2;
         let response = ask((POST, &url), other, Some(&signed)).await;
-        // A large one may end while it is still being sent.
+        // With a large body, the connection may close while it is still being sent.
         let status = response.map(|response| response.status());
         assert!(
             !matches!(status, Ok(status) if status != StatusCode::UNAUTHORIZED),
@@ -320,7 +320,7 @@ async fn a_body_that_was_not_signed_never_reaches_the_back_end_in_full() {
 }
 
 #[tokio::test]
-async fn while_nobody_takes_relays_requests_are_refused() {
+async fn requests_are_refused_while_relays_are_not_consumed() {
     let mut setup = TestProxy::with(|settings| settings.waiting_max = 1).await;
     let session = setup.channel.open(1000);
     assert_eq!(setup.get(&session, 0, "/echo").await, StatusCode::OK);
@@ -347,7 +347,7 @@ impl StartStop for Faulty {
 impl RelayServer for Faulty {}
 
 #[tokio::test]
-async fn the_first_server_that_does_not_start_stops_the_others() {
+async fn failed_server_start_stops_the_other_servers() {
     let (channel, server) = (TestChannel::new(), TestServer::start().await);
     let meter = RelayMeter::new(Arc::clone(&channel) as _, supplier().account());
     let proxy = HttpProxy::new(channel, supplier(), meter, serving(&server.url())).unwrap();

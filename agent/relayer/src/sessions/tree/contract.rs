@@ -12,13 +12,13 @@ use super::TreeError;
 pub trait SessionTree: Send {
     fn get_session_header(&self) -> &SessionHeader;
 
-    /// The supplier's account.
+    /// Returns the supplier's account.
     fn get_supplier_operator_address(&self) -> &Account;
 
     /// The channel verifies only [`Spec::SUM_TREE`], so the manager refuses a tree with another spec.
     fn get_trie_spec(&self) -> Spec;
 
-    /// Adds a leaf, which replaces one with the same key. It is durable after the next [`sync`](Self::sync).
+    /// Adds a leaf, replacing any leaf with the same key. It is durable after the next [`sync`](Self::sync).
     ///
     /// # Errors
     /// [`TreeError::Closed`] after `start_claiming` or `flush`.
@@ -30,13 +30,13 @@ pub trait SessionTree: Send {
     /// Marks the tree as being claimed.
     ///
     /// # Errors
-    /// [`TreeError::AlreadyClaiming`] the second time, and for a tree that was opened with its claimed root.
+    /// [`TreeError::AlreadyClaiming`] on the second call, or if the tree was opened with its claimed root.
     fn start_claiming(&mut self) -> Result<(), TreeError>;
 
     /// Stores and closes the tree, and returns its root. Idempotent.
     fn flush(&mut self) -> Result<Root, TreeError>;
 
-    /// The root. None before the flush.
+    /// Returns the root, or `None` before the flush.
     fn get_claim_root(&self) -> Option<Root>;
 
     /// Proves the leaf with this number. These proofs test the claimed sum.
@@ -51,7 +51,7 @@ pub trait SessionTree: Send {
     /// [`TreeError::NotClosed`] before the flush, and [`TreeError::NoLeaf`] for an empty tree.
     fn prove_closest(&mut self, path: &Path) -> Result<LeafProof, TreeError>;
 
-    /// The last proof of this instance, encoded as the channel's `LeafProof` message.
+    /// Returns the last proof of this instance, encoded as the channel's `LeafProof` message.
     fn get_proof_bz(&self) -> Option<&[u8]>;
 
     /// Removes the tree from its storage. A claim cannot be proven afterwards.
@@ -60,16 +60,18 @@ pub trait SessionTree: Send {
 
 /// The storage of one supplier's trees. Methods may perform blocking I/O.
 pub trait SessionTrees: Send + Sync {
-    /// An empty tree. Leftover data of the session must not become part of it.
+    /// Creates an empty tree. Leftover data of the session must not become part of it.
     fn create(&self, header: &SessionHeader) -> Result<Box<dyn SessionTree>, TreeError>;
 
-    /// The tree of an active session, or an empty one if it is missing. Calls `each` with the value of every leaf.
+    /// Opens the tree of an active session, or creates an empty one if it is missing. Calls `each` with the value of
+    /// every leaf.
     fn resume(
         &self,
         header: &SessionHeader,
         each: &mut dyn FnMut(&[u8]),
     ) -> Result<Box<dyn SessionTree>, TreeError>;
 
-    /// The tree that was flushed with this root. Missing or corrupt data may fail its proofs, but not its deletion.
+    /// Opens the tree that was flushed with this root. Missing or corrupt data may cause proofs to fail, but not
+    /// deletion.
     fn claimed(&self, header: &SessionHeader, root: Root) -> Result<Box<dyn SessionTree>, TreeError>;
 }

@@ -1,12 +1,12 @@
-//! The relays of one session: first a log, later a tree.
+//! The relays of one session, stored as a log and later built into a tree.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `{session}.log` | of each relay: key 32, weight 8, value |
-//! | `{session}.leaves` | once the tree is flushed, of each leaf: path 32, digest 32, weight 8, place in the log 8 |
+//! | `{session}.log` | per relay: key (32 bytes), weight (8), value |
+//! | `{session}.leaves` | per leaf, once the tree is flushed: path (32 bytes), digest (32), weight (8), log position (8) |
 //!
-//! Nothing is in memory before the flush. The second file allows to rebuild the tree quickly, and to prove all other
-//! leaves if the log is damaged after a claim.
+//! Nothing is kept in memory before the flush. The second file makes it possible to rebuild the tree quickly, and to
+//! prove the intact leaves if the log is corrupted after a claim.
 
 mod contract;
 #[cfg(test)]
@@ -26,33 +26,33 @@ use super::log::Log;
 pub use contract::{SessionTree, SessionTrees};
 
 const KEY_BYTES: usize = 32;
-/// Leaves written with one sync.
+/// Number of leaves written per sync.
 const LEAVES_TOGETHER: usize = 1 << 16;
 
-/// Errors of a tree, which is unchanged after one.
+/// An error from a tree operation. The tree is left unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum TreeError {
-    /// It is flushed and accepts no more relays.
+    /// The tree is flushed and accepts no more relays.
     #[error("the tree of this session is closed")]
     Closed,
     /// `start_claiming` was called before.
     #[error("the tree of this session is already being claimed")]
     AlreadyClaiming,
-    /// The channel could not verify its proofs.
+    /// The channel would be unable to verify the tree's proofs.
     #[error("the tree has {0:?}, but the channel verifies only {expected:?}", expected = Spec::SUM_TREE)]
     UnsupportedSpec(Spec),
-    /// An error of another implementation of [`SessionTrees`].
+    /// An error from another implementation of [`SessionTrees`].
     #[error("cannot access the tree: {0}")]
     Storage(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// It is not flushed yet.
+    /// The tree is not flushed yet.
     #[error("the tree of this session is not closed yet")]
     NotClosed,
     #[error("the tree has no leaf number {0}")]
     NoLeaf(u64),
     /// The files do not match the claimed root.
-    #[error("{}: too much of it is damaged to show the leaves that were claimed; check the disk", .0.display())]
+    #[error("{}: too corrupt to prove the claimed leaves; check the disk", .0.display())]
     Damaged(PathBuf),
-    /// The relays are worth more than an amount can be.
+    /// The total value of the relays overflows an amount.
     #[error(transparent)]
     Overflow(#[from] smst::Overflow),
     #[error("{}: {source}", path.display())]
@@ -91,7 +91,7 @@ impl LoggedTrees {
         Self { folder, supplier }
     }
 
-    /// The log file of a session.
+    /// Returns the path of a session's log file.
     pub(super) fn path(&self, session: &[u8]) -> PathBuf {
         let supplier = hex::encode(&self.supplier.0[..4]);
         self.folder
@@ -249,7 +249,7 @@ impl LoggedTree {
         if built.tree.root() == *root {
             return Ok(built);
         }
-        // Combines both files, which are rarely damaged at the same leaves.
+        // Combine both files, which are unlikely to be corrupt at the same leaves.
         leaves.extend(self.logged_leaves()?);
         let built = BuiltTree::new(&leaves)?;
         if built.tree.root() == *root {
@@ -295,7 +295,7 @@ impl LoggedTree {
         write().map_err(|error| wrong(&path, error))
     }
 
-    /// A leaf with its value.
+    /// Reads the key, weight and value of a leaf.
     fn leaf(&self, built: &BuiltTree, number: u64) -> Result<(Vec<u8>, u64, Vec<u8>), TreeError> {
         let place = usize::try_from(number)
             .ok()
@@ -330,14 +330,14 @@ fn leaves_path(path: &Path) -> PathBuf {
     path.with_extension("leaves")
 }
 
-/// Key, weight and value of a relay in the log.
+/// Splits a log record into key, weight and value.
 fn split(content: &[u8]) -> Option<(&[u8], u64, &[u8])> {
     let (key, rest) = content.split_at_checked(KEY_BYTES)?;
     let (weight, value) = rest.split_first_chunk()?;
     Some((key, u64::from_be_bytes(*weight), value))
 }
 
-/// A leaf as the second file has it, with its place in the log.
+/// Decodes a leaf and its log position from a record of the leaves file.
 fn decode(content: &[u8]) -> Option<(Leaf, u64)> {
     let (path, rest) = content.split_first_chunk()?;
     let (digest, rest) = rest.split_first_chunk()?;
@@ -350,7 +350,7 @@ fn decode(content: &[u8]) -> Option<(Leaf, u64)> {
     Some((leaf, u64::from_be_bytes(place.try_into().ok()?)))
 }
 
-/// Removes a file, if it is there.
+/// Removes a file if it exists.
 fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

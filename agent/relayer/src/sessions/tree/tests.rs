@@ -10,7 +10,7 @@ fn trees() -> (tempfile::TempDir, LoggedTrees, SessionHeader) {
     (folder, trees, TestChannel::new().open(1000))
 }
 
-/// A tree with relays 0 to 99, flushed.
+/// Creates and flushes a tree with relays 0 to 99.
 fn flushed(trees: &LoggedTrees, session: &SessionHeader) -> Root {
     let mut tree = trees.create(session).unwrap();
     for number in 0..100 {
@@ -21,7 +21,7 @@ fn flushed(trees: &LoggedTrees, session: &SessionHeader) -> Root {
 }
 
 #[test]
-fn a_tree_takes_relays_until_it_is_flushed_and_shows_them_afterwards() {
+fn tree_accepts_relays_until_flushed_then_proves_them() {
     let (folder, trees, session) = trees();
     let mut tree = trees.create(&session).unwrap();
     assert_eq!(*tree.get_session_header(), session);
@@ -85,7 +85,7 @@ fn reopened_tree_proves_the_closest_leaf_of_any_path() {
 }
 
 #[test]
-fn one_damaged_record_costs_its_own_leaf_and_no_other_proof() {
+fn corrupt_record_affects_only_its_own_proof() {
     let (_folder, trees, session) = trees();
     let root = flushed(&trees, &session);
     let log = trees.path(&session.id);

@@ -1,9 +1,8 @@
-//! No setup leaves money behind.
+//! Prevents a setup from stranding funds.
 //!
-//! What a module has taken from accounts, that module alone gives back; and money of an outside asset goes back by `resolution`,
-//! which has to stay until its contract has paid the last redemption.
-//! So a setup that leaves out a module with money is refused (`EARLY`), and a module that the next setup leaves out takes no more
-//! money (`LATE`).
+//! Only the module that took funds from accounts can return them. Funds of an external asset are returned through
+//! `resolution`, which must stay until the contract has paid the last redemption. A setup that removes a module with
+//! funds is therefore rejected (`EARLY`), and a module that the next setup removes accepts no more funds (`LATE`).
 //!
 //! Source: `docs/spec/services.md` §1.3.
 
@@ -17,16 +16,16 @@ use crate::fold::{Code, StateTx};
 use crate::wire::setup::asset::Source;
 use crate::wire::setup::{Asset, Setup};
 
-/// Money that nobody could get back without a module.
+/// Funds that could not be recovered without a module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeftBehind {
     pub module: String,
     pub asset: String,
-    /// How much of it, in its unit.
+    /// The amount, in the asset's unit.
     pub amount: u64,
 }
 
-/// Why a setup is refused, and what to do first.
+/// Explains why a setup is rejected and what to do first.
 impl fmt::Display for LeftBehind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
@@ -58,8 +57,8 @@ impl fmt::Display for LeftBehind {
     }
 }
 
-/// The first money that is found to be out of reach if `next` takes the place of the setup `now`. Agents also ask before they send
-/// one to the channel.
+/// Returns the first funds that would be stranded if `next` replaced the setup `now`. Agents also check this before
+/// submitting a setup.
 pub fn left_behind(state: &StateTx<'_>, now: &Setup, next: &Setup) -> Option<LeftBehind> {
     let modules = now.modules.iter().map(|module| module.name.as_str());
     let mut left_out = modules.filter(|module| !setup::has_module(next, module));
@@ -78,7 +77,7 @@ pub fn left_behind(state: &StateTx<'_>, now: &Setup, next: &Setup) -> Option<Lef
     })
 }
 
-/// How much of an asset accounts get back only by this module.
+/// Returns the amount of an asset that accounts can recover only through this module.
 fn kept(state: &StateTx<'_>, module: &str, asset: &Asset, rules: RulesVersion) -> u64 {
     let is_outside = matches!(asset.source, Some(Source::Outside(_)));
     if is_outside && module == resolution::NAME {
@@ -92,7 +91,8 @@ fn kept(state: &StateTx<'_>, module: &str, asset: &Asset, rules: RulesVersion) -
     asset::held(state, module, &asset.name)
 }
 
-/// Refuses money to a module that goes soon: none was there when its end was ordered, and none comes any more.
+/// Rejects funds for a module that is about to be removed. It held none when the removal was ordered, and must not
+/// receive any.
 pub(super) fn check_stays(state: &StateTx<'_>, module: &str) -> Result<(), Code> {
     let next = setup::next(state);
     if next.is_some_and(|next| !setup::has_module(&next, module)) {

@@ -1,4 +1,4 @@
-//! Members get their money back, whatever setup comes next.
+//! Members can recover their funds under any later setup.
 
 use super::*;
 use crate::modules::relay::testing::{
@@ -12,10 +12,10 @@ use crate::modules::{Rules, clock};
 use crate::testing::{Chain, EURO, key};
 use crate::wire::resolution::{Outcome, RedemptionsPaid};
 
-/// Blocks until a setup takes effect, where a test needs some before it.
+/// Number of blocks until a setup takes effect, for tests that need blocks before it.
 const LATER: u64 = 10;
 
-/// The next setup without a module. It holds from the next block on.
+/// Builds the next setup without a module, effective from the next block.
 fn without(chain: &Chain, module: &str) -> Setup {
     let last = chain.read(setup::current);
     let mut next = Setup {
@@ -32,20 +32,20 @@ fn leave_out(chain: &mut Chain, module: &str) -> Code {
     chain.activate(&next)
 }
 
-/// The first account stakes as much.
+/// Stakes `amount` for the first account.
 fn staked(chain: &mut Chain, amount: u64) -> Code {
     let message = stake(chain, &key(1), amount);
     chain.send(vec![message])[0]
 }
 
-/// The first account has 50.
+/// Creates a chain in which the first account has a balance of 50.
 fn one_with_money() -> Chain {
     let mut chain = Chain::new(Rules::default());
     chain.issue(key(1).account(), 50);
     chain
 }
 
-/// Both voters have seen a deposit of 10 for the first account, and vote in this attempt.
+/// Both voters vote, in this attempt, for a deposit of 10 to the first account.
 fn credit(chain: &mut Chain, attempt: u64) {
     let item = full(resolution::CREDIT_ACCOUNT, &deposit(1, 10), attempt, attempt);
     let votes = ["bank", "north"].map(|by| vote(by, 1, vec![item.clone()]));
@@ -53,7 +53,7 @@ fn credit(chain: &mut Chain, attempt: u64) {
 }
 
 #[test]
-fn relay_stays_until_sessions_are_settled_and_all_stakes_taken_back() {
+fn relay_cannot_be_removed_with_sessions_or_stakes() {
     let mut chain = market(Rules::default(), short_windows);
     let message = open_session(&chain, &key(1), &[key(4).account()], &[]);
     assert_eq!(chain.send(vec![message]), [Code::Ok]);
@@ -69,7 +69,7 @@ fn relay_stays_until_sessions_are_settled_and_all_stakes_taken_back() {
 }
 
 #[test]
-fn a_module_that_was_left_out_can_come_back_and_works_as_before() {
+fn removed_module_works_again_when_readded() {
     let mut chain = market(Rules::default(), short_windows);
     let modules = chain.read(setup::current).modules;
     for account in APPLICATIONS.chain(SUPPLIERS).map(key) {
@@ -92,7 +92,7 @@ fn a_module_that_was_left_out_can_come_back_and_works_as_before() {
 }
 
 #[test]
-fn settlement_stays_while_a_payment_channel_has_money() {
+fn settlement_cannot_be_removed_with_a_funded_channel() {
     let (mut chain, pair) = opened();
     assert_eq!(leave_out(&mut chain, settlement::NAME), Code::Early);
     let mut last = pair.state(5, 12, 8);
@@ -102,7 +102,7 @@ fn settlement_stays_while_a_payment_channel_has_money() {
 }
 
 #[test]
-fn resolution_stays_while_somebody_has_money_of_an_outside_asset() {
+fn resolution_cannot_be_removed_while_external_funds_exist() {
     let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1)]);
     credit(&mut chain, 1);
     assert_eq!(leave_out(&mut chain, resolution::NAME), Code::Early);
@@ -126,7 +126,7 @@ fn resolution_stays_while_somebody_has_money_of_an_outside_asset() {
 }
 
 #[test]
-fn the_module_asset_and_every_asset_stay() {
+fn asset_module_and_assets_cannot_be_removed() {
     let mut chain = one_with_money();
     for module in [asset::NAME, clock::NAME] {
         assert_eq!(leave_out(&mut chain, module), Code::Bad);
@@ -138,7 +138,7 @@ fn the_module_asset_and_every_asset_stay() {
 }
 
 #[test]
-fn a_module_that_the_next_setup_leaves_out_takes_no_more_money() {
+fn module_pending_removal_accepts_no_funds() {
     let mut chain = one_with_money();
     let later = Setup {
         from_block: chain.height + LATER,
@@ -155,7 +155,7 @@ fn a_module_that_the_next_setup_leaves_out_takes_no_more_money() {
 }
 
 #[test]
-fn a_deposit_is_not_credited_where_the_next_setup_leaves_the_way_back_out() {
+fn deposit_is_not_credited_while_resolution_is_pending_removal() {
     let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1)]);
     let later = Setup {
         from_block: chain.height + LATER,
@@ -169,9 +169,9 @@ fn a_deposit_is_not_credited_where_the_next_setup_leaves_the_way_back_out() {
     assert_eq!(balance, 0);
 }
 
-/// The clock rests while nothing waits for it, and no voter speaks before the next attempt may open.
+/// The clock is idle while nothing waits for it, and no voter votes before the next attempt may open.
 #[test]
-fn a_deposit_whose_time_has_passed_while_the_setup_had_no_votes_can_be_credited_later() {
+fn deposit_expired_without_resolution_module_is_credited_later() {
     let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1)]);
     let modules = chain.read(setup::current).modules;
     let item = full(resolution::CREDIT_ACCOUNT, &deposit(1, 10), 1, 1);
@@ -194,12 +194,12 @@ fn a_deposit_whose_time_has_passed_while_the_setup_had_no_votes_can_be_credited_
 }
 
 #[test]
-fn the_reason_names_module_asset_amount_and_what_to_do_first() {
+fn rejection_names_module_asset_amount_and_next_step() {
     let mut chain = one_with_money();
     assert_eq!(staked(&mut chain, 30), Code::Ok);
     let next = without(&chain, relay::NAME);
     let found = chain.read(|state| left_behind(state, &setup::current(state), &next));
-    let told = found.expect("a stake").to_string();
+    let told = found.expect("the stake would be stranded").to_string();
     for part in ["`relay`", "30 eur", "next: ", "ordain-agent relay unstake"] {
         assert!(told.contains(part), "{told}");
     }
