@@ -1,4 +1,4 @@
-//! Typed ids. Two numbers that differ by one, or two strings that look alike, never mix by accident.
+//! Typed ids, which prevent accidental mixing of similar numbers or strings.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ pub const NAME_BYTES_MAX: usize = 249;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChannelId(Arc<str>);
 
-/// Why a text is no [`ChannelId`].
+/// The reason why a string is not a valid [`ChannelId`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChannelIdError {
     #[error("channel ID illegal, cannot be empty")]
@@ -22,13 +22,13 @@ pub enum ChannelIdError {
     /// More than [`NAME_BYTES_MAX`] bytes.
     #[error("channel ID illegal, cannot be longer than {NAME_BYTES_MAX} bytes, got {bytes}")]
     TooLong { bytes: usize },
-    /// A character outside the allowed set, or a first one that is no lower-case letter.
+    /// The name contains a disallowed character, or does not start with a lower-case letter.
     #[error("'{name}' contains illegal characters")]
     IllegalCharacters { name: String },
 }
 
 impl ChannelId {
-    /// Checks `name` against the rule of the type.
+    /// Validates `name` as a channel name.
     pub fn parse(name: &str) -> Result<Self, ChannelIdError> {
         if name.is_empty() {
             return Err(ChannelIdError::Empty);
@@ -81,11 +81,11 @@ impl std::borrow::Borrow<str> for ChannelId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct BlockNumber(pub u64);
 
-/// How many blocks a chain has; also the number of the block that comes next.
+/// The number of blocks in a chain, which is also the number of the next block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Height(pub u64);
 
-/// Config sequence of a channel: 0 in the genesis block, one more with each config block.
+/// Config sequence of a channel: 0 in the genesis block, incremented by each config block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ConfigSeq(pub u64);
 
@@ -104,7 +104,7 @@ impl BlockNumber {
 }
 
 impl Height {
-    /// A chain without a block.
+    /// The height of an empty chain.
     pub const EMPTY: Self = Self(0);
 
     /// The newest block, if there is one.
@@ -112,7 +112,7 @@ impl Height {
         self.0.checked_sub(1).map(BlockNumber)
     }
 
-    /// The number the next block gets.
+    /// Returns the number of the next block.
     pub fn next_number(self) -> BlockNumber {
         BlockNumber(self.0)
     }
@@ -141,7 +141,7 @@ displays_its_number!(BlockNumber, Height, ConfigSeq, ConsenterId);
 pub struct TxId([u8; 32]);
 
 impl TxId {
-    /// The id of an envelope with this signature header content.
+    /// Computes the id from the nonce and creator in an envelope's signature header.
     pub fn compute(nonce: &[u8], creator: &[u8]) -> Self {
         let mut hasher = Sha256::default();
         hasher.update(nonce);
@@ -149,7 +149,7 @@ impl TxId {
         Self(hasher.finalize())
     }
 
-    /// The id with these bytes, such as one that was kept.
+    /// Creates an id from its raw bytes, for example after loading it from storage.
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn channel_ids_follow_the_rule() {
+    fn channel_ids_are_validated() {
         for good in ["a", "raft-one", "ch.1-x", &"a".repeat(249)] {
             assert_eq!(ChannelId::parse(good).unwrap().as_str(), good);
         }

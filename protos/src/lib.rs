@@ -1,22 +1,21 @@
 //! Wire types, byte-exact hashing and typed ids.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`address`] | a host and a port as one text |
-//! | [`wire`] | the generated messages, one module a protobuf package |
+//! | [`address`] | `host:port` strings |
+//! | [`wire`] | the generated messages, one module per protobuf package |
 //! | [`id`] | [`ChannelId`], [`BlockNumber`], [`Height`], [`ConfigSeq`], [`ConsenterId`], [`TxId`] |
 //! | [`block`] | header bytes and hashes, data hash, metadata slots, [`SealedBlock`] |
-//! | [`block_file`] | blocks as a row of records: the reference's block files, our portable copies |
+//! | [`block_file`] | blocks as a sequence of records: Fabric's block files and Ordain's portable copies |
 //! | [`limits`] | counts the fields of a message before it is decoded |
 //! | [`hash`] | SHA-256 |
 //! | [`der`] | the encoding of block headers, proposals, signatures and certificates |
-//! | [`envelope`] | [`Envelope`]: one block entry with its size; opening one into its headers |
+//! | [`envelope`] | [`Envelope`]: a block entry with its size; header decoding |
 //!
-//! Everything here is a pure function of bytes. What is hashed or signed is always the bytes that were
-//! received, never an encoding made from decoded fields: prost drops unknown fields, so a round trip may
-//! change them.
+//! Everything in this crate is a pure function of bytes. Hashes and signatures always cover the received bytes, never a
+//! re-encoding of decoded fields: prost drops unknown fields, so a round trip may change the bytes.
 //!
-//! Not here: sockets, files, clocks, signatures, policies.
+//! Out of scope: sockets, files, clocks, signatures and policies.
 
 pub mod address;
 pub mod block;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost::{DecodeError, Message};
 
-/// A list may have this many elements, whatever its size.
+/// The number of elements that a list may always have, regardless of its size.
 pub const LIST_ELEMENTS_FLOOR: usize = 250_000;
 /// Longer lists need this many bytes for each element. Envelopes and signatures are all larger, so valid blocks always pass.
 const ELEMENT_BYTES_MIN: usize = 16;
@@ -18,7 +18,7 @@ const ELEMENT_BYTES_MIN: usize = 16;
 #[error("exceeds the limit of {limit} {unit}")]
 pub struct LimitError {
     pub limit: usize,
-    /// What was counted, in the plural.
+    /// The unit that was counted, as a plural noun.
     pub unit: &'static str,
 }
 
@@ -116,7 +116,7 @@ pub fn check_elements(message: &[u8], levels: usize, limit: usize) -> Result<(),
     Ok(())
 }
 
-/// The most elements that a list of `bytes` bytes may have.
+/// Returns the maximum number of elements for a list of `bytes` bytes.
 pub fn list_limit(bytes: usize) -> usize {
     LIST_ELEMENTS_FLOOR.max(bytes / ELEMENT_BYTES_MIN)
 }
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_count_behind_groups_and_before_malformed_bytes() {
+    fn elements_after_groups_and_before_malformed_bytes_are_counted() {
         let message = [
             &[0x1b, 0x1c][..],
             &[0x0a, 0x04, 0x0a, 0x00, 0x0a, 0x00],

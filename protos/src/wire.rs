@@ -1,15 +1,15 @@
-//! The generated messages, one module a protobuf package; their source is the crate's `proto` folder.
+//! The generated messages, one module per protobuf package. The sources are in the crate's `proto` directory.
 //!
 //! - Every `bytes` field is a [`bytes::Bytes`]. It shares the memory of the input when that is a `Bytes`.
-//! - Every map is a `BTreeMap`, so encoding is deterministic. A map entry leaves out an empty key or value
-//!   where the reference implementation writes it; both mean the same.
+//! - Every map is a `BTreeMap`, so encoding is deterministic. A map entry omits an empty key or value that Fabric
+//!   writes; both encodings are equivalent.
 //! - Unknown fields are lost in decoding. Keep the received bytes where that matters.
 //! - The scalar fields of [`raftpb`] that are not an `Option` are always written, zero included.
 //! - Names follow Rust's case: `MSPPrincipal` is `MspPrincipal`, `ACLs` is `AcLs`.
 
-/// The description of all these messages: a serialized `google.protobuf.FileDescriptorSet`.
+/// Descriptors of all messages, as a serialized `google.protobuf.FileDescriptorSet`.
 ///
-/// It holds `google/protobuf/timestamp.proto` too, which they use, and no comments.
+/// Includes the imported `google/protobuf/timestamp.proto`, but no comments.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
 macro_rules! package {
@@ -48,7 +48,7 @@ package!(
     "etcdraft"
 );
 package!(
-    /// The peer's side: transactions and application config values.
+    /// Peer messages: transactions and application config values.
     protos,
     "protos"
 );

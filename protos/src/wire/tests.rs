@@ -1,4 +1,4 @@
-//! Encodings pinned by hand: a wrong number or type in `proto/` shows here.
+//! Pins encodings, to detect a wrong field number or type in `proto/`.
 
 use bytes::Bytes;
 use prost::Message;
@@ -15,7 +15,7 @@ fn hex_of(message: &impl Message) -> String {
 }
 
 #[test]
-fn raft_message_writes_its_zeros() {
+fn raft_message_encodes_zero_fields() {
     assert_eq!(
         hex_of(&raftpb::Message::default()),
         "0800100018002000280030004000500058006800"
@@ -33,7 +33,7 @@ fn raft_message_writes_its_zeros() {
 }
 
 #[test]
-fn raft_message_reads_without_required_fields() {
+fn raft_message_decodes_without_required_fields() {
     assert_eq!(
         raftpb::Message::decode(&b""[..]).unwrap(),
         raftpb::Message::default()
@@ -59,8 +59,8 @@ fn raft_bootstrap_entry() {
     assert_eq!(raftpb::ConfChangeType::AddLearnerNode as i32, 3);
 }
 
-/// The reference writes `0a080a0456335f301200`: prost leaves out the value of a map entry when it is the
-/// default. Both decode to the same.
+/// Fabric writes `0a080a0456335f301200`, whereas prost omits a map entry's default value. Both decode to the same
+/// message.
 #[test]
 fn empty_map_values_are_left_out() {
     let capabilities = Capabilities {
@@ -108,7 +108,7 @@ fn empty_messages_are_present() {
 }
 
 #[test]
-fn a_set_oneof_is_written_at_its_default() {
+fn oneof_with_default_value_is_encoded() {
     let first = SignaturePolicy {
         r#type: Some(signature_policy::Type::SignedBy(0)),
     };
@@ -145,7 +145,7 @@ fn enum_numbers() {
 }
 
 #[test]
-fn numbers_that_skip() {
+fn non_contiguous_field_numbers_are_pinned() {
     let view = smartbftprotos::NewView {
         signed_view_data: vec![smartbftprotos::SignedViewData::default()],
     };

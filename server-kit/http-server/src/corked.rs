@@ -1,15 +1,15 @@
-//! Gathers small writes of a connection.
+//! Coalesces small writes on a connection.
 //!
 //! ```text
 //! answers of streams ─> HTTP/2 frames ─> Corked, until all ready tasks have run ─> one TLS record, one write
 //! ```
 //!
-//! A stream with an answer wakes the task of its connection, which the runtime runs next, before the other streams: each
-//! answer would be written by itself. So a small write yields once to the ready tasks, and includes what they have for the
-//! connection. If no task is ready, it proceeds at once. No timer is involved.
+//! A stream with a response wakes its connection's task, which the runtime runs next, before the other streams, so each
+//! response would be written separately. To avoid this, a small write yields once to the ready tasks and includes their
+//! output. If no task is ready, the write proceeds immediately. No timer is involved.
 //!
-//! Further writes in the same run of the task proceed at once: HTTP/2 writes each message of some hundred bytes by itself, and
-//! on a busy node yielding takes as long as dozens of other tasks run.
+//! Further writes in the same poll of the task proceed immediately: HTTP/2 writes each message of a few hundred bytes
+//! separately, and on a busy node a yield lasts until dozens of other tasks have run.
 
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
@@ -20,10 +20,10 @@ use std::task::{Context, Poll, Wake, Waker, ready};
 use futures::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Larger writes do not wait. About ten answers, or a part of a block.
+/// Writes of at least this size do not wait. Equals about ten responses, or part of a block.
 const LARGE_BYTES_MIN: usize = 1 << 10;
 
-/// A connection that gathers small writes.
+/// A connection that coalesces small writes.
 #[derive(Debug)]
 pub struct Corked<S> {
     stream: S,
@@ -68,8 +68,8 @@ impl<S> Corked<S> {
         if !self.has_yielded {
             self.has_yielded = true;
             self.yield_waker.is_woken.store(false, Ordering::Release);
-            // The runtime wakes a yielding task when no other is ready. Other wake-ups of the connection's task, one for
-            // each answer, do not count.
+            // The runtime wakes a yielding task when no other task is ready. Other wake-ups of the connection's task,
+            // one per response, are ignored.
             let waker = Waker::from(Arc::clone(&self.yield_waker));
             let _ = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(&waker));
         }
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn answers_that_are_ready_together_leave_in_one_write() {
+    async fn simultaneous_responses_are_coalesced_into_one_write() {
         let answers = Arc::new(Mutex::new(b"1".to_vec()));
         for _ in 0..9 {
             let answers = Arc::clone(&answers);
@@ -150,13 +150,13 @@ mod tests {
         }
         let (near, _far) = duplex(1 << 10);
         let mut corked = Corked::new(near);
-        // As HTTP/2 does, it writes what there is whenever its task runs.
+        // Like HTTP/2, write all available data whenever the task runs.
         let write = poll_fn(|context| Pin::new(&mut corked).poll_write(context, &answers.lock()));
         assert_eq!(write.await.unwrap(), 10);
     }
 
     #[tokio::test]
-    async fn a_wake_up_by_another_answer_does_not_end_the_wait() {
+    async fn wakeup_by_another_response_does_not_end_yield() {
         let (near, _far) = duplex(1 << 10);
         let mut corked = Corked::new(near);
         for _ in 0..3 {
@@ -166,14 +166,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_written_right_behind_does_not_wait_again() {
+    async fn consecutive_write_does_not_yield_again() {
         let (near, _far) = duplex(1 << 10);
         let mut corked = Corked::new(near);
         assert_eq!(corked.write(b"answer").await.unwrap(), 6);
         for _ in 0..3 {
             assert!(corked.write(b"answer").now_or_never().is_some());
         }
-        // The task runs for another answer.
+        // The task is polled for another response.
         assert!(corked.read(&mut [0]).now_or_never().is_none());
         assert!(corked.write(b"answer").now_or_never().is_none());
         assert!(corked.read(&mut [0]).now_or_never().is_none());
@@ -181,11 +181,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_write_does_not_wait_and_nothing_is_lost() {
+    async fn large_write_completes_without_yielding() {
         let (near, mut far) = duplex(1 << 20);
         let mut corked = Corked::new(near);
         let large = vec![7; LARGE_BYTES_MIN];
-        let written = corked.write(&large).now_or_never().expect("it is large");
+        let written = corked
+            .write(&large)
+            .now_or_never()
+            .expect("large writes do not yield");
         assert_eq!(written.unwrap(), large.len());
         for number in 0..100 {
             corked.write_all(&[number; 3]).await.unwrap();

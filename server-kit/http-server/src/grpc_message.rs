@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_message_is_cut_and_other_headers_stay() {
+    fn long_message_is_truncated_and_other_headers_are_kept() {
         let mut headers = HeaderMap::new();
         headers.insert("ordain-code", "BAD".parse().unwrap());
         let status = Status::not_found(format!("no channel {}\n", "x".repeat(1 << 20)));

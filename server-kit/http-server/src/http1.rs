@@ -1,4 +1,4 @@
-//! Serves the connections of HTTP/1.1 listeners: one task for each, with limits, stopped together.
+//! Serves HTTP/1.1 connections, each in its own task, with limits and a common shutdown.
 
 use std::error::Error;
 use std::time::Duration;
@@ -22,12 +22,12 @@ use tower::ServiceExt;
 use crate::ended;
 use crate::tls::{Connection, Incoming};
 
-/// Longest request id that is adopted from a client.
+/// Maximum length of a client-supplied request id.
 const REQUEST_ID_BYTES_MAX: usize = 128;
 
 static REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
-/// Longest time for running requests after the server was asked to stop.
+/// Grace period for in-flight requests during shutdown.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Serves `router` until `stop`, as [`serve_each`] does.
@@ -37,7 +37,7 @@ pub async fn serve(incoming: Incoming, router: Router, stop: CancellationToken) 
         .timer(TokioTimer::new())
         // Applies to idle connections too.
         .header_read_timeout(incoming.header_time())
-        .title_case_headers(true); // as the reference spells them, for scripts that search
+        .title_case_headers(true); // Fabric's spelling, which scripts may match
     let connection_stop = stop.clone();
     let serve_router = move |connection: Connection| {
         let (http1, stop) = (http1.clone(), connection_stop.clone());
@@ -57,9 +57,10 @@ pub async fn serve(incoming: Incoming, router: Router, stop: CancellationToken) 
     serve_each(incoming, serve_router, stop).await;
 }
 
-/// Calls `serve` for each connection, in a task of its own, until `stop`; then requests under way may finish for a few seconds.
+/// Calls `serve` for each connection in a separate task until `stop` is cancelled. In-flight requests then get a few
+/// seconds to finish.
 ///
-/// The listener is closed, and no connection is left, when this returns.
+/// The listener and all connections are closed when this function returns.
 pub async fn serve_each<F>(mut incoming: Incoming, serve: impl Fn(Connection) -> F, stop: CancellationToken)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -70,13 +71,13 @@ where
     }
     drop(incoming);
     if !ended(&connections, DRAIN_TIME_MAX).await {
-        tracing::warn!("HTTP requests were cut off after {DRAIN_TIME_MAX:?}");
+        tracing::warn!("aborted in-flight HTTP requests after {DRAIN_TIME_MAX:?}");
         over.cancel();
         connections.wait().await;
     }
 }
 
-/// Serves one connection until it ends. After `stop` it takes no more requests.
+/// Serves one connection until it closes. Accepts no new requests after `stop` is cancelled.
 pub async fn serve_connection<S, B>(
     http1: &http1::Builder,
     stream: impl AsyncRead + AsyncWrite + Unpin,
@@ -123,7 +124,7 @@ pub fn no_such_path() -> Response {
     reply
 }
 
-/// Answers on connections above the limit.
+/// Returns the router for connections that exceed the connection limit.
 fn no_room() -> Router {
     let text =
         r#"{"error":"this listener has as many connections as it may have (General.Limits.Connections)"}"#;

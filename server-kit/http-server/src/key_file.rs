@@ -1,4 +1,4 @@
-//! Reads files with keys and certificates, which often belong to another user than that of the process.
+//! Reads key and certificate files, which are often owned by a different user than the process.
 
 use std::fs;
 use std::io;
@@ -28,7 +28,7 @@ fn refusal(error: &io::Error, user: u32, owner: Option<(u32, u32)>) -> String {
                 "{error}; this process runs as user {user}, and the file belongs to user {owner} with mode {mode:04o}"
             )
         }
-        None => format!("{error}; this process runs as user {user}, which cannot open the file's folder"),
+        None => format!("{error}; this process runs as user {user}, which cannot open the file's directory"),
     }
 }
 
@@ -37,17 +37,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_may_not_be_read_is_told_with_its_owner() {
+    fn permission_error_names_file_owner() {
         let error = io::Error::from(io::ErrorKind::PermissionDenied);
         assert_eq!(
             refusal(&error, 7051, Some((0, 0o100_600))),
             "permission denied; this process runs as user 7051, and the file belongs to user 0 with mode 0600"
         );
-        assert!(refusal(&error, 7051, None).ends_with("which cannot open the file's folder"));
+        assert!(refusal(&error, 7051, None).ends_with("which cannot open the file's directory"));
     }
 
     #[test]
-    fn a_missing_file_stays_missing() {
+    fn missing_file_returns_not_found() {
         assert_eq!(
             read(Path::new("/missing")).unwrap_err().kind(),
             io::ErrorKind::NotFound

@@ -1,4 +1,4 @@
-//! Listeners of a server program: TLS, limits for clients, and the operations listener.
+//! Server listeners: TLS, client limits, and the operations listener.
 //!
 //! ```text
 //! TcpListener ─► tls: handshakes ─┬─► http2: connections with limits ─► gRPC services of the program
@@ -6,23 +6,23 @@
 //!          reload: changed files
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`tls`] | TLS with files that are read again; connections with their clients |
+//! | [`tls`] | TLS with reloadable files; connections and their peer information |
 //! | [`reload`] | detects changed files |
 //! | [`http2`] | HTTP/2 connections of gRPC listeners |
 //! | [`window`] | flow-control windows, larger for authenticated peers |
-//! | [`guarded`] | limits for pings and for the time of request headers |
+//! | [`guarded`] | ping limits and request header timeouts |
 //! | [`grpc_message`] | truncates and escapes status messages |
-//! | [`corked`] | gathers small writes |
-//! | [`http1`] | HTTP/1.1 connections, and what all routers have in common |
+//! | [`corked`] | coalesces small writes |
+//! | [`http1`] | HTTP/1.1 connections, and middleware shared by all routers |
 //! | [`key_file`] | reading of keys and certificates |
 //! | [`operations`] | the listener for probes, logging spec, metrics and version |
 //!
-//! Each listener limits its connections, its handshakes and the time for the headers of a request. Comments name these limits
-//! by their settings: `General.Limits`, `General.Keepalive`.
+//! Each listener limits its connections, its handshakes and the time to receive request headers. Comments refer to
+//! these limits by their settings: `General.Limits`, `General.Keepalive`.
 //!
-//! Not here: the services of a program, and authorisation.
+//! Out of scope: application services and authorisation.
 
 pub mod corked;
 pub mod grpc_message;
@@ -39,7 +39,7 @@ use std::time::Duration;
 
 use tokio_util::task::TaskTracker;
 
-/// Waits until all `tasks` have ended, at most for `time_max`; false if some are left. No more may be added.
+/// Closes `tasks` and waits up to `time_max` for them to finish. Returns false on timeout.
 async fn ended(tasks: &TaskTracker, time_max: Duration) -> bool {
     tasks.close();
     tokio::time::timeout(time_max, tasks.wait()).await.is_ok()

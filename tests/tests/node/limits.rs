@@ -303,7 +303,7 @@ async fn the_head_of_a_request_must_end_in_time_and_a_message_need_not() {
     assert!(took >= Duration::from_millis(300), "{took:?}");
     let text = String::from_utf8_lossy(&read);
     assert!(
-        text.contains("the head of a request took longer than 400ms"),
+        text.contains("timed out after 400ms waiting for request headers"),
         "{text}"
     );
     let refused = "ordain_connections_refused_count{listener=\"general\",reason=\"slow_head\"}";

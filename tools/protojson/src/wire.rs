@@ -1,8 +1,8 @@
-//! A message as bytes.
+//! Serializes a dynamic message.
 //!
-//! Fields stand in number order and defaults are left out. The entries of a map stand in byte order of their keys,
-//! each with key *and* value, also when these are empty. Config updates are computed by comparing values as bytes, so
-//! an encoder that chose otherwise would see changes where there are none (`docs/spec/tools.md` §3.3, §3.4).
+//! Fields are written in number order, and defaults are omitted. Map entries are written in byte order of their keys,
+//! each with both key *and* value, even if these are empty. Config updates are computed by comparing values as bytes,
+//! so any other encoding would produce spurious changes (`docs/spec/tools.md` §3.3, §3.4).
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ use super::error::Reason;
 /// Serializes `message`.
 ///
 /// # Errors
-/// [`Reason::Unsupported`] for a field of a kind that no message of ours has.
+/// Returns [`Reason::Unsupported`] for a field kind that no Ordain message uses.
 pub(super) fn encode(message: &DynamicMessage) -> Result<Vec<u8>, Reason> {
     let mut out = Vec::new();
-    // In number order, and only those that are set.
+    // Yields only the fields that are set, in number order.
     for (field, value) in message.fields() {
         write_field(&mut out, &field, value)?;
     }
@@ -80,7 +80,7 @@ fn write_bare(out: &mut Vec<u8>, kind: &Kind, value: &Value) -> Result<(), Reaso
         (Kind::Bool, Value::Bool(value)) => u64::from(*value),
         (Kind::Uint32, Value::U32(value)) => u64::from(*value),
         (Kind::Uint64, Value::U64(value)) => *value,
-        // Negative numbers take ten bytes, as if they had 64 bits.
+        // Negative numbers are sign-extended to 64 bits, and take ten bytes.
         (Kind::Int32, Value::I32(value)) | (Kind::Enum(_), Value::EnumNumber(value)) => {
             i64::from(*value).cast_unsigned()
         }

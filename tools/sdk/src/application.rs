@@ -17,7 +17,7 @@ use crate::envelope::{EnvelopeSigner, SignedEnvelope};
 use crate::submit::{Submissions, confirmed};
 use crate::{ConnectionFile, Error, Options, Orderer, Receipt, Start, Transactions};
 
-/// The client of a channel, over any of its orderers.
+/// A client for one channel, with failover between its orderers.
 ///
 /// Cheap to clone; clones share connections. Use it on one tokio runtime, from any number of tasks.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ impl Client {
         Self::new(&file, Options::default())
     }
 
-    /// The same with other limits.
+    /// Creates a client from a parsed connection file, with custom limits.
     pub fn new(file: &ConnectionFile, options: Options) -> Result<Self, Error> {
         let targets = file.targets()?;
         let channel = Arc::new(Channel {
@@ -55,30 +55,30 @@ impl Client {
         })
     }
 
-    /// Reads only from orderers that order the channel at the moment, and waits while there is none: for those who decide by
-    /// what is *not* in the blocks.
+    /// Reads only from orderers that are currently ordering the channel, and waits while there are none. Use this if
+    /// the application draws conclusions from the *absence* of a transaction.
     ///
-    /// By default, blocks come from such orderers too if there is one. Otherwise, for example without a majority, they come
-    /// from any that has them, which may lack the newest ones ([`Blocks::may_be_stale`]).
+    /// By default, such orderers are preferred. If there are none, for example without a majority, blocks come from any
+    /// orderer, which may lack the newest ones ([`Blocks::may_be_stale`]).
     #[must_use]
     pub fn without_stale_reads(mut self) -> Self {
         self.stale_reads = StaleReads::Never;
         self
     }
 
-    /// Submits a transaction, and returns its place once it is in a block. It is committed once.
+    /// Submits a transaction, and returns its position once it is in a block. The transaction is committed at most
+    /// once.
     ///
-    /// If the outcome of an attempt is unknown, the client looks for the envelope in the blocks, and sends it again only
-    /// when the first copy cannot be committed any more. If it cannot find that out in time, the error is
-    /// [`Error::Unknown`].
+    /// If the outcome of an attempt is unknown, the client searches the blocks for the envelope, and resends it only
+    /// when the first copy can no longer be committed. Returns [`Error::Unknown`] if this cannot be determined in time.
     ///
     /// Concurrent calls share a stream. Dropping the future does not cancel the transaction, which may still be committed.
     pub async fn submit(&self, data: impl Into<Bytes>) -> Result<Receipt, Error> {
         self.submissions.submit(data.into()).await
     }
 
-    /// Submits a transaction, and returns once an orderer has accepted it, which is sooner. A crash of that orderer may lose
-    /// it. It is sent once; if the outcome is unknown, the error is [`Error::Unknown`].
+    /// Submits a transaction, and returns as soon as an orderer has accepted it. The transaction may be lost if that
+    /// orderer crashes. It is sent only once; returns [`Error::Unknown`] if the outcome is unknown.
     pub async fn send(&self, data: impl Into<Bytes>) -> Result<TxId, Error> {
         self.submissions.send(data.into()).await
     }
@@ -88,7 +88,8 @@ impl Client {
         self.submissions.send_envelope(envelope, Arc::default()).await
     }
 
-    /// The same for a caller that may break it off: `may_be_ordered` says at any time whether an orderer may have the envelope.
+    /// Like [`send_envelope`](Self::send_envelope), for callers that may cancel the call. `may_be_ordered` indicates at
+    /// any time whether an orderer may have the envelope.
     pub async fn send_envelope_noting(
         &self,
         envelope: &SignedEnvelope,
@@ -98,8 +99,9 @@ impl Client {
         self.submissions.send_envelope(envelope, noted).await
     }
 
-    /// How many consenters the channel has, if it is of type BFT: then each envelope should go to all orderers, over a
-    /// [`BroadcastGroup`], as this client sends its own. None if not, or if no orderer tells.
+    /// Returns the number of consenters of a BFT channel. On such a channel, each envelope should be sent to all
+    /// orderers through a [`BroadcastGroup`], as this client does. Returns `None` for other channels, or if no orderer
+    /// responds.
     pub async fn bft_consenters(&self) -> Option<usize> {
         match self.channel.consensus().await {
             Some(Consensus::Bft { consenters }) => Some(consenters),
@@ -109,8 +111,8 @@ impl Client {
 
     /// Opens a stream to all orderers of a BFT channel; none for a channel of another type.
     ///
-    /// At level [`Committed`](Acknowledge::Committed) more members must answer than may be faulty. If the connection file lists too
-    /// few for that, an envelope is acknowledged once it is in a block with the signatures of a quorum.
+    /// At level [`Committed`](Acknowledge::Committed), more than f members must respond. If the connection file lists
+    /// too few for that, an envelope is acknowledged once it is in a block signed by a quorum.
     pub async fn bft_broadcast(
         &self,
         options: BroadcastOptions,
@@ -131,7 +133,8 @@ impl Client {
         Ok(Some(channel.group.open(consenters, options)))
     }
 
-    /// The height of the channel, as one orderer reports it; on a BFT channel one that an honest orderer has reached.
+    /// Returns the channel height reported by one orderer. On a BFT channel, returns a height that a correct orderer
+    /// has reached.
     pub async fn height(&self) -> Result<u64, Error> {
         let mut trust = None;
         if let Some(consenters) = self.bft_consenters().await {
@@ -155,8 +158,9 @@ impl Client {
         Orderer::all(&self.channel)
     }
 
-    /// Makes [`send`](Self::send) and [`send_envelope`](Self::send_envelope) continue with the next orderer: for a caller
-    /// whose envelopes were accepted and are in no block. No effect on a BFT channel, where all orderers get them.
+    /// Switches [`send`](Self::send) and [`send_envelope`](Self::send_envelope) to the next orderer. Use this if
+    /// envelopes were accepted but do not appear in a block. Has no effect on a BFT channel, where all orderers receive
+    /// them.
     pub fn change_orderer(&self) {
         self.submissions.change_orderer();
     }
@@ -172,14 +176,16 @@ impl Client {
         Transactions::open(self.channel.clone(), start, self.stale_reads).await
     }
 
-    /// The same with whole blocks, also config blocks, from block `first` on. The block before it must exist.
+    /// Like [`follow`](Self::follow), but yields whole blocks, including config blocks, starting at block `first`. The
+    /// preceding block must exist.
     pub async fn blocks(&self, first: u64) -> Result<Blocks, Error> {
         let first = FirstBlock::Number(BlockNumber(first));
         Blocks::open(self.channel.clone(), first, self.stale_reads).await
     }
 
-    /// The same on a BFT channel, where no single orderer can forge these blocks; none on a channel of another type. For programs
-    /// that read from one orderer, which only the other types allow them to trust.
+    /// Like [`blocks`](Self::blocks) on a BFT channel, where no single orderer can forge the result; returns `None` for
+    /// other consensus types. Intended for programs that otherwise read from a single orderer, which cannot be trusted
+    /// under BFT.
     pub async fn bft_blocks(&self, first: u64) -> Result<Option<Blocks>, Error> {
         match self.channel.certain_consensus().await? {
             Consensus::Bft { .. } => self.blocks(first).await.map(Some),

@@ -16,12 +16,12 @@ pub struct AtomicFile {
 }
 
 impl AtomicFile {
-    /// Creates the file whose name is that of `target` followed by `suffix`, replacing one that a crash has left.
+    /// Creates a temporary file named `target` plus `suffix`, replacing any leftover from a crash.
     pub fn create(target: &Path, suffix: &str, mode: u32) -> io::Result<Self> {
         let mut name = target.file_name().unwrap_or_default().to_owned();
         name.push(suffix);
         let temporary = target.with_file_name(name);
-        let _ = fs::remove_file(&temporary); // if this matters, creating the file fails
+        let _ = fs::remove_file(&temporary); // a relevant error recurs when the file is created
         let mut options = OpenOptions::new();
         Ok(Self {
             file: options.write(true).create_new(true).mode(mode).open(&temporary)?,
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn target_changes_only_on_commit_and_nothing_is_left() {
+    fn target_changes_only_on_commit_without_leftovers() {
         let folder = tempfile::tempdir().unwrap();
         let target = folder.path().join("file");
         let create = || AtomicFile::create(&target, ".new", 0o600).unwrap();

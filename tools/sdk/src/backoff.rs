@@ -1,8 +1,8 @@
-//! Pauses between attempts. Only [`Backoff::wait`] needs a clock.
+//! Retry delays. Only [`Backoff::wait`] needs a clock.
 
 use std::time::Duration;
 
-/// Pauses that double from one failed attempt to the next, up to a maximum.
+/// Exponential backoff: the delay doubles after each failed attempt, up to a maximum.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     first: Duration,
@@ -11,7 +11,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Begins with a pause of `first`; none is longer than `max`.
+    /// Creates a backoff with initial delay `first` and maximum delay `max`.
     pub const fn new(first: Duration, max: Duration) -> Self {
         Self {
             first,
@@ -20,7 +20,7 @@ impl Backoff {
         }
     }
 
-    /// Counts a failed attempt, and returns the pause before the next one.
+    /// Records a failed attempt and returns the delay before the next one.
     pub fn next_pause(&mut self) -> Duration {
         self.failures = self.failures.saturating_add(1);
         self.pause_after(self.failures)
@@ -31,24 +31,24 @@ impl Backoff {
         tokio::time::sleep(self.next_pause()).await;
     }
 
-    /// An attempt was successful: the next pause is the shortest again.
+    /// Resets the delay to its initial value after a successful attempt.
     pub fn reset(&mut self) {
         self.failures = 0;
     }
 
-    /// How many attempts have failed in a row.
+    /// Returns the number of consecutive failed attempts.
     pub fn failures(&self) -> u32 {
         self.failures
     }
 
-    /// The pause after so many failed attempts in a row, for callers that count them.
+    /// Returns the delay after `failures` consecutive failed attempts, for callers that keep their own count.
     pub fn pause_after(&self, failures: u32) -> Duration {
         let factor = 2_u32.saturating_pow(failures.saturating_sub(1));
         self.first.saturating_mul(factor).min(self.max)
     }
 }
 
-/// Spreads a pause over one to two times its length, so that two sides do not retry at the same time.
+/// Multiplies a delay by a random factor between 1 and 2, so that peers do not retry simultaneously.
 pub fn with_jitter(pause: Duration) -> Duration {
     pause.mul_f64(1.0 + rand::random::<f64>())
 }
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_a_maximum_and_begin_anew_after_a_success() {
+    fn delay_doubles_to_maximum_and_resets_on_success() {
         let max = Duration::from_secs(1);
         let mut backoff = Backoff::new(Duration::from_millis(100), max);
         let pauses: Vec<_> = (0..100).map(|_| backoff.next_pause()).collect();

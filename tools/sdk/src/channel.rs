@@ -20,7 +20,7 @@ use crate::envelope::EnvelopeSigner;
 use crate::history::{HistoryError, advance};
 use crate::{Backoff, Error, Options};
 
-/// Pauses after rounds in which all orderers failed.
+/// Delays after rounds in which all orderers failed.
 const ROUND_PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
 /// Addresses, identity and options of a channel.
@@ -28,7 +28,7 @@ const ROUND_PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration:
 pub(crate) struct Channel {
     /// In the order of the connection file, at least one.
     pub(crate) targets: Vec<Target>,
-    /// The same, for broadcast streams to all of them.
+    /// The same orderers, for broadcast streams to all of them.
     pub(crate) group: BroadcastGroup,
     pub(crate) signer: EnvelopeSigner,
     /// Genesis block of the connection file.
@@ -37,25 +37,25 @@ pub(crate) struct Channel {
     pub(crate) learned: ChannelCache,
     /// Changes when a quorum of a BFT channel has acknowledged an envelope.
     pub(crate) acknowledged: watch::Sender<()>,
-    /// The orderer that worked last.
+    /// The orderer that most recently succeeded.
     pub(crate) preferred: AtomicUsize,
     /// The last error of an orderer.
     pub(crate) last_error: Mutex<String>,
 }
 
-/// Why a request to one orderer failed.
+/// An error from a request to one orderer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NodeError {
     /// A later request, or one to another orderer, may succeed.
     #[error("{0}")]
     Temporary(String),
-    /// It does not order the channel at the moment, and may lack the newest blocks.
+    /// The orderer is not currently ordering the channel, and may lack the newest blocks.
     #[error("{0}")]
     NotOrdering(String),
-    /// The orderer refuses, and will do so again.
+    /// The orderer rejected the request permanently.
     #[error("{} {reason}", status_name(*status))]
     Refused { status: i32, reason: String },
-    /// It delivers blocks of another chain.
+    /// The orderer delivers blocks of another chain.
     #[error("{0}")]
     Untrusted(String),
 }
@@ -116,7 +116,7 @@ impl Channel {
     pub(crate) async fn connect(&self, node: usize) -> Result<Connection, NodeError> {
         let target = &self.targets[node];
         let connected = timeout(self.options.connect, target.connect()).await;
-        let late = || NodeError::Temporary(format!("no answer from {} in time", target.address));
+        let late = || NodeError::Temporary(format!("timed out connecting to {}", target.address));
         Ok(connected.map_err(|_| late())??)
     }
 
@@ -132,7 +132,7 @@ impl Channel {
         BlockReader::new(connection.clone(), self.signer.clone(), DeliverService::Orderer)
     }
 
-    /// One block, if it is there.
+    /// Fetches one block, if it exists.
     pub(crate) async fn block(&self, connection: &Connection, seek: Seek) -> Result<SealedBlock, NodeError> {
         let mut stream = DeliverStream::new(connection, self.signer.clone(), seek, Resume::NEVER);
         let late = || NodeError::Temporary("no block arrived in time".to_owned());
@@ -141,7 +141,8 @@ impl Channel {
         block.ok_or_else(|| NodeError::Untrusted("the orderer sent no block".to_owned()))
     }
 
-    /// The newest block of an orderer, without its data. `best_effort`: also if it does not order the channel.
+    /// Fetches an orderer's newest block without its data. With `best_effort`, succeeds even if the orderer is not
+    /// ordering the channel.
     pub(crate) async fn newest(
         &self,
         connection: &Connection,
@@ -155,7 +156,7 @@ impl Channel {
         self.block(connection, seek).await
     }
 
-    /// How many blocks an orderer has. With `trust` it must prove the newest one.
+    /// Returns an orderer's height. With `trust`, the newest block is verified.
     pub(crate) async fn height(
         &self,
         node: usize,
@@ -174,28 +175,28 @@ impl Channel {
     }
 }
 
-/// Whether blocks may come from orderers that do not order the channel at the moment, while no other one delivers any.
+/// Whether blocks may be read from orderers that are not currently ordering the channel, when no other orderer delivers
+/// any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StaleReads {
     Allowed,
     Never,
 }
 
-/// Chooses the orderer for a request that any of them can answer: the next one after each failure.
+/// Selects the orderer for a request that any of them can serve, advancing after each failure.
 ///
-/// Where stale reads are allowed, a round over orderers of which none orders the channel is followed by one in which they are
-/// asked for what they have.
+/// If stale reads are allowed and a round finds no orderer that is ordering the channel, the next round is best-effort.
 #[derive(Debug)]
 pub(crate) struct Rotation {
     stale_reads: StaleReads,
-    /// This round asks for what there is.
+    /// Whether this round is best-effort.
     best_effort: bool,
-    /// An orderer of this round answers, but does not order the channel.
+    /// Whether an orderer in this round responded but is not ordering the channel.
     has_idle: bool,
     node: usize,
     /// Failed requests since the last successful one.
     failures: usize,
-    /// How many of this round's failures are no temporary ones.
+    /// The number of permanent failures in this round.
     refusals: usize,
     /// Time of the first failure.
     since: Instant,
@@ -218,12 +219,12 @@ impl Rotation {
         self.node
     }
 
-    /// Whether to ask for what the orderer has, though it may not order the channel.
+    /// Whether to request blocks even if the orderer is not ordering the channel.
     pub(crate) fn best_effort(&self) -> bool {
         self.best_effort
     }
 
-    /// The request was successful: other requests begin with this orderer.
+    /// Records a success, so that other requests start with this orderer.
     pub(crate) fn succeeded(&mut self, channel: &Channel) {
         channel.preferred.store(self.node, Ordering::Relaxed);
         (self.failures, self.refusals, self.has_idle) = (0, 0, false);
@@ -236,7 +237,8 @@ impl Rotation {
     /// Chooses the next orderer, and waits after each round over all of them.
     ///
     /// # Errors
-    /// All refuse, or the requests have failed for too long. The next failure counts as the first one again.
+    /// Returns an error if all orderers reject the request, or requests have failed for too long. The failure count is
+    /// then reset.
     pub(crate) async fn failed(&mut self, channel: &Channel, error: NodeError) -> Result<(), Error> {
         if self.failures == 0 {
             (self.since, self.best_effort) = (Instant::now(), false);

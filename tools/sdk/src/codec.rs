@@ -1,14 +1,13 @@
 //! A gRPC codec for serialized messages.
 //!
-//! Envelopes are serialized once, when they are signed. Blocks keep their bytes, since hashes and signatures cover these and not
-//! a new encoding.
+//! Envelopes are serialized once, when they are signed. Blocks keep their original bytes, because hashes and signatures
+//! would not match a re-encoding.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-/// Bytes that are passed to HTTP/2 at once: enough for few writes on a stream of 1 KiB envelopes, few enough to start
-/// sending early.
+/// Size of each write to HTTP/2: large enough to batch 1 KiB envelopes, and small enough to start sending early.
 const WRITE_BYTES: usize = 64 * 1024;
 
 /// Passes serialized messages unchanged.

@@ -1,4 +1,4 @@
-//! The connection file: all that a command needs to reach a channel, so that commands stay short.
+//! The connection file, which contains all settings that a command needs to reach a channel.
 //!
 //! ```json
 //! {
@@ -12,9 +12,9 @@
 //! }
 //! ```
 //!
-//! Paths are relative to the file's own folder. `genesis`, `tls`, `admin_tls`, `operations_tls`, `admin` and
-//! `operations` may be missing, and of a `tls` its `certificate` with `key`, and `server_name`. Further `identities` may be listed, such as ones
-//! with another type of key; commands that can use them say so.
+//! Paths are relative to the file's directory. `genesis`, `tls`, `admin_tls`, `operations_tls`, `admin` and
+//! `operations` are optional, as are `certificate` with `key`, and `server_name`, within a TLS section. Additional
+//! `identities` may be listed, for example with another key type; the commands that use them document this.
 //!
 //! [`ConnectionFile::read`] also accepts Fabric's [connection profiles](crate::connection_profile).
 
@@ -44,18 +44,18 @@ pub struct ConnectionFile {
     /// File with the genesis block, from which blocks are verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub genesis: Option<PathBuf>,
-    /// The identity that signs.
+    /// The signing identity.
     pub identity: IdentityFiles,
-    /// Further identities, for commands that can use them.
+    /// Additional identities, for commands that support them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub identities: Vec<IdentityFiles>,
-    /// For broadcast and deliver. None: plain text.
+    /// TLS files for broadcast and deliver, or `None` for plaintext.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsFiles>,
-    /// For the admin listener. None: plain text.
+    /// TLS files for the admin listener, or `None` for plaintext.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin_tls: Option<TlsFiles>,
-    /// For the operations listener. None: plain text.
+    /// TLS files for the operations listener, or `None` for plaintext.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operations_tls: Option<TlsFiles>,
     /// The orderers, in order of preference.
@@ -84,7 +84,7 @@ pub struct TlsFiles {
     /// The key of the client certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
-    /// Expected name in the server's certificate, in place of the address.
+    /// The name expected in the server's certificate, instead of the host in the address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_name: Option<String>,
 }
@@ -93,17 +93,17 @@ pub struct TlsFiles {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OrdererAddresses {
-    /// For broadcast and deliver.
+    /// The address for broadcast and deliver.
     pub address: String,
-    /// For channel participation.
+    /// The address of the channel participation API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin: Option<String>,
-    /// For health, readiness and version.
+    /// The address of the health, readiness and version endpoints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operations: Option<String>,
 }
 
-/// Why a connection file, or a file that it names, is unusable.
+/// An error in a connection file, or in a file that it references.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectionFileError {
     /// A file cannot be read or written, or a connection profile is unusable: see [`ProfileError::find`].
@@ -111,10 +111,10 @@ pub enum ConnectionFileError {
     Io {
         /// The file.
         path: PathBuf,
-        /// The system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The file is not valid JSON, or has other fields.
+    /// The file is not valid JSON, or has unexpected fields.
     #[error("{} does not parse: {source}", path.display())]
     Parse {
         /// The file.
@@ -142,7 +142,7 @@ pub enum ConnectionFileError {
     /// TLS files are invalid.
     #[error("{}: {source}", path.display())]
     Tls {
-        /// The file of the client certificate if the error concerns it or its key, otherwise that of the authorities.
+        /// The client certificate file if the error concerns that certificate or its key, otherwise the CA file.
         path: PathBuf,
         /// The reason.
         source: TlsError,
@@ -176,7 +176,7 @@ pub(crate) fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
         .take(BYTES_MAX as u64 + 1)
         .read_to_end(&mut text)?;
     if text.len() > BYTES_MAX {
-        let reason = format!("it exceeds the limit of {} MiB", BYTES_MAX >> 20);
+        let reason = format!("the file exceeds the limit of {} MiB", BYTES_MAX >> 20);
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
     }
     Ok(text)
@@ -231,7 +231,7 @@ impl ConnectionFile {
             .chain(tls_paths)
     }
 
-    /// The name of the channel, checked.
+    /// Returns the validated channel name.
     pub fn channel_id(&self) -> Result<ChannelId, ConnectionFileError> {
         ChannelId::parse(&self.channel).map_err(|source| ConnectionFileError::Channel {
             name: self.channel.clone(),
@@ -244,13 +244,13 @@ impl ConnectionFile {
         self.identity.load()
     }
 
-    /// Loads the identity, to sign for the channel.
+    /// Loads the identity and returns a signer for the channel.
     pub fn signer(&self) -> Result<EnvelopeSigner, ConnectionFileError> {
         let identity = Arc::new(self.signing_identity()?);
         Ok(EnvelopeSigner::new(identity, self.channel_id()?))
     }
 
-    /// All orderers in order, at least one.
+    /// Returns all orderers in order. Fails if there are none.
     pub fn targets(&self) -> Result<Vec<Target>, ConnectionFileError> {
         let tls = load_tls(self.tls.as_ref())?;
         if self.orderers.is_empty() {
@@ -270,7 +270,7 @@ impl ConnectionFile {
         self.orderers.iter().map(target).collect()
     }
 
-    /// The admin listeners of all orderers that have one, at least one.
+    /// Returns a client for each orderer with an admin address. Fails if there are none.
     #[cfg(feature = "admin")]
     pub fn admins(&self) -> Result<Vec<AdminClient>, ConnectionFileError> {
         let tls = load_tls(self.admin_tls.as_ref())?;
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_and_moves_with_its_folder() {
+    fn written_file_round_trips_and_is_relocatable() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("connection.json");
         sample(folder.path()).write(&path).unwrap();
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_is_passed_over() {
+    fn byte_order_mark_is_ignored() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("connection.json");
         sample(folder.path()).write(&path).unwrap();
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn misspelt_keys_are_named() {
+    fn misspelt_keys_are_reported() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("connection.json");
         fs::write(&path, r#"{"chanel":"a"}"#).unwrap();
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_needs_its_key() {
+    fn certificate_without_key_is_rejected() {
         let files = TlsFiles {
             ca: "ca.pem".into(),
             certificate: Some("client.crt".into()),

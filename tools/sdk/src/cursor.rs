@@ -26,7 +26,7 @@ impl Place {
     /// The transaction at `index` of `block`.
     pub(crate) fn of(channel: &ChannelId, block: &SealedBlock, index: usize) -> Self {
         let hash = block.hash().iter().fold(String::new(), |mut hash, byte| {
-            let _ = write!(hash, "{byte:02x}"); // a String takes all
+            let _ = write!(hash, "{byte:02x}"); // writing to a `String` cannot fail
             hash
         });
         Self {
@@ -37,7 +37,7 @@ impl Place {
         }
     }
 
-    /// Whether it is in `block`, and not in a block with the same number on another chain.
+    /// Whether this position is in `block`, rather than in a block with the same number on another chain.
     pub(crate) fn is_in(&self, channel: &ChannelId, block: &SealedBlock) -> bool {
         *self == Self::of(channel, block, self.index)
     }
@@ -81,9 +81,10 @@ impl Cursor {
     /// Checks that the cursor belongs to `channel`.
     pub(crate) fn check(&self, channel: &ChannelId) -> Result<(), Error> {
         match &self.place {
-            Some(place) if place.channel != channel.as_str() => {
-                Err(wrong(&self.path, &format!("it is of channel {}", place.channel)))
-            }
+            Some(place) if place.channel != channel.as_str() => Err(wrong(
+                &self.path,
+                &format!("the cursor belongs to channel {}", place.channel),
+            )),
             _ => Ok(()),
         }
     }
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_saved_last_is_read() {
+    fn last_saved_position_is_read_back() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("seen.cursor");
         let mut cursor = Cursor::read(&path).unwrap();
@@ -130,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_something_else_is_not_taken_for_the_beginning() {
+    fn invalid_cursor_file_is_an_error() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("seen.cursor");
         for text in ["", "{}", "7", r#"{"channel":"a","block":-1,"hash":"","index":0}"#] {
@@ -141,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_is_not_there_is_an_error() {
+    fn missing_directory_is_an_error() {
         let folder = tempfile::tempdir().unwrap();
         let mut cursor = Cursor::read(&folder.path().join("none/seen.cursor")).unwrap();
         assert!(cursor.save(place(1)).is_err());

@@ -14,7 +14,8 @@ pub type Nonce = [u8; 24];
 
 /// Signs envelopes of one identity for one channel. Cheap to clone, and usable from many threads.
 ///
-/// While an HSM with the key fails, the methods that begin with `try_` say so, and the others block until it is back.
+/// If the key is in an unavailable HSM, the `try_` methods return an error, and the other methods block until the HSM
+/// recovers.
 #[derive(Clone, Debug)]
 pub struct EnvelopeSigner {
     identity: Arc<SigningIdentity>,
@@ -53,7 +54,7 @@ impl EnvelopeSigner {
         &self.channel
     }
 
-    /// The identity, as it is in signature headers.
+    /// Returns the serialized identity, as used in signature headers.
     pub fn creator(&self) -> &Bytes {
         self.identity.serialized()
     }
@@ -68,40 +69,40 @@ impl EnvelopeSigner {
         format!("{:?}", self.key_algorithm())
     }
 
-    /// Why the HSM with the key does not sign at the moment.
+    /// Returns the current error of the HSM that holds the key, if any.
     pub fn fault(&self) -> Option<SignError> {
         self.identity.fault()
     }
 
-    /// Signs `data` as a transaction, with a new nonce and the present time.
+    /// Signs `data` as a transaction, with a new nonce and the current time.
     pub fn transaction(&self, data: Bytes) -> SignedEnvelope {
         let nonce = rand::random();
         self.sign(HeaderType::EndorserTransaction, data, nonce, SystemTime::now())
     }
 
-    /// The same for one of several applications on the channel, whose name is in the header, so that others can skip the
-    /// data.
+    /// Signs `data` as a transaction of one of several applications on the channel. The header contains the
+    /// application's name, so that other applications can skip the data.
     #[expect(clippy::needless_pass_by_value, reason = "the released signature")]
     pub fn message(&self, application: &str, data: Bytes) -> SignedEnvelope {
         self.identity
             .until_signed(|| self.try_message(application, data.clone()))
     }
 
-    /// [`message`](Self::message), unless the HSM fails.
+    /// Like [`message`](Self::message), but returns an error if the HSM fails.
     pub fn try_message(&self, application: &str, data: Bytes) -> Result<SignedEnvelope, SignError> {
         let application = Bytes::copy_from_slice(application.as_bytes());
         let kind = HeaderType::EndorserTransaction;
         self.sign_for(kind, application, data, rand::random(), SystemTime::now())
     }
 
-    /// Signs `data` with a header of type `kind`. Ed25519 signatures of the same arguments are the same.
+    /// Signs `data` with a header of type `kind`. With Ed25519, the result is deterministic.
     #[expect(clippy::needless_pass_by_value, reason = "the released signature")]
     pub fn sign(&self, kind: HeaderType, data: Bytes, nonce: Nonce, now: SystemTime) -> SignedEnvelope {
         self.identity
             .until_signed(|| self.try_sign(kind, data.clone(), nonce, now))
     }
 
-    /// [`sign`](Self::sign), unless the HSM fails.
+    /// Like [`sign`](Self::sign), but returns an error if the HSM fails.
     pub fn try_sign(
         &self,
         kind: HeaderType,

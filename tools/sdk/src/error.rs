@@ -1,4 +1,4 @@
-//! Errors for applications, by what they can do about them.
+//! Client errors, grouped by how an application should handle them.
 
 use std::path::PathBuf;
 
@@ -14,26 +14,27 @@ pub enum Error {
     /// The connection file, or a file that it names, is invalid. Correct the file.
     #[error(transparent)]
     File(#[from] ConnectionFileError),
-    /// No orderer was available for the time of [`Options::patience`](crate::Options::patience). A submission was not
-    /// committed. Try again.
-    #[error("no orderer of the connection file is of use at the moment: {reason}; try again later")]
+    /// No orderer was available within [`Options::patience`](crate::Options::patience). The submission was not
+    /// committed. Safe to retry.
+    #[error("no orderer in the connection file is available: {reason}; try again later")]
     Unavailable {
         /// The last error of an orderer.
         reason: String,
     },
-    /// The orderers refuse the request, and will do so again. A submission was not committed. Correct what the reason names.
+    /// The orderers rejected the request permanently. The submission was not committed. Fix the cause given in
+    /// `reason`.
     #[error("refused with {status}: {reason}")]
     Refused {
         /// Name of the status, such as `FORBIDDEN`.
         status: String,
-        /// The reason of the orderer, or the usual one for the status.
+        /// The reason given by the orderer, or the usual reason for the status.
         reason: String,
     },
     /// A submission may have been committed, or may still be, but was not found in a block in time. Look for `tx_id` among
     /// the transactions before you submit the same data again.
     #[error(
-        "it is not known whether transaction {tx_id} is or will be in a block: {reason}; look for it among the \
-         transactions before you submit the same data again"
+        "the outcome of transaction {tx_id} is unknown: {reason}; look for it among the transactions before \
+         you submit the same data again"
     )]
     Unknown {
         /// Id of the transaction.
@@ -41,17 +42,17 @@ pub enum Error {
         /// Why the outcome is unknown.
         reason: String,
     },
-    /// No orderer has the chain of the connection file's genesis block, or that of the cursor. Check that these files belong
-    /// to this channel; if they do, do not trust the orderers.
+    /// No orderer's chain matches the connection file's genesis block, or the cursor. Check that these files belong to
+    /// this channel; if they do, do not trust the orderers.
     #[error(
-        "the orderers' blocks are not those of the expected chain: {reason}; check that the genesis block in the \
-         connection file, and the cursor, are of this channel"
+        "the orderers' blocks do not match the expected chain: {reason}; check that the genesis block in the \
+         connection file and the cursor belong to this channel"
     )]
     Untrusted {
-        /// The fault, with the number of the block.
+        /// The verification error, with the block number.
         reason: String,
     },
-    /// The HSM with the key does not sign. A submission was not committed. Try again.
+    /// The HSM that holds the key failed to sign. The submission was not committed. Safe to retry.
     #[error(transparent)]
     Sign(#[from] SignError),
     /// The cursor cannot be read or written, or belongs to another chain.

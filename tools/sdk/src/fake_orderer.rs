@@ -22,7 +22,7 @@ pub(crate) fn signer() -> EnvelopeSigner {
     EnvelopeSigner::new(Arc::new(identity), ChannelId::parse(CHANNEL).unwrap())
 }
 
-/// Where a fake orderer listens, without TLS.
+/// Returns the plaintext target for a fake orderer.
 pub(crate) fn target(address: SocketAddr) -> Target {
     Target {
         address: address.to_string().parse().unwrap(),

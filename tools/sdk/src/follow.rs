@@ -57,7 +57,7 @@ pub struct Transactions {
     channel: Arc<Channel>,
     blocks: Blocks,
     cursor: Option<Cursor>,
-    /// The present block; `entries` are the rest of it.
+    /// The current block; `entries` holds its remaining entries.
     block: Option<SealedBlock>,
     entries: IntoIter<(usize, Bytes)>,
     /// Index of the last delivered transaction in that block.
@@ -76,7 +76,8 @@ impl Transactions {
             Start::Block(number) => (FirstBlock::Number(BlockNumber(number)), None),
             Start::Cursor(cursor) => {
                 cursor.check(channel.signer.channel())?;
-                // Starts with the block of the cursor: some of it may be left, and its hash identifies the chain.
+                // Start at the cursor's block: it may contain unprocessed transactions, and its hash identifies the
+                // chain.
                 let first = cursor.place().cloned();
                 let first = first.map_or(FirstBlock::Number(BlockNumber::GENESIS), FirstBlock::Place);
                 (first, Some(cursor))
@@ -92,8 +93,8 @@ impl Transactions {
         })
     }
 
-    /// Waits for the next transaction. Dropping the future loses nothing, and after an error the next call continues. None
-    /// only when the runtime is shutting down.
+    /// Waits for the next transaction. Cancel safe, and can be called again after an error. Returns `None` only when
+    /// the runtime is shutting down.
     pub async fn next(&mut self) -> Result<Option<Transaction>, Error> {
         loop {
             for (index, entry) in self.entries.by_ref() {
@@ -110,19 +111,19 @@ impl Transactions {
         }
     }
 
-    /// Whether newer transactions may exist: the orderer that is read from does not order the channel at the moment, and no
-    /// other one does.
+    /// Whether newer transactions may exist, because neither the source orderer nor any other is currently ordering the
+    /// channel.
     pub fn may_be_stale(&self) -> bool {
         self.blocks.may_be_stale()
     }
 
-    /// Saves the position after the last delivered transaction in the file of [`Start::from_cursor`]. Durable when this
-    /// returns, which takes as long as the disk needs for a sync.
+    /// Saves the position after the last delivered transaction to the file given to [`Start::from_cursor`]. Blocks
+    /// until the file is synced to disk.
     pub fn save_cursor(&mut self) -> Result<(), Error> {
         let Some(cursor) = &mut self.cursor else {
             return Err(Error::Cursor {
                 path: PathBuf::new(),
-                reason: "none was given: begin with Start::from_cursor".to_owned(),
+                reason: "no cursor was given; start with Start::from_cursor".to_owned(),
             });
         };
         match (&self.block, self.last) {
@@ -147,7 +148,7 @@ impl Transactions {
     }
 }
 
-/// Orderers accept no envelopes for which this fails.
+/// Decodes a transaction. Orderers reject any envelope for which this would fail.
 fn read(entry: Bytes, block: u64, index: usize) -> Option<Transaction> {
     let opened = Opened::open(entry).ok()?;
     let header = opened.signature_header().ok()?;

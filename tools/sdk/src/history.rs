@@ -1,13 +1,14 @@
-//! Verifies parts of a chain without reading all of its blocks. Clients and nodes use this alike.
+//! Verifies parts of a chain without reading all of its blocks. Used by both clients and nodes.
 //!
-//! [`advance`] goes forward over the config blocks:
+//! [`advance`] walks forward through the config blocks:
 //!
 //! ```text
 //! genesis ─signs─▶ last block under it ◀─link─ config block ─signs─▶ ... ─signs─▶ any later block
 //! ```
 //!
-//! [`Ancestry`] goes backward over the links. A block from before a migration to BFT has one signature, which any member can make
-//! at any time. It is proven only by the links that lead to it from a block that a quorum has signed.
+//! [`Ancestry`] walks backward along the hash links. A block from before a migration to BFT has a single signature,
+//! which any member can produce at any time. Such a block is proven only by the links from a block that a quorum has
+//! signed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,17 +20,18 @@ use protos::{BlockNumber, SealedBlock};
 
 use crate::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
 
-/// An [`Ancestry`] keeps so many consecutive hashes, and one hash in so many after them: 1 MB for 100 million blocks.
+/// An [`Ancestry`] keeps this many consecutive hashes, and then one hash per window of this size: 1 MB for 100 million
+/// blocks.
 const WINDOW_BLOCKS: u64 = 4096;
 
-/// Why a node's blocks prove nothing.
+/// An error verifying a node's blocks.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HistoryError {
-    /// The node does not deliver a block.
+    /// The node failed to deliver a block.
     #[error(transparent)]
     Deliver(#[from] DeliverError),
-    /// A block does not verify.
+    /// A block failed verification.
     #[error(transparent)]
     Chain(#[from] ChainError),
     /// A block is not among the ancestors of a trusted block.
@@ -48,16 +50,17 @@ pub enum HistoryError {
     },
 }
 
-/// States of a verifier that [`advance`] has passed.
+/// The verifier states that [`advance`] recorded along the chain.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Milestones {
-    /// After the first verified block that a BFT quorum has signed.
+    /// The state after the first verified block that a BFT quorum has signed.
     pub first_quorum: Option<ChainVerifier>,
-    /// After the last config block.
+    /// The state after the last config block.
     pub last_config: Option<ChainVerifier>,
-    /// Header hash of the block that migrates the channel to BFT, unless a block of a quorum links to it. Without that link one
-    /// member can have made it, by repeating the real update at the number of a later config block.
+    /// Header hash of the block that migrates the channel to BFT, unless a quorum-signed block links to it. Without
+    /// that link, a single member could have forged it by replaying the real update at the number of a later config
+    /// block.
     pub(crate) unlinked_migration: Option<Hash>,
 }
 
@@ -112,7 +115,7 @@ pub async fn advance(
     while at >= chain.next() && at != BlockNumber::GENESIS {
         steps.push(at);
         let named = last_config(&reader.one(header(at), timeout).await?)?;
-        // The number decreases in each step, whatever the node answers, so this ends.
+        // The number decreases in each step regardless of the node's response, so the loop terminates.
         at = named.min(BlockNumber(at.0 - 1));
     }
     let mut milestones = Milestones::default();
@@ -130,7 +133,7 @@ pub async fn advance(
     Ok(milestones)
 }
 
-/// The config block that `sealed` names. Not verified.
+/// Returns the last config block number recorded in `sealed`, without verification.
 pub(crate) fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, ChainError> {
     let number = sealed.number();
     block::last_config(&sealed.decode()?).map_err(|source| ChainError::NoLastConfig { number, source })
@@ -150,7 +153,7 @@ fn header(number: BlockNumber) -> Seek {
     }
 }
 
-/// The header hashes of the blocks up to a trusted block. They are fetched as needed, from any node.
+/// The header hashes of the blocks up to a trusted block, fetched on demand from any node.
 #[derive(Clone, Debug)]
 pub struct Ancestry {
     trusted: BlockNumber,
@@ -184,8 +187,9 @@ impl Ancestry {
         Err(self.not_ancestor(block.number()))
     }
 
-    /// Learns the hashes from block `first` on, by following the headers up to the next known hash. Each header must arrive within
-    /// `timeout`. An error changes nothing. For ascending numbers, all calls together fetch each header about twice.
+    /// Fetches the hashes from block `first` onwards, by following the headers up to the next known hash. Each header
+    /// must arrive within `timeout`. The state is unchanged on error. With ascending block numbers, each header is
+    /// fetched about twice in total.
     pub async fn trace(
         &mut self,
         first: BlockNumber,

@@ -1,4 +1,4 @@
-//! For applications on a channel: submit, and follow what was committed.
+//! A client library for submitting transactions to a channel and following committed ones.
 //!
 //! ```no_run
 //! use sdk::{Client, Start};
@@ -17,28 +17,28 @@
 //! # }
 //! ```
 //!
-//! [`Client`] tries all orderers of the connection file, submits once, and follows without a gap. What it stands on can be
-//! used by itself, against one orderer:
+//! [`Client`] fails over between all orderers in the connection file, submits each transaction once, and follows
+//! without gaps. The underlying modules can also be used directly, against a single orderer:
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`connection_file`] | the JSON file that says which channel, as whom, and where |
+//! | [`connection_file`] | the JSON file that specifies the channel, identity and orderers |
 //! | [`tls`], [`connection`] | TLS settings, addresses, HTTP/2 connections |
-//! | [`envelope`] | making and signing envelopes |
-//! | [`broadcast`] | submitting them to one node, many in flight |
+//! | [`envelope`] | creating and signing envelopes |
+//! | [`broadcast`] | submitting envelopes to one node, with many in flight |
 //! | [`deliver`] | fetching and following the blocks of one node |
-//! | [`blocks`] | the same from several nodes, with failover |
+//! | [`blocks`] | fetching and following blocks from several nodes, with failover |
 //! | [`verify`] | a chain's links, data hashes and signatures, checked block by block |
-//! | [`history`] | the same for parts of a chain, and for blocks from before a migration to BFT |
-//! | [`msp_folder`] | the identity that an MSP folder holds |
+//! | [`history`] | verification of partial chains, and of blocks from before a migration to BFT |
+//! | [`msp_folder`] | loading the identity in an MSP folder |
 //! | [`atomic_file`] | crash-safe replacement of a file |
-//! | [`backoff`] | pauses between attempts |
+//! | [`backoff`] | delays between retries |
 //! | `pkcs11` | with the feature `pkcs11`: keys in an HSM |
-//! | `participation`, `yaml` | with the feature `admin`: the admin API, and a type that tools for operators share |
+//! | `participation`, `yaml` | with the feature `admin`: the admin API, and a type shared by operator tools |
 //!
-//! Not here: a command line, and what operators do (the crate `client`).
+//! Out of scope: the command line, and operator functions (see the `client` crate).
 
-// A module with parts is NAME/mod.rs.
+// Modules with submodules use NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 #![warn(missing_docs)]
 
@@ -88,7 +88,7 @@ pub use options::Options;
 pub use orderer::Orderer;
 pub use submit::Receipt;
 
-/// Compiles what `docs/applications.md` shows.
+/// Compiles the examples in `docs/applications.md`.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/applications.md")]
 struct ApplicationsPage;

@@ -9,10 +9,10 @@ use configtx::identity::{Certificate, SigningIdentity, SigningIdentityError};
 #[cfg(feature = "admin")]
 use crate::yaml::YamlError;
 
-/// Names the token that has the key, in place of `keystore` (`docs/operating/hsm.md`).
+/// The file that identifies the token holding the key, used instead of `keystore` (`docs/operating/hsm.md`).
 pub const PKCS11_FILE: &str = "pkcs11.yaml";
 
-/// Why an MSP folder is unusable.
+/// An error reading an MSP folder.
 #[derive(Debug, thiserror::Error)]
 pub enum MspFolderError {
     /// A file or folder cannot be read, or the token that [`PKCS11_FILE`] names cannot be used.
@@ -20,7 +20,7 @@ pub enum MspFolderError {
     Read {
         /// The file or folder.
         path: PathBuf,
-        /// The system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// There is no certificate authority.
@@ -60,7 +60,7 @@ pub fn signing_identity(folder: &Path, msp_id: &str) -> Result<SigningIdentity, 
     };
     let certificate = first_certificate(&folder.join("signcerts"))?;
     let path = folder.join(PKCS11_FILE);
-    // A broken link counts too: a key file is never used in place of the token.
+    // A broken symlink also counts, so that a key file is never used instead of the token.
     if path.symlink_metadata().is_ok() {
         let certificate =
             Certificate::from_pem(certificate.as_bytes()).map_err(|error| invalid(error.into()))?;
@@ -81,7 +81,7 @@ pub(crate) fn with_matching_key(
             .map(|key| SigningIdentity::new(msp_id, certificate, &String::from_utf8_lossy(&key)))
         {
             Ok(Ok(identity)) => return Ok(identity),
-            // A key of another certificate explains more than a file that is not a key.
+            // A mismatched key is a more informative error than a file that is not a key.
             Ok(Err(source @ SigningIdentityError::Mismatch { .. })) => refused = Some(source),
             Ok(Err(source)) => refused = refused.or(Some(source)),
             Err(source) => unreadable = Some(MspFolderError::Read { path, source }),
@@ -104,7 +104,7 @@ fn in_token(file: &Path, msp_id: &str, certificate: Certificate) -> io::Result<S
 #[cfg(not(feature = "pkcs11"))]
 fn in_token(_: &Path, _: &str, _: Certificate) -> io::Result<SigningIdentity> {
     Err(io::Error::other(
-        "this program was built without the feature pkcs11 of the crate sdk",
+        "this binary was built without the pkcs11 feature of the sdk crate",
     ))
 }
 
@@ -122,7 +122,8 @@ fn first_certificate(folder: &Path) -> Result<String, MspFolderError> {
     })
 }
 
-/// All files in `folder` by name, also links to files; none if the folder does not exist.
+/// Returns all files and symlinks to files in `folder`, sorted by name. Returns an empty list if the folder does not
+/// exist.
 pub fn files(folder: &Path) -> Result<Vec<PathBuf>, MspFolderError> {
     let failed = |source| MspFolderError::Read {
         path: folder.to_owned(),

@@ -1,20 +1,20 @@
-//! Time limits and queue lengths of a client.
+//! Client timeouts and queue limits.
 
 use std::time::Duration;
 
-/// Limits of a [`Client`](crate::Client). The defaults fit the default settings of orderers.
+/// Limits of a [`Client`](crate::Client). The defaults match the default orderer settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Longest time to connect to an orderer.
+    /// Timeout for connecting to an orderer.
     pub connect: Duration,
-    /// Longest time without an answer or a new block, before another orderer is tried.
+    /// Maximum time without a response or a new block before another orderer is tried.
     pub silence: Duration,
-    /// How long to look for a submission in the blocks after its stream broke, before it is sent again. Orderers try for 60
-    /// seconds to have an accepted envelope ordered. The `BatchTimeout` of the channel comes on top.
+    /// How long to search the blocks for a submission after its stream broke, before resending it. Orderers retry an
+    /// accepted envelope for 60 seconds. The channel's `BatchTimeout` is added to this duration.
     pub settle: Duration,
-    /// Longest time for a call. Should be longer than [`settle`](Self::settle).
+    /// Overall timeout for a call. Should be longer than [`settle`](Self::settle).
     pub patience: Duration,
-    /// Most unanswered submissions, at least 1; further ones wait.
+    /// Maximum number of in-flight submissions, at least 1. Further submissions wait.
     pub in_flight_max: usize,
 }
 

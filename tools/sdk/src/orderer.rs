@@ -31,7 +31,7 @@ impl Orderer {
         (0..targets.len()).filter(is_first).map(orderer).collect()
     }
 
-    /// Its address in the connection file.
+    /// Returns the orderer's address in the connection file.
     pub fn address(&self) -> &Address {
         &self.channel.targets[self.node].address
     }

@@ -1,4 +1,4 @@
-//! Verifies a chain of blocks: links, data hashes, signatures under the config in force, and the configs themselves.
+//! Verifies a chain of blocks: links, data hashes, signatures under the active config, and the configs themselves.
 //!
 //! Orderers apply the same rules to blocks from each other ([`configtx::chain_verify`]).
 
@@ -11,8 +11,8 @@ use protos::{BlockNumber, SealedBlock};
 
 pub use configtx::chain_verify::ChainError as VerifyError;
 
-/// Checks a block that need not be the next one of `chain`, by its signatures under the config in force. A config block must follow
-/// the block before it. After an error, which is in words, `chain` is of no more use.
+/// Verifies a block that need not be the next one in `chain`, by its signatures under the active config. A config block
+/// must directly follow its predecessor. After an error, `chain` must not be used again.
 pub fn check_after_gap(chain: &mut chain_verify::ChainVerifier, block: &SealedBlock) -> Result<(), String> {
     crate::history::jump(chain, block).map_err(|fault| fault.to_string())?;
     chain.check(block).map(drop).map_err(|fault| fault.to_string())
@@ -63,7 +63,7 @@ impl ChainVerifier {
         self.chain.next()
     }
 
-    /// The config in force after the last block.
+    /// Returns the active config after the last block.
     pub fn bundle(&self) -> &Bundle {
         &self.config
     }
@@ -76,7 +76,7 @@ mod tests {
 
     use super::*;
 
-    /// Blocks that live reference orderers made, config blocks among them.
+    /// Loads blocks recorded from Fabric orderers, including config blocks.
     fn chain(name: &str) -> Vec<SealedBlock> {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/chain");
         let read = |number| fs::read(folder.join(format!("{name}/o1-{number:03}.block")));
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn chains_of_reference_orderers_are_right() {
+    fn fabric_chains_verify() {
         for name in ["raft-one", "raft-three", "bft-four"] {
             let chain = chain(name);
             let mut verifier = ChainVerifier::from_genesis(&chain[0]).unwrap();
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_block_a_gap_and_a_repeat_are_found() {
+    fn modified_missing_and_repeated_blocks_are_detected() {
         let chain = chain("raft-three");
         let mut verifier = ChainVerifier::from_genesis(&chain[0]).unwrap();
         verifier.check(&chain[2]).unwrap_err();

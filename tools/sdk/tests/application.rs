@@ -1,4 +1,4 @@
-//! `sdk::Client` against orderers that misbehave as told.
+//! Tests `sdk::Client` against orderers with injected faults.
 
 mod common;
 
@@ -15,7 +15,7 @@ use protos::SealedBlock;
 use sdk::{Client, Error, Options, Start};
 use tempfile::TempDir;
 
-/// Short, since these tests wait for them.
+/// Short timeouts, because these tests wait for them to expire.
 const OPTIONS: Options = Options {
     connect: Duration::from_secs(5),
     silence: Duration::from_millis(300),
@@ -24,7 +24,7 @@ const OPTIONS: Options = Options {
     in_flight_max: 100,
 };
 
-/// An address at which nobody listens.
+/// Returns an address without a listener.
 fn nobody() -> SocketAddr {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap()
@@ -55,7 +55,7 @@ async fn ordered(orderer: &FakeOrderer, address: SocketAddr) -> Vec<Bytes> {
 }
 
 #[tokio::test]
-async fn a_receipt_names_the_place_at_which_followers_find_it() {
+async fn receipt_position_matches_followed_transaction() {
     let (_orderer, address) = FakeOrderer::start(Faults::default(), 3, None).await;
     let client = client(&[address]);
     let mut transactions = client.follow(Start::Next).await.unwrap();
@@ -71,7 +71,7 @@ async fn a_receipt_names_the_place_at_which_followers_find_it() {
 #[tokio::test]
 async fn many_submissions_share_one_stream() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
-    // A late answer would be a reason for another stream.
+    // A late response would cause another stream to be opened.
     let options = Options {
         silence: OPTIONS.patience,
         ..OPTIONS
@@ -88,7 +88,7 @@ async fn many_submissions_share_one_stream() {
 }
 
 #[tokio::test]
-async fn the_next_orderer_stands_in_for_one_that_is_down() {
+async fn client_fails_over_when_orderer_is_down() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     let client = client(&[nobody(), nobody(), address]);
     client.submit("one").await.unwrap();
@@ -97,7 +97,7 @@ async fn the_next_orderer_stands_in_for_one_that_is_down() {
 }
 
 #[tokio::test]
-async fn without_any_orderer_the_reason_is_told_in_time() {
+async fn all_orderers_down_reports_reason_in_time() {
     let options = Options {
         patience: Duration::from_millis(500),
         ..OPTIONS
@@ -117,7 +117,7 @@ async fn without_any_orderer_the_reason_is_told_in_time() {
 }
 
 #[tokio::test]
-async fn what_broke_before_it_was_ordered_is_sent_again() {
+async fn envelope_is_resent_after_break_before_ordering() {
     let faults = Faults {
         break_at: Some(0),
         ..Faults::default()
@@ -130,7 +130,7 @@ async fn what_broke_before_it_was_ordered_is_sent_again() {
 }
 
 #[tokio::test]
-async fn what_broke_behind_its_order_is_found_and_not_sent_again() {
+async fn envelope_is_not_resent_after_break_following_ordering() {
     let faults = Faults {
         break_behind: Some(0),
         ..Faults::default()
@@ -144,7 +144,7 @@ async fn what_broke_behind_its_order_is_found_and_not_sent_again() {
 }
 
 #[tokio::test]
-async fn an_orderer_that_takes_and_never_answers_is_left() {
+async fn client_fails_over_from_silent_orderer() {
     let faults = Faults {
         silent_from: Some(0),
         ..Faults::default()
@@ -157,7 +157,7 @@ async fn an_orderer_that_takes_and_never_answers_is_left() {
 }
 
 #[tokio::test]
-async fn what_an_orderer_may_have_kept_is_told_as_unknown_and_not_sent_again() {
+async fn unknown_outcome_is_reported_without_resending() {
     let faults = Faults {
         refuse_at: Some(0),
         refuse_with: Some((503, "outcome unknown: the node stopped first")),
@@ -177,7 +177,7 @@ async fn what_an_orderer_may_have_kept_is_told_as_unknown_and_not_sent_again() {
 }
 
 #[tokio::test]
-async fn what_was_only_accepted_is_sent_once() {
+async fn send_without_receipt_never_resends() {
     let faults = Faults {
         break_at: Some(1),
         ..Faults::default()
@@ -192,7 +192,7 @@ async fn what_was_only_accepted_is_sent_once() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_told_and_hits_nobody_else() {
+async fn rejection_affects_only_its_own_submission() {
     let faults = Faults {
         refuse_at: Some(2),
         ..Faults::default()
@@ -215,7 +215,7 @@ async fn a_refusal_is_told_and_hits_nobody_else() {
 }
 
 #[tokio::test]
-async fn an_orderer_without_a_leader_is_passed_over() {
+async fn leaderless_orderer_is_skipped() {
     let faults = Faults {
         refuse_at: Some(0),
         refuse_with: Some((503, "no Raft leader: as asked")),
@@ -227,7 +227,7 @@ async fn an_orderer_without_a_leader_is_passed_over() {
     assert_eq!(ordered(&orderer, second).await, ["hello"]);
 }
 
-/// Submits so many transactions, each a block of its own.
+/// Submits `count` transactions, each in its own block.
 async fn submit(address: SocketAddr, count: u32) {
     let client = client(&[address]);
     for number in 0..count {
@@ -236,7 +236,7 @@ async fn submit(address: SocketAddr, count: u32) {
 }
 
 #[tokio::test]
-async fn streams_that_break_leave_no_gap_and_repeat_nothing() {
+async fn broken_streams_cause_no_gaps_or_duplicates() {
     let faults = Faults {
         break_deliver_after: Some(2),
         ..Faults::default()
@@ -253,7 +253,7 @@ async fn streams_that_break_leave_no_gap_and_repeat_nothing() {
 }
 
 #[tokio::test]
-async fn an_orderer_that_stalls_behind_the_others_is_left() {
+async fn client_fails_over_from_stalled_orderer() {
     let (orderer, good) = FakeOrderer::start(Faults::default(), 1, None).await;
     let faults = Faults {
         height_max: Some(3),
@@ -269,7 +269,7 @@ async fn an_orderer_that_stalls_behind_the_others_is_left() {
 }
 
 #[tokio::test]
-async fn without_consensus_the_existing_blocks_come_at_once_and_are_said_to_be_stale() {
+async fn existing_blocks_are_marked_stale_without_consensus() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     submit(address, 2).await;
     orderer.is_idle.store(true, Ordering::SeqCst);
@@ -292,7 +292,7 @@ async fn without_consensus_the_existing_blocks_come_at_once_and_are_said_to_be_s
 }
 
 #[tokio::test]
-async fn an_orderer_that_orders_is_preferred_to_one_that_lags() {
+async fn ordering_node_is_preferred_over_lagging_one() {
     let (orderer, good) = FakeOrderer::start(Faults::default(), 1, None).await;
     let faults = Faults {
         height_max: Some(2),
@@ -303,7 +303,7 @@ async fn an_orderer_that_orders_is_preferred_to_one_that_lags() {
     submit(good, 3).await;
     let client = client(&[behind, good]);
     assert_eq!(client.height().await.unwrap(), 4);
-    // What the one that lags cannot do is no reason to follow it: the other one returns.
+    // A temporary outage of the other orderer is no reason to stay with the lagging one.
     orderer.is_idle.store(true, Ordering::SeqCst);
     let mut blocks = client.blocks(0).await.unwrap();
     for number in 0..4 {
@@ -317,7 +317,7 @@ async fn an_orderer_that_orders_is_preferred_to_one_that_lags() {
 }
 
 #[tokio::test]
-async fn who_waits_for_blocks_without_consensus_is_told_so() {
+async fn waiting_without_consensus_returns_unavailable() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     orderer.is_idle.store(true, Ordering::SeqCst);
     let options = Options {
@@ -334,9 +334,9 @@ async fn who_waits_for_blocks_without_consensus_is_told_so() {
     assert_eq!(blocks.next().await.unwrap().unwrap().number().0, 1);
 }
 
-/// What is not in the blocks of such an orderer may be in a block all the same.
+/// A transaction missing from a lagging orderer may still be in a block.
 #[tokio::test]
-async fn where_a_missing_transaction_matters_only_orderers_that_order_are_read() {
+async fn without_stale_reads_only_ordering_nodes_are_read() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     orderer.is_idle.store(true, Ordering::SeqCst);
     let options = Options {
@@ -356,7 +356,7 @@ async fn where_a_missing_transaction_matters_only_orderers_that_order_are_read()
 }
 
 #[tokio::test]
-async fn giving_up_waiting_loses_nothing() {
+async fn cancelled_next_loses_no_transaction() {
     let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     let mut transactions = client(&[address]).follow(Start::Oldest).await.unwrap();
     for _ in 0..20 {
@@ -369,7 +369,7 @@ async fn giving_up_waiting_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_cursor_goes_on_in_the_middle_of_a_block() {
+async fn cursor_resumes_in_middle_of_block() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     let folder = tempfile::tempdir().unwrap();
     let signer = file(folder.path(), &[address]).signer().unwrap();
@@ -387,7 +387,7 @@ async fn a_cursor_goes_on_in_the_middle_of_a_block() {
 }
 
 #[tokio::test]
-async fn a_cursor_is_not_taken_to_another_chain() {
+async fn cursor_of_another_chain_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("seen.cursor");
     let (_one, first) = FakeOrderer::start(Faults::default(), 1, None).await;
@@ -406,14 +406,14 @@ async fn a_cursor_is_not_taken_to_another_chain() {
 }
 
 #[tokio::test]
-async fn a_cursor_is_saved_only_where_one_was_given() {
+async fn save_cursor_fails_without_cursor_file() {
     let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     let mut transactions = client(&[address]).follow(Start::Next).await.unwrap();
     let error = transactions.save_cursor().unwrap_err().to_string();
     assert!(error.contains("Start::from_cursor"), "{error}");
 }
 
-/// A signed chain that reference orderers made; of its blocks some change the config.
+/// Loads a signed chain recorded from Fabric orderers, including config blocks.
 fn signed_chain() -> Vec<SealedBlock> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/chain/raft-three");
     let read = |number: u32| std::fs::read(folder.join(format!("o1-{number:03}.block"))).ok();
@@ -451,7 +451,7 @@ fn unsigned(block: &SealedBlock) -> SealedBlock {
 }
 
 #[tokio::test]
-async fn a_signed_chain_is_followed_from_each_of_its_blocks() {
+async fn signed_chain_is_followed_from_any_block() {
     let chain = signed_chain();
     let address = with_blocks(chain.clone()).await;
     for first in 0..chain.len() as u64 {
@@ -464,7 +464,7 @@ async fn a_signed_chain_is_followed_from_each_of_its_blocks() {
 }
 
 #[tokio::test]
-async fn a_block_that_does_not_verify_is_taken_from_another_orderer() {
+async fn invalid_block_is_fetched_from_another_orderer() {
     let chain = signed_chain();
     let mut changed = chain.clone();
     changed[2] = unsigned(&chain[2]);
@@ -484,7 +484,7 @@ async fn a_block_that_does_not_verify_is_taken_from_another_orderer() {
 }
 
 #[tokio::test]
-async fn another_genesis_block_is_another_chain() {
+async fn different_genesis_block_is_untrusted() {
     let chain = signed_chain();
     let address = with_blocks(chain.clone()).await;
     let mut other = chain[0].decode().unwrap();

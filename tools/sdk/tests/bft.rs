@@ -1,4 +1,4 @@
-//! What a client believes of a BFT channel's orderers, of which one lies.
+//! Tests the client against a BFT channel with one Byzantine orderer.
 
 mod common;
 
@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 /// The channel of the blocks.
 const CHANNEL: &str = "bft-four";
-/// Short, since these tests wait for them.
+/// Short timeouts, because these tests wait for them to expire.
 const OPTIONS: Options = Options {
     connect: Duration::from_secs(5),
     silence: Duration::from_millis(300),
@@ -30,7 +30,7 @@ const OPTIONS: Options = Options {
     in_flight_max: 100,
 };
 
-/// A chain that four consenters of the reference made.
+/// Loads a chain recorded from four Fabric consenters.
 fn chain() -> Vec<SealedBlock> {
     chain_of(CHANNEL)
 }
@@ -77,7 +77,7 @@ fn file(folder: &Path, orderers: &[SocketAddr], genesis: Option<&SealedBlock>) -
     }
 }
 
-/// A client of one that has other blocks, and of three others.
+/// Creates a client of one Byzantine orderer that serves `lies`, and three correct orderers.
 async fn client_of_liar(folder: &Path, lies: Vec<SealedBlock>, genesis: Option<&SealedBlock>) -> Client {
     let mut orderers = Vec::new();
     for blocks in [lies, chain(), chain(), chain()] {
@@ -87,11 +87,11 @@ async fn client_of_liar(folder: &Path, lies: Vec<SealedBlock>, genesis: Option<&
 }
 
 #[tokio::test]
-async fn a_block_counts_only_with_the_signatures_of_a_quorum() {
+async fn block_requires_quorum_signatures() {
     let chain = chain();
     let mut lies = chain.clone();
     lies[1] = with_two_signatures(&chain[1]);
-    // Without a genesis block in the connection file it is the one that several orderers have.
+    // Without a genesis block in the connection file, the client uses the one that several orderers agree on.
     for genesis in [Some(&chain[0]), None] {
         let folder = tempfile::tempdir().unwrap();
         let client = client_of_liar(folder.path(), lies.clone(), genesis).await;
@@ -103,7 +103,7 @@ async fn a_block_counts_only_with_the_signatures_of_a_quorum() {
 }
 
 #[tokio::test]
-async fn one_orderer_alone_cannot_tell_what_the_channel_is_or_how_high() {
+async fn single_orderer_cannot_forge_consensus_type_or_height() {
     let chain = chain();
     let raft = chain_of("raft-three").remove(0);
     let far = protos::block::next(BlockNumber(1_000_000), &[7; 32], Vec::new());
@@ -119,7 +119,7 @@ async fn one_orderer_alone_cannot_tell_what_the_channel_is_or_how_high() {
 }
 
 #[tokio::test]
-async fn one_of_four_refuses_no_transaction_and_two_do() {
+async fn rejection_requires_two_of_four_orderers() {
     let refusing = Faults {
         refuse_at: Some(0),
         ..Faults::default()
@@ -141,7 +141,7 @@ async fn one_of_four_refuses_no_transaction_and_two_do() {
     }
 }
 
-/// The type of the envelope that a client makes of data on a channel with these blocks.
+/// Returns the header type that a client uses for data on a channel with these blocks.
 async fn type_of_data(blocks: Vec<SealedBlock>) -> i32 {
     let height = BlockNumber(blocks.len() as u64);
     let (first, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
@@ -152,7 +152,7 @@ async fn type_of_data(blocks: Vec<SealedBlock>) -> i32 {
     let folder = tempfile::tempdir().unwrap();
     let sender = client(folder.path(), &orderers, None);
     sender.send("an order").await.unwrap();
-    // Not through the client: nobody has signed the new block.
+    // Bypass the client, because the new block is unsigned.
     let target = Target {
         address: address.to_string().parse().unwrap(),
         tls: None,
@@ -166,7 +166,7 @@ async fn type_of_data(blocks: Vec<SealedBlock>) -> i32 {
 }
 
 #[tokio::test]
-async fn data_is_a_transaction_for_peers_only_where_nothing_else_is_ordered() {
+async fn data_is_sent_as_endorser_transaction_only_on_bft() {
     assert_eq!(
         type_of_data(chain()).await,
         HeaderType::EndorserTransaction as i32
@@ -200,7 +200,7 @@ impl Members {
         }
     }
 
-    /// Blocks 1 to 3 are of Raft, block 4 migrates, and blocks 5 to 7 are of BFT.
+    /// Blocks 1 to 3 use Raft, block 4 migrates, and blocks 5 to 7 use BFT.
     fn migrated(&self) -> SignedChain {
         let raft = self.raft.clone().with_data(3, "real");
         raft.migrated().with_data(3, "real")
@@ -274,7 +274,7 @@ async fn member_that_shows_the_migration_cannot_forge_earlier_blocks() {
     let members = Members::start(&[Faults::default(); 4]).await;
     let real = members.migrated().blocks;
     let forged = members.raft.clone().with_data(3, "forged").migrated().blocks;
-    // With and without blocks of BFT behind the migration.
+    // With and without BFT blocks after the migration.
     for height in [real.len(), forged.len()] {
         members.serve(
             &[&forged[..], &real[forged.len()..height]].concat(),
@@ -290,7 +290,7 @@ async fn member_that_shows_the_migration_cannot_forge_earlier_blocks() {
 }
 
 #[tokio::test]
-async fn raft_is_not_believed_from_one_of_four_members() {
+async fn raft_config_from_one_of_four_is_not_trusted() {
     let members = Members::start(&[Faults::default(), down(), down(), down()]).await;
     let forged = members.raft.clone().with_data(3, "forged").blocks;
     members.serve(&forged, &forged);
@@ -303,7 +303,7 @@ async fn raft_is_not_believed_from_one_of_four_members() {
 }
 
 #[tokio::test]
-async fn one_member_is_not_believed_while_the_others_forbid_reading() {
+async fn single_member_is_not_trusted_while_others_deny_reads() {
     let forbidding = Faults {
         deliver_status: Some(fakeorderer::FORBIDDEN),
         ..Faults::default()
@@ -333,7 +333,7 @@ async fn outlive_cached_config() {
 }
 
 #[tokio::test]
-async fn client_that_knows_bft_never_returns_to_raft() {
+async fn client_never_reverts_from_bft_to_raft() {
     let members = Members::start(&[Faults::default(); 4]).await;
     let real = members.migrated().blocks;
     members.serve(&real, &real);
@@ -348,7 +348,7 @@ async fn client_that_knows_bft_never_returns_to_raft() {
 }
 
 #[tokio::test]
-async fn open_stream_learns_of_a_hidden_migration() {
+async fn open_stream_detects_hidden_migration() {
     let members = Members::start(&[Faults::default(); 4]).await;
     let raft = members.raft.clone().with_data(3, "real");
     members.serve(&raft.blocks, &raft.blocks);
@@ -363,7 +363,7 @@ async fn open_stream_learns_of_a_hidden_migration() {
 }
 
 #[tokio::test]
-async fn one_success_of_two_listed_members_is_no_commit() {
+async fn one_success_of_two_listed_members_is_not_commit() {
     let breaking = Faults {
         break_at: Some(0),
         ..Faults::default()
@@ -377,7 +377,7 @@ async fn one_success_of_two_listed_members_is_no_commit() {
 }
 
 #[tokio::test]
-async fn commit_with_one_listed_member_waits_for_the_block_with_the_payload() {
+async fn commit_with_one_listed_member_waits_for_block() {
     let members = Members::start(&[losing(); 4]).await;
     let mut chain = members.migrated();
     members.serve(&chain.blocks, &chain.blocks);
@@ -441,7 +441,7 @@ async fn first_block_after_pruned_ones_is_delivered() {
 }
 
 #[tokio::test]
-async fn height_is_proven_where_too_few_members_answer() {
+async fn height_is_verified_when_too_few_members_respond() {
     for (listed, last) in [(3, Faults::default()), (4, down())] {
         let members = Members::start(&[Faults::default(), Faults::default(), last, last]).await;
         let real = members.migrated().blocks;
@@ -456,7 +456,7 @@ async fn height_is_proven_where_too_few_members_answer() {
 }
 
 #[tokio::test]
-async fn endless_answer_of_one_member_does_not_prolong_the_survey() {
+async fn endless_response_does_not_prolong_survey() {
     const CLAIMS: u64 = 50_000;
     let members = Members::start(&[Faults::default(), down(), down(), down()]).await;
     // Each block claims to be a config block, so the client asks for all of them.

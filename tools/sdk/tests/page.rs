@@ -1,4 +1,4 @@
-//! `docs/applications.md` has the programs of `examples`, which `tests/interop` runs.
+//! Checks that `docs/applications.md` shows the programs in `examples`, which `tests/interop` runs.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ fn read(path: &str) -> String {
 }
 
 #[test]
-fn the_page_shows_the_program_in_rust_as_it_is_run() {
+fn page_shows_rust_example_verbatim() {
     let shown = format!("```rust,no_run\n{}```\n", read("examples/rust/hello.rs"));
     assert_eq!(
         read("docs/applications.md").matches(&shown).count(),
@@ -19,7 +19,7 @@ fn the_page_shows_the_program_in_rust_as_it_is_run() {
 }
 
 #[test]
-fn the_page_leads_to_the_programs_in_other_languages() {
+fn page_links_examples_in_other_languages() {
     let page = read("docs/applications.md");
     for path in [
         "examples/python/hello.py",

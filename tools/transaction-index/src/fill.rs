@@ -14,9 +14,9 @@ use sdk::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
 
 /// Version of the file's format. Files of other versions are left alone.
 const VERSION: u32 = 1;
-/// Transactions and blocks that are written at once.
+/// Maximum number of transactions and blocks per write.
 const BATCH_MAX: usize = 50_000;
-/// Longest time until a block is written.
+/// Maximum delay before a block is written.
 const BATCH_TIME_MAX: Duration = Duration::from_secs(1);
 /// Time without a block after which another node is tried.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -24,10 +24,10 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 const NOT_FOUND: i32 = Status::NotFound as i32;
 
-/// Why no more blocks were added.
+/// The reason why indexing stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum FillError {
-    /// The node delivers no blocks.
+    /// The node failed to deliver blocks.
     #[error(transparent)]
     Deliver(#[from] DeliverError),
     /// The file cannot be used.
@@ -49,7 +49,8 @@ pub fn default_folder() -> PathBuf {
     cache.unwrap_or_else(std::env::temp_dir).join("ordain")
 }
 
-/// Opens the index of the channel that `reader` reads. Channels of one name and different genesis blocks have different files.
+/// Opens the index of the channel that `reader` reads. Channels with the same name but different genesis blocks use
+/// different files.
 pub async fn open_for(reader: &BlockReader, folder: &Path) -> Result<TransactionIndex, FillError> {
     let genesis = match one(reader, Position::Oldest).await {
         Ok(block) => Some(block),
@@ -192,7 +193,7 @@ pub async fn fill(
     }
 }
 
-/// Empties the index if the node has another chain. Otherwise its own blocks do not link.
+/// Clears the index if the node has a different chain. Otherwise the node's own chain is broken.
 async fn broken_link(index: &Arc<TransactionIndex>, reader: &BlockReader, number: u64) -> FillError {
     let before = Position::Number(BlockNumber(number.saturating_sub(1)));
     let is_known = async {
@@ -224,7 +225,7 @@ async fn blocking<T: Send + 'static>(
     spawn_blocking(work).await.unwrap_or(Err(IndexError::Damaged))
 }
 
-/// Blocks of one transaction of the database.
+/// The blocks written in one database transaction.
 #[derive(Default)]
 struct Batch {
     blocks: Vec<IndexedBlock>,

@@ -1,17 +1,17 @@
-//! A local index of a channel: in which block a transaction is, and what each block holds.
+//! A local index of a channel that maps transactions to blocks and summarizes each block.
 //!
 //! ```text
 //! Deliver ──> BlockSummary::read ──> fill: batches ──> TransactionIndex ──> find, select
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `summary` | what is kept of a block, and read of an envelope |
+//! | `summary` | block summaries and envelope headers |
 //! | `prefix` | abbreviated ids |
 //! | `fill` | opening the index of a channel, and adding its blocks |
 //!
-//! The file may be lost: it is made again from the blocks. Several processes can use it at once, such as a console and
-//! `ordain find`. It begins with the first block that the node has, and has no gaps.
+//! The file is a cache, and is rebuilt from the blocks if lost. Several processes can use it concurrently, such as a
+//! console and `ordain find`. The index starts at the node's first block and has no gaps.
 
 #![warn(missing_docs)]
 
@@ -40,10 +40,10 @@ const FOLDER_MODE: u32 = 0o700;
 /// Page cache of the database.
 const CACHE_BYTES: usize = 24 << 20;
 
-/// The beginning of a transaction id or block hash. Others with the same beginning cannot be made on purpose.
+/// A prefix of a transaction id or block hash, long enough that a matching id cannot be forged.
 type Id = [u8; 16];
 
-/// A block and the envelope in it, counted from 1; 0 for the block itself.
+/// Maps an id to a block number and a 1-based envelope index, or 0 for the block itself.
 const PLACES: TableDefinition<'_, &Id, (u64, u32)> = TableDefinition::new("places");
 /// [`BlockSummary`] by number.
 const BLOCKS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("blocks");
@@ -54,7 +54,7 @@ pub struct TransactionIndex {
     database: Database,
 }
 
-/// Why the index cannot be used.
+/// An error using the index.
 #[derive(Debug, thiserror::Error)]
 pub enum IndexError {
     /// The file cannot be read or written.
@@ -66,7 +66,7 @@ pub enum IndexError {
         source: Box<redb::Error>,
     },
     /// The file cannot be read or written, after it was opened.
-    #[error("the index of transactions: {0}")]
+    #[error("transaction index: {0}")]
     Database(Box<redb::Error>),
     /// A block does not link to the one before it in the index.
     #[error("block {number} does not have the hash of the block before it")]
@@ -80,8 +80,8 @@ pub enum IndexError {
         /// Number of the block.
         number: u64,
     },
-    /// The file has impossible content.
-    #[error("the index of transactions is corrupt: delete its folder and try again")]
+    /// The file is corrupt.
+    #[error("the transaction index is corrupt: delete its folder and try again")]
     Damaged,
 }
 
@@ -110,9 +110,9 @@ pub struct Location {
 pub enum Lookup {
     /// No transaction id or block hash has the prefix.
     Missing,
-    /// Exactly one has it.
+    /// Exactly one id has the prefix.
     Unique(Location),
-    /// Several have it.
+    /// Several ids have the prefix.
     Ambiguous,
 }
 
@@ -121,11 +121,11 @@ pub enum Lookup {
 pub struct IndexedBlock {
     /// Indexed fields.
     pub summary: BlockSummary,
-    /// Its transactions, each with the index of its envelope.
+    /// The block's transaction ids, each with its envelope index.
     pub ids: Vec<(u32, TxId)>,
 }
 
-/// Search criteria for blocks. None: any.
+/// Search criteria for blocks. A `None` field matches any block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     /// MSP id of a sender.
@@ -158,11 +158,11 @@ impl Filter {
 /// Matching blocks, newest first.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Selection {
-    /// Matches.
+    /// The matching blocks.
     pub blocks: Vec<BlockSummary>,
     /// Number of blocks searched.
     pub searched: u64,
-    /// Continue before this block; none at the end.
+    /// The `before` argument for the next page, or `None` on the last page.
     pub next: Option<u64>,
 }
 
@@ -178,7 +178,7 @@ fn location((block, envelope): (u64, u32)) -> Location {
 }
 
 impl TransactionIndex {
-    /// Opens the file at `path`, or makes a new one. A damaged one is replaced.
+    /// Opens or creates the file at `path`. A corrupt file is replaced.
     pub fn open(path: &Path) -> Result<Self, IndexError> {
         let failed = |source: redb::Error| IndexError::File {
             path: path.to_owned(),
@@ -251,7 +251,7 @@ impl TransactionIndex {
             new_places.sort_unstable();
             let mut places = write.open_table(PLACES)?;
             for (id, place) in new_places {
-                // Of repeated transactions the first one counts.
+                // For duplicate transaction ids, the first occurrence wins.
                 if places.get(&id)?.is_none() {
                     places.insert(&id, place)?;
                 }
@@ -304,7 +304,7 @@ impl TransactionIndex {
         hash_in(&self.database.begin_read()?.open_table(BLOCKS)?, number)
     }
 
-    /// The newest `count` blocks before `before` that `filter` chooses. Looks at `searched_max` blocks at most.
+    /// Returns the newest `count` blocks before `before` that match `filter`. Scans at most `searched_max` blocks.
     pub fn select(
         &self,
         before: u64,

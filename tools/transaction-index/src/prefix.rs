@@ -14,13 +14,13 @@ const DIGITS_MAX: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdPrefix(String);
 
-/// Why a text is not an [`IdPrefix`].
+/// The reason why a string is not a valid [`IdPrefix`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdPrefixError {
-    /// It has a character that is not a hexadecimal digit.
+    /// The string contains a character that is not a hexadecimal digit.
     #[error("{0:?} is not a hexadecimal digit; an id has 64 digits from 0 to f")]
     Character(char),
-    /// It has too few or too many digits.
+    /// The string has too few or too many digits.
     #[error("an id has 64 digits from 0 to f, of which at least {DIGITS_MIN} are needed; found {0}")]
     Length(usize),
 }

@@ -1,4 +1,5 @@
-//! What is read of blocks and envelopes without their content. Nothing is trusted: names are cut, and their number is limited.
+//! Summaries of blocks and envelopes, without their content. The input is untrusted, so names are truncated and limited
+//! in number.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use protos::wire::msp::SerializedIdentity;
 use protos::wire::protos::ChaincodeHeaderExtension;
 use protos::{SealedBlock, TxId, block};
 
-/// Different names of one kind that are kept of a block. Blocks cannot be found by further ones.
+/// Maximum number of distinct names of one kind per block. Additional names are not searchable.
 const NAMES_MAX: usize = 64;
 /// Limit for names; longer ones are truncated.
 const NAME_CHARS_MAX: usize = 128;
@@ -26,25 +27,25 @@ pub struct BlockSummary {
     /// Number of the block.
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// When its last envelope was made, by the clock of the sender: milliseconds since 1970.
+    /// Creation time of the last envelope by the sender's clock, in milliseconds since the Unix epoch.
     #[prost(int64, optional, tag = "2")]
     pub time_ms: Option<i64>,
     /// Size of the serialized block.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
-    /// Number of its envelopes.
+    /// Number of envelopes in the block.
     #[prost(uint32, tag = "4")]
     pub envelopes: u32,
-    /// Hash of its header.
+    /// Hash of the block header.
     #[prost(bytes = "vec", tag = "5")]
     pub hash: Vec<u8>,
-    /// Hash of the header before it.
+    /// Hash of the previous block's header.
     #[prost(bytes = "vec", tag = "6")]
     pub previous_hash: Vec<u8>,
-    /// Hash of its data, by its header.
+    /// The data hash recorded in the header.
     #[prost(bytes = "vec", tag = "7")]
     pub data_hash: Vec<u8>,
-    /// Config block.
+    /// Whether this is a config block.
     #[prost(bool, tag = "8")]
     pub is_config: bool,
     /// Number of envelopes by type.
@@ -61,17 +62,17 @@ pub struct BlockSummary {
 /// The headers of an envelope, as far as they can be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EnvelopeHead {
-    /// Its type in words, such as `transaction`.
+    /// The envelope type for display, such as `transaction`.
     pub kind: String,
-    /// Computed from nonce and creator, whatever the header says.
+    /// Computed from the nonce and creator, ignoring the id in the header.
     pub tx_id: Option<TxId>,
     /// The sender as a serialized identity.
     pub creator: Bytes,
     /// MSP id of the sender.
     pub msp_id: Option<String>,
-    /// When it was made, by the sender's clock: milliseconds since 1970.
+    /// Creation time by the sender's clock, in milliseconds since the Unix epoch.
     pub time_ms: Option<i64>,
-    /// The chaincode that it calls.
+    /// The invoked chaincode.
     pub chaincode: Option<String>,
 }
 
@@ -87,7 +88,7 @@ impl EnvelopeHead {
         )
     }
 
-    /// The same of an envelope that was opened.
+    /// Reads the headers of an opened envelope.
     pub fn of(opened: &Opened) -> Self {
         let header = &opened.channel_header;
         let signed = opened.signature_header().unwrap_or_default();

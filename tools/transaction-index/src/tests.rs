@@ -29,7 +29,7 @@ async fn connect(address: SocketAddr) -> BlockReader {
     BlockReader::new(target.connect().await.unwrap(), signer, DeliverService::Orderer)
 }
 
-/// What Fabric's orderers delivered.
+/// Loads blocks recorded from Fabric orderers.
 fn recorded() -> Vec<SealedBlock> {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/chain/raft-three");
     let read = |number| std::fs::read(folder.join(format!("o1-00{number}.block"))).unwrap();
@@ -77,7 +77,7 @@ fn blocks_and_transactions_are_found_by_hash_and_id() {
 }
 
 #[test]
-fn blocks_are_chosen_by_what_they_hold_a_page_at_a_time() {
+fn blocks_are_filtered_by_content_and_paginated() {
     let (_folder, index) = new_index();
     let blocks = indexed(&recorded());
     index.append(&blocks).unwrap();
@@ -105,7 +105,7 @@ fn blocks_are_chosen_by_what_they_hold_a_page_at_a_time() {
 }
 
 #[test]
-fn a_block_of_another_chain_is_refused_and_a_damaged_file_is_replaced() {
+fn foreign_block_is_rejected_and_corrupt_file_replaced() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("index");
     std::fs::write(&path, "no index").unwrap();
@@ -124,7 +124,7 @@ fn a_block_of_another_chain_is_refused_and_a_damaged_file_is_replaced() {
 }
 
 #[tokio::test]
-async fn blocks_of_another_chain_replace_those_of_the_index_and_a_broken_chain_does_not() {
+async fn different_chain_replaces_index_but_broken_chain_does_not() {
     let (_folder, index) = new_index();
     let index = Arc::new(index);
     index.append(&indexed(&recorded())).unwrap();
@@ -151,7 +151,7 @@ async fn blocks_of_another_chain_replace_those_of_the_index_and_a_broken_chain_d
     }
 }
 
-/// As others may send them, signed by nobody.
+/// Builds an unsigned envelope, as another client might send.
 fn envelope(kind: i32, chaincode: &str) -> Bytes {
     let extension = ChaincodeHeaderExtension {
         chaincode_id: Some(ChaincodeId {
@@ -180,7 +180,7 @@ fn envelope(kind: i32, chaincode: &str) -> Bytes {
 }
 
 #[test]
-fn hostile_blocks_do_not_make_large_summaries() {
+fn hostile_blocks_produce_bounded_summaries() {
     let transaction = HeaderType::EndorserTransaction as i32;
     let mut entries: Vec<Bytes> = (100..1100).map(|kind| envelope(kind, "")).collect();
     entries.extend((0..1000).map(|number| envelope(transaction, &format!("{number}{}", "x".repeat(9000)))));
@@ -198,7 +198,7 @@ async fn reader(faults: Faults, blocks: u64) -> BlockReader {
 }
 
 #[tokio::test]
-async fn an_index_is_filled_up_to_the_newest_block_and_continued() {
+async fn index_fills_to_newest_block_and_resumes() {
     let folder = tempfile::tempdir().unwrap();
     let breaking = Faults {
         break_deliver_after: Some(30),

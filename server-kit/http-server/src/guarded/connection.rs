@@ -12,8 +12,8 @@ use super::ClientLimits;
 use super::frames::{Frame, Frames, go_away};
 use super::pings::Pings;
 
-/// Longest time to send GOAWAY, and then for the client to close the connection. If the server closed it, the client might
-/// lose answers that it has not read.
+/// Timeout for sending GOAWAY, and then for the client to close the connection. If the server closed it first, the
+/// client might lose unread responses.
 const CLOSING_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The reason that gRPC clients expect.
@@ -27,7 +27,7 @@ pub struct LimitedConnection<S> {
     incoming: Frames,
     outgoing: Frames,
     pings: Pings,
-    /// When the client must have completed what it began, or GOAWAY must be sent.
+    /// Deadline for the client to complete its preface or headers, or for sending GOAWAY.
     deadline: Option<Pin<Box<Sleep>>>,
     closing: Closing,
     is_shut: bool,
@@ -105,7 +105,7 @@ where
         deadline.is_some_and(|deadline| deadline.as_mut().poll(context).is_ready())
     }
 
-    /// Ends the connection if the client is late.
+    /// Closes the connection if the client has missed its deadline.
     fn check_deadline(&mut self, context: &mut Context<'_>) {
         if !matches!(self.closing, Closing::NotStarted) || !self.is_late(context) {
             return;
@@ -113,9 +113,9 @@ where
         self.client_limits.slow.inc();
         if self.incoming.has_begun() {
             let time = self.client_limits.header_time;
-            self.start_closing(&format!("the head of a request took longer than {time:?}"));
+            self.start_closing(&format!("timed out after {time:?} waiting for request headers"));
         } else {
-            // The client speaks another protocol, or nothing.
+            // The client uses another protocol, or has sent nothing.
             self.closing = Closing::Done;
         }
     }
@@ -123,7 +123,7 @@ where
     /// Sends the rest of GOAWAY, between other frames.
     fn poll_go_away(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if !self.is_late(context) && self.outgoing.rest() > 0 {
-            return Poll::Pending; // the writer finishes it
+            return Poll::Pending; // the writer completes the frame
         }
         while let Closing::SendingGoAway { frame, sent } = &mut self.closing {
             if *sent == frame.len() || self.outgoing.rest() > 0 {
@@ -148,7 +148,7 @@ where
         self.deadline = Some(Box::pin(tokio::time::sleep(CLOSING_TIME_MAX)));
     }
 
-    /// Discards input until the client has closed the connection, or for as long as it may take.
+    /// Discards input until the client closes the connection or the deadline expires.
     fn poll_client_close(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let mut bytes = [0; 1024];
         let mut rest = ReadBuf::new(&mut bytes);
@@ -167,7 +167,7 @@ where
         Poll::Ready(())
     }
 
-    /// How many of `len` bytes may be written now.
+    /// Returns how many of `len` bytes may be written now.
     fn poll_room(&mut self, context: &Context<'_>, len: usize) -> Poll<io::Result<usize>> {
         match self.closing {
             Closing::NotStarted => Poll::Ready(Ok(len)),
@@ -281,7 +281,7 @@ mod tests {
 
     use super::*;
 
-    /// Far more than the system buffers for a connection.
+    /// Far more than the socket buffers can hold.
     const FLOOD_BYTES: usize = 16 << 20;
 
     fn limits() -> ClientLimits {
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_is_still_sending_reads_the_last_answer() {
+    async fn client_still_sending_receives_last_response() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
         let client = tokio::spawn(async move {

@@ -23,7 +23,7 @@ pub enum Frame {
 pub struct Frames {
     state: State,
     has_begun: bool,
-    /// HEADERS came without `END_HEADERS`.
+    /// A HEADERS frame arrived without `END_HEADERS`.
     is_head_open: bool,
 }
 
@@ -113,8 +113,8 @@ impl Frames {
         seen(frame);
     }
 
-    /// Whether something short is incomplete: the preface with the first frame, a frame header, or the headers of a request.
-    /// Messages may take longer.
+    /// Whether the preface and first frame, a frame header, or the request headers are incomplete. Message bodies are
+    /// excluded, because they may take longer.
     pub fn is_incomplete(&self) -> bool {
         let within = match self.state {
             State::Preface { .. } => true,
@@ -129,7 +129,7 @@ impl Frames {
         self.has_begun
     }
 
-    /// Bytes that surely remain of the current frame; 0 between frames.
+    /// Returns a lower bound on the remaining bytes of the current frame; 0 between frames.
     pub fn rest(&self) -> usize {
         match self.state {
             State::Preface { missing } | State::Payload { missing, .. } => missing,
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_found_however_the_bytes_are_cut() {
+    fn frames_are_parsed_across_any_chunk_boundaries() {
         let (bytes, expected) = session();
         for size in [1, 2, 8, 9, 10, 31, 1000] {
             let (mut frames, mut found) = (Frames::of_client(), Vec::new());
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_short_is_owed() {
+    fn only_preface_and_headers_count_as_incomplete() {
         let mut frames = Frames::of_client();
         let mut owing = Vec::new();
         for (name, bytes) in [
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_a_frame_is_known_to_the_byte() {
+    fn remaining_frame_bytes_are_exact() {
         let mut frames = Frames::of_server();
         let bytes = frame(0x0, 0, 6);
         let mut rests = Vec::new();
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_farewell_is_one_frame() {
+    fn goaway_is_a_single_frame() {
         let (bytes, mut frames) = (go_away("too_many_pings"), Frames::of_server());
         let mut found = Vec::new();
         frames.feed(&bytes, |frame| found.push(frame));

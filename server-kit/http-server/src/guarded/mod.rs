@@ -1,4 +1,4 @@
-//! Ends HTTP/2 connections of clients that ping too often, or do not complete the headers of a request.
+//! Closes the HTTP/2 connections of clients that ping too often or do not complete their request headers.
 //!
 //! ```text
 //! bytes in ──> frames ──> pings: too many? ──────┐
@@ -6,10 +6,10 @@
 //! bytes out ─> frames ──> answers reset the count of pings
 //! ```
 //!
-//! The HTTP/2 library answers pings without telling the program, and waits without limit for the preface and for headers. So
-//! this module reads the header of each frame on its way, and changes nothing.
+//! The HTTP/2 library responds to pings without notifying the application, and waits indefinitely for the preface and
+//! for headers. This module therefore inspects the header of each passing frame without modifying it.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`frames`] | parses frame headers; pure |
 //! | [`pings`] | counts early pings; pure |
@@ -28,14 +28,14 @@ pub use connection::LimitedConnection;
 /// Limits for the client of a connection.
 #[derive(Clone, Debug)]
 pub struct ClientLimits {
-    /// Shortest time between pings (`General.Keepalive.ServerMinInterval`).
+    /// Minimum interval between pings (`General.Keepalive.ServerMinInterval`).
     pub ping_interval_min: Duration,
-    /// Longest time until the preface (`General.ConnectionTimeout`).
+    /// Timeout for receiving the preface (`General.ConnectionTimeout`).
     pub preface_time: Duration,
-    /// Longest time for the headers of a request (`General.Limits.HeaderTime`).
+    /// Timeout for receiving request headers (`General.Limits.HeaderTime`).
     pub header_time: Duration,
-    /// Connections that were ended for too many pings.
+    /// Counts connections closed because of too many pings.
     pub pinged: Counter,
-    /// Connections that were ended because the client was slow.
+    /// Counts connections closed because the client was too slow.
     pub slow: Counter,
 }

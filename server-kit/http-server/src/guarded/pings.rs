@@ -1,11 +1,11 @@
 //! Detects clients that ping too often. Pure: the time is an argument.
 //!
-//! As other gRPC servers do, it tolerates two early pings, and ends the connection at the third. Whatever the server sends on a
-//! stream resets the count: clients measure bandwidth with pings around messages.
+//! Like other gRPC servers, this server tolerates two early pings and closes the connection on the third. Any data sent
+//! on a stream resets the count, because clients estimate bandwidth with pings around messages.
 
 use std::time::{Duration, Instant};
 
-/// Early pings that are tolerated.
+/// The number of early pings that are tolerated.
 const STRIKES_MAX: u32 = 2;
 
 #[derive(Debug)]
@@ -24,7 +24,7 @@ impl Pings {
         }
     }
 
-    /// Answers reset the count.
+    /// Resets the count after the server has sent a response.
     pub fn replied(&mut self) {
         self.last = None;
         self.strikes = 0;
@@ -43,7 +43,8 @@ impl Pings {
 mod tests {
     use super::*;
 
-    /// Seconds of pings, and of replies as negative ones; which ping is one too many, if one is.
+    /// Returns the index of the first excess ping, if any. `times` are in seconds: positive for pings, negative for
+    /// replies.
     fn refused_at(times: &[i64]) -> Option<usize> {
         let (mut pings, begin) = (Pings::new(Duration::from_mins(1)), Instant::now());
         times.iter().position(|time| {
@@ -57,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn the_third_ping_that_comes_too_soon_is_one_too_many() {
+    fn third_early_ping_exceeds_limit() {
         assert_eq!(refused_at(&[0, 1, 2, 3]), Some(3));
         assert_eq!(refused_at(&[0, 60, 120, 180, 240]), None);
         assert_eq!(refused_at(&[0, 59, 118, 177]), Some(3));
@@ -65,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_clears_what_came_before() {
+    fn reply_resets_ping_count() {
         assert_eq!(refused_at(&[0, 1, 2, -2, 3, 4, 5]), None);
         assert_eq!(refused_at(&[0, 1, 2, -2, 3, 4, 5, 6]), Some(7));
     }

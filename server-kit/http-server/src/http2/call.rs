@@ -31,7 +31,7 @@ impl Body for RequestBody {
         Poll::Ready(match ready!(self.stream.poll_data(context)) {
             Some(Ok(data)) => {
                 self.is_active.store(true, Ordering::Relaxed);
-                // Fails only if the stream has ended, and the data is valid all the same.
+                // Fails only if the stream has ended, in which case the data is still valid.
                 let _ = self.stream.flow_control().release_capacity(data.len());
                 Some(Ok(Frame::data(data)))
             }

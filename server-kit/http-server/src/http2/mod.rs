@@ -1,4 +1,4 @@
-//! Serves the HTTP/2 connections of gRPC listeners: one task for each, with limits, stopped together.
+//! Serves the HTTP/2 connections of gRPC listeners, each in its own task, with limits and a common shutdown.
 
 mod call;
 mod connection;
@@ -23,9 +23,9 @@ use crate::tls::{Connection, Incoming, Peer};
 
 pub use call::RequestBody;
 
-/// Longest time for running calls after the listener was asked to stop.
+/// Grace period for in-flight calls during shutdown.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
-/// Longest time to refuse a connection above the limit.
+/// Timeout for rejecting a connection that exceeds the limit.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Handles the calls of a listener.
@@ -38,7 +38,7 @@ pub trait Serve: Clone + Send + Sync + 'static {
         peer: &Peer,
     ) -> impl Future<Output = Response<Self::Body>> + Send;
 
-    /// The answer to the first call of a connection above the limit.
+    /// Returns the response to the first call on a connection that exceeds the limit.
     fn too_many_connections(&self) -> Response<Self::Body>;
 
     /// Counts a connection until the result is dropped.
@@ -78,7 +78,7 @@ pub async fn serve(
     }
     drop(incoming);
     if !ended(&connections, DRAIN_TIME_MAX).await {
-        tracing::info!("calls still under way were cut off after {DRAIN_TIME_MAX:?}");
+        tracing::info!("aborted in-flight calls after {DRAIN_TIME_MAX:?}");
     }
 }
 
@@ -91,7 +91,7 @@ async fn serve_connection(
     let _open = routes.connected();
     let peer = connection.peer().clone();
     let address = peer.remote_addr;
-    // One reference count for each call, not several.
+    // Use a single `Arc`, so that each call updates only one reference count.
     let shared = Arc::new((routes, peer));
     let handler = move |request| {
         let shared = Arc::clone(&shared);

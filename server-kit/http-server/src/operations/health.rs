@@ -1,8 +1,9 @@
 //! Detects faults that only a restart can repair, for `/healthz`.
 //!
-//! Platforms restart a process that reports a fault here. So only these count: the runtime is stuck, a background task has
-//! failed, or a component needs a restart. A full disk, a lost connection or an expired certificate would remain after a
-//! restart, which would interrupt the healthy channels as well: `/readyz` reports them.
+//! Orchestrators restart a process that reports a fault here, so only three faults are reported: a stuck runtime, a
+//! failed background task, and a component that needs a restart. A full disk, a lost connection or an expired
+//! certificate would persist after a restart, which would also interrupt the healthy channels. `/readyz` reports those
+//! conditions instead.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -28,15 +29,15 @@ pub struct Health {
     components: Mutex<Vec<Component>>,
 }
 
-/// A component that reports by itself that it needs a restart.
+/// A component that can report that it needs a restart.
 #[derive(Debug)]
 struct Component {
     name: &'static str,
-    /// Set to the reason.
+    /// Set to the reason when a restart is needed.
     needs_restart: Arc<OnceLock<String>>,
 }
 
-/// When the runtime ran a task last.
+/// Records when the runtime last ran a task.
 #[derive(Debug)]
 struct Heartbeat {
     began: Instant,
@@ -45,13 +46,13 @@ struct Heartbeat {
 }
 
 impl Health {
-    /// Watches the runtime that this is called in.
+    /// Monitors the current runtime.
     pub(super) fn watch_runtime() -> Self {
         let heartbeat = Arc::new(Heartbeat {
             began: Instant::now(),
             last_beat: AtomicU64::new(0),
         });
-        // Ends with the runtime, or when the monitor is dropped.
+        // The task exits with the runtime, or when the monitor is dropped.
         let beating = Arc::downgrade(&heartbeat);
         tokio::spawn(async move {
             while let Some(heartbeat) = beating.upgrade() {
@@ -107,7 +108,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_runtime_without_a_sign_of_life_is_broken() {
+    async fn runtime_without_heartbeat_is_unhealthy() {
         let health = Health::watch_runtime();
         let now = Instant::now();
         assert_eq!(health.failed_checks(now), []);
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_part_that_needs_a_restart_is_broken() {
+    async fn component_needing_restart_is_unhealthy() {
         let health = Health::watch_runtime();
         let needs_restart = Arc::new(OnceLock::new());
         health.watch_component("raft log", Arc::clone(&needs_restart));

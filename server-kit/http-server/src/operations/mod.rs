@@ -9,17 +9,17 @@
 //!                                              └─ /metrics  Exposition
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `routes` | paths, and the authentication of clients |
 //! | [`health`] | faults that need a restart |
-//! | `watchdog` | passes the health on to systemd |
+//! | `watchdog` | reports health to systemd |
 //! | [`reply`] | statuses and JSON |
 //!
-//! It has a thread and a runtime of its own, so that it answers while the rest of the program is busy or stuck.
+//! The listener has its own thread and runtime, so that it responds even when the rest of the process is busy or stuck.
 //!
-//! With TLS, `/metrics` and `/logspec` require a client certificate. The others do not, since probes have none, and give them
-//! no names.
+//! With TLS, `/metrics` and `/logspec` require a client certificate. The other routes do not, because probes have no
+//! certificate, but they reveal no names to such clients.
 
 pub mod health;
 pub mod reply;
@@ -48,17 +48,18 @@ use health::{FailedCheck, Health};
 use watchdog::Watchdog;
 
 const THREAD: &str = "operations";
-/// Longest time for running requests after the program has stopped.
+/// Grace period for in-flight requests after the application has stopped.
 const STOP_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Renders all metrics: content type and text. May block.
 pub type Exposition = Arc<dyn Fn() -> (&'static str, Bytes) + Send + Sync>;
 
-/// What a program tells about itself.
+/// Provides the version and readiness of the application.
 pub trait Program: Send + Sync + 'static {
     fn version(&self) -> Version;
 
-    /// Answers `/readyz` with this query. With TLS, only clients with a certificate (`is_known`) get names and details.
+    /// Handles a `/readyz` request with this query. With TLS, only clients with a certificate (`is_known`) receive
+    /// names and details.
     fn ready(self: Arc<Self>, query: String, is_known: bool) -> BoxFuture<'static, Response>;
 }
 
@@ -69,16 +70,16 @@ pub struct Version {
 }
 
 pub trait Loggers: Send + Sync + 'static {
-    /// The spec in force, in its normal form.
+    /// Returns the current spec in normalized form.
     fn spec(&self) -> String;
 
-    /// Replaces the spec in force.
+    /// Replaces the current spec.
     ///
     /// # Errors
-    /// The spec is invalid, in the words of the reference; the old one stays.
+    /// Returns Fabric's error message if the spec is invalid. The current spec is kept.
     fn set_spec(&self, spec: &str) -> Result<(), String>;
 
-    /// Entries by level, if they are counted.
+    /// Returns the number of log entries per level, if entries are counted.
     fn counted(&self) -> Vec<LevelCounts> {
         Vec::new()
     }
@@ -101,13 +102,13 @@ impl Loggers for Logging {
 #[derive(Clone, Debug)]
 pub struct ListenerOptions {
     pub listen: Listen,
-    /// None: plain text, without authentication.
+    /// If `None`, the listener uses plaintext without authentication.
     pub tls: Option<ServerTls>,
     pub handshake_time_max: Duration,
     pub limits: Limits,
 }
 
-/// Why the listener did not start.
+/// An error starting the listener.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(transparent)]
@@ -137,7 +138,7 @@ struct Shared {
     task_failure: OnceLock<FailedCheck>,
     program: Arc<dyn Program>,
     loggers: Arc<dyn Loggers>,
-    /// Unset: `/metrics` answers 404.
+    /// If unset, `/metrics` returns 404.
     exposition: OnceLock<Exposition>,
 }
 
@@ -172,7 +173,7 @@ impl Shared {
 }
 
 impl Operations {
-    /// Starts the listener on a thread of its own. `/healthz` watches the runtime that this is called in.
+    /// Starts the listener on its own thread. `/healthz` monitors the caller's runtime.
     pub async fn start(
         options: ListenerOptions,
         program: Arc<dyn Program>,
@@ -206,7 +207,7 @@ impl Operations {
         self.address
     }
 
-    /// Sets what `/metrics` answers with. Only the first call counts.
+    /// Sets the source of the `/metrics` response. Only the first call has an effect.
     pub fn expose(&self, exposition: Exposition) {
         let _ = self.shared.exposition.set(exposition);
     }
@@ -260,7 +261,7 @@ async fn spawn(
     Task::permanent(THREAD)
         .spawn_thread(work)
         .map_err(StartError::Thread)?;
-    let gone = || std::io::Error::other("the thread of the operations listener is gone");
+    let gone = || std::io::Error::other("the operations listener thread has exited");
     let opened = opened.await.map_err(|_| StartError::Thread(gone()))?;
     Ok((opened.map_err(StartError::Listen)?, ended))
 }
@@ -274,7 +275,7 @@ async fn serve(
 ) {
     match open(&options, acceptor).await {
         Ok(incoming) => {
-            // Fails only if the caller has gone.
+            // Fails only if the caller is no longer waiting.
             let _ = told.send(Ok(incoming.local_addr()));
             if let Some(watchdog) = Watchdog::from_environment(|name| std::env::var(name).ok()) {
                 let shared = Arc::clone(&shared);

@@ -1,4 +1,4 @@
-//! Statuses and JSON of the answers. Those of `/healthz`, `/version` and `/logspec` are the reference's.
+//! Status codes and JSON bodies of responses. `/healthz`, `/version` and `/logspec` match Fabric.
 
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
@@ -65,7 +65,7 @@ pub(super) fn version(Version { version, commit }: Version) -> Response {
     json(StatusCode::OK, &body, "")
 }
 
-/// 400 for a wrong method, capitalised as in the reference.
+/// Returns 400 for an unsupported method, with the key capitalised as in Fabric.
 pub(super) fn version_wrong_method(method: &Method) -> Response {
     let error = &wrong_method(method);
     json(StatusCode::BAD_REQUEST, &CapitalErrorJson { error }, "")
@@ -103,9 +103,9 @@ pub fn now() -> String {
     jiff::Timestamp::now().to_string()
 }
 
-/// A JSON reply; `end` is the line break that the reference writes after some, or nothing.
+/// Builds a JSON reply. `end` is empty, or the newline that Fabric appends to some replies.
 pub fn json(status: StatusCode, body: &impl Serialize, end: &str) -> Response {
-    // Maps with text keys always serialize.
+    // Maps with string keys always serialize.
     let text = serde_json::to_string(body).unwrap_or_default();
     let mut reply = Response::new(Body::from(text + end));
     *reply.status_mut() = status;

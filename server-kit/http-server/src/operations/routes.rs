@@ -16,9 +16,9 @@ use super::{Shared, reply};
 use crate::http1::{no_such_path, with_request_id};
 use crate::tls::Peer;
 
-/// Longest body of a logging spec.
+/// Maximum size of a logging spec request body.
 const SPEC_BYTES_MAX: usize = 64 * 1024;
-/// Longest time to receive it.
+/// Timeout for receiving the request body.
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
 type SharedState = State<Arc<Shared>>;
@@ -42,7 +42,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .with_state(shared)
 }
 
-/// With TLS, refuses clients that showed no certificate. The handshake has verified those that did.
+/// With TLS, rejects clients that presented no certificate. Presented certificates were verified in the handshake.
 async fn require_certificate(State(shared): SharedState, request: Request, next: Next) -> Response {
     if is_known(&shared, &request) {
         next.run(request).await
@@ -81,7 +81,7 @@ async fn metrics(State(shared): SharedState) -> Response {
     match tokio::task::spawn_blocking(move || exposition()).await {
         Ok((content_type, text)) => reply::metrics(content_type, text),
         Err(error) => {
-            tracing::error!("metrics cannot be rendered: {error}");
+            tracing::error!("cannot render metrics: {error}");
             reply::empty(StatusCode::INTERNAL_SERVER_ERROR)
         }
     }
@@ -104,7 +104,11 @@ async fn set_logspec(shared: &Shared, request: Request) -> Response {
             let reason = format!("cannot read the body (at most {SPEC_BYTES_MAX} bytes): {error}");
             return reply::bad_request(&reason);
         }
-        Err(_) => return reply::bad_request(&format!("the body has not come within {BODY_TIME_MAX:?}")),
+        Err(_) => {
+            return reply::bad_request(&format!(
+                "timed out after {BODY_TIME_MAX:?} waiting for the request body"
+            ));
+        }
     };
     let set = spec_of(&body).and_then(|spec| shared.loggers.set_spec(&spec));
     match set {
@@ -117,7 +121,8 @@ async fn set_logspec(shared: &Shared, request: Request) -> Response {
     }
 }
 
-/// Reads the spec in a body, as the reference does: the key in any case, a missing key as an empty spec, other keys ignored.
+/// Parses the spec in a request body as Fabric does: the key is case-insensitive, a missing key means an empty spec,
+/// and other keys are ignored.
 fn spec_of(body: &Bytes) -> Result<String, String> {
     if body.is_empty() {
         return Err("EOF".to_owned());
@@ -132,7 +137,7 @@ fn spec_of(body: &Bytes) -> Result<String, String> {
     match spec.map(|(_, spec)| spec) {
         None | Some(Value::Null) => Ok(String::new()),
         Some(Value::String(spec)) => Ok(spec),
-        Some(other) => Err(format!("spec is {other}, but a text is expected")),
+        Some(other) => Err(format!("spec must be a string, got {other}")),
     }
 }
 

@@ -1,6 +1,7 @@
-//! Feeds systemd's watchdog while `/healthz` succeeds, so that systemd restarts a process that is alive but broken.
+//! Feeds systemd's watchdog while `/healthz` succeeds, so that systemd restarts a process that is running but
+//! unhealthy.
 //!
-//! The protocol is that of `sd_notify(3)` and `sd_watchdog_enabled(3)`.
+//! See `sd_notify(3)` and `sd_watchdog_enabled(3)` for the protocol.
 
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};

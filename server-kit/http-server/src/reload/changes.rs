@@ -1,4 +1,4 @@
-//! Decides which files to read again. Pure: their stamps are an argument.
+//! Decides which files to reload. Pure: the file stamps are passed as an argument.
 
 /// Identifies the state of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,8 +29,8 @@ impl Changes {
         }
     }
 
-    /// Takes the present stamps, and returns the indexes of files to read again: those that have changed, once nothing
-    /// changed since the last call.
+    /// Takes the current stamps and returns the indexes of the changed files, provided that no stamp has changed since
+    /// the previous call.
     pub(crate) fn settled(&mut self, now: Stamps) -> Vec<usize> {
         let has_settled = self.last == now;
         self.last = now;
@@ -59,19 +59,19 @@ mod tests {
         }
     }
 
-    /// Files of these numbers; 0: not there.
+    /// Builds stamps from inode numbers; 0 means a missing file.
     fn stamps(numbers: &[u64]) -> Stamps {
         let of_number = |number: &u64| (*number > 0).then(|| stamp(*number));
         numbers.iter().map(of_number).collect()
     }
 
     #[test]
-    fn a_change_counts_once_when_it_has_stood_still() {
+    fn change_is_reported_once_after_settling() {
         let mut changes = Changes::since(stamps(&[1, 2]));
         for (now, expected) in [
             ([1, 2], vec![]),
             ([3, 2], vec![]),
-            // The key comes a moment after the certificate.
+            // The key is written shortly after the certificate.
             ([3, 4], vec![]),
             ([3, 4], vec![0, 1]),
             ([3, 4], vec![]),
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_and_comes_back_is_a_change_if_it_stays_away() {
+    fn removal_is_reported_only_if_it_persists() {
         let mut changes = Changes::since(stamps(&[1]));
         for (now, is_read) in [
             (0, false),

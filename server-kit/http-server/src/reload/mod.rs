@@ -1,12 +1,13 @@
-//! Reads files again when they change.
+//! Reloads files when they change.
 //!
 //! ```text
 //! files ─ each interval ─> stamps ─> Changes (pure): changed, and settled? ─> reload
 //! ```
 //!
-//! Stamps are compared in place of notifications by the operating system: that works on every file system, for files that are
-//! replaced or appear, and for a folder that is switched by a symbolic link. A change counts once the files were the same in two
-//! checks, so that a certificate and its key, which are written one after the other, are read together.
+//! This module polls file metadata instead of using OS notifications. Polling works on every file system, for files
+//! that are replaced or created, and for a directory that is switched by a symbolic link. A change takes effect once
+//! the files are identical in two consecutive checks, so that a certificate and its key, which are written separately,
+//! are read together.
 
 mod changes;
 
@@ -20,8 +21,8 @@ use supervisor::Task;
 
 use changes::{Changes, Stamp};
 
-/// Checks `files` each `interval`, and calls `reload`, which may block, when some have changed. Must be called within a
-/// `tokio` runtime, and ends with it.
+/// Checks `files` every `interval` and calls `reload`, which may block, when any have changed. Must be called within a
+/// `tokio` runtime, and stops with that runtime.
 pub fn watch(mut files: Vec<PathBuf>, interval: Duration, reload: impl Fn() + Send + Sync + 'static) {
     files.sort();
     files.dedup();
@@ -42,7 +43,7 @@ pub fn watch(mut files: Vec<PathBuf>, interval: Duration, reload: impl Fn() + Se
                 .iter()
                 .map(|at| files[*at].display().to_string())
                 .collect();
-            tracing::info!("changed, and read again: {}", names.join(", "));
+            tracing::info!("reloading changed files: {}", names.join(", "));
             let reload = Arc::clone(&reload);
             if tokio::task::spawn_blocking(move || reload()).await.is_err() {
                 return;
@@ -55,7 +56,7 @@ fn stamps(files: &[PathBuf]) -> Vec<Option<Stamp>> {
     files.iter().map(|file| stamp(file)).collect()
 }
 
-/// None: the file is missing or not accessible.
+/// Returns `None` if the file is missing or inaccessible.
 fn stamp(file: &Path) -> Option<Stamp> {
     let metadata = fs::metadata(file).ok()?;
     Some(Stamp {

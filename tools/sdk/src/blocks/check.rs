@@ -19,7 +19,7 @@ pub(super) struct BlockVerifier {
 }
 
 impl BlockVerifier {
-    /// Prepares for block `first`. None if there is nothing to verify blocks by.
+    /// Creates a verifier that starts at block `first`. Returns `None` if there is no trust anchor.
     pub(super) async fn before(
         first: BlockNumber,
         trust: &Trust,
@@ -31,7 +31,7 @@ impl BlockVerifier {
         };
         let (previous, reader) = (BlockNumber(first.0.saturating_sub(1)), channel.reader(connection));
         match advance(&mut chain, previous, &reader, channel.options.silence).await {
-            // The previous block may be pruned. The signatures of a quorum prove the first one without it.
+            // The previous block may be pruned. A quorum's signatures prove the first block without it.
             Err(HistoryError::Deliver(DeliverError::Refused { status: 404 })) if chain.is_bft() => {
                 advance(&mut chain, first, &reader, channel.options.silence).await?
             }
@@ -41,7 +41,7 @@ impl BlockVerifier {
         Ok(ancestry.map(|ancestry| Self { ancestry, chain }))
     }
 
-    /// Checks the next block. After an error the same number is due again.
+    /// Verifies the next block. After an error, the same block number is expected again.
     pub(super) async fn next(
         &mut self,
         block: &SealedBlock,
@@ -58,7 +58,7 @@ impl BlockVerifier {
             .trace(block.number(), &reader, channel.options.silence);
         traced.await?;
         if block.number() == BlockNumber::GENESIS && self.ancestry.check(block).is_err() {
-            let reason = "block 0 is not the one in the connection file's genesis block";
+            let reason = "block 0 does not match the connection file's genesis block";
             return Err(NodeError::Untrusted(reason.to_owned()));
         }
         self.ancestry.check(block)?;

@@ -1,7 +1,7 @@
 //! Reads the blocks of a channel in order, each once, from any of its nodes.
 //!
-//! [`Blocks`] verifies them, and is for applications. A task reads ahead, so callers may drop the future of a call without losing a
-//! block. [`BlockSource`] is for tools that verify blocks themselves, or that read from peers.
+//! [`Blocks`] verifies the blocks, and is intended for applications. A background task reads ahead, so calls are cancel
+//! safe. [`BlockSource`] is intended for tools that verify blocks themselves or read from peers.
 
 mod check;
 mod source;
@@ -27,9 +27,9 @@ use crate::{Backoff, Error};
 use check::BlockVerifier;
 pub use source::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, Tip};
 
-/// Blocks that are read ahead. With the usual settings a block has 10 MB at most, and mostly far less.
+/// Maximum number of blocks to read ahead. With typical settings, a block is at most 10 MB and usually far smaller.
 const AHEAD_MAX: usize = 4;
-/// How long a block may take once a quorum has acknowledged an envelope for it.
+/// Maximum wait for a block after a quorum has acknowledged one of its envelopes.
 const BLOCK_TIME_MAX: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -38,7 +38,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(crate) enum FirstBlock {
     /// This block. The one before it must exist.
     Number(BlockNumber),
-    /// The block that contains this place.
+    /// The block that contains this cursor position.
     Place(Place),
     /// The next new block.
     Next,
@@ -54,7 +54,7 @@ pub struct Blocks {
     _reader: JoinSet<()>,
 }
 
-/// Since when blocks have been followed without interruption.
+/// The time since which blocks have been followed without interruption.
 #[derive(Clone, Debug)]
 pub(crate) struct FollowedSince(Arc<Mutex<Instant>>);
 
@@ -117,11 +117,11 @@ impl Blocks {
         })
     }
 
-    /// Waits for the next block. Dropping the future loses nothing, and after an error the next call continues. None only
-    /// when the runtime is shutting down.
+    /// Waits for the next block. Cancel safe, and can be called again after an error. Returns `None` only when the
+    /// runtime is shutting down.
     ///
-    /// While no orderer orders the channel, this first returns the blocks that there are, and then [`Error::Unavailable`] each
-    /// time that [`Options::patience`](crate::Options::patience) has passed.
+    /// While no orderer is ordering the channel, returns the existing blocks first, and then [`Error::Unavailable`]
+    /// each time [`Options::patience`](crate::Options::patience) elapses.
     pub async fn next(&mut self) -> Result<Option<SealedBlock>, Error> {
         self.ahead.recv().await.transpose()
     }
@@ -131,8 +131,8 @@ impl Blocks {
         &self.channel.targets[self.channel.preferred.load(Ordering::Relaxed)].address
     }
 
-    /// Whether newer blocks may exist: the orderer that is read from does not order the channel at the moment, and no other
-    /// one does.
+    /// Whether newer blocks may exist, because neither the source orderer nor any other is currently ordering the
+    /// channel.
     pub fn may_be_stale(&self) -> bool {
         self.is_stale.load(Ordering::Relaxed)
     }
@@ -174,12 +174,12 @@ async fn begin(
     Ok((connection, number, trust, check))
 }
 
-/// When to ask again whether the channel has migrated to BFT. Never, if it is of that type.
+/// Returns when to check again for a migration to BFT, or `None` if the channel is already BFT.
 fn trust_expiry(trust: &Trust) -> Option<Instant> {
     (!trust.is_bft()).then(|| Instant::now() + CONFIG_TTL)
 }
 
-/// Finds another orderer that has the next block, if it does not come although a quorum has acknowledged an envelope for it.
+/// Finds another orderer that has the next block, if that block is overdue after a quorum has acknowledged an envelope.
 async fn other_source(channel: &Arc<Channel>, own: usize, next: BlockNumber) -> usize {
     let mut acknowledged = channel.acknowledged.subscribe();
     let _ = acknowledged.changed().await; // the channel keeps the sender
@@ -204,9 +204,9 @@ async fn other_source(channel: &Arc<Channel>, own: usize, next: BlockNumber) -> 
 
 enum StreamEvent {
     Block(SealedBlock),
-    /// Nothing: it is time to look at the other orderers.
+    /// No block arrived in time; the other orderers should be checked.
     Silence,
-    /// Nothing yet: another orderer has the next block.
+    /// No block yet, but another orderer has the next one.
     OtherSource,
 }
 
@@ -216,7 +216,7 @@ struct Reader {
     /// Open connections by orderer.
     connections: Vec<Option<Connection>>,
     next: BlockNumber,
-    /// Where an earlier run ended, until that block is verified.
+    /// The position where an earlier run stopped. Cleared once that block is verified.
     place: Option<Place>,
     check: Option<BlockVerifier>,
     /// Header hash of the last delivered block.
@@ -225,9 +225,9 @@ struct Reader {
     stream: Option<DeliverStream>,
     followed_since: FollowedSince,
     is_stale: Arc<AtomicBool>,
-    /// When the other orderers were last looked at.
+    /// When the other orderers were last checked.
     looked: Instant,
-    /// When the caller was last told that no orderer orders the channel, or since when that is so.
+    /// When the channel stopped ordering, or when that was last reported to the caller.
     told: Instant,
 }
 
@@ -268,7 +268,7 @@ impl Reader {
         if self.stream.is_none() {
             self.open_stream().await?;
         } else if self.rotation.best_effort() {
-            // However many blocks come: another one may order the channel by now.
+            // Check periodically even if blocks keep arriving: another orderer may have resumed ordering.
             wait_max = wait_max.saturating_sub(self.looked.elapsed());
         }
         let Some(stream) = &mut self.stream else {
@@ -300,7 +300,7 @@ impl Reader {
             .is_some_and(|place| !place.is_in(channel, &block))
         {
             let reason = format!(
-                "block {} is not the one in which the cursor stands",
+                "block {} does not match the block recorded in the cursor",
                 block.number()
             );
             return Err(NodeError::Untrusted(reason));
@@ -317,14 +317,14 @@ impl Reader {
         let connection = self.connection(self.rotation.node()).await?;
         self.renew_trust(&connection).await?;
         let Some(check) = &mut self.check else {
-            // The config may migrate the channel, and nothing else would show that to a stream without a verifier.
+            // A config block may migrate the channel, which a stream without a verifier would not otherwise detect.
             if self.previous.is_some() && block.decode().is_ok_and(|block| is_config_block(&block)) {
                 self.channel.expire_config();
                 self.trust_expires = Some(Instant::now());
             }
             return Ok(());
         };
-        // A renewed verifier does not know the blocks that were delivered before it.
+        // A renewed verifier has no record of previously delivered blocks.
         if self
             .previous
             .is_some_and(|previous| block.previous_hash() != previous)
@@ -369,12 +369,12 @@ impl Reader {
         }
     }
 
-    /// The error if no orderer has ordered the channel for too long.
+    /// Returns an error if no orderer has been ordering the channel for too long.
     fn overdue(&mut self) -> Option<Error> {
         let is_due = self.rotation.best_effort() && self.told.elapsed() >= self.channel.options.patience;
         is_due.then(|| {
             self.told = Instant::now();
-            let reason = "no orderer orders the channel at the moment; all blocks that they have were read";
+            let reason = "no orderer is currently ordering the channel; all available blocks have been read";
             Error::Unavailable {
                 reason: reason.to_owned(),
             }
@@ -390,8 +390,8 @@ impl Reader {
         Ok(connection)
     }
 
-    /// Switches to another orderer that has the next block, if there is one: this one may have stalled. If it does not order
-    /// the channel, one that does is preferred, also this one.
+    /// Switches to another orderer that has the next block, in case the current one has stalled. If the current orderer
+    /// is not ordering the channel, prefers any orderer that is, including the current one if it has recovered.
     async fn look_elsewhere(&mut self) {
         let (own, count) = (self.rotation.node(), self.channel.targets.len());
         let nodes = |first: usize| (first..count).map(move |step| (own + step) % count);
@@ -403,7 +403,7 @@ impl Reader {
         self.looked = Instant::now();
     }
 
-    /// Switches to the first of these orderers that has block `number`, and says whether there is one.
+    /// Switches to the first of these orderers that has block `number`. Returns false if none has it.
     async fn switch_to_first(
         &mut self,
         nodes: impl Iterator<Item = usize>,

@@ -18,7 +18,7 @@ const TIP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delays between rounds in which all nodes failed.
 const ROUND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
 
-/// Why one node delivered no block.
+/// An error reading a block from one node.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The node cannot be reached.
@@ -57,7 +57,7 @@ pub struct Tip {
     pub height: u64,
 }
 
-/// When a [`FailoverStream`] gives up.
+/// The timeouts of a [`FailoverStream`].
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
     /// The time without a block after which a node has failed.
@@ -199,7 +199,7 @@ impl BlockSource {
 pub struct FailoverStream {
     source: BlockSource,
     node: usize,
-    /// Starts with the next block.
+    /// The remaining range, starting at the next block.
     seek: Seek,
     timeouts: Timeouts,
     open: Option<DeliverStream>,
@@ -214,7 +214,7 @@ impl FailoverStream {
     /// The next block. The caller must not read beyond the end of the range.
     ///
     /// # Errors
-    /// Those of the last round, beginning with the error of [`node`](Self::node).
+    /// Returns the errors of the last round, starting with that of [`node`](Self::node).
     pub async fn next(&mut self) -> Result<SealedBlock, ReadErrors> {
         let (mut backoff, mut failing_since) = (ROUND_BACKOFF, None);
         loop {

@@ -1,14 +1,15 @@
-//! Submits envelopes: many may be unanswered, and answers come in order (`docs/spec/behaviour.md` §1).
+//! Submits envelopes, with many in flight and responses in order (`docs/spec/behaviour.md` §1).
 //!
 //! ```text
 //! BroadcastSender ──envelopes──> orderer ──one answer each, in order──> BroadcastAnswers
 //!        └──────────── waits while `in_flight_max` are unanswered ─────────────┘
 //! ```
 //!
-//! The server ends the stream after the first answer other than SUCCESS, without reading the envelopes behind it. Nothing is
-//! sent again: the error has the number of unanswered envelopes, and the caller knows whether a second copy would do harm.
+//! The server closes the stream after the first response other than SUCCESS, without reading subsequent envelopes.
+//! Nothing is resent: the error reports the number of in-flight envelopes, and the caller decides whether a duplicate
+//! is acceptable.
 //!
-//! On BFT channels a [`BroadcastGroup`] takes the place of the orderer.
+//! On BFT channels, use a [`BroadcastGroup`] instead of a single orderer.
 
 mod group;
 
@@ -33,10 +34,10 @@ pub(crate) use group::TOO_FEW;
 const PATH: &str = "/orderer.AtomicBroadcast/Broadcast";
 /// Request metadata that chooses the acknowledgement level of a stream.
 const ACKNOWLEDGE: &str = "x-acknowledge";
-/// The bytes of nearly all answers: SUCCESS without text (field 1 = 200).
+/// The encoding of the most common response: SUCCESS without text (field 1 = 200).
 const PLAIN_SUCCESS: [u8; 3] = [0x08, 0xc8, 0x01];
 
-/// Start of refusals after which the envelope may still be committed.
+/// Prefix of rejections after which the envelope may still be committed.
 pub(crate) const OUTCOME_UNKNOWN: &str = "outcome unknown";
 
 /// The meaning of SUCCESS.
@@ -44,8 +45,8 @@ pub(crate) const OUTCOME_UNKNOWN: &str = "outcome unknown";
 pub enum Acknowledge {
     /// The orderer has accepted the envelope.
     Accepted,
-    /// The envelope is in a block that is durable on the answering node. Other servers ignore this level and answer as for
-    /// [`Accepted`](Self::Accepted).
+    /// The envelope is in a block that is durable on the responding node. Other implementations ignore this level and
+    /// respond as for [`Accepted`](Self::Accepted).
     Committed,
 }
 
@@ -62,9 +63,9 @@ impl Acknowledge {
 /// Options of a broadcast stream.
 #[derive(Clone, Copy, Debug)]
 pub struct BroadcastOptions {
-    /// None: the default of the server.
+    /// The acknowledgement level, or `None` for the server's default.
     pub acknowledge: Option<Acknowledge>,
-    /// Most unanswered envelopes, at least 1.
+    /// Maximum number of in-flight envelopes, at least 1.
     pub in_flight_max: usize,
 }
 
@@ -83,10 +84,10 @@ impl Default for BroadcastOptions {
     }
 }
 
-/// Why a stream ended before everything was acknowledged.
+/// An error that ended a stream before all envelopes were acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum BroadcastError {
-    /// The server refused an envelope. It has not read those after it.
+    /// The server rejected an envelope, and has not read the subsequent ones.
     #[error("envelope {index} was refused: {} {info}", status_name(*status))]
     Refused {
         /// Index of the envelope on this stream, from 0. All before it were acknowledged.
@@ -96,7 +97,7 @@ pub enum BroadcastError {
         /// The reason that the server gave.
         info: String,
     },
-    /// The connection broke. It is unknown whether unanswered envelopes were ordered.
+    /// The connection broke. The outcome of the in-flight envelopes is unknown.
     #[error(
         "the stream broke with {unanswered} envelopes unanswered: {}",
         describe(source)
@@ -104,7 +105,7 @@ pub enum BroadcastError {
     Broken {
         /// Acknowledged envelopes of this stream.
         acknowledged: u64,
-        /// Sent envelopes without an answer.
+        /// The number of sent envelopes without a response.
         unanswered: u64,
         /// The gRPC status.
         source: Box<Status>,
@@ -114,19 +115,19 @@ pub enum BroadcastError {
     Ended {
         /// Acknowledged envelopes of this stream.
         acknowledged: u64,
-        /// Sent envelopes without an answer.
+        /// The number of sent envelopes without a response.
         unanswered: u64,
     },
-    /// There were more answers than envelopes.
-    #[error("the server answered {index} envelopes and then once more, for nothing")]
+    /// The server sent more responses than envelopes.
+    #[error("the server sent an unexpected response after {index} envelopes")]
     Unasked {
         /// Number of envelopes.
         index: u64,
     },
-    /// An answer is not a valid `orderer.BroadcastResponse`.
-    #[error("answer {index} does not decode: {source}")]
+    /// A response is not a valid `orderer.BroadcastResponse`.
+    #[error("cannot decode response {index}: {source}")]
     Malformed {
-        /// Index of the answer, from 0.
+        /// Index of the response, from 0.
         index: u64,
         /// The decoding error.
         source: prost::DecodeError,
@@ -134,7 +135,7 @@ pub enum BroadcastError {
 }
 
 impl BroadcastError {
-    /// Whether the refused envelope may still be committed. Ordain's nodes say so at the start of their text.
+    /// Whether the rejected envelope may still be committed. Ordain nodes indicate this with a prefix in the message.
     pub fn is_outcome_unknown(&self) -> bool {
         match self {
             Self::Refused { info, .. } => info.starts_with(OUTCOME_UNKNOWN),
@@ -160,12 +161,12 @@ pub fn status_name(status: i32) -> String {
     )
 }
 
-/// The stream has ended; [`BroadcastAnswers::next`] tells why.
+/// The stream has ended; [`BroadcastAnswers::next`] returns the cause.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the broadcast stream has ended")]
 pub struct StreamEnded;
 
-/// The sending half. Dropping it ends the request stream; answers still arrive.
+/// The sending half. Dropping it closes the request stream; responses still arrive.
 #[derive(Debug)]
 pub struct BroadcastSender {
     messages: mpsc::Sender<Bytes>,
@@ -182,12 +183,12 @@ pub struct BroadcastAnswers {
     answered: u64,
 }
 
-/// A server may send its headers only with its first answer, so envelopes are sent before the stream is open.
+/// A server may delay its headers until its first response, so envelopes are sent before the stream is open.
 #[derive(Debug)]
 enum Answers {
     Opening(JoinHandle<Result<Streaming<Bytes>, Status>>),
     Open(Box<Streaming<Bytes>>),
-    /// Those that a quorum of orderers has given.
+    /// Responses decided by a quorum of orderers.
     Group {
         answers: mpsc::Receiver<Bytes>,
         _task: JoinSet<()>,
@@ -210,7 +211,7 @@ pub fn open(connection: &Connection, options: BroadcastOptions) -> (BroadcastSen
     halves(messages, Answers::Opening(opening))
 }
 
-/// A stream whose other end is a task, which receives the envelopes and sends a serialized answer to each.
+/// Opens a stream to a local task, which receives the envelopes and sends a serialized response to each.
 pub(crate) fn relay<F>(
     options: BroadcastOptions,
     run: impl FnOnce(mpsc::Receiver<Bytes>, mpsc::Sender<Bytes>) -> F,
@@ -244,7 +245,7 @@ fn halves(messages: mpsc::Sender<Bytes>, stream: Answers) -> (BroadcastSender, B
     )
 }
 
-/// Submits `envelopes` in order on a new stream, and waits for all answers.
+/// Submits `envelopes` in order on a new stream, and waits for all responses.
 pub async fn submit_all(
     connection: &Connection,
     options: BroadcastOptions,
@@ -272,14 +273,14 @@ impl BroadcastSender {
         self.ready().await?.send(envelope)
     }
 
-    /// Waits until the window has room for an envelope.
+    /// Waits until the window has capacity for an envelope.
     pub async fn ready(&self) -> Result<Slot<'_>, StreamEnded> {
         let permit = self.window.acquire().await.map_err(|_| StreamEnded)?;
         Ok(Slot { sender: self, permit })
     }
 }
 
-/// Room for one envelope in the window of a stream, until it is dropped.
+/// A reserved slot for one envelope in a stream's window, released when dropped.
 #[derive(Debug)]
 pub struct Slot<'a> {
     sender: &'a BroadcastSender,
@@ -289,9 +290,9 @@ pub struct Slot<'a> {
 impl Slot<'_> {
     /// Sends a serialized envelope without waiting.
     pub fn send(self, envelope: Bytes) -> Result<(), StreamEnded> {
-        // Counted first: the answer may arrive before this task continues.
+        // Count first, because the response may arrive before this task continues.
         self.sender.sent.fetch_add(1, Ordering::AcqRel);
-        // The queue has as many places as the window.
+        // The queue has the same capacity as the window.
         if self.sender.messages.try_send(envelope).is_err() {
             self.sender.sent.fetch_sub(1, Ordering::AcqRel);
             return Err(StreamEnded);
@@ -301,7 +302,7 @@ impl Slot<'_> {
     }
 }
 
-/// Senders must not wait for answers that are no longer read.
+/// Unblocks senders, because no more responses will be read.
 impl Drop for BroadcastAnswers {
     fn drop(&mut self) {
         self.window.close();

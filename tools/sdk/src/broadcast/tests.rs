@@ -30,13 +30,13 @@ async fn envelopes_arrive_in_order_and_unchanged() {
 }
 
 #[tokio::test]
-async fn the_acknowledgement_level_travels_as_metadata() {
+async fn acknowledgement_level_is_sent_as_metadata() {
     let (orderer, _) = submit(Faults::default(), 1).await;
     assert_eq!(*orderer.acknowledge.lock(), [Some("committed".to_owned())]);
 }
 
 #[tokio::test]
-async fn a_refusal_names_envelope_status_and_reason() {
+async fn rejection_reports_index_status_and_reason() {
     let faults = Faults {
         refuse_at: Some(7),
         ..Faults::default()
@@ -53,7 +53,7 @@ async fn a_refusal_names_envelope_status_and_reason() {
 }
 
 #[tokio::test]
-async fn a_broken_stream_tells_what_is_unanswered() {
+async fn broken_stream_reports_in_flight_count() {
     let faults = Faults {
         break_at: Some(5),
         ..Faults::default()
@@ -97,7 +97,7 @@ async fn sending_waits_while_the_window_is_full() {
 }
 
 #[tokio::test]
-async fn a_sender_learns_that_its_stream_ended() {
+async fn send_fails_after_stream_ends() {
     let faults = Faults {
         refuse_at: Some(0),
         ..Faults::default()

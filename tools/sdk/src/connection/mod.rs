@@ -30,35 +30,35 @@ use crate::tls::fault::connection_fault;
 use crate::tls::{ClientTls, TlsConnection, TlsError};
 use transport::Transport;
 
-/// Longest time for TCP and TLS together.
+/// Timeout for the TCP and TLS handshakes combined.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest time to wait for the first byte of a server without TLS.
+/// Timeout for the first byte from a plaintext server.
 const FIRST_ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 /// Flow control window of a stream: a few large blocks, so that fetching does not wait for acknowledgements.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// Flow control window of a connection.
 const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
-/// Time between pings of a connection with open streams. Orderers disconnect clients that ping more than once in 60 s
+/// Ping interval for a connection with open streams. Orderers disconnect clients that ping more than once in 60 s
 /// (`docs/spec/behaviour.md` §10.2, `ServerMinInterval`).
 const PING_INTERVAL: Duration = Duration::from_secs(75);
-/// Longest time for the answer to a ping. Streams that only receive would not notice a dead connection otherwise.
+/// Timeout for a ping response. Without pings, receive-only streams would not detect a dead connection.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
-/// Largest message; orderers have the same limit by default (`docs/spec/behaviour.md` §1.2).
+/// Maximum message size; orderers have the same limit by default (`docs/spec/behaviour.md` §1.2).
 const MESSAGE_BYTES_MAX: usize = 100 << 20;
 
-/// An address `host:port`. A scheme in front (`grpcs://`, `https://`) is ignored.
+/// A `host:port` address. A leading scheme (`grpcs://`, `https://`) is ignored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     host: String,
     port: u16,
 }
 
-/// The text is not an [`Address`].
+/// The string is not a valid [`Address`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is no address{}; it should look like orderer.example.com:7050", cause(*.character))]
+#[error("{text:?} is not a valid address{}; it should look like orderer.example.com:7050", cause(*.character))]
 pub struct AddressError {
     text: String,
-    /// A character that no host name can contain.
+    /// A character that is not allowed in host names.
     character: Option<char>,
 }
 
@@ -79,7 +79,7 @@ impl Address {
         &self.host
     }
 
-    /// The same port under another name.
+    /// Returns this address with a different host.
     pub(crate) fn with_host(&self, host: &str) -> Self {
         Self {
             host: host.to_owned(),
@@ -140,15 +140,15 @@ impl fmt::Display for HostPort<'_> {
     }
 }
 
-/// Why connecting failed.
+/// An error connecting to a server.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// TCP failed.
+    /// The TCP connection failed.
     #[error("cannot connect to {address}: {source}")]
     Tcp {
         /// The address that was dialled.
         address: Address,
-        /// The system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The TLS handshake failed.
@@ -156,20 +156,20 @@ pub enum ConnectError {
     Tls {
         /// The address that was dialled.
         address: Address,
-        /// The reason in plain words.
+        /// A human-readable description of the cause.
         source: io::Error,
     },
     /// The host is not a valid server name.
     #[error(transparent)]
     Name(#[from] TlsError),
-    /// The time limit was exceeded.
-    #[error("no answer from {address} within {} s", CONNECT_TIMEOUT.as_secs())]
+    /// The connection attempt timed out.
+    #[error("no response from {address} within {} s", CONNECT_TIMEOUT.as_secs())]
     Timeout {
         /// The address that was dialled.
         address: Address,
     },
     /// The server does not speak HTTP/2.
-    #[error("no HTTP/2 with {address}: {reason}")]
+    #[error("cannot establish HTTP/2 with {address}: {reason}")]
     Http {
         /// The address that was dialled.
         address: Address,
@@ -183,14 +183,14 @@ pub enum ConnectError {
 pub struct Target {
     /// The server's address.
     pub address: Address,
-    /// None: plain text.
+    /// TLS settings, or `None` for plaintext.
     pub tls: Option<ClientTls>,
 }
 
-/// Connects to the first reachable one of `targets`, and returns its index.
+/// Connects to the first reachable target and returns its index.
 ///
 /// # Errors
-/// The errors of all; empty if there are no targets.
+/// Returns the error of each target, or an empty list if there are no targets.
 pub async fn connect_first(targets: &[Target]) -> Result<(usize, Connection), Vec<ConnectError>> {
     let mut errors = Vec::new();
     for (place, target) in targets.iter().enumerate() {
@@ -202,7 +202,7 @@ pub async fn connect_first(targets: &[Target]) -> Result<(usize, Connection), Ve
     Err(errors)
 }
 
-/// An HTTP/2 connection. Clones share it. When it breaks, the next stream connects again.
+/// An HTTP/2 connection, shared between clones. If it breaks, the next stream reconnects.
 #[derive(Clone, Debug)]
 pub struct Connection {
     channel: Channel,
@@ -223,7 +223,7 @@ impl Target {
         let server_certificate = first.inner().server_certificate();
         let answer = first.inner_mut().first_answer();
         let channel = self.channel(first).await;
-        // Before an error of HTTP/2, since it says more.
+        // Check this first, because its error is more specific than the HTTP/2 error.
         self.check(answer).await?;
         Ok(Connection {
             channel: channel?,
@@ -234,8 +234,8 @@ impl Target {
         })
     }
 
-    /// Detects servers that speak another protocol or refuse this client's certificate, whose connections would break again and
-    /// again. A server that does not answer in time is accepted.
+    /// Detects servers that use another protocol or reject this client's certificate, whose connections would fail
+    /// repeatedly. A server that does not respond in time is accepted.
     async fn check(&self, first_answer: oneshot::Receiver<io::Result<u8>>) -> Result<(), ConnectError> {
         let answer = tokio::time::timeout(FIRST_ANSWER_TIME_MAX, first_answer).await;
         let address = self.address.clone();
@@ -246,7 +246,7 @@ impl Target {
                     reason: fault.to_owned(),
                 })
             }),
-            // The kind of all errors of TLS itself. Other connections may just have been cut.
+            // All TLS protocol errors have this kind. Other errors may only mean a dropped connection.
             Ok(Ok(Err(source))) if source.kind() == io::ErrorKind::InvalidData => {
                 Err(ConnectError::Tls { address, source })
             }
@@ -254,7 +254,7 @@ impl Target {
         }
     }
 
-    /// Uses `first` for HTTP/2, and dials again when it breaks.
+    /// Uses `first` for HTTP/2, and reconnects when it breaks.
     async fn channel(&self, first: TokioIo<Transport>) -> Result<Channel, ConnectError> {
         let first = Arc::new(Mutex::new(Some(first)));
         let target = self.clone();
@@ -289,7 +289,7 @@ impl Target {
         self.dial_in_time().await.map(TokioIo::into_inner)
     }
 
-    /// The same with the server's certificate in DER; none without TLS.
+    /// Like [`open`](Self::open), but also returns the server's DER certificate, or `None` without TLS.
     pub async fn open_with_certificate(
         &self,
     ) -> Result<(Option<Bytes>, impl AsyncRead + AsyncWrite + Send + Unpin + use<>), ConnectError> {
@@ -340,7 +340,7 @@ impl Connection {
         self.certificate_hash.as_ref()
     }
 
-    /// The certificate that the server showed at first, in DER; none without TLS.
+    /// Returns the DER certificate that the server presented on the first connection, or `None` without TLS.
     pub fn server_certificate(&self) -> Option<&Bytes> {
         self.server_certificate.as_ref()
     }
@@ -350,8 +350,8 @@ impl Connection {
         self.channel.clone()
     }
 
-    /// Starts a bidirectional stream of raw messages. Returns when the server's headers have arrived, which may be as late
-    /// as its first answer.
+    /// Starts a bidirectional stream of raw messages. Returns when the server's headers arrive, which may be as late as
+    /// its first response.
     pub(crate) async fn stream(
         &self,
         path: &'static str,
@@ -400,7 +400,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_host_and_port() {
+    fn addresses_parse_as_host_and_port() {
         for (text, host, port) in [
             ("localhost:7050", "localhost", 7050),
             ("grpcs://o1.example.com:443", "o1.example.com", 443),
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_closed_port_is_named() {
+    async fn closed_port_error_names_address() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address: Address = listener.local_addr().unwrap().to_string().parse().unwrap();
         drop(listener);
@@ -444,7 +444,7 @@ mod tests {
         assert!(error.to_string().contains(&address.to_string()), "{error}");
     }
 
-    /// A server that answers whatever comes with `answer`, and keeps the connection.
+    /// Connects to a server that responds to any input with `answer` and keeps the connection open.
     async fn connect_to(answer: &[u8]) -> Result<Connection, ConnectError> {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address: Address = listener.local_addr().unwrap().to_string().parse().unwrap();
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_that_wants_tls_or_speaks_http_1_is_told_apart_at_once() {
+    async fn tls_and_http1_servers_are_detected_immediately() {
         let (alert, line): (&[u8], &[u8]) = (&[0x15, 3, 3, 0, 2, 2, 70], b"HTTP/1.1 400 Bad Request\r\n\r\n");
         for (answer, told) in [(alert, "it wants TLS"), (line, "it speaks HTTP/1")] {
             let error = connect_to(answer).await.unwrap_err().to_string();

@@ -24,7 +24,7 @@ fn org(root: &Path, key: KeyType) -> OrgPaths {
     crypto::make(root, &[org], SystemTime::now()).unwrap().remove(0)
 }
 
-/// Demands a client certificate of the same organisation.
+/// Requires a client certificate from the same organisation.
 fn acceptor(org: &OrgPaths) -> TlsAcceptor {
     let folder = org.node_tls("o1.ord.test");
     let read = |name: &str| fs::read(folder.join(name)).unwrap();
@@ -72,17 +72,17 @@ async fn deliver_over_mutual_tls(key: KeyType) {
 }
 
 #[tokio::test]
-async fn ed25519_certificates_serve_for_mutual_tls_and_bind_requests() {
+async fn ed25519_certificates_work_for_mutual_tls_and_binding() {
     deliver_over_mutual_tls(KeyType::Ed25519).await;
 }
 
 #[tokio::test]
-async fn p256_certificates_serve_for_mutual_tls_and_bind_requests() {
+async fn p256_certificates_work_for_mutual_tls_and_binding() {
     deliver_over_mutual_tls(KeyType::P256).await;
 }
 
 #[tokio::test]
-async fn a_server_of_another_authority_is_not_trusted() {
+async fn server_from_another_ca_is_rejected() {
     let (root, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let server = org(root.path(), KeyType::Ed25519);
     let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, Some(acceptor(&server))).await;
@@ -95,7 +95,7 @@ async fn a_server_of_another_authority_is_not_trusted() {
 }
 
 #[tokio::test]
-async fn a_server_that_wants_a_client_certificate_says_so_to_who_connects_without() {
+async fn missing_client_certificate_is_reported() {
     let root = tempfile::tempdir().unwrap();
     let org = org(root.path(), KeyType::P256);
     let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, Some(acceptor(&org))).await;
@@ -109,7 +109,7 @@ async fn a_server_that_wants_a_client_certificate_says_so_to_who_connects_withou
 }
 
 #[tokio::test]
-async fn a_server_certificate_that_is_trusted_itself_needs_no_authority() {
+async fn directly_trusted_server_certificate_needs_no_ca() {
     let root = tempfile::tempdir().unwrap();
     let org = org(root.path(), KeyType::P256);
     let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, Some(acceptor(&org))).await;
@@ -131,7 +131,7 @@ async fn a_server_certificate_that_is_trusted_itself_needs_no_authority() {
 }
 
 #[tokio::test]
-async fn an_expected_server_name_stands_in_for_the_address() {
+async fn server_name_overrides_address() {
     let root = tempfile::tempdir().unwrap();
     let org = org(root.path(), KeyType::Ed25519);
     let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, Some(acceptor(&org))).await;
@@ -145,7 +145,7 @@ async fn an_expected_server_name_stands_in_for_the_address() {
 }
 
 #[test]
-fn a_file_without_certificate_is_named_so() {
+fn ca_file_without_certificate_is_reported() {
     let error = ClientTls::new(b"nothing here", None).unwrap_err().to_string();
     assert!(error.contains("certificate authority file"), "{error}");
 }

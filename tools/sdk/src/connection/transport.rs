@@ -1,8 +1,8 @@
-//! A TCP connection with or without TLS, which reports how the server answers.
+//! A TCP connection, with or without TLS, that reports the server's first response.
 //!
-//! The first byte identifies the server's protocol: HTTP/2 begins with a frame, a TLS server with an alert, and HTTP/1 with a
-//! status line. A server of TLS 1.3 refuses a client's certificate only after the client's side of the handshake is done, so that
-//! the refusal comes in place of this byte.
+//! The first byte identifies the server's protocol: HTTP/2 begins with a frame, a TLS server with an alert, and HTTP/1
+//! with a status line. A TLS 1.3 server rejects a client certificate only after the client has completed its side of
+//! the handshake, so the rejection arrives instead of this byte.
 
 use std::io;
 use std::pin::Pin;
@@ -20,11 +20,11 @@ const TLS_ALERT: u8 = 0x15;
 /// First byte of `HTTP/1.1`.
 const STATUS_LINE: u8 = b'H';
 
-/// Why a server that begins with this byte does not speak HTTP/2.
+/// Returns the reason if this first byte shows that the server does not use HTTP/2.
 pub(super) fn fault(first_byte: u8) -> Option<&'static str> {
     match first_byte {
-        TLS_ALERT => Some("it wants TLS"),
-        STATUS_LINE => Some("it speaks HTTP/1"),
+        TLS_ALERT => Some("the server requires TLS"),
+        STATUS_LINE => Some("the server uses HTTP/1"),
         _ => None,
     }
 }
@@ -78,15 +78,16 @@ impl Transport {
         self.server_certificate.clone()
     }
 
-    /// Receives the first byte from the server, or the error that comes instead.
+    /// Returns a receiver for the server's first byte, or for the read error.
     pub(super) fn first_answer(&mut self) -> oneshot::Receiver<io::Result<u8>> {
         let (sender, receiver) = oneshot::channel();
         self.first = Some(sender);
         receiver
     }
 
-    /// Passes on the outcome of a write. A server that refuses this client says why, and closes the connection; who writes just
-    /// then would only see that it is broken. So the first answer is read before the error is returned.
+    /// Forwards the result of a write. A server that rejects this client sends the reason and closes the connection,
+    /// but a concurrent write only sees a broken connection. The first response is therefore read before the error is
+    /// returned.
     fn after_write<T>(
         &mut self,
         context: &mut Context<'_>,
@@ -94,7 +95,7 @@ impl Transport {
     ) -> Poll<io::Result<T>> {
         if self.first.is_some() && matches!(written, Poll::Ready(Err(_))) {
             let mut byte = [0];
-            // Reports what it reads. A broken connection has always something to read, if only its end.
+            // The read reports its own result. A broken connection always becomes readable, at least with EOF.
             let _ = ready!(Pin::new(self).poll_read(context, &mut ReadBuf::new(&mut byte)));
         }
         written
@@ -116,7 +117,7 @@ impl AsyncRead for Transport {
         if let Some(answer) = answer
             && let Some(first) = self.first.take()
         {
-            let _ = first.send(answer); // whoever asked may have stopped waiting
+            let _ = first.send(answer); // the receiver may have been dropped
         }
         polled
     }
@@ -161,7 +162,7 @@ mod tests {
 
     use super::*;
 
-    /// Refuses every write, and has an error to read at the second attempt.
+    /// Fails every write, and returns a read error on the second attempt.
     struct Refused {
         is_readable: bool,
     }
@@ -196,7 +197,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_reason_of_a_refusal_is_read_although_writing_fails_first() {
+    async fn rejection_reason_is_read_after_write_failure() {
         let mut transport = Transport {
             stream: Box::new(Refused { is_readable: false }),
             server_certificate: None,

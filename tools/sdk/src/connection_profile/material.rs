@@ -35,7 +35,7 @@ impl ConnectionProfile {
         Ok(found.join(&b'\n'))
     }
 
-    /// The certificate and key for mutual TLS, if it has them.
+    /// Returns the certificate and key for mutual TLS, if the profile has them.
     pub(crate) fn tls_client(&self) -> Result<Option<Pair>, ConnectionFileError> {
         let client = &self.root["client"]["tlsCerts"]["client"];
         match (self.pem(&client["cert"])?, self.pem(&client["key"])?) {
@@ -92,7 +92,7 @@ impl ConnectionProfile {
         Ok(msp_folder::signing_identity(&folder, msp_id)?)
     }
 
-    /// None if there is no `key`. Its path may be that of a keystore folder.
+    /// Returns `None` if there is no `key`. The key's path may refer to a keystore directory.
     fn with_key(
         &self,
         msp_id: &str,
@@ -147,7 +147,8 @@ impl ConnectionProfile {
         text(&entry["path"]).map(|path| self.locate(path.as_ref()))
     }
 
-    /// Relative paths start at the profile's folder, or at the working folder if they exist only there.
+    /// Resolves a relative path against the profile's directory, or against the working directory if it exists only
+    /// there.
     fn locate(&self, path: &Path) -> PathBuf {
         let beside = self.path.parent().unwrap_or(Path::new("")).join(path);
         if !beside.exists() && path.exists() {

@@ -17,7 +17,7 @@ use crate::connection_file::{
     ConnectionFile, ConnectionFileError, IdentityFiles, OrdererAddresses, TlsFiles,
 };
 
-/// The entry of a section that has defaults for the other entries.
+/// The key of the entry that provides defaults for the other entries of its section.
 const DEFAULTS: &str = "_default";
 
 /// A connection profile in JSON or, with the feature `admin`, in YAML.
@@ -26,11 +26,11 @@ pub struct ConnectionProfile {
     root: Value,
 }
 
-/// Why a connection profile is unusable. It is the inner error of a [`ConnectionFileError::Io`].
+/// An error in a connection profile. Returned as the inner error of a [`ConnectionFileError::Io`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProfileError {
-    /// The file is named like a YAML file, and is not valid YAML.
+    /// The file has a YAML extension but is not valid YAML.
     #[cfg(feature = "admin")]
     #[error(transparent)]
     Yaml(#[from] yaml::YamlError),
@@ -43,12 +43,10 @@ pub enum ProfileError {
         name: String,
     },
     /// TLS is required, and there is no CA to trust.
-    #[error("its nodes use TLS, and none has tlsCACerts; add them, or name the CA file with --ca")]
+    #[error("its nodes use TLS but none has tlsCACerts; add them, or specify the CA file with --ca")]
     NoTlsCa,
     /// There is no user with a certificate and a key.
-    #[error(
-        "it has no user with a certificate and a key for client.organization; name an MSP folder with --msp"
-    )]
+    #[error("client.organization has no user with a certificate and a key; specify an MSP folder with --msp")]
     NoIdentity,
 }
 
@@ -99,17 +97,18 @@ impl ConnectionProfile {
         }))
     }
 
-    /// The file that it was read from.
+    /// Returns the path of the profile.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The names of its channels.
+    /// Returns the names of the profile's channels.
     pub fn channels(&self) -> Vec<&str> {
         names(&self.root["channels"])
     }
 
-    /// Converts it for `channel`, or else for its only channel. The channel, the MSP ID and the orderers are empty if it lacks them.
+    /// Converts the profile to a connection file for `channel`, or for its only channel if `None`. The channel, MSP ID
+    /// and orderers are left empty if the profile lacks them.
     pub fn connection_file(&self, channel: Option<&str>) -> Result<ConnectionFile, ConnectionFileError> {
         let channel = channel.or(only(self.channels())).unwrap_or_default();
         let listed = names(&self.root["channels"][channel]["orderers"]);
@@ -280,7 +279,7 @@ fn expand(text: &str, variable: impl Fn(&str) -> Option<String>) -> String {
     })
 }
 
-/// Null if the text is not YAML, unless the file is named like a YAML file.
+/// Returns null if the text is not YAML, or an error if the file also has a YAML extension.
 #[cfg(feature = "admin")]
 fn from_yaml(path: &Path, text: &[u8]) -> Result<Value, ProfileError> {
     fn convert(node: &yaml::Node) -> Value {

@@ -140,7 +140,7 @@ fn incomplete_profiles_report_the_missing_part() {
 }
 
 #[test]
-fn other_documents_are_not_taken_for_profiles() {
+fn other_documents_are_not_parsed_as_profiles() {
     for text in [
         "",
         "7",

@@ -1,4 +1,4 @@
-//! The newest config of one orderer, and the blocks that it lets a client trust.
+//! An orderer's latest config, and the trust anchors derived from it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +13,14 @@ use crate::channel::{Channel, NodeError};
 use crate::deliver::{Position, Seek};
 use crate::history::{Milestones, advance, last_config};
 
-/// The starting points for the verification of blocks. Empty: blocks are not verified.
+/// The starting points for block verification. If empty, blocks are not verified.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trust {
-    /// After the block that proves all earlier ones: the genesis block, or after a migration the first block of BFT.
+    /// The verifier state after the block that proves all earlier blocks: the genesis block or, after a migration, the
+    /// first BFT block.
     root: Option<ChainVerifier>,
-    /// After the newest config block of a BFT channel, so that no later block is verified under an older config.
+    /// The verifier state after the latest config block of a BFT channel, so that no later block is verified under an
+    /// older config.
     newest: Option<ChainVerifier>,
 }
 
@@ -40,7 +42,7 @@ impl Trust {
     }
 }
 
-/// An orderer's newest config. One of type BFT is always verified.
+/// An orderer's latest config. A BFT config is always verified.
 #[derive(Clone, Debug)]
 pub(super) struct ChannelConfig {
     /// Number of the config block.
@@ -49,12 +51,12 @@ pub(super) struct ChannelConfig {
     pub(super) consensus: Consensus,
     pub(super) batch_timeout: Duration,
     pub(super) trust: Trust,
-    /// Header hash of the block that migrates the channel to BFT, if its one signature is all its proof.
+    /// Header hash of the block that migrates the channel to BFT, if a single signature is its only proof.
     pub(super) unlinked_migration: Option<Hash>,
 }
 
 impl ChannelConfig {
-    /// Without a `bundle`, the orderer has no config that can be read.
+    /// `bundle` is `None` if the orderer has no readable config.
     pub(super) fn new(number: BlockNumber, bundle: Option<&Bundle>, trust: Trust) -> Self {
         let orderer = bundle.map(Bundle::orderer);
         let consensus = match orderer.filter(|orderer| orderer.is_bft()) {
@@ -73,7 +75,7 @@ impl ChannelConfig {
         }
     }
 
-    /// Greater for a newer config, and among equal ones for a better proof.
+    /// Returns a sort key that ranks newer configs higher, and breaks ties by the strength of the proof.
     pub(super) fn rank(&self) -> (ConfigSeq, bool) {
         (self.sequence, self.unlinked_migration.is_none())
     }

@@ -1,5 +1,5 @@
-//! What clients must know of a channel's consensus. Raft orderers are trusted; of those of a BFT channel some may lie, and none
-//! is believed alone.
+//! Discovers a channel's consensus type. Raft orderers are trusted. BFT orderers may be Byzantine, so no single one is
+//! trusted.
 
 mod config;
 mod survey;
@@ -22,18 +22,18 @@ pub(crate) use config::Trust;
 
 /// Lifetime of the cached config.
 pub(crate) const CONFIG_TTL: Duration = Duration::from_secs(10);
-/// One more orderer is asked when those before it have not answered for so long.
+/// Delay before querying an additional orderer when the previous ones have not responded.
 const HEDGE_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Consensus {
-    /// One orderer is enough: Raft, or a node alone.
+    /// One orderer is sufficient: Raft or solo.
     CrashTolerant,
     /// Envelopes go to all orderers, and blocks have the signatures of a quorum.
     Bft { consenters: usize },
 }
 
-/// Cached answers of the orderers.
+/// Cached responses from the orderers.
 #[derive(Debug, Default)]
 pub(crate) struct ChannelCache {
     config: Mutex<Option<CachedConfig>>,
@@ -46,7 +46,7 @@ struct CachedConfig {
     config: ChannelConfig,
 }
 
-/// Two are the same if their hashes are: orderers may have other metadata.
+/// A genesis block compared by hash only, because its metadata may differ between orderers.
 #[derive(Clone, Debug)]
 struct Genesis(SealedBlock);
 
@@ -57,7 +57,7 @@ impl PartialEq for Genesis {
 }
 
 fn too_few() -> NodeError {
-    NodeError::Temporary("too few orderers answer to believe them".to_owned())
+    NodeError::Temporary("too few orderers responded to trust the result".to_owned())
 }
 
 impl Channel {
@@ -65,7 +65,7 @@ impl Channel {
         self.learned.config.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes the next use of the config ask the orderers.
+    /// Expires the cached config, so that its next use queries the orderers.
     pub(crate) fn expire_config(&self) {
         if let Some(cached) = &mut *self.cached() {
             cached.expires = Instant::now();
@@ -93,7 +93,7 @@ impl Channel {
         Ok(config)
     }
 
-    /// The config of the genesis block, if it is of type BFT: then all later ones are too.
+    /// Returns the genesis config if it is BFT, which implies that all later configs are BFT too.
     fn bft_genesis_config(&self) -> Option<ChannelConfig> {
         let chain = self.verifier_after(self.known_genesis()?).ok()?;
         let bundle = Arc::clone(chain.bundle().filter(|_| chain.is_bft())?);
@@ -101,12 +101,12 @@ impl Channel {
         Some(ChannelConfig::new(BlockNumber::GENESIS, Some(&bundle), trust))
     }
 
-    /// The consensus by the newest config. None if no orderer tells, or too few do.
+    /// Returns the consensus type of the latest config, or `None` if too few orderers respond.
     pub(crate) async fn consensus(self: &Arc<Self>) -> Option<Consensus> {
         Some(self.config().await.ok()?.consensus)
     }
 
-    /// The same, but fails if the channel may be of type BFT although too few orderers answer to show it.
+    /// Returns the consensus type. Fails if the channel may be BFT but too few orderers respond to confirm it.
     pub(crate) async fn certain_consensus(self: &Arc<Self>) -> Result<Consensus, NodeError> {
         match self.config().await {
             Err(_) if self.faulty_max() == 0 => Ok(Consensus::CrashTolerant),
@@ -114,7 +114,7 @@ impl Channel {
         }
     }
 
-    /// What blocks are verified by. Fails like [`certain_consensus`](Self::certain_consensus).
+    /// Returns the trust anchors for block verification. Fails like [`certain_consensus`](Self::certain_consensus).
     pub(crate) async fn trust(self: &Arc<Self>) -> Result<Trust, NodeError> {
         match self.config().await {
             Err(_) if self.faulty_max() == 0 => {
@@ -133,8 +133,8 @@ impl Channel {
             .map_or(Duration::ZERO, |known| known.config.batch_timeout)
     }
 
-    /// The type for data that is no transaction of Fabric. At such a transaction the peers of a channel end their event streams, and BFT
-    /// orders nothing else.
+    /// Returns the header type for data that is not a Fabric transaction. Peers close their event streams on a
+    /// malformed endorser transaction, but BFT channels order no other type.
     pub(crate) fn data_type(&self) -> HeaderType {
         match self.cached().as_ref().map(|known| known.config.consensus) {
             Some(Consensus::CrashTolerant) => HeaderType::Message,
@@ -147,7 +147,7 @@ impl Channel {
         self.genesis.as_ref().or(self.learned.genesis.get())
     }
 
-    /// The block 0 that more orderers have than may be faulty.
+    /// Returns the genesis block that more than f orderers agree on.
     async fn agreed_genesis(self: &Arc<Self>) -> Result<&SealedBlock, NodeError> {
         let ask = |node| {
             let channel = Arc::clone(self);
@@ -167,12 +167,13 @@ impl Channel {
             ..Seek::one(Position::Oldest)
         };
         let block = self.block(&connection, seek).await?;
-        // Equal hashes say nothing about the data and the metadata that came with the header.
+        // Equal header hashes do not prove the data and metadata that accompany the header.
         self.verifier_after(&block)?;
         Ok(Genesis(block))
     }
 
-    /// The greatest height that not only liars can have reported, of those that come first. None if too few orderers answer.
+    /// Returns the greatest height that at least one correct orderer has reached, among the first responses. Returns
+    /// `None` if too few orderers respond.
     pub(crate) async fn honest_height(self: &Arc<Self>, consenters: usize, trust: &Trust) -> Option<u64> {
         // Too few listed orderers cannot outvote the faulty ones, so each must prove its height.
         let trust = (self.faulty_max() < bft::faulty_max(consenters)).then_some(trust);
@@ -191,13 +192,13 @@ impl Channel {
         heights.get(faulty).copied()
     }
 
-    /// Number of faulty orderers tolerated if those of the connection file are a BFT cluster.
+    /// Returns the number of faulty orderers tolerated if the listed orderers form a BFT cluster.
     pub(crate) fn faulty_max(&self) -> usize {
         bft::faulty_max(self.targets.len())
     }
 
-    /// Asks the orderers, the preferred one first. Returns the first answer that more than `faulty` of them give, and the last
-    /// of these.
+    /// Queries the orderers, starting with the preferred one. Returns the first response given by more than `faulty`
+    /// orderers, and the last orderer that gave it.
     async fn agreed<T, F>(&self, faulty: usize, ask: impl Fn(usize) -> F) -> Option<(usize, T)>
     where
         T: PartialEq + Send + 'static,
@@ -208,7 +209,7 @@ impl Channel {
     }
 }
 
-/// Asks one orderer after the other, without waiting for those that are late.
+/// Queries the orderers in turn, without waiting for slow ones.
 pub(crate) async fn first_agreed<T, F>(
     mut nodes: impl Iterator<Item = usize>,
     faulty: usize,
@@ -246,7 +247,7 @@ mod tests {
 
     use super::*;
 
-    /// What is agreed on among orderers that answer this; none: never.
+    /// Returns the agreed value for orderers with these responses; `None` never responds.
     async fn agreed(faulty: usize, answers: [Option<&'static str>; 4]) -> Option<&'static str> {
         let ask = |node: usize| async move {
             match answers[node] {
@@ -260,13 +261,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_orderer_that_fails_or_is_late_is_not_waited_for() {
+    async fn failed_or_slow_orderer_is_not_awaited() {
         assert_eq!(agreed(0, [None, Some(""), None, Some("a")]).await, Some("a"));
         assert_eq!(agreed(0, [Some(""); 4]).await, None);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_that_may_lie_is_not_believed_alone() {
+    async fn single_byzantine_response_is_not_trusted() {
         assert_eq!(
             agreed(1, [Some("lie"), None, Some("a"), Some("a")]).await,
             Some("a")

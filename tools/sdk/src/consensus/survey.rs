@@ -1,7 +1,8 @@
-//! Asks the orderers for their newest configs, and decides which one to believe.
+//! Queries the orderers for their latest configs, and decides which config to trust.
 //!
-//! A member of a channel that has migrated to BFT can hide the migration, and then forge blocks under a config of Raft. So a
-//! verified config of BFT outranks any number of other answers, and Raft is believed only from more orderers than may be faulty.
+//! A member of a channel that has migrated to BFT could hide the migration and forge blocks under a Raft config. A
+//! verified BFT config therefore outranks any number of other responses, and a Raft config is trusted only if more than
+//! f orderers report one.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -16,28 +17,30 @@ use super::config::ChannelConfig;
 use super::{Consensus, HEDGE_DELAY, too_few};
 use crate::channel::{Channel, NodeError};
 
-/// The answers so far.
+/// The responses received so far.
 struct Survey {
     /// Orderers in the connection file.
     listed: usize,
-    /// Each with the position of its orderer in the order of asking.
+    /// Each config, with its orderer's position in the query order.
     configs: Vec<(usize, ChannelConfig)>,
     errors: Vec<NodeError>,
 }
 
 impl Survey {
-    /// The listed orderers that may have the channel. Those that forbid reading count: all correct members do so during a migration.
+    /// Returns the number of listed orderers that may serve the channel. Orderers that deny reads are included, because
+    /// all correct members do so during a migration.
     fn members(&self) -> usize {
         let lacks_channel = |error: &&NodeError| matches!(error, NodeError::Refused { status, .. } if *status == Status::NotFound as i32);
         self.listed - self.errors.iter().filter(lacks_channel).count()
     }
 
-    /// Answers that are still missing for a majority, which has at least one up-to-date orderer while the channel orders.
+    /// Returns the number of responses still needed for a majority. While the channel is ordering, a majority includes
+    /// at least one up-to-date orderer.
     fn missing(&self) -> usize {
         (self.members() / 2 + 1).saturating_sub(self.configs.len())
     }
 
-    /// The newest config that can be believed.
+    /// Returns the latest config that can be trusted.
     fn choice(&self) -> Option<&(usize, ChannelConfig)> {
         let has_bft = self.configs.iter().any(|(_, config)| config.trust.is_bft());
         let is_believed = |config: &ChannelConfig| match config.consensus {
@@ -55,7 +58,7 @@ impl Survey {
         believed.max_by_key(|(turn, config)| (config.rank(), Reverse(*turn)))
     }
 
-    /// Why there is no choice: a lasting error that more orderers give than may be faulty, or that too few answer.
+    /// Returns the reason why no config was chosen: a permanent error from more than f orderers, or too few responses.
     fn failure(self) -> NodeError {
         let (mut lasting, temporary): (Vec<_>, Vec<_>) = self
             .errors
@@ -72,7 +75,8 @@ impl Survey {
 }
 
 impl Channel {
-    /// Asks a majority of the orderers, starting with the preferred one, and another one for each that fails or is late.
+    /// Queries a majority of the orderers, starting with the preferred one, plus one more for each that fails or is
+    /// slow.
     pub(super) async fn survey(
         self: &Arc<Self>,
         known: Option<&ChannelConfig>,
@@ -89,7 +93,8 @@ impl Channel {
         loop {
             let choice = survey.choice().map(|(_, config)| config);
             if let Some(choice) = choice {
-                // A majority may be down. Only a first belief in Raft is worth a long wait for it.
+                // A majority may be down. A long wait is justified only before trusting a Raft config for the first
+                // time.
                 let is_sound = known.is_some() || choice.trust.is_bft();
                 let wait = if is_sound {
                     HEDGE_DELAY
@@ -101,7 +106,7 @@ impl Channel {
                     break;
                 }
             }
-            // A faulty orderer can prolong its answer without end, and those that have failed would never be asked again.
+            // A faulty orderer can delay its response indefinitely, and the failed orderers would never be retried.
             let may_all_be_faulty = turns.is_empty() && asked.len() <= self.faulty_max();
             if may_all_be_faulty && start.elapsed() >= self.options.silence {
                 break;

@@ -1,8 +1,8 @@
 //! Fetches and follows blocks (`docs/spec/behaviour.md` §2).
 //!
-//! [`Seek`] chooses the blocks; [`DeliverStream`] returns each once, in order, with its original bytes. When the connection
-//! breaks, it continues with the next number after a pause. (A request up to [`Position::Newest`] is resumed only before its
-//! first block, since the newest block changes.)
+//! [`Seek`] selects the blocks; [`DeliverStream`] returns each once, in order, with its original bytes. If the
+//! connection breaks, the stream resumes at the next block after a delay. A request up to [`Position::Newest`] is
+//! resumed only before its first block, because the newest block changes.
 
 mod reader;
 mod seek;
@@ -28,14 +28,14 @@ use crate::envelope::EnvelopeSigner;
 pub use reader::{BlockReader, DeliverService};
 pub use seek::{Position, Seek};
 
-/// How to continue after the connection broke or the node was unavailable.
+/// The retry policy for broken connections and unavailable nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resume {
-    /// Attempts in a row without a block; 0 disables resuming.
+    /// Maximum number of consecutive attempts without receiving a block; 0 disables resuming.
     pub tries_max: u32,
-    /// Pause before the first attempt. It doubles with each attempt.
+    /// Delay before the first attempt. The delay doubles with each attempt.
     pub pause_first: Duration,
-    /// The longest pause.
+    /// Maximum delay between attempts.
     pub pause_max: Duration,
 }
 
@@ -53,7 +53,7 @@ impl Resume {
 }
 
 impl Default for Resume {
-    /// Tries for about two minutes.
+    /// Retries for about two minutes.
     fn default() -> Self {
         Self {
             tries_max: 30,
@@ -63,10 +63,10 @@ impl Default for Resume {
     }
 }
 
-/// Why delivery failed.
+/// An error receiving blocks.
 #[derive(Debug, thiserror::Error)]
 pub enum DeliverError {
-    /// The node ended delivery with a status other than SUCCESS, for which it gives no reason.
+    /// The node ended delivery with a status other than SUCCESS. The protocol carries no reason.
     #[error("the node ended delivery with {}{}", status_name(*status), explanation(*status))]
     Refused {
         /// `common.Status`.
@@ -79,7 +79,7 @@ pub enum DeliverError {
         source: Box<Status>,
     },
     /// A message is not a valid `orderer.DeliverResponse`, or its block is invalid.
-    #[error("an answer does not decode: {reason}")]
+    #[error("cannot decode the response: {reason}")]
     Malformed {
         /// The decoding error.
         reason: String,
@@ -102,12 +102,13 @@ pub(crate) fn explanation(status: i32) -> &'static str {
              certificate is not the one the request names"
         }
         Ok(common::Status::Forbidden) => {
-            ": the identity does not meet the channel's readers policy, or has expired"
+            ": the identity does not satisfy the channel's readers policy, or has expired"
         }
         Ok(common::Status::NotFound) => ": the node does not serve this channel, or has no such block",
         Ok(common::Status::ServiceUnavailable) => ": the channel has no working consensus at the moment",
         Ok(common::Status::InternalServerError) => {
-            ": the next block is damaged on the node's disk, and no other node has sent it; `ordain doctor` names it"
+            ": the next block is corrupt on the node's disk, and no other node has supplied it; run `ordain \
+             doctor` to identify it"
         }
         _ => "",
     }
@@ -122,7 +123,7 @@ pub struct DeliverStream {
     seek: Seek,
     resume: Resume,
     stream: Option<OpenStream>,
-    /// The next number, after the first block.
+    /// The number of the next block, once the first block has been received.
     next: Option<BlockNumber>,
     tries: u32,
     ended: bool,
@@ -163,13 +164,13 @@ impl DeliverStream {
         }
     }
 
-    /// Reads from a node of this kind; without this call from an orderer.
+    /// Selects the kind of node to read from. The default is an orderer.
     #[must_use]
     pub fn with_service(self, service: DeliverService) -> Self {
         Self { service, ..self }
     }
 
-    /// The next block; none after the last one. The future may be dropped.
+    /// Returns the next block, or `None` after the last one. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<SealedBlock>, DeliverError> {
         loop {
             if self.ended || self.is_past_stop() {
@@ -230,7 +231,7 @@ impl DeliverStream {
         }
     }
 
-    /// Resuming would change the end of a request whose end the node chooses when it reads it.
+    /// Whether resuming preserves the stop position. A position that the node resolves on receipt would change.
     fn is_resumable(&self) -> bool {
         self.next.is_none() || matches!(self.seek.stop, None | Some(Position::Number(_)))
     }
@@ -262,7 +263,7 @@ impl DeliverStream {
             .signer
             .try_sign(kind, data, rand::random(), SystemTime::now());
         let envelope = envelope.map_err(|error| Status::unavailable(error.to_string()))?;
-        // Kept open after the request: some servers take its end for the end of the call.
+        // Keep the request stream open, because some servers treat its end as the end of the call.
         let (request, given_up) = oneshot::channel::<()>();
         let end = stream::once(given_up).filter_map(|_| std::future::ready(None));
         let messages = stream::iter([envelope.bytes]).chain(end);
@@ -306,7 +307,7 @@ impl From<Status> for Failure {
     }
 }
 
-/// Parses an `orderer.DeliverResponse` without decoding its block. As in protobuf, the last field counts.
+/// Parses an `orderer.DeliverResponse` without decoding its block. As in protobuf, the last field wins.
 fn parse(message: Bytes) -> Result<Answer, prost::DecodeError> {
     let mut rest = message;
     let mut answer = Answer::Status(common::Status::Unknown as i32);

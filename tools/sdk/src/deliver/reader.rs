@@ -1,4 +1,4 @@
-//! A node to read blocks from: an orderer, or a peer of Fabric.
+//! A source of blocks: an orderer or a Fabric peer.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use super::{DeliverError, DeliverStream, Resume, Seek};
 use crate::connection::Connection;
 use crate::envelope::EnvelopeSigner;
 
-/// Deliver service of orderers or of peers. Both take the same request.
+/// The Deliver service of orderers or peers. Both accept the same request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DeliverService {
     /// An orderer.
     #[default]
     Orderer,
-    /// A peer. The metadata of its blocks say which transactions are valid.
+    /// A peer. Its block metadata records which transactions are valid.
     Peer,
 }
 
@@ -60,7 +60,7 @@ impl BlockReader {
     /// The first block of `seek`.
     ///
     /// # Errors
-    /// [`DeliverError::Broken`] also if none comes within `time_max`.
+    /// Also returns [`DeliverError::Broken`] if no block arrives within `time_max`.
     pub async fn one(&self, seek: Seek, time_max: Duration) -> Result<SealedBlock, DeliverError> {
         self.stream(seek, Resume::NEVER).next_within(time_max).await
     }

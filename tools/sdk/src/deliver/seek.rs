@@ -13,7 +13,7 @@ pub enum Position {
     Oldest,
     /// The newest block at the time of the request.
     Newest,
-    /// The block after the newest one at the time of the request. Only as a start.
+    /// The block after the newest one at the time of the request. Valid only as a start position.
     NextCommit,
     /// The block with this number.
     Number(BlockNumber),
@@ -36,7 +36,7 @@ impl Position {
 pub struct Seek {
     /// The first block.
     pub start: Position,
-    /// The last block. None: deliver new blocks for ever.
+    /// The last block, or `None` to deliver new blocks indefinitely.
     pub stop: Option<Position>,
     /// If a block does not exist yet: end with `NOT_FOUND` (true), or wait for it (false).
     pub fail_if_missing: bool,
@@ -47,7 +47,7 @@ pub struct Seek {
 }
 
 impl Seek {
-    /// All blocks from `start` on, for ever.
+    /// Requests all blocks from `start` onwards, indefinitely.
     pub fn follow(start: Position) -> Self {
         Self {
             start,

@@ -5,7 +5,7 @@ use super::*;
 use crate::fake_orderer::{FORBIDDEN, FakeOrderer, Faults, signer, target};
 
 #[test]
-fn answers_are_read_without_touching_the_block() {
+fn response_is_parsed_without_decoding_block() {
     let block = SealedBlock::seal(&protos::block::next(BlockNumber(3), &[1; 32], vec![])).unwrap();
     let message = [&block.deliver_frame_head()[..], block.bytes()].concat();
     let Ok(Answer::Block(bytes)) = parse(message.into()) else {
@@ -23,7 +23,7 @@ fn answers_are_read_without_touching_the_block() {
 }
 
 #[test]
-fn pauses_double_up_to_their_maximum() {
+fn delay_doubles_up_to_maximum() {
     let resume = Resume::default();
     let pauses: Vec<_> = [1, 2, 6, 7, 30]
         .map(|tries| resume.pause(tries).as_millis())
@@ -32,7 +32,7 @@ fn pauses_double_up_to_their_maximum() {
 }
 
 #[test]
-fn following_asks_up_to_the_largest_number() {
+fn follow_requests_up_to_maximum_number() {
     let wire = Seek::follow(Position::NextCommit).to_wire();
     assert_eq!(
         wire.stop.and_then(|stop| stop.r#type),
@@ -74,7 +74,7 @@ fn numbers(blocks: &[SealedBlock]) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn a_range_is_delivered_whole_and_with_its_own_bytes() {
+async fn range_is_delivered_with_original_bytes() {
     let (got, outcome) = collect(
         Faults::default(),
         5,
@@ -86,7 +86,7 @@ async fn a_range_is_delivered_whole_and_with_its_own_bytes() {
 }
 
 #[tokio::test]
-async fn a_stream_that_keeps_breaking_is_resumed_without_gap_or_repeat() {
+async fn broken_stream_resumes_without_gaps_or_duplicates() {
     let faults = Faults {
         break_deliver_after: Some(2),
         ..Faults::default()
@@ -98,7 +98,7 @@ async fn a_stream_that_keeps_breaking_is_resumed_without_gap_or_repeat() {
 }
 
 #[tokio::test]
-async fn resuming_is_given_up_after_its_tries() {
+async fn resume_fails_after_maximum_attempts() {
     let faults = Faults {
         break_deliver_after: Some(0),
         ..Faults::default()
@@ -109,7 +109,7 @@ async fn resuming_is_given_up_after_its_tries() {
 }
 
 #[tokio::test]
-async fn up_to_newest_is_not_resumed_since_it_would_mean_another_block() {
+async fn seek_up_to_newest_is_not_resumed() {
     let faults = Faults {
         break_deliver_after: Some(1),
         ..Faults::default()
@@ -120,7 +120,7 @@ async fn up_to_newest_is_not_resumed_since_it_would_mean_another_block() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_final_and_explained() {
+async fn rejection_is_final_and_explained() {
     let faults = Faults {
         deliver_status: Some(FORBIDDEN),
         ..Faults::default()
@@ -150,7 +150,7 @@ async fn new_blocks_are_followed() {
 }
 
 #[tokio::test]
-async fn peers_deliver_blocks_by_the_same_request() {
+async fn peer_delivers_blocks_for_same_request() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 3, None).await;
     let connection = target(address).connect().await.unwrap();
     let reader = BlockReader::new(connection, signer(), DeliverService::Peer);

@@ -1,4 +1,4 @@
-//! The keys by which channels know a node, and the switch to new ones. Only Ordain's nodes have these routes.
+//! Inspects and rotates the keys that identify a node in its channels. Only Ordain nodes serve these routes.
 
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
@@ -6,14 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use super::{AdminClient, AdminError};
 
-/// `GET` answers with a [`KeyStatus`]; `PUT` takes [`TlsCertificates`].
+/// `GET` returns a [`KeyStatus`]; `PUT` accepts [`TlsCertificates`].
 pub const KEYS_PATH: &str = "/participation/v1/keys";
 
-/// The certificates that the channels should have for a node, and which of them have.
+/// The certificates that channels should list for a node, and the state of each channel.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct KeyStatus {
-    /// Those in its files where they have a new key, otherwise those in use. None without TLS.
+    /// The certificates in the node's files if they have a new key, otherwise the certificates in use. `None` without
+    /// TLS.
     pub tls: Option<TlsCertificates>,
     /// The server certificate in use, in PEM.
     pub server_in_use: Option<String>,
@@ -21,24 +22,25 @@ pub struct KeyStatus {
     pub has_new_tls_key: bool,
     /// MSP id of the node's organisation.
     pub msp_id: String,
-    /// Its enrolment certificate in PEM, chosen like [`tls`](Self::tls).
+    /// The node's enrolment certificate in PEM, selected like [`tls`](Self::tls).
     pub enrolment: String,
-    /// Whether a channel knows the node by its enrolment key, and the files have a new one. It is used from the next start on.
+    /// Whether a channel identifies the node by its enrolment key and the files contain a new key. The new key takes
+    /// effect on the next start.
     pub has_new_enrolment_key: bool,
     /// The channels that list the node as a consenter, by name.
     pub channels: Vec<ChannelKeys>,
 }
 
-/// The certificates that a node shows to other orderers, in PEM.
+/// The certificates that a node presents to other orderers, in PEM.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TlsCertificates {
-    /// Of its listener.
+    /// The certificate for incoming connections.
     pub server: String,
-    /// Of its calls.
+    /// The certificate for outgoing connections.
     pub client: String,
 }
 
-/// What the config of a channel has for a node.
+/// A node's entry in a channel config.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ChannelKeys {
@@ -46,9 +48,10 @@ pub struct ChannelKeys {
     pub name: String,
     /// Address of the consenter in the config.
     pub address: String,
-    /// The consenter has none of the node's keys, only a host and port that fit its certificate. It may be another node.
+    /// The consenter has none of the node's keys; only its host and port match the node's certificate. It may be a
+    /// different node.
     pub is_matched_by_address: bool,
-    /// The certificates for which the config has another key.
+    /// The certificates whose keys differ from those in the config.
     pub outdated: Vec<CertificateKind>,
 }
 
@@ -57,11 +60,11 @@ pub struct ChannelKeys {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub enum CertificateKind {
-    /// For TLS, of its listener.
+    /// The TLS certificate for incoming connections.
     Server,
-    /// For TLS, of its calls.
+    /// The TLS certificate for outgoing connections.
     Client,
-    /// Signs blocks; only the configs of BFT channels have it.
+    /// The certificate that signs blocks. Listed only in BFT channel configs.
     Enrolment,
 }
 
@@ -71,8 +74,8 @@ impl AdminClient {
         self.json(self.request(Method::GET, KEYS_PATH)).await
     }
 
-    /// Makes the node use the TLS keys in its files, as a restart would. It refuses with 409 unless they are those of
-    /// `expected`.
+    /// Switches the node to the TLS keys in its files, as a restart would. The node responds with 409 unless the keys
+    /// match `expected`.
     pub async fn switch_tls_keys(&self, expected: &TlsCertificates) -> Result<(), AdminError> {
         let body = serde_json::to_vec(expected).map_err(|error| AdminError::Setup {
             reason: error.to_string(),

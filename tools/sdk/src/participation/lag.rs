@@ -1,11 +1,13 @@
-//! When a node that lacks blocks has a problem. Nodes judge themselves by it, and tools compare nodes by it.
+//! Decides when a lagging node has stalled. Used by nodes to check themselves, and by tools to compare nodes.
 
 use std::time::Duration;
 
-/// While a channel is busy, some blocks are always on their way. If none has come for so long, none will.
+/// A lagging node counts as stalled after this long without a new block. On a busy channel, some blocks are always in
+/// flight.
 const STALLED_TIME_MIN: Duration = Duration::from_mins(1);
 
-/// The problem of a node that lacks `missing` blocks and got its last one so long ago; none if they are on their way.
+/// Describes the problem if a node that lacks `missing` blocks has stalled. `since_block` is the time since its last
+/// block. Returns `None` if the node is catching up.
 pub fn stalled(missing: u64, since_block: Duration) -> Option<String> {
     let is_stalled = missing > 0 && since_block >= STALLED_TIME_MIN;
     is_stalled.then(|| {
@@ -15,7 +17,9 @@ pub fn stalled(missing: u64, since_block: Duration) -> Option<String> {
             ("blocks", "are")
         };
         let time = in_words(since_block);
-        format!("{missing} {blocks} {are} missing here that other nodes have, and none has come for {time}")
+        format!(
+            "{missing} {blocks} {are} missing here that other nodes have, and none has arrived for {time}"
+        )
     })
 }
 
@@ -31,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lag_is_a_problem_once_it_no_longer_shrinks() {
+    fn lag_is_reported_only_after_stalling() {
         let minutes = Duration::from_mins;
         assert_eq!(stalled(0, minutes(500)), None);
         assert_eq!(stalled(900, Duration::from_secs(59)), None);

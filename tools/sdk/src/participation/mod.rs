@@ -28,7 +28,7 @@ pub use lag::stalled;
 pub const IDENTITY_REFUSED: &str = "the channel does not accept the identity of this node";
 
 const CHANNELS: &str = "/participation/v1/channels";
-/// Orderers may take two minutes to write an answer.
+/// Orderers may take up to two minutes to write a response.
 const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A channel in a list.
@@ -62,19 +62,19 @@ pub struct ChannelInfo {
     pub status: String,
     /// Number of blocks on the node.
     pub height: u64,
-    /// The channel's cluster, if the node is a member of it. Only Ordain's nodes send it.
+    /// The channel's cluster, if the node is a member. Sent only by Ordain nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consensus: Option<Consensus>,
-    /// Why the channel is not active. Only Ordain's nodes send it.
+    /// The reason why the channel is not active. Sent only by Ordain nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Further fields of the answer.
+    /// Additional fields of the response.
     #[serde(flatten)]
     pub more: BTreeMap<String, serde_json::Value>,
 }
 
 impl ChannelInfo {
-    /// Whether the node orders the channel at the moment. Others may lack its newest blocks.
+    /// Whether the node is currently ordering the channel. If not, it may lack the newest blocks.
     pub fn is_ordering(&self) -> bool {
         let has_trouble = |consensus: &Consensus| consensus.trouble.is_some();
         self.consensus_relation == "consenter"
@@ -89,7 +89,7 @@ pub struct Consensus {
     /// The consensus type.
     #[serde(rename = "type")]
     pub kind: String,
-    /// The member that reports.
+    /// The id of the reporting member.
     pub id: u64,
     /// The leader; 0 if none is known.
     pub leader: u64,
@@ -104,18 +104,18 @@ pub struct Consensus {
     /// Addresses of the members, in the order of `members`; empty if they are unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,
-    /// Why the channel cannot order now.
+    /// The reason why the channel currently cannot order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
 }
 
 impl Consensus {
-    /// Whether up to a third of the members may lie.
+    /// Whether the cluster tolerates Byzantine faults in up to a third of its members.
     pub fn is_bft(&self) -> bool {
         self.kind == BFT
     }
 
-    /// What [`term`](Self::term) is called: `view` or `term`.
+    /// Returns the name of [`term`](Self::term) for this consensus type: `view` or `term`.
     pub fn term_name(&self) -> &'static str {
         if self.is_bft() { "view" } else { "term" }
     }
@@ -130,7 +130,7 @@ impl Consensus {
         }
     }
 
-    /// A member by its number, with its address if that is known.
+    /// Returns a display name for member `id`, with its address if known.
     pub fn name(&self, id: u64) -> String {
         let place = self.members.iter().position(|member| *member == id);
         match place.and_then(|place| self.addresses.get(place)) {
@@ -162,7 +162,7 @@ pub enum BlockChoice {
     Number(u64),
 }
 
-/// The text names no block.
+/// The string is not a valid block selector.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' is not a block: expected newest, oldest, config or a number")]
 pub struct NoBlockChoice(String);
@@ -203,7 +203,7 @@ fn null_is_empty<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Ve
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// Why an admin request failed.
+/// An error from an admin request.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
     /// The HTTP client cannot be created.
@@ -215,8 +215,8 @@ pub enum AdminError {
     /// The expected server name is invalid.
     #[error(transparent)]
     Name(#[from] TlsError),
-    /// There was no answer.
-    #[error("no answer from {url}: {reason}")]
+    /// No response was received.
+    #[error("no response from {url}: {reason}")]
     Transport {
         /// The URL of the request.
         url: String,
@@ -224,15 +224,15 @@ pub enum AdminError {
         reason: String,
     },
     /// The node refused the request.
-    #[error("the node refused ({status}): {reason}")]
+    #[error("the node rejected the request ({status}): {reason}")]
     Refused {
         /// HTTP status.
         status: u16,
         /// The reason that the node gave, or the whole body if it has another form.
         reason: String,
     },
-    /// The body of a successful answer is invalid.
-    #[error("the answer does not parse: {reason}")]
+    /// The body of a successful response is invalid.
+    #[error("cannot parse the response: {reason}")]
     Malformed {
         /// The parser's error.
         reason: String,
@@ -253,7 +253,7 @@ impl AdminClient {
         Ok(Self { http, base })
     }
 
-    /// The start of all URLs, such as `https://localhost:7053`.
+    /// Returns the base URL, such as `https://localhost:7053`.
     pub fn url(&self) -> &str {
         &self.base
     }
@@ -269,7 +269,8 @@ impl AdminClient {
         self.json(self.request(Method::GET, &path)).await
     }
 
-    /// Makes the node join the channel of `config_block`, a serialized `common.Block`. Returns the state right after that.
+    /// Joins the node to the channel of `config_block`, a serialized `common.Block`. Returns the state immediately
+    /// after the join.
     pub async fn join(&self, config_block: Bytes) -> Result<ChannelInfo, AdminError> {
         let form = form("config-block", "config.block", config_block);
         let request = self.request(Method::POST, CHANNELS).multipart(form);
@@ -297,7 +298,7 @@ impl AdminClient {
         let block = SealedBlock::from_bytes(body).map_err(|error| malformed(error.to_string()))?;
         match choice {
             BlockChoice::Number(asked) if asked != block.number().0 => Err(malformed(format!(
-                "block {} in place of block {asked}",
+                "received block {} instead of block {asked}",
                 block.number()
             ))),
             _ => Ok(block),
@@ -315,7 +316,7 @@ impl AdminClient {
         })
     }
 
-    /// Sends a request, and returns the body of a successful answer.
+    /// Sends a request and returns the body of a successful response.
     async fn send(&self, request: RequestBuilder) -> Result<Bytes, AdminError> {
         let (status, body) = answer(request, &self.base).await?;
         if status.is_success() {
@@ -325,7 +326,7 @@ impl AdminClient {
     }
 }
 
-/// Creates an HTTP client for `address` with the time limit `time_max`, and returns it with the start of all URLs.
+/// Creates an HTTP client for `address` with the timeout `time_max`, and returns it with the base URL.
 pub fn http(
     address: &Address,
     tls: Option<&ClientTls>,
@@ -373,7 +374,7 @@ fn form(key: &'static str, file_name: &'static str, content: Bytes) -> Form {
     Form::new().part(key, part)
 }
 
-/// The error in the body of an answer.
+/// Extracts the error from a response body.
 pub fn refused(status: StatusCode, body: &[u8]) -> AdminError {
     let reason = serde_json::from_slice(body).map_or_else(
         |_| String::from_utf8_lossy(body).trim().to_owned(),

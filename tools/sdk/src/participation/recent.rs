@@ -10,8 +10,8 @@ use reqwest::Method;
 
 use super::{AdminClient, AdminError, ChannelInfo, form};
 
-/// Takes the form of a join, and optionally the query `at=NUMBER@HASH`. It is a path of its own, since other nodes would ignore a
-/// parameter of the usual one and fetch all blocks.
+/// Accepts the same form as a join, and optionally the query `at=NUMBER@HASH`. The path is separate because other
+/// implementations would ignore a parameter on the standard path and fetch all blocks.
 pub const JOIN_RECENT_PATH: &str = "/participation/v1/join-recent";
 
 /// A block that an operator vouches for: `NUMBER@HASH`, with the hash of its header in hex.
@@ -23,7 +23,7 @@ pub struct TrustedBlock {
     pub hash: Hash,
 }
 
-/// The text names no block with its hash.
+/// The string is not a valid block number and hash.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected NUMBER@HASH, with the hash of the block's header in 64 hexadecimal digits")]
 #[non_exhaustive]
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trusted_block_is_a_number_and_a_whole_hash() {
+    fn trusted_block_requires_number_and_full_hash() {
         let text = format!("7@{}", "0a".repeat(32));
         let block: TrustedBlock = text.parse().unwrap();
         assert_eq!((block.number, block.hash), (BlockNumber(7), [10; 32]));

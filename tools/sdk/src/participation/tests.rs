@@ -3,7 +3,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::*;
 
 #[test]
-fn every_form_of_an_empty_list_is_read() {
+fn all_empty_list_forms_are_parsed() {
     for text in [
         r#"{"systemChannel":null,"channels":null}"#,
         r#"{"systemChannel":null}"#,
@@ -15,7 +15,7 @@ fn every_form_of_an_empty_list_is_read() {
 }
 
 #[test]
-fn unknown_members_of_an_answer_are_kept() {
+fn unknown_response_fields_are_kept() {
     let text =
         r#"{"name":"a","url":"/u","consensusRelation":"consenter","status":"active","height":1,"x":2}"#;
     let info: ChannelInfo = serde_json::from_str(text).unwrap();
@@ -23,7 +23,7 @@ fn unknown_members_of_an_answer_are_kept() {
     assert_eq!(serde_json::to_string(&info).unwrap(), text);
 }
 
-/// Answers one request with `answer` and returns what was asked.
+/// Responds to one request with `answer` and returns the request.
 async fn serve_once(answer: &str) -> (AdminClient, tokio::task::JoinHandle<String>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string().parse().unwrap();
@@ -58,7 +58,7 @@ fn http(status: &str, body: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_block_is_posted_as_the_one_file_of_a_form() {
+async fn join_posts_block_as_multipart_file() {
     let info = r#"{"name":"a","url":"/u","consensusRelation":"consenter","status":"active","height":1}"#;
     let (client, served) = serve_once(&http("201 Created", info)).await;
     let joined = client.join(Bytes::from_static(b"the-block")).await.unwrap();
@@ -79,7 +79,7 @@ async fn a_block_is_posted_as_the_one_file_of_a_form() {
 }
 
 #[tokio::test]
-async fn an_update_is_put_as_the_one_file_of_a_form() {
+async fn update_puts_envelope_as_multipart_file() {
     let info = r#"{"name":"a","url":"/u","consensusRelation":"consenter","status":"active","height":1}"#;
     let (client, served) = serve_once(&http("201 Created", info)).await;
     client.update(Bytes::from_static(b"the-envelope")).await.unwrap();
@@ -96,7 +96,7 @@ async fn an_update_is_put_as_the_one_file_of_a_form() {
 }
 
 #[tokio::test]
-async fn a_removed_channel_needs_no_body() {
+async fn remove_accepts_empty_response() {
     let (client, served) = serve_once(&http("204 No Content", "")).await;
     client.remove(&ChannelId::parse("ch1").unwrap()).await.unwrap();
     let asked = served.await.unwrap();
@@ -107,7 +107,7 @@ async fn a_removed_channel_needs_no_body() {
 }
 
 #[tokio::test]
-async fn an_unknown_channel_is_an_error_with_the_nodes_words() {
+async fn unknown_channel_error_includes_node_message() {
     let (client, _) = serve_once(&http("404 Not Found", r#"{"error":"channel does not exist"}"#)).await;
     let error = client.info(&ChannelId::parse("ch1").unwrap()).await.unwrap_err();
     assert!(
@@ -118,7 +118,7 @@ async fn an_unknown_channel_is_an_error_with_the_nodes_words() {
 }
 
 #[test]
-fn a_cluster_is_read_as_the_node_tells_it() {
+fn consensus_info_is_parsed() {
     let text = r#"{"name":"a","url":"/u","consensusRelation":"consenter","status":"active","height":1,"consensus":{"type":"etcdraft","id":2,"leader":0,"term":7,"members":[1,2,3],"active":[],"trouble":"no quorum"}}"#;
     let info: ChannelInfo = serde_json::from_str(text).unwrap();
     let consensus = info.consensus.as_ref().unwrap();
@@ -128,7 +128,7 @@ fn a_cluster_is_read_as_the_node_tells_it() {
 }
 
 #[test]
-fn members_are_called_by_their_addresses_where_these_are_known() {
+fn member_names_include_known_addresses() {
     let text = r#"{"type":"etcdraft","id":2,"leader":2,"term":7,"members":[1,2,4],"active":[2,4],"addresses":["a:1","b:2","c:4"]}"#;
     let mut consensus: Consensus = serde_json::from_str(text).unwrap();
     assert_eq!(consensus.name(4), "c:4 (member 4)");
@@ -141,7 +141,7 @@ fn members_are_called_by_their_addresses_where_these_are_known() {
 }
 
 #[test]
-fn blocks_are_chosen_by_word_or_number() {
+fn block_choice_parses_keyword_or_number() {
     for text in ["newest", "oldest", "config", "17"] {
         assert_eq!(text.parse::<BlockChoice>().unwrap().to_string(), text);
     }
@@ -151,7 +151,7 @@ fn blocks_are_chosen_by_word_or_number() {
 }
 
 #[tokio::test]
-async fn a_fetched_block_is_the_one_that_was_asked_for() {
+async fn fetched_block_must_match_requested_number() {
     let entries = vec![Bytes::from_static(b"\x0a\x01p")];
     let block = protos::block::next(protos::BlockNumber(3), &[7; 32], entries);
     let sealed = SealedBlock::seal(&block).unwrap();
@@ -181,7 +181,7 @@ async fn a_fetched_block_is_the_one_that_was_asked_for() {
 }
 
 #[test]
-fn refusals_carry_the_nodes_reason() {
+fn rejection_includes_node_reason() {
     let error = refused(
         StatusCode::METHOD_NOT_ALLOWED,
         br#"{"error":"cannot join: channel already exists"}"#,

@@ -1,4 +1,4 @@
-//! Which token has the key. The names are those of Fabric's section `BCCSP.PKCS11`.
+//! Token settings. The key names match Fabric's `BCCSP.PKCS11` section.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::{fmt, io};
 use settings::table::{Base, Kind, ignored, key};
 use settings::{Assembly, Environment, SettingsError, Table};
 
-/// The keys of `pkcs11.yaml`. Those without effect are there so that a section of Fabric's can be copied as it is.
+/// The keys of `pkcs11.yaml`. Some are accepted but ignored, so that a Fabric section can be copied unchanged.
 static TABLE: Table = Table {
     prefix: "ORDAIN_PKCS11",
     keys: &[
@@ -26,7 +26,7 @@ static TABLE: Table = Table {
     removed: &[],
 };
 
-/// Where a key is.
+/// The location of a key in a PKCS#11 token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Pkcs11Config {
@@ -34,7 +34,7 @@ pub struct Pkcs11Config {
     pub library: PathBuf,
     /// The label of the token.
     pub label: String,
-    /// None for a token that wants no login, or has its own keypad.
+    /// `None` for a token that requires no login, or has its own keypad.
     pub pin: Option<Pin>,
     /// The `CKA_ID` of a key that `key_ids` does not name.
     pub alt_id: Option<String>,
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pin_may_be_bare_quoted_or_in_a_variable_and_is_never_printed() {
+    fn pin_is_read_in_all_forms_and_never_printed() {
         let token = "Library: p11.so\nLabel: hsm\n";
         let configs = [
             read(&format!("{token}Pin: 004711"), &[]),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_missing_or_malformed_is_named() {
+    fn all_missing_or_malformed_settings_are_reported() {
         let error = read("KeyIds: [{SKI: 12, ID: a}]", &[]).unwrap_err();
         for expected in [
             "Library is not set",

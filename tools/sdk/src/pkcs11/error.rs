@@ -1,4 +1,4 @@
-//! Why a token does not sign.
+//! PKCS#11 errors.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,10 +6,10 @@ use std::time::Duration;
 use configtx::identity::{KeyAlgorithm, SignError};
 use cryptoki::error::Error;
 
-/// Why a token does not sign. Never holds the PIN.
+/// An error signing with a token. Never contains the PIN.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the texts say what the fields are")]
+#[allow(missing_docs, reason = "the error messages describe the fields")]
 pub enum Pkcs11Error {
     #[error(
         "cannot load the PKCS#11 library {}: {reason}; check Library, and the library's own configuration",
@@ -43,8 +43,8 @@ pub enum Pkcs11Error {
     #[error("token {label:?} requires a login; set Pin")]
     NoPin { label: String },
     #[error(
-        "token {label:?} refuses the PIN ({reason}); correct Pin and start again. It is not tried again before, \
-         since that could lock the token"
+        "token {label:?} rejected the PIN ({reason}); correct Pin and restart. The PIN is not retried until \
+         then, because that could lock the token"
     )]
     PinRefused { label: String, reason: String },
     #[error(
@@ -61,17 +61,17 @@ pub enum Pkcs11Error {
         ids: Vec<String>,
     },
     #[error(
-        "token {label:?} signs with another key than that of the certificate; check AltID, KeyIds and the \
+        "token {label:?} signed with a key that does not match the certificate; check AltID, KeyIds and the \
          certificate in signcerts"
     )]
     WrongKey { label: String },
     #[error(
-        "the certificate has a key of the type {algorithm:?}; in a token it must be P-256, P-384 or Ed25519"
+        "unsupported certificate key type {algorithm:?}; a key in a token must be P-256, P-384 or Ed25519"
     )]
     Algorithm { algorithm: KeyAlgorithm },
-    #[error("token {label:?} fails: {reason}")]
+    #[error("token {label:?} failed: {reason}")]
     Failed { label: String, reason: String },
-    #[error("token {label:?} has not answered within {time:?}")]
+    #[error("token {label:?} did not respond within {time:?}")]
     Timeout { label: String, time: Duration },
 }
 
@@ -92,7 +92,7 @@ impl From<Pkcs11Error> for SignError {
     }
 }
 
-/// The call and its result by the names of the standard, which vendors' manuals use.
+/// Describes the call and its result with the standard PKCS#11 names, which vendor manuals use.
 pub(super) fn describe(error: &Error) -> String {
     match error {
         Error::Pkcs11(result, function) => {

@@ -13,16 +13,16 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use super::error::describe;
 use super::{Pin, Pkcs11Error};
 
-/// Never unloaded: libraries have threads of their own.
+/// Libraries are never unloaded, because they may run their own threads.
 static LOADED: Mutex<BTreeMap<PathBuf, Arc<Library>>> = Mutex::new(BTreeMap::new());
 
 pub(super) struct Library {
     pub(super) calls: Pkcs11,
-    /// False if other code of this process has initialised it, whose sessions a restart would end.
+    /// False if other code in this process initialised the library, because a restart would close its sessions.
     may_restart: bool,
     /// Counts the restarts. Each call is made under the read lock, since none may run during a restart.
     generation: RwLock<u64>,
-    /// Tokens lock after a few wrong PINs, so each is tried once, and one login at a time.
+    /// Rejected logins. Tokens lock after a few wrong PINs, so each PIN is tried only once and logins are serialized.
     refused: Mutex<Vec<RefusedLogin>>,
 }
 
@@ -69,19 +69,19 @@ impl Library {
         library.inspect(|library| library.restart());
     }
 
-    /// Holds off restarts while it is kept. Sessions of an earlier generation are void.
+    /// Blocks restarts while the guard is held. Sessions from an earlier generation are invalid.
     pub(super) fn generation(&self) -> RwLockReadGuard<'_, u64> {
         self.generation.read()
     }
 
-    /// Ends all sessions and initialises the library again: many see a token that has come back only then. Does nothing
-    /// while a call runs.
+    /// Closes all sessions and reinitialises the library, which many libraries need to detect a token that has
+    /// reappeared. Does nothing while a call is running.
     pub(super) fn restart(&self) {
         let Some(mut generation) = self.generation.try_write().filter(|_| self.may_restart) else {
             return;
         };
         *generation += 1;
-        // What goes wrong here shows in the next call.
+        // Any failure here surfaces in the next call.
         let _ = self.calls.clone().finalize();
         let _ = initialize(&self.calls);
     }

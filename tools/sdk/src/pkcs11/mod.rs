@@ -1,19 +1,19 @@
-//! Signs with a key in an HSM, or in a cloud's key service, by PKCS#11 (`docs/operating/hsm.md`).
+//! Signs with a key in an HSM or a cloud key service through PKCS#11 (`docs/operating/hsm.md`).
 //!
 //! ```text
 //! SigningIdentity ──> queue ──> a thread with its session ──> token
 //!        ^──────────────── verified ──────────────────────────┘
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `config` | [`Pkcs11Config`], read from a node's settings or from an MSP folder |
 //! | `library` | the vendor's library, loaded once in a process |
 //! | `token` | opens sessions, logs in, finds the key |
-//! | `pool` | the threads that sign; notices that the token fails, and that it is back |
+//! | `pool` | the signing threads; detects token failure and recovery |
 //!
-//! On tokio's multi-threaded runtime a task that waits for the token lets the others run. It must not be part of a
-//! `LocalSet`, where tokio forbids that.
+//! On tokio's multi-threaded runtime, a task that waits for the token does not block other tasks. The task must not be
+//! part of a `LocalSet`, where tokio forbids blocking in place.
 
 mod config;
 mod error;
@@ -34,7 +34,7 @@ pub use token::check_label;
 
 /// The identity of `certificate`, whose private key is in the token. Signs once, to prove that it is the right key.
 ///
-/// `on_signature` is told how long the token took for each signature.
+/// `on_signature` is called with the duration of each signing operation.
 pub fn signing_identity(
     config: &Pkcs11Config,
     msp_id: &str,

@@ -1,7 +1,8 @@
-//! The threads that sign, each with one session. Callers never enter the library, so one that hangs holds none of them.
+//! The signing threads, each with one session. Callers never enter the library, so a hung library cannot block them
+//! indefinitely.
 //!
-//! After an error or a timeout the token *fails*: every signature is refused at once, and one more thread tries it each
-//! second until it signs again.
+//! After an error or a timeout the token is marked as *failing*: signing requests fail immediately, and an extra thread
+//! probes the token every second until it recovers.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,15 +17,15 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use super::Pkcs11Error;
 use super::token::Token;
 
-/// Longest time for one signature, with connecting and the login before it.
+/// Timeout for one signature, including connection and login.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// After so many tries the pause is longer: a cloud's library uses up quota each time that it is initialised.
+/// The delay increases after this many retries, because a cloud library consumes quota each time it is initialised.
 const QUICK_RETRIES: u32 = 30;
 const LATE_RETRY_PAUSE: Duration = Duration::from_secs(10);
-/// How long the threads may take to close their sessions. A library can crash if the process ends during a call.
+/// Timeout for the threads to close their sessions. A library can crash if the process exits during a call.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
-/// Signed to try the token. It is no message of any protocol.
+/// The message signed to probe the token. Not a valid message in any protocol.
 pub(super) const PROBE: &[u8] = b"does the token sign?";
 
 type Observer = Box<dyn Fn(Duration) + Send + Sync>;
@@ -40,16 +41,16 @@ pub fn spawn_threads_with(spawner: ThreadSpawner) {
     SPAWNER.get_or_init(|| spawner);
 }
 
-/// Starts threads as they are needed. They end when it is dropped.
+/// Starts threads on demand, and stops them when dropped.
 pub(super) struct SessionPool(Arc<Shared>);
 
 struct Shared {
     token: Token,
     on_signature: Observer,
     state: Mutex<State>,
-    /// Whether `state` has a fault, for intake, which asks for each envelope.
+    /// Whether `state` has a fault. Avoids the lock for intake, which checks this for each envelope.
     is_failing: AtomicBool,
-    /// Notified of jobs, and of the end.
+    /// Notified when a job is queued or the pool is closed.
     work: Condvar,
     /// Notified when a fault, a thread or the pool ends.
     changed: Condvar,
@@ -57,7 +58,7 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    /// Bounded by the callers, each of whom waits for its own.
+    /// Bounded by the number of callers, because each waits for its own jobs.
     jobs: VecDeque<Job>,
     /// Number of jobs that have left the queue.
     taken: usize,
@@ -156,7 +157,7 @@ impl Shared {
                 missing -= 1;
                 continue;
             }
-            // Time in a queue that moves is no fault of the token.
+            // Waiting in a queue that makes progress does not count as a token timeout.
             let before = std::mem::replace(&mut taken, self.state.lock().taken);
             if before == taken || before >= all_taken {
                 return Err(Pkcs11Error::Timeout {
@@ -168,7 +169,7 @@ impl Shared {
         Ok(signatures)
     }
 
-    /// Returns how many jobs have left the queue, and how many will have with the last of these.
+    /// Returns the current number of dequeued jobs, and the number after the last of `jobs` is dequeued.
     fn enqueue(self: &Arc<Self>, jobs: Vec<Job>) -> Result<(usize, usize), Pkcs11Error> {
         let mut state = self.state.lock();
         let lacking = (state.jobs.len() + jobs.len()).saturating_sub(state.idle);
@@ -228,19 +229,19 @@ impl Shared {
         Some(job)
     }
 
-    /// Refuses all jobs that wait, and those to come.
+    /// Fails all queued and future jobs.
     fn fail(self: &Arc<Self>, error: &Pkcs11Error) {
         let mut state = self.state.lock();
         state.taken += state.jobs.len();
         for job in state.jobs.drain(..) {
             let _ = job.answer.send((job.index, Err(error.clone())));
         }
-        // Nothing would end the fault without that thread. Then each caller tries the token itself.
+        // Only the recovery thread clears a fault. If it cannot start, each caller tries the token itself.
         state.is_recovering = state.is_recovering || self.spawn("pkcs11-recover", Self::recover).is_ok();
         if state.is_recovering && state.fault.as_ref() != Some(error) {
             state.fault = Some(error.clone());
             self.is_failing.store(true, Ordering::Relaxed);
-            tracing::error!("nothing is signed until the HSM is back: {error}");
+            tracing::error!("signing is suspended until the HSM recovers: {error}");
         }
     }
 
@@ -254,7 +255,10 @@ impl Shared {
             tries = tries.saturating_add(1);
             self.token.restart_library();
             let Err(error) = self.sign(&[PROBE]) else {
-                tracing::info!("the HSM is back: token {:?} signs again", self.token.label());
+                tracing::info!(
+                    "the HSM has recovered: token {:?} can sign again",
+                    self.token.label()
+                );
                 break;
             };
             self.fail(&error);
@@ -275,7 +279,7 @@ impl Shared {
     }
 }
 
-/// Lets the other tasks of this thread go on elsewhere meanwhile, where the runtime can do that.
+/// Runs a blocking wait, moving this thread's other tasks elsewhere if the runtime supports it.
 fn blocking<T>(wait: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(wait),

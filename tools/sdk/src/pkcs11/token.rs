@@ -17,7 +17,8 @@ use super::library::Library;
 use super::pool::PROBE;
 use super::{Pkcs11Config, Pkcs11Error};
 
-/// Most sessions of one key. At 20 ms a signature they make 800 a second, ten times the blocks of a busy node.
+/// Maximum number of sessions per key. At 20 ms per signature this allows 800 signatures per second, ten times the
+/// block rate of a busy node.
 const SESSIONS_MAX: usize = 16;
 
 pub(super) struct Token {
@@ -84,7 +85,7 @@ impl Token {
         self.library.restart();
     }
 
-    /// What the token is given to sign: for ECDSA the hash of the message, for Ed25519 all of it.
+    /// Returns the token's signing input: the message hash for ECDSA, or the whole message for Ed25519.
     pub(super) fn input(&self, message: &[u8]) -> Vec<u8> {
         if self.is_ecdsa() {
             Sha256::digest(message).to_vec()
@@ -93,8 +94,8 @@ impl Token {
         }
     }
 
-    /// The token's signature in the form that others take. A block with a wrong one would stay in the ledger for good, so
-    /// none goes unchecked.
+    /// Converts the token's signature to the wire format and verifies it. Every signature is verified, because a block
+    /// with an invalid one would stay in the ledger permanently.
     pub(super) fn verified(&self, message: &[u8], raw: Vec<u8>) -> Result<Vec<u8>, Pkcs11Error> {
         let key = &self.public_key;
         let signature = if self.is_ecdsa() {
@@ -108,7 +109,7 @@ impl Token {
         })
     }
 
-    /// If the session in `kept` fails, a new one is tried: tokens end those that were idle for long.
+    /// Retries with a new session if the session in `kept` fails, because tokens close idle sessions.
     pub(super) fn sign(&self, kept: &mut Option<KeySession>, input: &[u8]) -> Result<Vec<u8>, Pkcs11Error> {
         let mechanism = self.mechanism();
         let sign = |open: &KeySession| open.session.sign(&mechanism, open.key, input);
@@ -166,8 +167,8 @@ impl Token {
         })
     }
 
-    /// Looked up for each session, since a token may come back in another slot. Of several with the label the first one is used:
-    /// trying the PIN on the others could lock them.
+    /// Looks up the slot for each session, because a token may reappear in another slot. If several tokens have the
+    /// label, the first is used: trying the PIN on the others could lock them.
     fn slot(&self) -> Result<(Slot, TokenInfo), Pkcs11Error> {
         let (tokens, failure) = tokens(&self.library).map_err(|error| self.failed(&error))?;
         let found = labels(&tokens);
@@ -185,7 +186,7 @@ impl Token {
         })
     }
 
-    /// The keys with the first id that any key has.
+    /// Returns the private keys for the first candidate id that matches any key.
     fn private_keys(&self, session: &Session) -> Result<Vec<ObjectHandle>, Error> {
         let with_id = |id: Vec<u8>| {
             session.find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Id(id)])
@@ -226,7 +227,7 @@ impl Token {
         Err(failure.unwrap_or_else(|| self.no_key()))
     }
 
-    /// The id that Fabric gives a key, and those that the settings have for it.
+    /// Returns the id that Fabric assigns to the key, and the configured ids.
     fn ids(&self) -> (Vec<u8>, Vec<&String>) {
         let hash = Sha256::digest(self.public_key.as_bytes()).to_vec();
         let listed = self.config.key_ids.get(&hex::encode(&hash));
@@ -236,7 +237,7 @@ impl Token {
     /// Cloud services choose the ids themselves, and give both halves of a pair the same one.
     fn id_of_public_key(&self, session: &Session) -> Result<Option<Vec<u8>>, Error> {
         let bare = self.public_key.as_bytes();
-        // As the standard has it; some tokens give the bare point.
+        // The standard specifies this encoding, but some tokens return the bare point.
         let wrapped = der::encode(der::OCTET_STRING, &[bare]);
         let template = [
             Attribute::Class(ObjectClass::PUBLIC_KEY),
@@ -277,7 +278,8 @@ impl Token {
 }
 
 impl KeySession {
-    /// A session of an earlier generation is not closed, since its handle may be that of another one by now.
+    /// Returns the session if it belongs to `generation`. An older session is not closed, because its handle may have
+    /// been reused.
     fn if_of(self, generation: u64) -> Option<Self> {
         if self.generation == generation {
             return Some(self);
@@ -306,7 +308,7 @@ pub fn check_label(config: &Pkcs11Config) -> Result<(), Pkcs11Error> {
 
 type Tokens = Vec<(Slot, TokenInfo)>;
 
-/// The tokens that respond, and the error of one that does not, which may be another application's.
+/// Returns the responsive tokens, and the error of an unresponsive token, which may belong to another application.
 fn tokens(library: &Library) -> Result<(Tokens, Option<Error>), Error> {
     let (mut tokens, mut failure) = (Vec::new(), None);
     for slot in library.calls.get_slots_with_token()? {

@@ -1,4 +1,4 @@
-//! A broadcast stream to a BFT channel whose acknowledgements rest on verified blocks, not on the answers of the orderers.
+//! A broadcast stream to a BFT channel whose acknowledgements are based on verified blocks, not on orderer responses.
 
 use std::sync::Arc;
 
@@ -30,14 +30,14 @@ pub(crate) async fn open(
         let watch = &watch;
         let send = async move {
             while let Some(envelope) = envelopes.recv().await {
-                // Before sending, so that no block is missed.
+                // Register before sending, so that no block is missed.
                 let guard = watch.expect(&envelope);
                 if expecting.send(guard).await.is_err() || sender.send(envelope).await.is_err() {
                     break;
                 }
             }
             drop((expecting, sender));
-            // The task ends with the last answer.
+            // The task exits after the last response.
             std::future::pending::<()>().await;
         };
         let answer = async {
@@ -56,7 +56,7 @@ pub(crate) async fn open(
     }))
 }
 
-/// The answer to the oldest envelope without one.
+/// Returns the response for the oldest pending envelope.
 async fn confirm(
     channel: &Channel,
     accepted: &mut BroadcastAnswers,

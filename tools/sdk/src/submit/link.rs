@@ -18,10 +18,10 @@ use crate::broadcast::{
 use crate::channel::{Channel, Rotation, StaleReads};
 use crate::consensus::Consensus;
 
-/// How often the reader checks for an overdue answer.
+/// How often the reader checks for an overdue response.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Starts of refusals after which the envelope was not accepted, and those behind it were not read.
+/// Prefixes of rejections which mean that the envelope was not accepted and subsequent ones were not read.
 const NOT_TAKEN: [&str; 6] = [
     broadcast::TOO_FEW,
     "no Raft leader",
@@ -30,27 +30,27 @@ const NOT_TAKEN: [&str; 6] = [
     "intake is paused",
     "normal transactions are rejected",
 ];
-/// The orderer does not order the channel; another one may.
+/// The rejection from an orderer that does not serve the channel. Another orderer may serve it.
 const NO_CHANNEL: &str = "channel does not exist";
 
-/// The fate of an envelope on a stream.
+/// The outcome of sending an envelope on a stream.
 #[derive(Clone, Debug)]
 pub(super) enum Answer {
     Success,
-    /// It was not committed, and all orderers would refuse it.
+    /// The envelope was not committed, and all orderers would reject it.
     Refused {
         status: i32,
         reason: String,
     },
-    /// It was not committed, and can be sent again.
+    /// The envelope was not committed, and can be resent.
     NotTaken(String),
-    /// It may be committed soon, or never.
+    /// The envelope may be committed soon, or never.
     Lost {
         reason: String,
-        /// The process that had it.
+        /// The orderer process that received the envelope.
         process: Process,
     },
-    /// The orderer has announced that it may be committed at any time.
+    /// The orderer reported that the envelope may be committed at any time.
     MayBeCommitted(String),
 }
 
@@ -59,7 +59,7 @@ pub(super) fn concerns_orderer(reason: &str) -> bool {
     reason.contains(NO_CHANNEL)
 }
 
-/// The present stream with an acknowledgement level, replaced when it ends.
+/// The current stream for one acknowledgement level, replaced when it ends.
 #[derive(Debug)]
 pub(super) struct Links {
     channel: Arc<Channel>,
@@ -89,7 +89,7 @@ impl Links {
         }
     }
 
-    /// Waits for a stream to an orderer, or to all those of a BFT channel.
+    /// Waits for a stream to one orderer, or to all orderers of a BFT channel.
     pub(super) async fn current(&self) -> Arc<Link> {
         loop {
             let cell = lock(&self.link).clone();
@@ -110,7 +110,7 @@ impl Links {
             in_flight_max: self.channel.options.in_flight_max,
         };
         if let Some(Consensus::Bft { consenters }) = self.channel.consensus().await {
-            // A receipt rests on the block, so no number of answers has to prove it.
+            // A receipt is based on the block, so the responses need not prove the commit.
             let stream = self.channel.group.open_unconfirmed(consenters, options);
             return Arc::new(Link::new(self.channel.clone(), None, stream));
         }
@@ -125,7 +125,7 @@ impl Links {
                     let stream = broadcast::open(&connection, options);
                     return Arc::new(Link::new(self.channel.clone(), Some(rotation.node()), stream));
                 }
-                // Callers have a time limit of their own.
+                // Callers have their own timeout.
                 Err(error) => drop(rotation.failed(&self.channel, error).await),
             }
         }
@@ -141,7 +141,7 @@ pub(super) struct Link {
     _reader: JoinSet<()>,
 }
 
-/// Unanswered envelopes, in the order of sending.
+/// In-flight envelopes, in send order.
 #[derive(Debug, Default)]
 struct Queue {
     unanswered: VecDeque<PendingAnswer>,
@@ -159,7 +159,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Link {
-    /// Without a `node` the stream is one to all.
+    /// `node` is `None` for a stream to all orderers.
     fn new(
         channel: Arc<Channel>,
         node: Option<usize>,
@@ -186,14 +186,14 @@ impl Link {
         lock(&self.queue)
     }
 
-    /// Sends an envelope once the window has room, sets `is_sent`, and returns the envelope's fate.
+    /// Sends an envelope once the window has capacity, sets `is_sent`, and returns the outcome.
     pub(super) async fn send(&self, envelope: Bytes, is_sent: &AtomicBool) -> Answer {
         let ended = || Answer::NotTaken("the stream has ended".to_owned());
         let Ok(slot) = self.sender.ready().await else {
             return ended();
         };
         let answer = {
-            // Answers come in the order of sending, so sending and queueing happen under one lock.
+            // Responses arrive in send order, so sending and queueing happen under one lock.
             let mut queue = self.queue();
             if queue.has_ended || slot.send(envelope).is_err() {
                 return ended();
@@ -211,7 +211,7 @@ impl Link {
     }
 }
 
-/// Passes answers to the callers.
+/// Forwards responses to the callers.
 struct Reader {
     channel: Arc<Channel>,
     node: Option<usize>,
@@ -233,12 +233,12 @@ impl Reader {
         let verdicts = Verdicts::of(end, &Process::of(self.channel, self.node));
         let mut verdict = verdicts.first;
         for unanswered in rest {
-            let _ = unanswered.answer.send(verdict); // whoever asked may have stopped waiting
+            let _ = unanswered.answer.send(verdict); // the receiver may have been dropped
             verdict = verdicts.rest.clone();
         }
     }
 
-    /// Reads until the stream fails. None: an answer is overdue, or the stream is no longer used.
+    /// Reads until the stream fails. Returns `None` if a response is overdue or the stream is no longer used.
     async fn read(&mut self) -> Option<BroadcastError> {
         loop {
             match timeout(POLL_INTERVAL, self.answers.next()).await {
@@ -265,7 +265,7 @@ impl Reader {
         oldest.is_some_and(|oldest| oldest.sent.elapsed() >= self.channel.options.silence)
     }
 
-    /// The next stream goes to another orderer, unless one was found already.
+    /// Prefers the next orderer for the next stream, unless the preference has already changed.
     fn prefer_next_orderer(&self) {
         if let Some(node) = self.node {
             let next = (node + 1) % self.channel.targets.len();
@@ -275,7 +275,7 @@ impl Reader {
     }
 }
 
-/// Whether a stream ended for something that another orderer may do better.
+/// Whether another orderer may succeed after this stream error.
 fn may_work_elsewhere(error: &BroadcastError) -> bool {
     match error {
         BroadcastError::Refused { info, .. } => error.is_passing() || concerns_orderer(info),
@@ -283,11 +283,11 @@ fn may_work_elsewhere(error: &BroadcastError) -> bool {
     }
 }
 
-/// What the end of a stream means for the envelopes without an answer.
+/// The outcomes of the in-flight envelopes when a stream ends.
 struct Verdicts {
-    /// For the oldest one.
+    /// The outcome of the oldest envelope.
     first: Answer,
-    /// For those behind it.
+    /// The outcome of all subsequent envelopes.
     rest: Answer,
 }
 
@@ -298,13 +298,15 @@ impl Verdicts {
             process: process.clone(),
         };
         let Some(BroadcastError::Refused { status, info, .. }) = end else {
-            let reason = end.map_or("an answer was overdue".to_owned(), |end| end.to_string());
+            let reason = end.map_or("timed out waiting for a response".to_owned(), |end| {
+                end.to_string()
+            });
             return Self {
                 first: lost(reason.clone()),
                 rest: lost(reason),
             };
         };
-        let behind = "the stream ended with the refusal of another envelope";
+        let behind = "the stream ended because another envelope was rejected";
         if status != Status::ServiceUnavailable as i32 {
             return Self {
                 first: Answer::Refused { status, reason: info },

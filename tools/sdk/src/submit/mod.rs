@@ -1,11 +1,13 @@
-//! Submits envelopes to any orderer, finds them in the blocks, and sends none again while the first copy may be committed.
+//! Submits envelopes to any orderer and finds them in the blocks. Never resends an envelope while the first copy may
+//! still be committed.
 //!
 //! ```text
 //! submit ──> Link: a shared stream to an orderer ──> answer ─┬─> not accepted: the next orderer
 //!    └─────> Watch: all new blocks ──> found: the receipt    └─> lost: sent again once it cannot be committed
 //! ```
 //!
-//! On BFT channels the stream goes to all orderers. A receipt rests on the block alone, whose signatures were verified.
+//! On BFT channels the stream goes to all orderers. A receipt is based only on the block, whose signatures were
+//! verified.
 
 pub(crate) mod confirmed;
 mod link;
@@ -30,16 +32,16 @@ use link::{Answer, Links};
 use process::Process;
 use watch::{Watch, WatchGuard};
 
-/// Longest time until the other orderers have ordered or dropped what an orderer had forwarded before its process ended: an
-/// election and a block, with the usual settings.
+/// Maximum time for the other orderers to order or drop the envelopes that an orderer forwarded before its process
+/// exited: one election and one block, with typical settings.
 const SETTLE_WHEN_ENDED: Duration = Duration::from_secs(10);
-/// Pause before an envelope that was not accepted is sent to the next orderer.
+/// Delay before sending an unaccepted envelope to the next orderer.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Part of the refusal of a channel that has become one of type BFT since its config was read.
+/// Part of the rejection from a channel that has migrated to BFT since its config was read.
 const ONLY_TRANSACTIONS: &str = "order endorser transactions";
 
-/// The final place of a submission in the chain.
+/// The final position of a submission in the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Receipt {
     /// Id of the transaction.
@@ -60,7 +62,7 @@ pub(crate) struct Submissions {
     watch: OnceCell<Watch>,
 }
 
-/// Data that is signed as what the channel orders; the id is the same each time.
+/// Unsigned data that can be signed with whichever header type the channel orders. The transaction id stays the same.
 struct Draft {
     data: Bytes,
     nonce: Nonce,
@@ -83,19 +85,19 @@ impl Draft {
     }
 }
 
-/// The state of a submission, for the error if its time is up.
+/// The state of a submission, used to build the error on timeout.
 #[derive(Default)]
 struct Progress {
     may_be_ordered: Arc<AtomicBool>,
     reason: Option<String>,
 }
 
-/// The fate of an envelope that an orderer may have accepted.
+/// The outcome of an envelope that an orderer may have accepted.
 enum Outcome {
     Success,
-    /// It may be committed at any time.
+    /// The envelope may be committed at any time.
     MayBeCommitted,
-    /// It may be committed soon, or never.
+    /// The envelope may be committed soon, or never.
     Lost(Process),
 }
 
@@ -112,7 +114,7 @@ impl Submissions {
     /// Returns once the transaction is in a block.
     pub(crate) async fn submit(&self, data: Bytes) -> Result<Receipt, Error> {
         let watch = self.watch.get_or_try_init(|| async {
-            // Finds an orderer that answers soon, to begin with.
+            // Find a responsive orderer to start with.
             self.channel.consensus().await;
             Watch::open(self.channel.clone()).await
         });
@@ -139,7 +141,7 @@ impl Submissions {
         let tx_id = TxId::compute(&draft.nonce, self.channel.signer.creator());
         let mut progress = Progress::default();
         let work = async {
-            // A stream is opened once it is known what the channel is.
+            // Opening a stream determines the channel's consensus type.
             drop(self.accepted.current().await);
             let first = draft.sign(&self.channel, self.channel.data_type())?;
             match self.hand_over(&self.accepted, &first, &mut progress).await {
@@ -155,7 +157,7 @@ impl Submissions {
         Ok(tx_id)
     }
 
-    /// The same with a signed envelope. `may_be_ordered` is true from when an orderer may have it.
+    /// Like [`send`](Self::send), for a signed envelope. `may_be_ordered` is set once an orderer may have it.
     pub(crate) async fn send_envelope(
         &self,
         signed: &SignedEnvelope,
@@ -174,7 +176,7 @@ impl Submissions {
         self.accepted.change_orderer();
     }
 
-    /// Whether an envelope was accepted. No `outcome`: the time was up.
+    /// Returns an error unless the envelope was accepted. `outcome` is `None` after a timeout.
     fn judge(
         &self,
         outcome: Option<Result<Outcome, Error>>,
@@ -202,7 +204,7 @@ impl Submissions {
         signed: &SignedEnvelope,
         progress: &mut Progress,
     ) -> Result<Receipt, Error> {
-        // Before sending, so that no block is missed.
+        // Register before sending, so that no block is missed.
         let mut expected = watch.expect(&signed.bytes);
         loop {
             let outcome = tokio::select! {
@@ -217,7 +219,7 @@ impl Submissions {
             if settle > SETTLE_WHEN_ENDED && process.has_ended().await {
                 settle = SETTLE_WHEN_ENDED;
             }
-            // A leader may hold it for so long before it cuts a block.
+            // A leader may hold the envelope for the batch timeout before it cuts a block.
             settle += self.channel.batch_timeout();
             if let Some(receipt) = settled(watch, &mut expected, signed.tx_id, settle).await {
                 return receipt;
@@ -226,7 +228,7 @@ impl Submissions {
         }
     }
 
-    /// Sends an envelope to one orderer after the other, until one may have accepted it.
+    /// Sends an envelope to each orderer in turn, until one may have accepted it.
     async fn hand_over(
         &self,
         links: &Links,
@@ -240,7 +242,7 @@ impl Submissions {
             let (outcome, reason) = match answer.await {
                 Answer::Success => (
                     Outcome::Success,
-                    "acknowledged, and seen in no block yet".to_owned(),
+                    "acknowledged, but not yet seen in a block".to_owned(),
                 ),
                 Answer::MayBeCommitted(reason) => (Outcome::MayBeCommitted, reason),
                 Answer::Lost { reason, process } => (Outcome::Lost(process), reason),
@@ -266,7 +268,8 @@ impl Submissions {
     }
 }
 
-/// Looks for an envelope until blocks were followed for `settle` without interruption. None: it was not committed.
+/// Searches for an envelope until blocks have been followed for `settle` without interruption. Returns `None` if it was
+/// not committed.
 async fn settled(
     watch: &Watch,
     expected: &mut WatchGuard<'_>,

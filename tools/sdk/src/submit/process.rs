@@ -1,4 +1,4 @@
-//! Finds out whether an orderer's process has ended after a stream to it broke.
+//! Detects whether an orderer's process has exited after a stream to it broke.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -10,22 +10,22 @@ use tokio::time::{sleep, timeout};
 use crate::channel::Channel;
 use crate::connection::{ConnectError, Target};
 
-/// Between the looks at an address that still takes connections. The system closes the listener of an ended process some
-/// milliseconds after its connections, and nobody starts an orderer again in so short a time.
+/// Delays between probes of an address that still accepts connections. The OS closes the listener of an exited process
+/// a few milliseconds after its connections, and an orderer cannot restart that quickly.
 const PAUSES: [Duration; 3] = [
     Duration::from_millis(10),
     Duration::from_millis(100),
     Duration::from_secs(1),
 ];
 
-/// Shared by the envelopes that were on the stream, so that one of them looks for all.
+/// The process of an orderer. Shared by the envelopes of a stream, so that it is probed only once.
 #[derive(Clone, Debug)]
 pub(super) struct Process(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     channel: Arc<Channel>,
-    /// None: several orderers had it.
+    /// `None` if the stream went to several orderers.
     node: Option<usize>,
     has_ended: OnceCell<bool>,
 }
@@ -39,7 +39,7 @@ impl Process {
         }))
     }
 
-    /// Whether it has ended, to be asked when the stream was just lost: what was in its memory is gone then.
+    /// Whether the process has exited, losing its in-memory state. Call this right after the stream is lost.
     pub(super) async fn has_ended(&self) -> bool {
         let Inner {
             channel,
@@ -54,14 +54,14 @@ impl Process {
     }
 }
 
-/// Whether the address refuses connections, now or in a moment.
+/// Whether the address refuses connections, now or shortly afterwards.
 async fn nobody_listens(target: &Target, time_max: Duration) -> bool {
     let mut pauses = PAUSES.into_iter();
     loop {
         let Ok(connected) = timeout(time_max, target.connect()).await else {
             return false;
         };
-        // A listener that closes resets the connections that nobody has accepted.
+        // A closing listener resets the connections that it has not accepted.
         if let Err(ConnectError::Tcp { source, .. }) = connected
             && source.kind() != ErrorKind::ConnectionReset
         {
@@ -92,24 +92,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_process_that_takes_a_last_connection_has_ended() {
+    async fn exit_is_detected_after_last_accepted_connection() {
         let (listener, target) = listen().await;
         tokio::spawn(async move { drop(listener.accept().await) });
         assert!(nobody_listens(&target, TIME_MAX).await);
     }
 
     #[tokio::test]
-    async fn a_process_that_resets_a_last_connection_has_ended() {
+    async fn exit_is_detected_after_connection_reset() {
         let (listener, target) = listen().await;
         let mut has_ended = pin!(nobody_listens(&target, TIME_MAX));
-        // The system connects during the first poll, and the result is read in the next one.
+        // The OS connects during the first poll, and the result is read in the next one.
         assert_eq!(has_ended.as_mut().now_or_never(), None);
         drop(listener);
         assert!(has_ended.await);
     }
 
     #[tokio::test]
-    async fn a_process_that_goes_on_taking_connections_has_not_ended() {
+    async fn process_accepting_connections_has_not_exited() {
         let (listener, target) = listen().await;
         tokio::spawn(async move { while listener.accept().await.is_ok() {} });
         assert!(!nobody_listens(&target, TIME_MAX).await);

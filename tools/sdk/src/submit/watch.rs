@@ -19,7 +19,7 @@ use crate::channel::{Channel, StaleReads};
 /// The waiters for each payload. Any orderer can alter the rest of an envelope without invalidating it.
 type Waiters = Arc<Mutex<HashMap<Bytes, Vec<oneshot::Sender<TxLocation>>>>>;
 
-/// The payload of an envelope; the bytes themselves if they are no envelope.
+/// Returns the payload of an envelope, or the input if it is not a valid envelope.
 fn payload(envelope: &Bytes) -> Bytes {
     Envelope::decode(envelope.clone()).map_or_else(|_| envelope.clone(), |envelope| envelope.payload)
 }
@@ -40,7 +40,7 @@ pub(super) struct Watch {
 
 impl Watch {
     pub(super) async fn open(channel: Arc<Channel>) -> Result<Self, Error> {
-        // What an orderer that lags does not show may be in a block all the same, and would be sent twice.
+        // An envelope missing from a lagging orderer may still be in a block, and would then be sent twice.
         let blocks = Blocks::open(channel, FirstBlock::Next, StaleReads::Never).await?;
         let (waiting, followed_since) = (Waiters::default(), blocks.followed_since());
         let mut task = JoinSet::new();
@@ -64,13 +64,13 @@ impl Watch {
         }
     }
 
-    /// Since when no block can have been missed, or be late for the sake of the orderer that it is read from.
+    /// Returns the time since which no block can have been missed or delayed by the source orderer.
     pub(super) fn followed_since(&self) -> Instant {
         self.followed_since.since()
     }
 }
 
-/// An envelope that is looked for until this is dropped.
+/// Watches for an envelope until dropped.
 pub(super) struct WatchGuard<'a> {
     watch: &'a Watch,
     payload: Bytes,
@@ -78,12 +78,12 @@ pub(super) struct WatchGuard<'a> {
 }
 
 impl WatchGuard<'_> {
-    /// Waits until it is in a block. None if the runtime is shutting down.
+    /// Waits until the envelope is in a block. Returns `None` if the runtime is shutting down.
     pub(super) async fn location(&mut self) -> Option<TxLocation> {
         (&mut self.found).await.ok()
     }
 
-    /// The same as a receipt.
+    /// Waits until the envelope is in a block, and returns its receipt.
     pub(super) async fn found(&mut self, tx_id: TxId) -> Result<Receipt, Error> {
         match self.location().await {
             Some(TxLocation { block, index }) => Ok(Receipt { tx_id, block, index }),
@@ -113,7 +113,7 @@ async fn look(mut blocks: Blocks, waiting: Waiters) {
         match blocks.next().await {
             Ok(Some(block)) => tell(&block, &waiting),
             Ok(None) => return,
-            Err(_) => {} // it passes, or whoever waits runs out of patience
+            Err(_) => {} // the error is transient, or the waiters time out
         }
     }
 }
@@ -127,7 +127,7 @@ fn tell(block: &SealedBlock, waiting: &Waiters) {
     for (index, entry) in entries.unwrap_or_default().data.iter().enumerate() {
         for sender in waiting.remove(&payload(entry)).unwrap_or_default() {
             let block = block.number().0;
-            let _ = sender.send(TxLocation { block, index }); // whoever asked may have stopped waiting
+            let _ = sender.send(TxLocation { block, index }); // the receiver may have been dropped
         }
     }
 }

@@ -8,7 +8,7 @@ use client::crypto::{self, KeyType, OrgKind, OrgSpec};
 use fakeorderer::CHANNEL;
 use sdk::connection_file::{ConnectionFile, IdentityFiles, OrdererAddresses};
 
-/// A connection file, with the identity that it names beside it.
+/// Creates a connection file and the identity that it references.
 pub(crate) fn file(folder: &Path, orderers: &[SocketAddr]) -> ConnectionFile {
     let org = OrgSpec::new(OrgKind::Peer, "org1.test", KeyType::Ed25519).with_users(1);
     let made = crypto::make(&folder.join("crypto"), &[org], SystemTime::now()).unwrap();

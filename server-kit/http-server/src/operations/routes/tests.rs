@@ -16,7 +16,7 @@ use super::*;
 use crate::operations::health::Health;
 use crate::operations::{Exposition, Loggers, Program, Version};
 
-/// Keeps a spec and nothing else.
+/// A [`Loggers`] stub that only stores the spec.
 struct Spoken(Mutex<Spec>);
 
 impl Loggers for Spoken {
@@ -30,7 +30,7 @@ impl Loggers for Spoken {
     }
 }
 
-/// Is never ready, and tells details only to who is known.
+/// A program that is never ready and returns details only to authenticated clients.
 struct Unready;
 
 impl Program for Unready {
@@ -52,7 +52,7 @@ impl Program for Unready {
     }
 }
 
-/// The routes of that program.
+/// The router of the test program.
 struct World {
     router: Router,
     shared: Arc<Shared>,
@@ -126,7 +126,7 @@ fn answer(status: u16, body: &str) -> (u16, String) {
 }
 
 #[tokio::test]
-async fn a_program_that_is_not_ready_is_alive() {
+async fn unready_program_is_still_healthy() {
     let world = World::new(false, None);
     let alive = world.ask("GET", "/healthz", "", &[]).await;
     assert_eq!(alive.status, 200);
@@ -141,7 +141,7 @@ async fn a_program_that_is_not_ready_is_alive() {
 }
 
 #[tokio::test]
-async fn other_methods_are_refused_as_in_the_reference() {
+async fn unsupported_methods_are_rejected_as_in_fabric() {
     let world = World::new(false, None);
     for (method, path, expected) in [
         ("POST", "/healthz", answer(405, "")),
@@ -163,14 +163,14 @@ async fn other_methods_are_refused_as_in_the_reference() {
 }
 
 #[tokio::test]
-async fn the_version_has_the_shape_of_the_reference() {
+async fn version_response_matches_fabric() {
     let world = World::new(true, None);
     let expected = answer(200, r#"{"CommitSHA":"abc","Version":"1.2.3"}"#);
     assert_eq!(world.plain("GET", "/version", "").await, expected);
 }
 
 #[tokio::test]
-async fn a_logging_spec_is_set_and_read_back_in_its_normal_form() {
+async fn logging_spec_is_read_back_normalized() {
     let world = World::new(false, None);
     let spec = |text: &str| answer(200, &format!("{{\"spec\":\"{text}\"}}\n"));
     assert_eq!(world.plain("GET", "/logspec", "").await, spec("info"));
@@ -194,7 +194,7 @@ async fn a_logging_spec_is_set_and_read_back_in_its_normal_form() {
 }
 
 #[tokio::test]
-async fn a_bad_logging_spec_is_refused_and_the_old_one_stays() {
+async fn invalid_logging_spec_is_rejected_and_old_spec_kept() {
     let world = World::new(false, None);
     world.plain("PUT", "/logspec", r#"{"spec":"warn"}"#).await;
     for (body, reason) in [
@@ -204,7 +204,7 @@ async fn a_bad_logging_spec_is_refused_and_the_old_one_stays() {
         ),
         ("", "EOF"),
         ("[]", "expected an object"),
-        (r#"{"spec":5}"#, "spec is 5, but a text is expected"),
+        (r#"{"spec":5}"#, "spec must be a string, got 5"),
         ("{", "EOF"),
     ] {
         let (status, told) = world.plain("PUT", "/logspec", body).await;
@@ -241,7 +241,7 @@ async fn oversized_logging_spec_is_refused_with_the_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_logging_spec_that_never_comes_is_not_waited_for() {
+async fn stalled_logging_spec_body_times_out() {
     let never = futures::stream::pending::<Result<Bytes, std::io::Error>>();
     let request = Request::builder().method("PUT").uri("/logspec");
     let request = request.body(Body::from_stream(never)).unwrap();
@@ -253,7 +253,7 @@ async fn a_logging_spec_that_never_comes_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn with_tls_what_tells_names_or_changes_something_wants_a_certificate() {
+async fn sensitive_routes_require_certificate_with_tls() {
     let exposition: Exposition = Arc::new(|| ("text/plain", Bytes::from_static(b"up 1\n")));
     let world = World::new(true, Some(exposition));
     for (path, alone, known) in [
@@ -274,7 +274,7 @@ async fn with_tls_what_tells_names_or_changes_something_wants_a_certificate() {
 }
 
 #[tokio::test]
-async fn metrics_are_there_for_a_scraper_alone_by_any_method() {
+async fn metrics_are_served_for_any_method_once_exposed() {
     let exposition: Exposition = Arc::new(|| ("text/plain; version=0.0.4", Bytes::from_static(b"up 1\n")));
     let world = World::new(false, Some(exposition));
     for method in ["GET", "POST"] {

@@ -1,4 +1,4 @@
-//! Envelopes on their way to the orderers of a group. Each reads them at its own pace.
+//! Envelopes in flight to the orderers of a group. Each orderer reads them at its own pace.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,18 +6,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-/// For so long an orderer that is slower than the others gets what a quorum has accepted. Not for longer: orderers remember only
-/// their newest transactions, and would order an old one again.
+/// How long a slow orderer is still sent envelopes that a quorum has accepted. Orderers deduplicate only their most
+/// recent transactions, so an older envelope would be ordered twice.
 const LATE_TIME_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Backlog {
     /// Index of the oldest envelope that is kept.
     first: u64,
-    /// Index of the oldest one that a quorum has not accepted.
+    /// Index of the oldest envelope that a quorum has not accepted.
     open: u64,
     envelopes: VecDeque<(Instant, Bytes)>,
-    /// Most accepted ones that are kept.
+    /// Maximum number of accepted envelopes to keep.
     accepted_max: u64,
 }
 
@@ -35,7 +35,7 @@ impl Backlog {
         self.envelopes.push_back((Instant::now(), envelope));
     }
 
-    /// Index of the next envelope that will come.
+    /// Returns the index of the next envelope to be added.
     pub(super) fn end(&self) -> u64 {
         self.first + self.envelopes.len() as u64
     }
@@ -45,7 +45,7 @@ impl Backlog {
         self.open
     }
 
-    /// A quorum has accepted all before `open`.
+    /// Records that a quorum has accepted all envelopes before `open`.
     pub(super) fn accepted(&mut self, open: u64) {
         self.open = open;
         while self.first < open
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_orderer_that_was_away_gets_only_what_others_lack() {
+    async fn lagging_orderer_receives_only_unaccepted_envelopes() {
         let mut backlog = backlog(5, 100);
         backlog.accepted(3);
         assert_eq!(
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn accepted_envelopes_take_a_bounded_room() {
+    async fn accepted_envelopes_are_bounded() {
         let mut backlog = backlog(5, 2);
         backlog.accepted(4);
         assert_eq!(backlog.envelopes.len(), 3);

@@ -19,17 +19,18 @@ use crate::connection::Connection;
 
 /// Time without a connection after which an orderer counts as unreachable.
 const REACH_TIME_MAX: Duration = Duration::from_secs(5);
-/// Pauses between connection attempts.
+/// Delays between connection attempts.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
-/// Pause after a stream that broke, or that an orderer ended since it cannot take an envelope at the moment.
+/// Delay after a stream breaks, or after an orderer closes it because it temporarily cannot accept an envelope.
 const PAUSE: Duration = Duration::from_millis(100);
-/// An orderer that has not answered for so long gets nothing more until it does. It may stand still, and what it finds when it goes on
-/// is in a block that the others have forgotten: they would order it again.
+/// Sending to an orderer pauses when it has not responded for this long. If it has stalled, it would later process
+/// envelopes that the others have committed and no longer deduplicate, and they would be ordered twice.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
-/// Ends of refusals by BFT orderers that have the envelope: in their pool, or in a block (`docs/spec/bft.md` §3.2).
+/// Suffixes of rejections from BFT orderers that already have the envelope in their pool or in a block
+/// (`docs/spec/bft.md` §3.2).
 const HAS_IT: [&str; 2] = ["request already exists", "request already processed"];
 
-/// What has become of the envelope with this index at an orderer.
+/// The state of one envelope at one orderer.
 #[derive(Debug)]
 pub(super) struct Vote {
     pub(super) orderer: usize,
@@ -82,7 +83,8 @@ impl Member {
         more.is_ok()
     }
 
-    /// The next envelope to send, with its index. None: the others have accepted the rest long ago.
+    /// Returns the next envelope to send and its index, or `None` if the remaining ones were accepted by the other
+    /// orderers too long ago.
     fn take(&mut self) -> Option<(u64, Bytes)> {
         let backlog = self.backlog.borrow();
         let taken = backlog.get(self.next);
@@ -131,7 +133,7 @@ impl Member {
                     if let Some((index, envelope)) = self.take() {
                         unanswered.push_back((index, Instant::now()));
                         self.vote(index, DeliveryState::Sent).await;
-                        let _ = sender.send(envelope).await; // the answers tell why it has ended
+                        let _ = sender.send(envelope).await; // the response stream reports any error
                     }
                 }
             }
@@ -154,7 +156,7 @@ impl Member {
         }
     }
 
-    /// The orderer has refused an envelope, and not read those behind it.
+    /// Handles a rejected envelope. The orderer has not read the subsequent ones.
     async fn refused(&mut self, index: u64, status: i32, info: String) {
         self.next = index + 1;
         if HAS_IT.iter().any(|end| info.ends_with(end)) {
@@ -168,7 +170,7 @@ impl Member {
             sleep(PAUSE).await;
             self.next = index;
         } else {
-            // If the others refuse it too, those behind it are not to be ordered.
+            // If the other orderers reject it too, the subsequent envelopes must not be ordered.
             let _ = self.backlog.wait_for(|backlog| backlog.open() > index).await;
         }
     }

@@ -1,4 +1,4 @@
-//! One broadcast stream to all orderers of a BFT channel, which the caller uses like one to a single orderer.
+//! A broadcast stream to all orderers of a BFT channel, with the same interface as a stream to a single orderer.
 //!
 //! ```text
 //! BroadcastSender ──> Backlog ──┬──> Member: a stream to one orderer ──┬──> Tally ──> BroadcastAnswers
@@ -6,7 +6,7 @@
 //!                               └──> Member ───────────────────────────┘   has it
 //! ```
 //!
-//! Members do not wait for each other, so one that is slow, dead or lying holds up nobody.
+//! Members do not wait for each other, so a slow, crashed or Byzantine orderer does not block the others.
 
 mod backlog;
 mod member;
@@ -29,10 +29,10 @@ use backlog::Backlog;
 use member::{DeliveryState, Member, Vote};
 use tally::Tally;
 
-/// Start of the refusal of an envelope that was sent to nobody.
+/// Prefix of the rejection of an envelope that was not sent to any orderer.
 pub(crate) const TOO_FEW: &str = "too few orderers can be reached";
 
-/// Answers that wait to be counted.
+/// Maximum number of responses waiting to be counted.
 const VOTES_MAX: usize = 1024;
 /// Accepted envelopes that are kept for orderers a little slower than the others.
 const ACCEPTED_MAX: usize = 256;
@@ -58,14 +58,14 @@ impl Orderer {
         Ok(connection)
     }
 
-    /// The next stream connects again, which tells whether the orderer can be reached.
+    /// Drops the connection, so that the next stream reconnects and detects whether the orderer is reachable.
     async fn forget_connection(&self) {
         *self.connection.lock().await = None;
     }
 }
 
 impl BroadcastGroup {
-    /// Does not connect yet.
+    /// Creates a group without connecting.
     pub fn new(orderers: impl IntoIterator<Item = Target>) -> Self {
         let orderer = |target| {
             Arc::new(Orderer {
@@ -76,17 +76,17 @@ impl BroadcastGroup {
         Self(orderers.into_iter().map(orderer).collect())
     }
 
-    /// The present connection to an orderer, by its place.
+    /// Returns the current connection to the orderer at this index.
     pub(crate) async fn connection(&self, place: usize) -> Result<Connection, ConnectError> {
         self.0[place].connection().await
     }
 
-    /// Opens a stream to all, for channels with so many consenters. An envelope is acknowledged once a quorum of them has it, and
-    /// refused once more refuse it than may lie. Orderers that have it already count as well.
+    /// Opens a stream to all orderers of a channel with `consenters` members. An envelope is acknowledged once a quorum
+    /// has it, including orderers that already had it, and rejected once more than f orderers reject it.
     ///
-    /// At level [`Committed`](Acknowledge::Committed) more orderers must answer than may be faulty, however few the group has.
-    /// Otherwise the outcome is reported as unknown. [`Client::bft_broadcast`](crate::Client::bft_broadcast) waits for the block
-    /// instead.
+    /// At level [`Committed`](Acknowledge::Committed), more than f orderers must respond, regardless of the group's
+    /// size. Otherwise the outcome is reported as unknown. [`Client::bft_broadcast`](crate::Client::bft_broadcast)
+    /// waits for the block instead.
     ///
     /// Must be called within a tokio runtime, which drives the stream.
     pub fn open(&self, consenters: usize, options: BroadcastOptions) -> (BroadcastSender, BroadcastAnswers) {
@@ -97,7 +97,8 @@ impl BroadcastGroup {
         self.open_with(tally, options)
     }
 
-    /// The same for callers that verify the blocks: at any level, faulty orderers alone may have acknowledged an envelope.
+    /// Like [`open`](Self::open), for callers that verify the blocks. At any level, an acknowledgement may come from
+    /// faulty orderers only.
     pub(crate) fn open_unconfirmed(
         &self,
         consenters: usize,
@@ -106,7 +107,7 @@ impl BroadcastGroup {
         self.open_with(Tally::new(self.0.len(), consenters), options)
     }
 
-    /// Whether the group has so many correct orderers that their answers alone prove a commit.
+    /// Whether the group has enough correct orderers for their responses alone to prove a commit.
     pub(crate) fn outnumbers_faulty(&self, consenters: usize) -> bool {
         self.0.len() > 2 * bft::faulty_max(consenters)
     }
@@ -122,7 +123,7 @@ impl BroadcastGroup {
     }
 }
 
-/// Passes envelopes on and answers them, up to the first refusal.
+/// Forwards envelopes and responds to them, until the first rejection.
 async fn run(
     group: BroadcastGroup,
     mut tally: Tally,
@@ -176,11 +177,11 @@ fn count(tally: &mut Tally, vote: Vote) {
     }
 }
 
-/// Passes on the answers that are certain; false after a refusal.
+/// Forwards the responses that are decided. Returns false after a rejection.
 fn answer(tally: &mut Tally, answers: &mpsc::Sender<Bytes>) -> bool {
     while let Some(answer) = tally.next_answer() {
         let is_refusal = answer.status != Status::Success as i32;
-        // There is room for an answer to each envelope in the window.
+        // The channel has capacity for one response per envelope in the window.
         let sent = answers.try_send(answer.encode_to_vec().into());
         if is_refusal || sent.is_err() {
             return false;

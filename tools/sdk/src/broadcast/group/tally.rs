@@ -1,4 +1,4 @@
-//! Counts what the orderers of a group answer, as Fabric's gateways do: an envelope is accepted once a quorum has it.
+//! Counts the responses of a group's orderers, as Fabric's gateways do: an envelope is accepted once a quorum has it.
 
 use std::collections::VecDeque;
 
@@ -9,26 +9,26 @@ use protos::wire::orderer::BroadcastResponse;
 use super::TOO_FEW;
 use crate::broadcast::OUTCOME_UNKNOWN;
 
-/// Why an orderer does not count as one that has the envelope.
+/// The reason why an orderer is not counted as having the envelope.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Objection {
-    /// Its answer.
+    /// The orderer rejected the envelope with this response.
     Refused(BroadcastResponse),
-    /// Its stream ended before it answered. It may have the envelope.
+    /// The stream ended before the orderer responded. The orderer may have the envelope.
     Unanswered(String),
-    /// It cannot be reached, and was not sent the envelope.
+    /// The orderer is unreachable, and was not sent the envelope.
     Unreachable(String),
 }
 
-/// Answers to the envelopes of a stream, in their order.
+/// Decides the responses to a stream's envelopes, in order.
 #[derive(Debug)]
 pub(super) struct Tally {
     orderers: usize,
-    /// How many must accept an envelope.
+    /// The number of orderers that must accept an envelope.
     needed: usize,
-    /// How many may refuse an envelope without it being refused.
+    /// The number of rejections that an envelope tolerates.
     refusals_max: usize,
-    /// Index of the oldest envelope without an answer.
+    /// Index of the oldest envelope without a response.
     first: u64,
     open: VecDeque<Votes>,
 }
@@ -36,14 +36,15 @@ pub(super) struct Tally {
 #[derive(Debug, Default)]
 struct Votes {
     accepted: usize,
-    /// Orderers that were sent it.
+    /// The orderers that the envelope was sent to.
     sent_to: Vec<usize>,
-    /// By orderer, each at most once.
+    /// At most one objection per orderer.
     objections: Vec<(usize, Objection)>,
 }
 
 impl Votes {
-    /// One orderer that has it is enough: it keeps it until there is a quorum again.
+    /// Whether any orderer may have the envelope. One is enough, because it keeps the envelope until a quorum is
+    /// available again.
     fn may_be_ordered(&self) -> bool {
         let broke_off = |(_, objection): &(usize, Objection)| matches!(objection, Objection::Unanswered(_));
         let has_objected = |orderer: &usize| self.objections.iter().any(|(of, _)| of == orderer);
@@ -52,7 +53,8 @@ impl Votes {
 }
 
 impl Tally {
-    /// For `orderers` of a channel with `consenters`. If some are not listed, those that are must do without as many faulty ones.
+    /// Creates a tally for `orderers` of a channel's `consenters`. Even if some are not listed, up to f of the listed
+    /// ones may be faulty.
     pub(super) fn new(orderers: usize, consenters: usize) -> Self {
         let honest = orderers.saturating_sub(bft::faulty_max(consenters));
         let needed = bft::quorum(consenters).min(honest).max(1);
@@ -65,12 +67,12 @@ impl Tally {
         }
     }
 
-    /// Raises the number of orderers that must accept an envelope, even above the number that there are.
+    /// Raises the number of orderers that must accept an envelope, possibly above the group's size.
     pub(super) fn require(&mut self, needed: usize) {
         self.needed = self.needed.max(needed);
     }
 
-    /// Index of the oldest envelope without an answer.
+    /// Returns the index of the oldest envelope without a response.
     pub(super) fn first(&self) -> u64 {
         self.first
     }
@@ -79,7 +81,7 @@ impl Tally {
         self.open.is_empty()
     }
 
-    /// The next envelope is sent.
+    /// Adds the next envelope.
     pub(super) fn add(&mut self) {
         self.open.push_back(Votes::default());
     }
@@ -93,7 +95,7 @@ impl Tally {
         }
     }
 
-    /// An orderer has the envelope with this index. One that has objected may change its mind.
+    /// Records that an orderer has the envelope at `index`, replacing any earlier objection.
     pub(super) fn accept(&mut self, orderer: usize, index: u64) {
         if let Some(votes) = self.votes(index) {
             votes.objections.retain(|(of, _)| *of != orderer);
@@ -108,13 +110,13 @@ impl Tally {
         }
     }
 
-    /// None if it has its answer.
+    /// Returns `None` if the envelope is already decided.
     fn votes(&mut self, index: u64) -> Option<&mut Votes> {
         let place = usize::try_from(index.checked_sub(self.first)?).ok()?;
         self.open.get_mut(place)
     }
 
-    /// The answer to the oldest envelope without one, if that is certain.
+    /// Returns the response for the oldest pending envelope, if it is decided.
     pub(super) fn next_answer(&mut self) -> Option<BroadcastResponse> {
         let answer = self.judge(self.open.front()?)?;
         self.open.pop_front();
@@ -144,12 +146,13 @@ impl Tally {
         if refusals.clone().count() > self.refusals_max {
             return refusals.next_back().cloned();
         }
-        // Whoever has neither got it nor objected is still connecting, and may be sent it in a moment.
+        // An orderer that has neither received the envelope nor objected is still connecting, and may receive it
+        // shortly.
         let is_certain = votes.may_be_ordered() || votes.objections.len() == self.orderers;
         is_certain.then(|| self.out_of_reach(votes))
     }
 
-    /// Too many neither accept nor refuse it.
+    /// Builds the response when too many orderers have neither accepted nor rejected the envelope.
     fn out_of_reach(&self, votes: &Votes) -> BroadcastResponse {
         let reason = votes
             .objections
@@ -198,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_must_have_an_envelope_and_one_member_alone_refuses_none() {
+    fn quorum_accepts_and_single_rejection_is_ignored() {
         for (orderers, consenters, needed) in
             [(4, 4, 3), (7, 7, 5), (6, 6, 4), (3, 4, 2), (1, 4, 1), (5, 4, 3)]
         {
@@ -217,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn commit_needs_more_answers_than_members_may_be_faulty() {
+    fn commit_needs_more_than_f_responses() {
         for (orderers, consenters, faulty) in [(2, 4, 1), (3, 7, 2), (4, 7, 2)] {
             let mut tally = of(orderers, consenters);
             tally.require(faulty + 1);
@@ -233,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_more_members_refuse_than_may_lie_is_refused() {
+    fn more_than_f_rejections_reject_envelope() {
         let mut tally = of(4, 4);
         tally.accept(0, 0);
         tally.object(1, 0, refused("a"));
@@ -244,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_may_accept_what_it_has_refused_before() {
+    fn member_may_accept_after_rejecting() {
         let mut tally = of(4, 4);
         tally.accept(0, 0);
         tally.accept(1, 0);
@@ -254,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_come_in_the_order_of_the_envelopes() {
+    fn responses_are_in_envelope_order() {
         let mut tally = of(4, 4);
         tally.add();
         (0..3).for_each(|orderer| tally.accept(orderer, 1));
@@ -267,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_that_can_be_reached_are_told_from_those_that_may_have_it() {
+    fn unreachable_is_distinguished_from_unknown_outcome() {
         let unreachable = || Objection::Unreachable("nobody listens".to_owned());
         let mut tally = of(4, 4);
         (0..2).for_each(|orderer| tally.object(orderer, 0, unreachable()));

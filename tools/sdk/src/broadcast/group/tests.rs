@@ -8,10 +8,10 @@ use crate::broadcast::BroadcastError;
 use crate::fake_orderer::{FORBIDDEN, FakeOrderer, Faults, target};
 
 const COUNT: u8 = 50;
-/// Far below what it takes to give an orderer up.
+/// Far shorter than the timeout for an unresponsive orderer.
 const SOON: Duration = Duration::from_secs(5);
 
-/// An orderer with an order of its own.
+/// Starts an orderer with its own chain.
 async fn orderer(faults: Faults) -> (Arc<FakeOrderer>, SocketAddr) {
     FakeOrderer::start(faults, 1, None).await
 }
@@ -25,7 +25,7 @@ fn envelopes() -> Vec<Bytes> {
     (0..COUNT).map(|i| Bytes::from(vec![0x0a, 1, i])).collect()
 }
 
-/// Sends all envelopes to a channel of four, and waits for their answers.
+/// Sends all envelopes to a four-member channel and waits for the responses.
 async fn submit(orderers: [SocketAddr; 4]) -> Result<u64, BroadcastError> {
     let options = BroadcastOptions {
         in_flight_max: 8,
@@ -47,7 +47,7 @@ async fn submit(orderers: [SocketAddr; 4]) -> Result<u64, BroadcastError> {
     let submitted = async { tokio::join!(send, receive).1 };
     timeout(SOON, submitted)
         .await
-        .expect("nobody waits for one of four")
+        .expect("one failed orderer of four does not block the stream")
 }
 
 fn ordered(orderer: &FakeOrderer) -> Vec<Bytes> {
@@ -58,7 +58,7 @@ fn ordered(orderer: &FakeOrderer) -> Vec<Bytes> {
 }
 
 #[tokio::test]
-async fn one_member_of_four_that_fails_holds_up_nobody() {
+async fn one_failed_member_of_four_does_not_block() {
     let (_, first) = orderer(Faults::default()).await;
     let (_, second) = orderer(Faults::default()).await;
     let (_, third) = orderer(Faults::default()).await;
@@ -111,7 +111,7 @@ async fn each_member_gets_every_envelope_in_order() {
 }
 
 #[tokio::test]
-async fn with_one_dead_a_late_one_is_waited_for() {
+async fn slow_member_is_awaited_when_another_is_down() {
     let late = Faults {
         stall_at: Some((7, Duration::from_millis(300))),
         ..Faults::default()
@@ -126,7 +126,7 @@ async fn with_one_dead_a_late_one_is_waited_for() {
 }
 
 #[tokio::test]
-async fn members_that_have_an_envelope_already_count() {
+async fn members_that_already_have_envelope_are_counted() {
     let knows = |text| Faults {
         refuse_at: Some(0),
         refuse_with: Some((503, text)),
@@ -142,7 +142,7 @@ async fn members_that_have_an_envelope_already_count() {
 }
 
 #[tokio::test]
-async fn what_two_of_four_refuse_ends_the_stream() {
+async fn rejection_by_two_of_four_ends_stream() {
     let refusing = Faults {
         refuse_at: Some(7),
         ..Faults::default()
