@@ -45,7 +45,7 @@ async fn ordain_signs_a_config_update_and_envelopes_with_keys_in_a_token() {
     let output = broadcast();
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
-    assert_contains(&said, "pkcs11.yaml: token \"ForOrdain\" refuses the PIN");
+    assert_contains(&said, "pkcs11.yaml: token \"ForOrdain\" rejected the PIN");
     assert!(!said.contains(PIN), "{said}");
 }
 

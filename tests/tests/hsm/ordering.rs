@@ -18,8 +18,8 @@ use tests::fixture::network::{Network, NetworkSpec};
 use crate::assert_contains;
 use crate::softhsm::{PIN, SoftHsm};
 
-const FAILS: &str = "nothing is signed until the HSM is back";
-const IS_BACK: &str = "the HSM is back: token";
+const FAILS: &str = "signing is suspended until the HSM recovers";
+const IS_BACK: &str = "the HSM has recovered: token";
 const CKR_PIN_INCORRECT: u64 = 0xa0;
 
 /// A cluster whose members have their keys in these tokens.
@@ -185,7 +185,7 @@ async fn a_token_that_hangs_fails_until_it_answers_again() {
     until_logged(&cluster, 0, FAILS).await;
     assert_contains(
         &get(&cluster, 0, "/readyz?verbose").await.1,
-        "has not answered within 10s",
+        "did not respond within 10s",
     );
     fs::remove_file(tokens[0].path("hang")).unwrap();
     until_logged(&cluster, 0, IS_BACK).await;
@@ -201,7 +201,7 @@ async fn a_pin_that_a_token_has_begun_to_refuse_is_tried_once() {
     let _load = Load::start(&cluster, &[0], &oracle, LoadSpec::default());
     hsm.unplug();
     hsm.make_token("another");
-    until_logged(&cluster, 0, "refuses the PIN").await;
+    until_logged(&cluster, 0, "rejected the PIN").await;
     let tries = hsm.calls("initialize").len();
     until("more tries", TIMEOUT, || {
         hsm.calls("initialize").len() > tries + 2

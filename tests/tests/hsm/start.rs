@@ -96,7 +96,7 @@ fn a_wrong_or_missing_pin_ends_the_start_and_is_not_printed() {
     network
         .node
         .set_variable("ORDERER_GENERAL_BCCSP_PKCS11_PIN", &format!("{PIN}7"));
-    let expected = "refuses the PIN (C_Login returned CKR_PIN_INCORRECT)";
+    let expected = "rejected the PIN (C_Login returned CKR_PIN_INCORRECT)";
     assert_contains(&refusal(&mut network), expected);
     network.node.set_variable("ORDERER_GENERAL_BCCSP_PKCS11_PIN", "");
     assert_contains(&refusal(&mut network), "requires a login; set Pin");
@@ -184,7 +184,7 @@ fn a_key_on_p384_signs_but_not_for_another_certificate() {
         SIGNED,
     );
     let other = check(&hsm, &network, &[("ORDERER_GENERAL_BCCSP_PKCS11_ALTID", "large")]);
-    assert_contains(&other, "signs with another key than that of the certificate");
+    assert_contains(&other, "signed with a key that does not match the certificate");
 }
 
 /// Servers rely on this to supervise the threads.

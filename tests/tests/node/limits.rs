@@ -141,7 +141,7 @@ async fn a_block_that_is_too_large_to_join_with_is_refused_and_the_log_names_the
     let refused = network.join_with(network.genesis()).await;
     assert_eq!(
         refused.expect_err("it is larger").to_string(),
-        "the node refused (400): cannot read form from request body: http: request body too large"
+        "the node rejected the request (400): cannot read form from request body: http: request body too large"
     );
     let limit = "it may have 2048 bytes (ChannelParticipation.MaxRequestBodySize)";
     network.node.wait_for(limit, TIMEOUT);

@@ -399,7 +399,7 @@ async fn status_shows_a_cluster_well_then_without_a_node_then_without_a_quorum()
     let gone = address(&cluster, others[0]);
     let shown = status_until(&connection, 1, "(member_missing)");
     assert!(
-        shown.contains(&format!("unreachable {gone}: no answer from ")),
+        shown.contains(&format!("unreachable {gone}: no response from ")),
         "{shown}"
     );
     assert!(

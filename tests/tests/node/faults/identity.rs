@@ -203,7 +203,7 @@ async fn a_broken_genesis_block_is_refused_with_its_fault_and_leaves_nothing_beh
     let again = network.join_with(&good).await.expect_err("it is there");
     assert_eq!(
         again.to_string(),
-        "the node refused (405): cannot join: channel already exists"
+        "the node rejected the request (405): cannot join: channel already exists"
     );
 }
 

@@ -61,7 +61,7 @@ fn a_lag_that_does_not_shrink_is_a_problem_with_its_time() {
     assert_eq!(status.nodes[1].state, NOT_READY);
     assert_eq!(
         status.nodes[1].channels[0].said.reasons[0].message,
-        "2 blocks are missing here that other nodes have, and none has come for 5 min"
+        "2 blocks are missing here that other nodes have, and none has arrived for 5 min"
     );
 }
 

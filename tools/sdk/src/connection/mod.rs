@@ -462,10 +462,13 @@ mod tests {
     #[tokio::test]
     async fn tls_and_http1_servers_are_detected_immediately() {
         let (alert, line): (&[u8], &[u8]) = (&[0x15, 3, 3, 0, 2, 2, 70], b"HTTP/1.1 400 Bad Request\r\n\r\n");
-        for (answer, told) in [(alert, "it wants TLS"), (line, "it speaks HTTP/1")] {
+        for (answer, told) in [
+            (alert, "the server requires TLS"),
+            (line, "the server uses HTTP/1"),
+        ] {
             let error = connect_to(answer).await.unwrap_err().to_string();
             assert!(
-                error.starts_with("no HTTP/2 with 127.0.0.1:") && error.ends_with(told),
+                error.starts_with("cannot establish HTTP/2 with 127.0.0.1:") && error.ends_with(told),
                 "{error}"
             );
         }

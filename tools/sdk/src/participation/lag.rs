@@ -42,7 +42,7 @@ mod tests {
         let told = |missing, time| stalled(missing, time).unwrap();
         assert_eq!(
             told(1, minutes(1)),
-            "1 block is missing here that other nodes have, and none has come for 1 min"
+            "1 block is missing here that other nodes have, and none has arrived for 1 min"
         );
         assert!(told(62, minutes(119)).ends_with("for 119 min"));
         assert!(told(62, minutes(180)).ends_with("for 3 h"));

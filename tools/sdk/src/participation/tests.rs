@@ -188,8 +188,11 @@ fn rejection_includes_node_reason() {
     );
     assert_eq!(
         error.to_string(),
-        "the node refused (405): cannot join: channel already exists"
+        "the node rejected the request (405): cannot join: channel already exists"
     );
     let error = refused(StatusCode::NOT_FOUND, b"404 page not found\n");
-    assert_eq!(error.to_string(), "the node refused (404): 404 page not found");
+    assert_eq!(
+        error.to_string(),
+        "the node rejected the request (404): 404 page not found"
+    );
 }

@@ -249,7 +249,10 @@ async fn stalled_logging_spec_body_times_out() {
     let reply = world.router.oneshot(request).await.unwrap();
     assert_eq!(reply.status(), 400);
     let body = reply.into_body().collect().await.unwrap().to_bytes();
-    assert_eq!(&body[..], b"{\"error\":\"the body has not come within 10s\"}\n");
+    assert_eq!(
+        &body[..],
+        b"{\"error\":\"timed out after 10s waiting for the request body\"}\n"
+    );
 }
 
 #[tokio::test]
