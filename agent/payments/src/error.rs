@@ -1,4 +1,4 @@
-//! Errors of payments.
+//! Payment errors.
 
 use std::fmt;
 
@@ -8,26 +8,26 @@ use crate::wire::payments::Verdict;
 use state::fold::Code;
 use state::store::StoreError;
 
-/// Why a payment or another operation on a payment channel failed.
+/// An error from a payment or another operation on a payment channel.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum PaymentError {
-    /// No such payment channel here.
-    #[error("there is no payment channel {id}; `payment list` shows those that there are")]
+    /// This agent has no such payment channel.
+    #[error("there is no payment channel {id}; run `payment list` to see the existing ones")]
     Unknown {
-        /// As it was asked for.
+        /// The requested ID.
         id: String,
     },
     #[error(
-        "no agent of a member called {name} is connected; start it, and name its address in the settings if it is not there"
+        "the agent of member {name} is not connected; start it, and add its address to the settings if it is missing"
     )]
     NoPartner {
-        /// As it was asked for.
+        /// The requested name.
         name: String,
     },
     /// The partner has declined the offer.
     #[error("the other member has declined: {0}")]
     Declined(String),
-    #[error("the balance in the payment channel does not cover it")]
+    #[error("insufficient balance in the payment channel")]
     Poor,
     /// The members did not agree on the change.
     #[error("{0}")]
@@ -36,91 +36,93 @@ pub enum PaymentError {
     Request(#[from] RequestError),
     /// A dispute started before the request was decided.
     #[error(
-        "the payment channel is being closed; whether this counts is decided by the newest state that is shown there"
+        "the payment channel is being closed; the newest state registered in the dispute determines whether \
+         this request takes effect"
     )]
     Undecided,
     /// The state comes from a backup and may be outdated.
     #[error(
-        "the payment channel comes from a backup, and is closed as soon as the partner or a guard has shown its newest state; \
-         start one of them. If nobody has that any more, `payment close --from-backup` closes it as it was when the backup was \
-         made: what was paid to this member since then is lost"
+        "the payment channel was restored from a backup and will be closed once the partner or a guard \
+         provides its newest state; start one of them. If neither has that state, `payment close \
+         --from-backup` closes the channel with the state in the backup, and payments received since the \
+         backup are lost"
     )]
     Unchecked,
     /// The records were an old copy.
     #[error(
-        "this agent goes by a backup or an old copy of its records, so it signs nothing more in the payment channel, and closes it with \
-         the newest state; `payment open` makes a new one"
+        "this agent is running on a backup or an old copy of its records, so it has stopped signing in this \
+         payment channel and will close it with the newest state; run `payment open` to open a new one"
     )]
     OldCopy,
-    /// The partner stays with another agent of the same account.
+    /// The partner is connected to another agent with the same account.
     #[error(
-        "another agent with the key of this account answers the partner, from {address}, and this one pays nothing meanwhile; stop the one \
-         that runs on a copy"
+        "another agent with the key of this account is connected to the partner from {address}, so this \
+         agent cannot pay; stop the agent that runs on copied data"
     )]
     OtherAgent {
-        /// From where that one has connected.
+        /// The remote address of the other agent.
         address: String,
     },
     /// The setup or the settings do not allow the dispute window.
-    #[error("the payment channel is not opened: {0}")]
+    #[error("cannot open the payment channel: {0}")]
     Window(String),
-    /// Neither member puts money in.
-    #[error("nobody puts money into the payment channel")]
+    /// Neither member makes a deposit.
+    #[error("at least one member must make a deposit into the payment channel")]
     NoDeposit,
-    /// An account does not cover its deposit.
-    #[error("{who} has {has} {asset} free, and not the {wanted} to put in")]
+    /// An account's balance is less than its deposit.
+    #[error("insufficient balance: {who} has {has} {asset} available, but the deposit is {wanted}")]
     TooLittle {
-        /// Which member.
+        /// The member with the insufficient balance.
         who: String,
-        /// Its free balance.
+        /// The member's available balance.
         has: u64,
-        /// Its deposit.
+        /// The required deposit.
         wanted: u64,
-        /// Of which asset.
+        /// The name of the asset.
         asset: String,
     },
     /// Sub-channels have to be settled first.
-    #[error("the payment channel has sub-channels; settle those first")]
+    #[error("the payment channel has sub-channels; settle them first")]
     HasSubs,
-    #[error("the channel has no asset {name}; `asset list` shows those that there are")]
+    #[error("the channel has no asset {name}; run `asset list` to see the existing ones")]
     NoAsset {
-        /// As it was asked for.
+        /// The requested name.
         name: String,
     },
     /// The text is not an invoice.
     #[error(transparent)]
     Invoice(#[from] InvoiceError),
-    #[error("a payment goes over 8 other members at most; choose a shorter route")]
+    #[error("a route can have at most 8 intermediate members; choose a shorter route")]
     RouteTooLong,
     /// No payment channel with the next hop has enough balance.
     #[error(
-        "no open payment channel with {partner} has {amount} {asset} on this side; `payment open` makes one"
+        "no open payment channel with {partner} has a local balance of {amount} {asset}; run `payment open` to open one"
     )]
     NoWay {
-        /// As the route names it.
+        /// The partner's name in the route.
         partner: String,
         /// Required amount.
         amount: u64,
         asset: String,
     },
     /// The amount exceeds what this member forwards.
-    #[error("a member on the way passes on {}", forward_limit(asset, *most))]
+    #[error("a member on the route forwards {}", forward_limit(asset, *most))]
     TooMuch {
         asset: String,
-        /// The limit in its settings.
+        /// The limit in the forwarding member's settings.
         most: u64,
     },
     /// The payment has failed and its lock was cancelled.
-    #[error("the payment has come back: {0}")]
+    #[error("the payment was refunded: {0}")]
     GivenBack(String),
     /// The agent's own guard could not store a preimage, so it may not be used.
-    #[error("the agent's own guard does not take it: {0}")]
+    #[error("the agent's local guard rejected the update: {0}")]
     NotGuarded(String),
     /// The replica is behind, so expiries cannot be checked.
     #[error("the agent has not caught up with the ordering channel")]
     NotCurrent,
     /// The ordering channel has rejected the message.
-    #[error("the ordering channel has answered {0}")]
+    #[error("the ordering channel rejected the message with code {0}")]
     Refused(Code),
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -129,7 +131,7 @@ pub enum PaymentError {
 }
 
 impl PaymentError {
-    /// The error that a verdict means for the caller; none if the request takes effect.
+    /// Converts a verdict to the caller's error, or `None` if the request is applied.
     pub(super) fn of(verdict: Verdict) -> Option<Self> {
         match verdict {
             Verdict::Good => None,
@@ -139,30 +141,30 @@ impl PaymentError {
     }
 }
 
-/// What a member passes on, and what the payer can do about it.
+/// Describes a member's forwarding limit and how the payer can work around it.
 fn forward_limit(asset: &str, most: u64) -> String {
     if most == 0 {
         return format!(
             "no {asset}; choose another route, or have that member add {asset}=AMOUNT to its Channel.Forward"
         );
     }
-    format!("{most} {asset} at most; choose another route, or pay in parts")
+    format!("at most {most} {asset}; choose another route, or pay in parts")
 }
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Good => "it takes effect",
-            Self::Poor => "the balance in the payment channel does not cover it",
-            Self::Bad => "the amounts do not fit the payment channel",
-            Self::Locked => "payments over other members, or sub-channels, still have money in the payment channel",
+            Self::Good => "the request was applied",
+            Self::Poor => "insufficient balance in the payment channel",
+            Self::Bad => "the amounts are invalid for this payment channel",
+            Self::Locked => "funds in the payment channel are still locked by routed payments or sub-channels",
             Self::Full => {
-                "the payment channel has as many payments under way, or sub-channels, as it can have; try again later"
+                "the payment channel has reached its limit of pending payments or sub-channels; try again later"
             }
-            Self::Used => "this invoice is paid already, or its payment is under way",
-            Self::Late => "too little time is left for it, or it would take longer than the 7 days that are allowed",
-            Self::Unknown => "it is settled already",
-            Self::Unsafe => "a member could lose money by it",
+            Self::Used => "this invoice is already paid, or its payment is in progress",
+            Self::Late => "the payment would expire too soon, or later than the maximum of 7 days",
+            Self::Unknown => "the payment or sub-channel is already settled",
+            Self::Unsafe => "the change could cause a member to lose money",
         })
     }
 }
@@ -172,12 +174,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paying_in_parts_is_advised_only_where_a_member_passes_something_on() {
+    fn splitting_is_advised_only_for_nonzero_forward_limit() {
         let told = |most| {
             let asset = "eur".to_owned();
             PaymentError::TooMuch { asset, most }.to_string()
         };
-        assert!(told(500).ends_with("500 eur at most; choose another route, or pay in parts"));
+        assert!(told(500).ends_with("at most 500 eur; choose another route, or pay in parts"));
         let nothing = told(0);
         assert!(nothing.contains("eur=AMOUNT to its Channel.Forward"), "{nothing}");
         assert!(!nothing.contains("in parts"), "{nothing}");

@@ -1,4 +1,4 @@
-//! A member's view of a payment channel: what an arbitrator needs to close it.
+//! A member's view of a payment channel, with the data that an arbitrator needs to close it.
 
 use prost::Message as _;
 
@@ -6,7 +6,7 @@ use super::pair::Pair;
 use crate::wire::payments::Newest;
 use state::wire::settlement::{LedgerState, Params, Part, ShownSub, Signed};
 
-/// A payment channel with its sub-channels, as one of its members has it.
+/// One member's view of a payment channel and its sub-channels.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Family {
     /// The terms, which never change.
@@ -15,14 +15,15 @@ pub struct Family {
     pub part: Part,
     /// The newest complete state. None: version 0, which has no signatures.
     pub ledger: Option<Signed>,
-    /// A state that only this member has signed, as far as it knows. The partner may have completed it, so it may be
-    /// enforced too.
+    /// A state for which this member has only its own signature. The partner may have completed it, so it may also be
+    /// enforced.
     pub half: Option<LedgerState>,
     /// The newest complete state of each sub-channel that one of these states locks.
     pub subs: Vec<ShownSub>,
-    /// No more states are signed. If it is still open, it has to be closed.
+    /// No further states are signed. If the payment channel is still open, it must be closed.
     pub is_over: bool,
-    /// The states come from a backup, and no newer ones were received since. It must not be closed with them.
+    /// The states were restored from a backup and not yet verified against the partner or a guard. They must not be
+    /// used to close the payment channel.
     pub is_unchecked: bool,
 }
 
@@ -40,7 +41,7 @@ impl Family {
         }
     }
 
-    /// For a partner that may have lost these states.
+    /// Returns the latest states for a partner that may have lost them.
     pub(super) fn newest(&self) -> Newest {
         Newest {
             ledger: self.ledger.clone(),

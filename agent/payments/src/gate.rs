@@ -11,32 +11,32 @@ use state::replica::gate::{Closed, Current, Gate};
 /// How often the gate is checked for the shortest window, which also keeps its probes scheduled.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Why the copy of the ordering channel cannot be relied on. [`Closed`] has the details.
+/// The reason why the replica of the ordering channel cannot be trusted. [`Closed`] has the details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaFault {
-    /// Most agents have another state.
+    /// The replica's state differs from that of most agents.
     Difference,
-    /// This program cannot fold the next block.
+    /// This agent cannot apply the next block.
     Stuck,
     /// A payment channel may have been closed in blocks that the agent has not read, or cannot respond to.
     Outdated,
-    /// Beats come faster than the interval of the setup.
+    /// Beats arrive faster than the interval in the setup.
     FastClock,
 }
 
 impl fmt::Display for ReplicaFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Difference => "its state differs from that of most others",
+            Self::Difference => "its state differs from that of most other agents",
             Self::Stuck => "it cannot read the next block of the ordering channel",
-            Self::Outdated => "it has seen no new block of the ordering channel for too long",
-            Self::FastClock => "the ordering channel's clock runs faster than its own",
+            Self::Outdated => "it has not received a block from the ordering channel for too long",
+            Self::FastClock => "the ordering channel's clock runs faster than the local clock",
         })
     }
 }
 
 impl Payments {
-    /// Why nothing is accepted at the moment, if that is so in any payment channel.
+    /// Returns the reason why payments are currently rejected in any payment channel, if there is one.
     pub fn distrust(&self) -> Option<ReplicaFault> {
         Some(match self.check_all_windows().err()? {
             Closed::Difference => ReplicaFault::Difference,
@@ -47,13 +47,15 @@ impl Payments {
         })
     }
 
-    /// Why the gate is closed for any action of this member. A channel without a setup has no such actions.
+    /// Returns the reason why the gate blocks any of this member's actions. A channel without a setup has no actions to
+    /// block.
     pub fn gate_closed(&self) -> Option<Closed> {
         let closed = self.gate().check().and(self.check_all_windows()).err();
         closed.filter(|_| !self.awaits_setup())
     }
 
-    /// Whether the channel has no setup yet. The record of a payment channel shows that it has one, which the orderers withhold.
+    /// Returns whether the channel has no setup yet. A stored payment channel proves that a setup exists and that the
+    /// orderers are withholding it.
     pub(super) fn awaits_setup(&self) -> bool {
         self.gate().check().err() == Some(Closed::NoSetup) && self.0.handles.lock().is_empty()
     }
@@ -62,7 +64,7 @@ impl Payments {
         self.0.submitter.gate()
     }
 
-    /// Passes the gate, and waits for one that has only just closed.
+    /// Checks the gate, waiting briefly if it has only just closed.
     pub(crate) async fn current(&self) -> Result<Current, PaymentError> {
         self.gate()
             .check_soon()
@@ -88,8 +90,8 @@ impl Payments {
         loop {
             let verdict = self.check_all_windows();
             match (std::mem::replace(&mut was_open, verdict.is_ok()), verdict) {
-                (true, Err(reason)) => tracing::warn!("no payments are accepted: {reason}"),
-                (false, Ok(_)) => tracing::info!("payments are accepted again"),
+                (true, Err(reason)) => tracing::warn!("not accepting payments: {reason}"),
+                (false, Ok(_)) => tracing::info!("accepting payments again"),
                 _ => {}
             }
             sleep(POLL_INTERVAL).await;

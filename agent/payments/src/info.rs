@@ -15,14 +15,14 @@ use state::wire::settlement::{Balances, Lock, Sub, SubState};
 pub struct PaymentChannelInfo {
     pub id: Id,
     pub partner: Account,
-    /// As the settings name it.
+    /// The partner's name in the settings.
     pub partner_name: String,
     pub assets: Vec<AssetBalance>,
     /// The sub-channels with their balances.
     pub subs: Vec<SubInfo>,
-    /// `opening`, `open`, `closing` or `closed`; `restored` while it is not known whether its state is the newest one.
+    /// `opening`, `open`, `closing` or `closed`; `restored` until its state is verified to be the latest.
     pub stage: String,
-    /// In a dispute, the last beat at which a newer state counts.
+    /// In a dispute, the last beat at which a newer state can be registered.
     pub until: Option<u64>,
 }
 
@@ -43,7 +43,7 @@ pub struct AssetBalance {
 }
 
 impl Payments {
-    /// All payment channels that are not closed for good.
+    /// Lists all payment channels that are not permanently closed.
     pub fn list(&self) -> Vec<PaymentChannelInfo> {
         let handles = self.0.handles.lock().clone();
         let describe = |(id, handle): (Id, Arc<ChannelHandle>)| self.describe(id, &handle);

@@ -1,5 +1,5 @@
-//! Two agents with the key of one account: one of them runs on a copy of the other's folder. A partner stays with the one that
-//! answers, and tells both.
+//! Detects two agents with the same account key, where one runs on a copy of the other's data directory. The partner
+//! keeps the existing connection if it responds, and notifies both agents.
 //!
 //! ```text
 //! first agent <──OtherInstance── partner <──connects── second agent
@@ -20,27 +20,27 @@ use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::{Alive, OtherInstance, PairMessage};
 use state::account::Account;
 
-/// How long the first agent may take to answer, before the second one takes its place.
+/// How long the first agent has to respond before the second one replaces it.
 pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
-/// Before an agent that was refused connects again. Longer than other agents take, so that the first one comes first after a restart of the
-/// partner.
+/// Reconnect delay for a refused agent. Longer than the normal delay, so that the first agent reconnects first after
+/// the partner restarts.
 pub(super) const REFUSED_PAUSE: Duration = Duration::from_secs(10);
-/// How long a partner's word holds. An agent that was refused hears it again with each connection.
+/// How long a partner's notice stays valid. A refused agent receives it again on each connection.
 const NOTICE_LIFETIME: Duration = Duration::from_secs(30);
 const INSTANCE_BYTES: usize = 16;
 
 /// Another agent with the key of this account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtherAgent {
-    /// The partner that has told it, as the settings name it.
+    /// The name, in the settings, of the partner that reported the other agent.
     pub partner: String,
-    /// From where the other one has connected to the partner.
+    /// The address from which the other agent connected to the partner.
     pub address: String,
-    /// The partner stays with the other one, so this one cannot pay it.
+    /// The partner keeps its connection to the other agent, so this agent cannot pay the partner.
     pub is_refused: bool,
 }
 
-/// This instance of the program, and what partners say of others.
+/// The ID of this process, and partners' reports of other processes with the same account.
 pub(crate) struct Instances {
     pub(super) own: Bytes,
     others: Mutex<BTreeMap<Account, (Instant, OtherInstance)>>,
@@ -56,8 +56,8 @@ impl Default for Instances {
 }
 
 impl Instances {
-    /// Takes out of a partner's messages what is about instances, and returns the answer. An error if the partner stays with another
-    /// instance.
+    /// Removes instance messages from a partner's batch and returns the responses. Fails if the partner keeps its
+    /// connection to another instance.
     pub(super) fn hear(
         &self,
         partner: Account,
@@ -80,7 +80,7 @@ impl Instances {
             _ => true,
         });
         if let Some(address) = refused {
-            let why = format!("it stays with another agent of this account, at {address}");
+            let why = format!("the partner is connected to another agent with this account, at {address}");
             return Err(io::Error::new(io::ErrorKind::ConnectionRefused, why));
         }
         if !messages.is_empty() {
@@ -98,18 +98,18 @@ impl Instances {
             return;
         }
         let outcome = if other.is_refused {
-            "the partner stays with that one, and this one does not pay it"
+            "the partner keeps that connection, so this agent cannot pay it"
         } else {
-            "the partner stays with this one"
+            "the partner keeps this agent's connection"
         };
         tracing::error!(
-            "another agent with the key of this account has connected to the partner {partner} from {}; {outcome}. One of the two runs on \
-             a copy: stop that one",
+            "another agent with the key of this account has connected to the partner {partner} from {}; \
+             {outcome}. Stop the agent that runs on copied data",
             other.address
         );
     }
 
-    /// The partner speaks with this agent, so it stays with no other one.
+    /// Clears a refusal, because the partner is now communicating with this agent.
     fn accepted_by(&self, partner: Account) {
         let mut others = self.others.lock();
         if others.get(&partner).is_some_and(|(_, other)| other.is_refused) {
@@ -117,7 +117,7 @@ impl Instances {
         }
     }
 
-    /// From where the other agent has connected to a partner that stays with that one.
+    /// Returns the other agent's address if the partner has refused this agent in its favour.
     pub(crate) fn refused_by(&self, partner: Account) -> Option<String> {
         let others = self.others.lock();
         let (at, other) = others.get(&partner)?;
@@ -137,7 +137,7 @@ fn message(kind: Kind) -> PairMessage {
 }
 
 impl Payments {
-    /// Other agents with the key of this account, as partners have told lately.
+    /// Returns other agents with this account's key that partners have recently reported.
     pub fn other_agents(&self) -> Vec<OtherAgent> {
         let others = self.0.links.instances().others.lock().clone();
         let others = others

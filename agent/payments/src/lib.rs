@@ -6,34 +6,34 @@
 //! send_over() ──> routes: what is next for each hash lock
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`pair`] | how two members agree on states; no I/O |
 //! | [`link`], [`links`] | connections between agents |
-//! | `member_tls` | certificates of agents, and who has issued them |
+//! | `member_tls` | agent certificates and their issuers |
 //! | `instances` | two agents with the key of one account |
 //! | `task`, `callers` | the task of one payment channel, and the callers that wait for it |
-//! | `received` | payments that have come, by number |
+//! | `received` | the numbered log of received payments |
 //! | `records` | the payment channels of a member, with their records |
 //! | `start` | checks before a member accepts messages |
 //! | `restored` | recovery of payment channels from a backup |
-//! | `resumed` | payments that were under way when the agent last ended |
+//! | `resumed` | payments that were in flight when the agent last stopped |
 //! | `gate` | the freshness gate, as payments use it |
 //! | `guards` | guards: agents that also have the newest states |
 //! | `routes` | payments over several members |
 //! | `subs` | sub-channels |
 //! | [`swaps`] | payment channels that hold money of two ordering channels |
 //! | [`Family`] | the contract of a payment channel for the arbitrator |
-//! | `limits` | what others can have without asking |
+//! | `limits` | limits on automatically accepted payment channels |
 //! | `opening`, `closing` | opening and closing on the ordering channel |
-//! | `terms` | what the ordering channel would refuse without a reason |
-//! | [`watch`] | guards, which answer an outdated state with the newest one |
+//! | `terms` | local checks for terms that the ordering channel would reject without giving a reason |
+//! | [`watch`] | guards, which refute an outdated state with the latest one |
 //! | [`arbitrator`] | decides when to close a payment channel, and resolves its contracts |
 //! | [`preimages`] | preimages of hash locks |
 //! | [`wire`] | messages between agents, and records |
-//! | `info`, `waiting`, `error` | status, what payments wait for, and errors |
+//! | `info`, `waiting`, `error` | status, reasons for delayed payments, and errors |
 
-// A module with parts is NAME/mod.rs.
+// A module with submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 pub mod arbitrator;
@@ -129,24 +129,27 @@ pub struct ReceivedPayment {
     pub id: Id,
     pub asset: String,
     pub amount: u64,
-    /// The payer's reference. For an invoice, its hash in hexadecimal digits.
+    /// The payer's reference. For an invoice, its hash in hexadecimal.
     pub reference: Bytes,
 }
 
-/// Limits for what the agent accepts without asking.
+/// Limits on the payment channels and payments that the agent accepts automatically.
 #[derive(Clone, Debug)]
 pub struct Terms {
-    /// Most that this member deposits into a payment channel that another one opens, by asset. 0 for others.
+    /// Maximum deposit, by asset, into a payment channel that another member opens. 0 for unlisted assets.
     pub accept: BTreeMap<String, u64>,
-    /// Most that it has in all payment channels that one organisation has opened, by asset. As `accept` for others.
+    /// Maximum total deposit, by asset, in all payment channels opened by one organisation. Defaults to `accept` for
+    /// unlisted assets.
     pub accept_from_one: BTreeMap<String, u64>,
-    /// Most that it has in all payment channels that others have opened, by asset. Ten times `accept` for others.
+    /// Maximum total deposit, by asset, in all payment channels opened by other members. Defaults to ten times `accept`
+    /// for unlisted assets.
     pub accept_from_all: BTreeMap<String, u64>,
-    /// Shortest dispute window. Within less than four times what a message may need into a block, guards can be too late.
+    /// Shortest dispute window. Guards can be too late if it is less than four times the worst-case delay for including
+    /// a message in a block.
     pub shortest_window: Duration,
     /// Longest dispute window.
     pub longest_window: Duration,
-    /// Most that it forwards in one multi-hop payment, by asset. 0 for others.
+    /// Maximum amount, by asset, forwarded in one multi-hop payment. 0 for unlisted assets.
     pub forward: BTreeMap<String, u64>,
     /// How much earlier the outgoing lock of a forwarded payment expires than the incoming one.
     pub hop_delta: Duration,
@@ -187,7 +190,7 @@ struct Shared {
     accepting: Mutex<limits::PendingAcceptances>,
     /// Incremented when a payment channel is added or removed.
     opened: tokio::sync::watch::Sender<u64>,
-    /// The replica has caught up, so it is known which ones are open.
+    /// Set once the replica has caught up and shows which payment channels are open.
     is_ready: tokio::sync::watch::Sender<bool>,
     offers: Mutex<BTreeMap<Id, oneshot::Sender<Result<Bytes, String>>>>,
     received: broadcast::Sender<ReceivedPayment>,
@@ -201,9 +204,9 @@ struct Shared {
 struct ChannelHandle {
     commands: mpsc::Sender<Command>,
     partner: Account,
-    /// As the settings name it.
+    /// The partner's name in the settings.
     partner_name: String,
-    /// MSP id of the partner's organisation where that has opened it; empty if it is not known.
+    /// MSP ID of the partner's organisation if the partner opened the payment channel; empty if unknown.
     organisation: String,
     /// Dispute window in beats.
     window: u64,
@@ -211,13 +214,13 @@ struct ChannelHandle {
     family: tokio::sync::watch::Sender<Arc<Family>>,
     guarded: GuardedChannel,
     resumed: resumed::ResumedPayments,
-    /// It is open on the ordering channel.
+    /// The payment channel is open on the ordering channel.
     is_open: AtomicBool,
     /// The records were a backup or an old copy.
     is_restored: AtomicBool,
-    /// When the agent has begun with it.
+    /// When the agent added the payment channel.
     added: Instant,
-    /// Cancelled when it is to be closed.
+    /// Cancelled when the payment channel must be closed.
     closing: Ct,
 }
 
@@ -235,12 +238,12 @@ pub struct Parts {
 }
 
 impl Payments {
-    /// Resumes all stored payment channels. To be called on a runtime.
+    /// Resumes all stored payment channels. Must be called within a runtime.
     pub fn start(parts: Parts) -> Result<Self, StoreError> {
         Self::start_with(parts, UnknownChannels::default())
     }
 
-    /// The same with a choice of what becomes of payment channels without a record.
+    /// Like `start`, with a policy for payment channels that have no record.
     pub fn start_with(parts: Parts, unknown_channels: UnknownChannels) -> Result<Self, StoreError> {
         let received_log = ReceivedLog::open(parts.store.clone())?;
         let payments = Self(Arc::new(Shared {
@@ -291,7 +294,7 @@ impl Payments {
         Ok(())
     }
 
-    /// Makes many payments. Assets are indices into those of the payment channel.
+    /// Makes a batch of payments. Assets are given as indices into the payment channel's assets.
     pub async fn pay_all(&self, id: &Id, payments: Vec<Pay>) -> Vec<Result<(), PaymentError>> {
         self.pay_together(id, None, payments).await
     }
@@ -310,7 +313,8 @@ impl Payments {
         }
     }
 
-    /// Closes a payment channel cooperatively once it has no pending multi-hop payments. Returns when all is paid out.
+    /// Closes a payment channel cooperatively once it has no pending multi-hop payments. Returns when all funds are
+    /// paid out.
     pub async fn finish(&self, id: &Id) -> Result<(), PaymentError> {
         let mut family = self.handle(id)?.family.subscribe();
         loop {
@@ -321,7 +325,7 @@ impl Payments {
             if state.locks.is_empty() {
                 match self.request_change(id, None, Change::Finish(Finish {})).await {
                     Ok(_) => return self.wait_until_gone(id).await,
-                    Err(PaymentError::PassedOver(Verdict::Locked)) => {} // since a moment ago
+                    Err(PaymentError::PassedOver(Verdict::Locked)) => {} // a lock was just added
                     Err(error) => return Err(error),
                 }
             }
@@ -329,13 +333,14 @@ impl Payments {
         }
     }
 
-    /// The newest state with both signatures, which is enforced if the payment channel is closed now. None: the first
-    /// balances.
+    /// Returns the latest fully signed state, which would be enforced if the payment channel were closed now. `None`
+    /// means the initial balances.
     pub fn newest(&self, id: &Id) -> Result<Option<Signed>, PaymentError> {
         Ok(self.handle(id)?.family.borrow().ledger.clone())
     }
 
-    /// Subscribes to incoming payments. A slow subscriber misses some; the balances of `list` are still right.
+    /// Subscribes to incoming payments. A slow subscriber misses some payments, but the balances in `list` remain
+    /// correct.
     pub fn received(&self) -> broadcast::Receiver<ReceivedPayment> {
         self.0.received.subscribe()
     }
@@ -345,7 +350,7 @@ impl Payments {
         self.0.handles.lock().keys().cloned().collect()
     }
 
-    /// Changes when a payment channel is added or removed.
+    /// Returns a receiver that is notified when a payment channel is added or removed.
     pub fn opened(&self) -> tokio::sync::watch::Receiver<u64> {
         self.0.opened.subscribe()
     }

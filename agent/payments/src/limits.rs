@@ -1,6 +1,7 @@
-//! What other members can have from this one without asking it: payment channels that it signs, and money that it puts in.
+//! Limits on the payment channels and deposits that this member accepts automatically.
 //!
-//! Accounts are free keys, so the limits are for each organisation, whose certificate a connection shows, and for all together.
+//! Anyone can create accounts, so the limits apply per organisation, as identified by the connection's certificate, and
+//! in total.
 
 use std::collections::BTreeMap;
 use std::iter::zip;
@@ -13,16 +14,17 @@ use state::fold::beats;
 use state::modules::setup;
 use state::wire::settlement::{Params, Part};
 
-/// Most payment channels that one organisation has opened, and most of all. They cost memory, and room at each guard.
+/// Maximum number of payment channels opened by one organisation, and in total. Each uses memory, and storage at each
+/// guard.
 const CHANNELS_MAX: [usize; 2] = [10_000, 50_000];
-/// The same for those that are signed but not in a block, which cost nobody money.
+/// The corresponding limits for payment channels that are signed but not yet in a block, which are free to create.
 const UNOPENED_MAX: [usize; 2] = [256, 2_048];
-/// How many times the deposit for one payment channel all members together can have, unless the settings say otherwise.
+/// The default limit on total deposits, as a multiple of the limit for one payment channel.
 const DEPOSITS: u64 = 10;
-/// Shortest window in beats: four times the fewest that a message may need into a block.
+/// Shortest window in beats: four times the minimum allowance for including a message in a block.
 const WINDOW_BEATS_MIN: u64 = 8;
 
-/// What some members have from this one.
+/// The channels and deposits that a group of members holds with this member.
 #[derive(Default)]
 struct Usage {
     channels: usize,
@@ -44,7 +46,7 @@ impl Usage {
 }
 
 impl Terms {
-    /// Most that this member puts into the payment channels of one organisation, and into those of all.
+    /// Returns this member's deposit limits: per organisation, and in total.
     pub(super) fn deposits_max(&self, asset: &str) -> [u64; 2] {
         let in_one = self.accept.get(asset).copied().unwrap_or(0);
         let of_one = self.accept_from_one.get(asset).copied().unwrap_or(in_one);
@@ -54,7 +56,8 @@ impl Terms {
 }
 
 impl Payments {
-    /// Checks what a member and its organisation have already against the limits. The error is the reason to decline.
+    /// Checks the current usage of a member and its organisation against the limits. The error is the reason for
+    /// declining.
     pub(super) fn judge_limits(
         &self,
         from: Account,
@@ -67,13 +70,13 @@ impl Payments {
             let (who, unopened_max, channels_max) = (who[place], UNOPENED_MAX[place], CHANNELS_MAX[place]);
             if taken.unopened >= unopened_max {
                 return Err(format!(
-                    "it has signed {unopened_max} payment channels that {who} and that are in no block, and signs no more; open \
-                     those, or wait until they can be opened no more"
+                    "it has reached its limit of {unopened_max} payment channels that {who} but that are not \
+                     yet in a block; complete their opening, or wait until they expire"
                 ));
             }
             if taken.channels >= channels_max {
                 return Err(format!(
-                    "it has {channels_max} payment channels that {who}, and takes no more; finish some"
+                    "it has reached its limit of {channels_max} payment channels that {who}; finish some of them"
                 ));
             }
         }
@@ -85,8 +88,9 @@ impl Payments {
                 let has = taken.deposits.get(asset).copied().unwrap_or(0);
                 if *amount > 0 && has.saturating_add(*amount) > limit {
                     return Err(format!(
-                        "it has put {has} {asset} into payment channels that {who}, and puts in {limit} at most; finish one of those, \
-                         ask for less, or wait 20 minutes if one was not opened"
+                        "it has deposited {has} {asset} into payment channels that {who}, and its limit is \
+                         {limit}; finish one of them, request a smaller deposit, or wait 20 minutes if one \
+                         was not opened"
                     ));
                 }
             }
@@ -94,7 +98,7 @@ impl Payments {
         Ok(())
     }
 
-    /// What a member has together with its organisation, and what all have.
+    /// Returns the usage of a member together with its organisation, and the total usage.
     fn taken(&self, from: Account, organisation: &str) -> [Usage; 2] {
         let [mut of_one, mut of_all] = [Usage::default(), Usage::default()];
         let mut add = |account: Account, of: &str, params: &Params, is_open: bool| {
@@ -121,7 +125,8 @@ impl Payments {
         [of_one, of_all]
     }
 
-    /// Within a shorter window nobody could answer an old state in time, and a longer one keeps money away for too long.
+    /// Checks the dispute window. A window that is too short leaves no time to refute an old state, and one that is too
+    /// long ties up funds.
     pub(super) fn judge_window(&self, params: &Params) -> Result<(), String> {
         let Terms {
             shortest_window,
@@ -131,7 +136,7 @@ impl Payments {
         let setup = self.0.replica.read(setup::current);
         let setup = setup.map_err(|error| error.to_string())?;
         if setup.sequence == 0 {
-            return Ok(()); // the first one has just been ordered, and its beats are not known here yet
+            return Ok(()); // the first setup was just ordered, so the beat interval is not known yet
         }
         let shortest = beats(&setup, shortest_window).max(WINDOW_BEATS_MIN);
         let longest = beats(&setup, longest_window);
@@ -140,7 +145,8 @@ impl Payments {
         }
         let seconds = |beats: u64| beats.saturating_mul(setup.interval_ms).div_ceil(1000);
         Err(format!(
-            "its window is {} s, and this member signs windows of {} to {} s (Channel.ShortestWindow and Channel.LongestWindow)",
+            "the window is {} s, but this member accepts windows of {} to {} s (Channel.ShortestWindow and \
+             Channel.LongestWindow)",
             seconds(params.window),
             seconds(shortest),
             seconds(longest)
@@ -148,5 +154,5 @@ impl Payments {
     }
 }
 
-/// Payment channels of others that are on their way to the disk.
+/// Accepted payment channels whose records are still being written.
 pub(super) type PendingAcceptances = BTreeMap<state::modules::settlement::states::Id, Record>;

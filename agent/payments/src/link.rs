@@ -16,7 +16,7 @@ use state::account::{Account, AccountKey, ChannelTag, Claim, Purpose};
 
 /// Largest accepted frame. A state with all its changes has a few hundred KB at most.
 const FRAME_BYTES_MAX: usize = 4 << 20;
-/// Most bytes of messages that share a frame.
+/// Maximum total size of the messages batched into one frame.
 const SHARED_BYTES_MAX: usize = 1 << 20;
 const CHALLENGE_BYTES: usize = 32;
 const HELLO: Purpose = Purpose {
@@ -29,9 +29,9 @@ type Framing<S> = Framed<S, LengthDelimitedCodec>;
 /// An authenticated connection to another member.
 pub struct PeerConnection<S> {
     pub account: Account,
-    /// It asks this agent to guard its payment channels.
+    /// The peer asks this agent to guard its payment channels.
     pub asks_for_guard: bool,
-    /// Distinguishes this instance of its program from others. Empty: an older version.
+    /// Identifies the peer's process. Empty for older versions.
     pub(crate) instance: Bytes,
     framing: Framing<S>,
 }
@@ -54,7 +54,7 @@ pub async fn meet<S: AsyncRead + AsyncWrite + Unpin>(
     meet_as(&Bytes::new(), stream, key, channel, asks_for_guard).await
 }
 
-/// The same for an instance of the program that has a name.
+/// Like `meet`, but also sends an instance ID.
 pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
     instance: &Bytes,
     stream: S,
@@ -77,12 +77,13 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
     framing.send(Bytes::from(hello.encode_to_vec())).await?;
     let theirs = read(framing.next().await)?
         .hello
-        .ok_or_else(|| wrong("no hello"))?;
-    let account = Account::from_bytes(&theirs.account).map_err(|_| wrong("a hello without an account"))?;
+        .ok_or_else(|| wrong("expected a Hello frame"))?;
+    let account =
+        Account::from_bytes(&theirs.account).map_err(|_| wrong("the Hello frame has no valid account"))?;
     if theirs.challenge.len() != CHALLENGE_BYTES {
-        return Err(wrong("a hello without a challenge"));
+        return Err(wrong("the Hello frame has no valid challenge"));
     }
-    // Each signs both hellos, its own first, so a signature cannot be reflected.
+    // Each side signs both hellos, its own first, so a signature cannot be reflected.
     let both = |first: &Hello, second: &Hello| [first.encode_to_vec(), second.encode_to_vec()].concat();
     let signature = key.sign(HELLO, channel, &both(&own, &theirs));
     let proof = Proof {
@@ -96,10 +97,12 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
     framing.send(Bytes::from(proof.encode_to_vec())).await?;
     let proof = read(framing.next().await)?
         .proof
-        .ok_or_else(|| wrong("no proof"))?;
+        .ok_or_else(|| wrong("expected a Proof frame"))?;
     let claim = Claim::new(HELLO, channel, account, &both(&theirs, &own), &proof.signature);
     if !claim.is_some_and(|claim| claim.verify()) {
-        return Err(wrong("it is not the account that it says, or on another channel"));
+        return Err(wrong(
+            "invalid handshake signature: the peer does not own the claimed account or is on another channel",
+        ));
     }
     Ok(PeerConnection {
         account,
@@ -115,7 +118,7 @@ fn read(frame: Option<io::Result<BytesMut>>) -> io::Result<Frame> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> PeerConnection<S> {
-    /// Both directions, for messages about payment channels.
+    /// Splits the connection into its two directions for payment channel messages.
     pub fn split(self) -> (Outgoing<S>, Incoming<S>) {
         let (outgoing, incoming) = self.framing.split();
         (Outgoing(outgoing), Incoming(incoming))
@@ -171,7 +174,7 @@ mod tests {
     use state::testing::key;
 
     #[tokio::test]
-    async fn two_members_know_each_other_by_their_accounts() {
+    async fn handshake_authenticates_both_accounts() {
         let (here, there) = tokio::io::duplex(1024);
         let channel = ChannelTag([1; 32]);
         let (alice, bob) = (key(1), key(2));
@@ -198,14 +201,14 @@ mod tests {
                 count += incoming.messages().await.unwrap().len();
             }
         };
-        // More than a frame may have.
+        // The total exceeds the frame size limit.
         let (said, ()) = tokio::join!(outgoing.say(vec![large; 5]), reading);
         said.unwrap();
     }
 
-    /// It may say the first words of another protocol right behind its proof.
+    /// The peer may send the first bytes of another protocol immediately after its proof.
     #[tokio::test]
-    async fn nothing_is_lost_when_the_connection_is_used_for_something_else() {
+    async fn into_stream_keeps_buffered_bytes() {
         let (here, there) = tokio::io::duplex(1024);
         let channel = ChannelTag([1; 32]);
         let (alice, bob) = (key(1), key(2));
@@ -224,7 +227,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_is_on_another_channel_is_turned_away() {
+    async fn peer_on_another_channel_is_rejected() {
         let (here, there) = tokio::io::duplex(1024);
         let (alice, bob) = (key(1), key(2));
         let (channel, other) = (ChannelTag([1; 32]), ChannelTag([2; 32]));

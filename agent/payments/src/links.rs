@@ -27,21 +27,20 @@ use crate::wire::payments::PairMessage;
 use state::account::{Account, AccountKey, ChannelTag};
 use state::life::TaskGroup;
 
-/// Time limit of the handshake.
+/// Timeout for the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
-/// Pauses after failed attempts.
+/// Backoff after failed connection attempts.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
-/// Outgoing queue of a member. When it is full the connection is dropped, and open messages are sent again on the next
-/// one.
+/// Capacity of a member's outgoing queue. When it is full the connection is dropped, and pending messages are resent on
+/// the next connection.
 const WAITING_MAX: usize = 256;
-/// Most connected members of one organisation.
+/// Maximum number of connected members per organisation.
 const CONNECTIONS_MAX: usize = 1000;
 
-/// What a guard tells an agent whose organisation it cannot know.
-const UNKNOWN_TO_GUARD: &str = "the certificate of the agent (Channel.TLS.Certificate) does not come from the TLS authority of an \
-                                organisation of the channel, so the guard cannot know for whom it would guard; have that authority \
-                                issue one";
+/// The error that a guard returns to an agent whose organisation it cannot identify.
+const UNKNOWN_TO_GUARD: &str = "the agent's certificate (Channel.TLS.Certificate) was not issued by the TLS CA of an organisation in the \
+     channel, so the guard cannot identify the agent's organisation; request a certificate from that CA";
 
 /// An event of a member's connection.
 #[derive(Debug)]
@@ -52,21 +51,21 @@ pub enum PeerEvent {
 
 /// The newest connection to a member.
 struct Outbox {
-    /// Distinguishes it from older connections.
+    /// Distinguishes this connection from older ones.
     number: u64,
     messages: mpsc::Sender<Vec<PairMessage>>,
-    /// MSP id of the organisation that has issued its certificate; empty if it showed none.
+    /// MSP ID of the organisation that issued the peer's certificate; empty if the peer presented none.
     organisation: String,
-    /// The instance of the program at the other end, and from where it has connected.
+    /// The peer's instance ID and remote address.
     instance: Bytes,
     address: String,
-    /// Changes when that instance answers.
+    /// Notified when that instance responds to a liveness check.
     alive: watch::Receiver<()>,
 }
 
 /// Guards payment channels for the organisation at the other end, until the connection closes.
 pub type ServeGuarded = Arc<dyn Fn(Guarded, String) -> BoxFuture<'static, ()> + Send + Sync>;
-/// The same for one account of that organisation.
+/// Like `ServeGuarded`, for one account of that organisation.
 pub type ServeGuardedAccount = Arc<dyn Fn(Guarded, String, Account) -> BoxFuture<'static, ()> + Send + Sync>;
 /// A connection to a guard, or from an agent that asks for one.
 pub type Guarded = Box<dyn Stream>;
@@ -86,10 +85,10 @@ struct Shared {
     tls: Option<MemberTls>,
     to: Mutex<BTreeMap<Account, Outbox>>,
     heard: mpsc::Sender<PeerEvent>,
-    /// The config in force: certificates of its organisations are accepted.
+    /// The current config. Certificates of its organisations are accepted.
     config: watch::Receiver<Arc<Bundle>>,
     instances: Instances,
-    /// The account that each guard has proved, by its address.
+    /// The authenticated account of each guard, by address.
     guard_accounts: Mutex<BTreeMap<String, Account>>,
 }
 
@@ -126,7 +125,7 @@ impl Links {
         &self.0.instances
     }
 
-    /// Stands in for a connection to a member. Returns what is said to it.
+    /// Installs a fake connection to a member and returns the messages sent to it.
     #[cfg(test)]
     pub(crate) fn stand_in(&self, account: Account) -> mpsc::Receiver<Vec<PairMessage>> {
         let (messages, said) = mpsc::channel(WAITING_MAX);
@@ -152,11 +151,11 @@ impl Links {
             .get(&to)
             .is_some_and(|link| link.messages.try_send(messages).is_err())
         {
-            links.remove(&to); // ends the connection, and the next one begins with everything that is open
+            links.remove(&to); // closes the connection; pending messages are resent on the next one
         }
     }
 
-    /// Ends the connection to a member. On the next one both sides repeat everything that is pending.
+    /// Closes the connection to a member. Both sides resend all pending messages on the next connection.
     pub(crate) fn hang_up_on(&self, account: Account) {
         self.0.to.lock().remove(&account);
     }
@@ -182,7 +181,7 @@ impl Links {
         self.listen_for_accounts(listener, &for_any)
     }
 
-    /// The same, with the account that has proved itself on the connection.
+    /// Like `listen`, but also passes the connection's authenticated account.
     pub fn listen_for_accounts(
         &self,
         listener: TcpListener,
@@ -210,7 +209,7 @@ impl Links {
                 let life = links.0.life.clone();
                 life.spawn(async move {
                     if let Err(error) = links.accept(connection, &guarded).await {
-                        tracing::debug!("a member's connection has ended: {error}");
+                        tracing::debug!("connection from a member closed: {error}");
                     }
                 });
             }
@@ -218,7 +217,8 @@ impl Links {
         Ok(())
     }
 
-    /// Keeps a connection to the agent at `address`. The receiver gets its account after the first handshake.
+    /// Maintains a connection to the agent at `address`. The receiver gets the agent's account after the first
+    /// handshake.
     pub fn keep(
         &self,
         address: &str,
@@ -231,7 +231,8 @@ impl Links {
             while !known.is_closed() || known.borrow().is_some() {
                 let partner = *known.borrow();
                 if partner.is_some_and(|partner| links.is_connected(partner)) {
-                    // The other side has connected first. A second connection would replace that one, and so on.
+                    // The other side connected first. Dialling now would make the two sides keep replacing each other's
+                    // connections.
                     sleep(PAUSE).await;
                     continue;
                 }
@@ -241,7 +242,7 @@ impl Links {
                         PAUSE
                     }
                     Err(error) => {
-                        tracing::debug!("no connection to the agent at {address}: {error}");
+                        tracing::debug!("cannot connect to the agent at {address}: {error}");
                         let partner = *known.borrow();
                         if partner.is_some_and(|partner| links.0.instances.refused_by(partner).is_some()) {
                             instances::REFUSED_PAUSE
@@ -289,7 +290,7 @@ impl Links {
         true
     }
 
-    /// Serves an accepted connection, of a partner or of an agent that asks for a guard.
+    /// Serves an accepted connection from a partner or from an agent that requests a guard.
     async fn admit(
         &self,
         connection: impl Stream + 'static,
@@ -355,7 +356,7 @@ impl Links {
         target.open_with_certificate().await.map_err(io::Error::other)
     }
 
-    /// Returns when the connection has closed, or with an error if there was none.
+    /// Returns when the connection has closed. Fails if it could not be established.
     async fn dial(&self, address: &sdk::Address, known: &watch::Sender<Option<Account>>) -> io::Result<()> {
         let (certificate, stream) = self.open(address).await?;
         let met = self.meet(stream, false).await?;
@@ -363,9 +364,9 @@ impl Links {
         let organisation = certificate.and_then(|certificate| organisation_of(&certificate, &config));
         let from = (organisation.unwrap_or_default(), address.to_string());
         match self.serve(met, from, Some(known)).await {
-            // The partner stays with another instance.
+            // The partner keeps its connection to another instance.
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Err(error),
-            Err(error) => tracing::debug!("the connection to the agent at {address} has ended: {error}"),
+            Err(error) => tracing::debug!("connection to the agent at {address} closed: {error}"),
             Ok(()) => {}
         }
         Ok(())
@@ -406,7 +407,7 @@ impl Links {
             .map_err(|_| gone())?;
         let sending = async {
             let mut said = Vec::new();
-            // Queued messages go out in one write, which costs as much as a write for one.
+            // Batch queued messages, because one write costs the same regardless of the number of messages.
             while waiting.recv_many(&mut said, WAITING_MAX).await > 0 {
                 outgoing.say(said.drain(..).flatten().collect()).await?;
             }
@@ -435,7 +436,7 @@ impl Links {
         ended
     }
 
-    /// Accounts are free, so an organisation has a limit for them.
+    /// Registers a connection. Anyone can create accounts, so connections are limited per organisation.
     fn connect(&self, account: Account, outbox: Outbox) -> io::Result<()> {
         let mut links = self.0.to.lock();
         let others = links.iter().filter(|(other, _)| **other != account);
@@ -444,7 +445,7 @@ impl Links {
             .count();
         if count >= CONNECTIONS_MAX {
             return Err(io::Error::other(format!(
-                "{} has {CONNECTIONS_MAX} connections",
+                "{} has reached the limit of {CONNECTIONS_MAX} connections",
                 outbox.organisation
             )));
         }
@@ -452,7 +453,7 @@ impl Links {
         Ok(())
     }
 
-    /// From where another instance of the program is connected for this account, if it answers.
+    /// Returns the address of another instance connected with this account, if that instance responds.
     async fn other_instance(&self, account: Account, instance: &Bytes, address: &str) -> Option<String> {
         let (mut alive, first) = {
             let links = self.0.to.lock();
@@ -471,11 +472,11 @@ impl Links {
     }
 }
 
-/// Ends the connection of an agent whose account is connected from `first` already.
+/// Closes the connection of an agent whose account is already connected from `first`.
 async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(met: PeerConnection<S>, first: String) -> io::Result<()> {
     let (mut outgoing, mut incoming) = met.split();
     outgoing.say(vec![instances::other_instance(first, true)]).await?;
-    // Closed by the other side: this one would take back what it has not read yet.
+    // Wait for the peer to close, because closing here could discard data that it has not read yet.
     let closed = async { while incoming.messages().await.is_ok() {} };
     let _ = timeout(instances::ANSWER_TIME_MAX, closed).await;
     Ok(())

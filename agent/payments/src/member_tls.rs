@@ -18,7 +18,7 @@ pub struct MemberTls {
     pub certificate: PathBuf,
     /// PEM file of its key.
     pub key: PathBuf,
-    /// PEM file of an authority that is trusted beside those of the channel.
+    /// PEM file of a CA that is trusted in addition to the channel's CAs.
     pub ca: PathBuf,
 }
 
@@ -60,7 +60,7 @@ pub(super) fn organisation_of(certificate: &[u8], config: &Bundle) -> Option<Str
     msps.find(is_issuer).map(|msp| msp.name().to_owned())
 }
 
-/// The TLS authorities of all organisations.
+/// Returns the TLS CA certificates of all organisations.
 pub(super) fn roots(config: &Bundle) -> Vec<CertificateDer<'static>> {
     let msps = config.msps().msps();
     let certificates = msps.flat_map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates()));

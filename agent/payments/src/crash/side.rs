@@ -21,16 +21,16 @@ use state::wire::settlement::{Balances, LedgerState, Params, Part, SubState};
 const RECORD: &[u8] = b"pair";
 pub(super) const SUBS: &[u8] = b"sub/";
 pub(super) const PREIMAGES: &[u8] = b"known/";
-/// What each begins with: more than it ever pays.
+/// Initial balance of each member, larger than its total payments.
 const FIRST: u64 = 1_000_000;
 
 pub(super) struct Side {
     pub(super) disk: Disk,
     pub(super) store: Store,
     pub(super) pair: Pair,
-    /// What it was told of, by part.
+    /// The results reported to this member, by party.
     pub(super) told: [BTreeMap<Place, Request>; 2],
-    /// What it has signed of each version.
+    /// The content that this member signed for each version.
     pub(super) signed: BTreeMap<Place, Bytes>,
 }
 
@@ -55,11 +55,11 @@ pub(super) fn params() -> Params {
 fn load(store: &Store, part: Part) -> Pair {
     let view = store.view().unwrap();
     let read = |value: Vec<u8>| Record::decode(&value[..]).unwrap();
-    let record = view.get(RECORD).unwrap().expect("it was kept before");
+    let record = view.get(RECORD).unwrap().expect("the record should be stored");
     let subs = view.scan(SUBS, b"sub0", usize::MAX).unwrap().into_iter();
     let subs = subs.map(|(_, value)| read(value)).collect();
     let mut pair = Pair::new(read(record), subs, key(part as u8 + 1));
-    pair.forget_settled(); // the power may have gone before their records had
+    pair.forget_settled(); // power may have failed before their records were deleted
     pair
 }
 
@@ -91,14 +91,14 @@ impl Side {
         }
     }
 
-    /// Starts again with what its disk still has.
+    /// Restarts from the data that survived on disk.
     pub(super) fn restart(&mut self, seed: u64) {
         self.disk = self.disk.survivor(seed);
         self.store = open(&self.disk);
         self.pair = load(&self.store, self.pair.record().part());
     }
 
-    /// A version has one state, and one signature on it.
+    /// Asserts that each version has only one state and one signature.
     pub(super) fn note_signature(&mut self, sub: &Id, kind: &Kind) {
         let (version, signed) = match kind {
             Kind::Propose(propose) => (version(sub, &propose.state), propose.state.clone()),
@@ -115,7 +115,7 @@ impl Side {
         found.unwrap().is_some()
     }
 
-    /// It pays by itself, and has the preimages that it was shown.
+    /// Builds a context in which the member originates its payments and knows the preimages that it has received.
     pub(super) fn context(&self, secrets: u8) -> PairContext {
         let about = |secret: u8| {
             let hash = hash(&[secret; 32]);
@@ -134,7 +134,7 @@ impl Side {
         }
     }
 
-    /// What has to be on disk after a step.
+    /// Returns the writes that a step requires.
     pub(super) fn writes(&self, steps: &Steps) -> Writes {
         let mut writes = Writes::new();
         if steps.ledger.is_changed {

@@ -25,7 +25,7 @@ pub(super) struct Informer<M> {
     pub(super) params: Params,
     pub(super) partner: Option<Account>,
     pub(super) wanted: watch::Receiver<WantedStates>,
-    /// Of all guards; this guard's is at `index`.
+    /// The statuses of all guards. This guard's status is at `index`.
     pub(super) statuses: watch::Sender<Vec<GuardStatus>>,
     pub(super) index: usize,
 }
@@ -42,7 +42,7 @@ impl<M: GuardedMember> Informer<M> {
                 let (id, guard) = (hex::encode(channel_id(&self.params)), self.guard.name());
                 tracing::warn!("payment channel {id} is not guarded by {guard}: {error}");
             }
-            // Neither is a confirmation: the guard has another state, which is read immediately.
+            // Neither error is a confirmation: the guard has a different state, so read it immediately.
             let differs = matches!(error, PublishError::Stale | PublishError::Conflict);
             must_compare |= differs;
             if !differs || logged.as_ref() == Some(&error) {
@@ -96,7 +96,7 @@ impl<M: GuardedMember> Informer<M> {
         let mut subs: BTreeMap<Id, StatesPub> = BTreeMap::new();
         loop {
             let news = self.wanted.borrow_and_update().clone();
-            // A guard stores and uses even what it refuses to confirm, so it gets the rest too.
+            // A guard stores and uses updates even if it refuses to confirm them, so send the remaining updates too.
             let mut confirmed = Ok(());
             let mut note = |result| match result {
                 Err(PublishError::Failed(_)) => {
@@ -117,7 +117,7 @@ impl<M: GuardedMember> Informer<M> {
                 .filter(|(id, shown)| told.subs.get(*id) != Some(*shown))
             {
                 let Some(state) = shown.state.clone() else {
-                    continue; // version 0, which stands anyway
+                    continue; // version 0 needs no publishing
                 };
                 if !subs.contains_key(id) {
                     subs.insert(id.clone(), start(guard, first(shown.sub.clone())).await?);
@@ -132,7 +132,7 @@ impl<M: GuardedMember> Informer<M> {
                 .collect();
             for id in settled {
                 subs.remove(&id);
-                let _ = guard.stop_watching(Ct::new(), id).await; // it may have stopped that before a break
+                let _ = guard.stop_watching(Ct::new(), id).await; // it may have been stopped before a reconnect
             }
             self.update(|status| status.known = news.number);
             told = news;
@@ -143,7 +143,8 @@ impl<M: GuardedMember> Informer<M> {
     }
 }
 
-/// Whether a guard has a state with both signatures that is newer than the member's, or differs in the same version.
+/// Returns whether the guard has a fully signed state that is newer than the member's, or has the same version but
+/// different content.
 fn has_unknown_state(params: &Params, own: &WantedStates, kept: &Watched) -> bool {
     let id = channel_id(params);
     let read_ledger = |signed: &Signed| canonical(&signed.body).filter(|state: &LedgerState| state.id == id);

@@ -1,5 +1,5 @@
-//! Guards of this member's payment channels: a watcher in its own agent, and agents elsewhere that also watch while
-//! this one is offline.
+//! Guards (watchtowers) for this member's payment channels: a watcher in the local agent, and remote agents that keep
+//! watching while this agent is offline.
 //!
 //! ```text
 //! task ──newest states──> GuardedChannel ──┬──> the watcher of this agent
@@ -26,29 +26,31 @@ use state::modules::settlement::states::{Id, channel_id, other, sub_id};
 use state::replica::gate::Current;
 use state::wire::settlement::{LedgerState, Params, ShownSub, Signed, Sub};
 
-/// How long payments wait for a remote guard where they may continue without one.
+/// How long payments wait for a remote guard if they are allowed to proceed without one.
 const GUARD_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long signing waits for a comparison with all guards, where one of them, or none, is enough to continue.
+/// How long signing waits for the comparison with all guards before it proceeds with one guard or, if allowed, none.
 pub(crate) const COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Stands for the organisation in the watcher's records of applications. No MSP id is empty.
+/// The organisation under which the watcher stores applications' records. It cannot collide, because MSP IDs are never
+/// empty.
 const APPLICATIONS: &str = "";
 
 impl crate::Payments {
-    /// The watcher of this agent, for payment channels of other protocols. Its clients cannot see or stop those of the member.
+    /// Returns this agent's watcher for payment channels of other protocols. Its clients cannot see or stop watching
+    /// the member's own payment channels.
     pub fn watcher_for_applications(&self) -> local::Watcher {
         let watcher = self.0.guards.own.of(APPLICATIONS);
         watcher.confirming(&self.0.replica, self.gate())
     }
 }
 
-/// What payments do while no remote guard answers.
+/// The behaviour of payments while no remote guard responds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WithoutGuard {
-    /// They wait, so a guard knows each state before it counts.
+    /// Payments wait, so that a guard has each state before it takes effect.
     #[default]
     Wait,
-    /// They continue. This agent then has to be online to answer an outdated state.
+    /// Payments continue. This agent must then be online to refute an outdated state.
     GoOn,
 }
 
@@ -74,35 +76,36 @@ pub(super) struct GuardedChannel {
     /// The record was created in this run, so it cannot be an old copy from before the start.
     is_new: bool,
     without: WithoutGuard,
-    /// Cancelled when this agent closes the payment channel itself; then it no longer waits for remote guards.
+    /// Cancelled when this agent closes the payment channel, after which it no longer waits for remote guards.
     closing: Ct,
 }
 
 /// The member whose payment channel is guarded.
 pub(super) trait GuardedMember: Clone + Send + Sync + 'static {
-    /// Whether it has loaded its records and finished starting.
+    /// Returns whether the member has loaded its records and finished starting.
     fn has_started(&self) -> bool;
 
     /// The account of a guard's agent, once it has been reached.
     fn guard_account(&self, guard: &remote::Watcher) -> Option<Account>;
 
-    /// A guard's record proves that the member's record is an old copy.
+    /// Called when a guard's record proves that the member's record is an old copy.
     fn found_unknown_state(&self, id: Id, kept: Watched);
 }
 
 /// The progress of one remote guard with one payment channel.
 #[derive(Clone, Copy, Debug, Default)]
 struct GuardStatus {
-    /// The [`WantedStates::number`] that it has confirmed.
+    /// The latest [`WantedStates::number`] that the guard has confirmed.
     known: u64,
     is_compared: bool,
-    /// It has a signed state that the member lacks.
+    /// The guard has a signed state that the member lacks.
     is_ahead: bool,
     is_partner: bool,
 }
 
 impl GuardStatus {
-    /// The partner would not defend the member against itself. If it is the only guard, there is no other one to wait for.
+    /// Returns whether this guard's confirmation counts. The partner would not defend the member against itself, so it
+    /// counts only if it is the only guard.
     fn counts(&self, all: &[Self]) -> bool {
         !self.is_partner || all.len() == 1
     }
@@ -128,8 +131,8 @@ struct WantedStates {
 }
 
 impl Guards {
-    /// The guards of one payment channel, with the newest states of its sub-channels. To be called on a runtime.
-    /// Watching starts with [`GuardedChannel::begin`].
+    /// Creates the guards of one payment channel, given the latest states of its sub-channels. Must be called within a
+    /// runtime. Watching starts with [`GuardedChannel::begin`].
     pub(super) fn of(
         &self,
         record: &Record,
@@ -148,7 +151,7 @@ impl Guards {
             subs: subs.collect(),
             ..WantedStates::default()
         };
-        // After a restore the guards may have newer states than this agent, so it sends them nothing.
+        // After a restore the guards may have newer states than this agent, so nothing is sent to them.
         let told: &[remote::Watcher] = if record.is_restored { &[] } else { &self.elsewhere };
         let wanted = watch::Sender::new(first);
         let statuses = watch::Sender::new(vec![GuardStatus::default(); told.len()]);
@@ -178,7 +181,7 @@ impl Guards {
         }
     }
 
-    /// A payment channel is closed for good.
+    /// Stops guarding a payment channel that is permanently closed.
     pub(super) async fn forget(&self, id: &Id, subs: &[Id], _current: Current) {
         // Errors are ignored: the guard may have stopped watching already.
         for id in subs.iter().chain([id]) {
@@ -196,8 +199,7 @@ impl Guards {
 }
 
 impl GuardedChannel {
-    /// Starts watching in this agent with the member's states. The watcher does not store them itself, so it may have
-    /// older ones.
+    /// Starts the local watcher with the member's states. The watcher does not persist them, so it may have older ones.
     pub(super) async fn begin(&self, ledger: Option<&Signed>, subs: &[ShownSub]) -> Result<(), PublishError> {
         let first = self.state_of(None, ledger.cloned());
         match self.own.start_watching_ledger_channel(Ct::new(), first).await {
@@ -207,7 +209,8 @@ impl GuardedChannel {
         self.publish_here(ledger, subs).await
     }
 
-    /// Returns when a remote guard has these states, which must be on disk. Nothing that depends on them may be sent before.
+    /// Waits until a remote guard has these states, which must already be on disk. Messages that depend on them must
+    /// not be sent earlier.
     pub(super) async fn publish_elsewhere(&self, ledger: Option<&Signed>, subs: &[ShownSub]) {
         if ledger.is_none() && subs.is_empty() {
             return;
@@ -224,14 +227,14 @@ impl GuardedChannel {
         self.tell(change).await;
     }
 
-    /// Gives these states to the watcher of this agent.
+    /// Publishes these states to the local watcher.
     pub(super) async fn publish_here(
         &self,
         ledger: Option<&Signed>,
         subs: &[ShownSub],
     ) -> Result<(), PublishError> {
         match self.own.publish_own(&self.id, ledger, subs) {
-            // Watching could not start before, for example on a full disk.
+            // An earlier attempt to start watching failed, for example because the disk was full.
             Err(PublishError::Closed) => {
                 drop(start(&self.own, self.state_of(None, ledger.cloned())).await?);
                 self.own.publish_own(&self.id, None, subs)
@@ -251,7 +254,7 @@ impl GuardedChannel {
         Ok(())
     }
 
-    /// Stops watching settled sub-channels. A guard has the state that settles them.
+    /// Stops watching settled sub-channels. A guard already has the state that settles them.
     pub(super) async fn settled(&self, subs: &[Id]) {
         for id in subs {
             // A sub-channel without payments was never watched.
@@ -260,7 +263,7 @@ impl GuardedChannel {
         self.change_wanted(|wanted| wanted.subs.retain(|id, _| !subs.contains(id)));
     }
 
-    /// Whether payments count only once a remote guard has confirmed them.
+    /// Returns whether payments take effect only after a remote guard has confirmed them.
     pub(super) fn needs_confirmation(&self) -> bool {
         !self.elsewhere.is_empty() && self.without == WithoutGuard::Wait
     }
@@ -283,7 +286,8 @@ impl GuardedChannel {
         GuardStatus::any_ahead(&self.statuses.borrow())
     }
 
-    /// Whether the record was compared with the guards since the start, and is no old copy. Nothing is signed before.
+    /// Returns whether the record has been compared with the guards since startup and is not an old copy. Nothing is
+    /// signed until then.
     pub(super) fn is_compared(&self) -> bool {
         let all = self.statuses.borrow();
         let has_one = all.iter().any(|status| status.is_compared && status.counts(&all));
@@ -292,7 +296,7 @@ impl GuardedChannel {
             && (self.is_new || is_enough || all.iter().all(|status| status.is_compared))
     }
 
-    /// Whether the record is no old copy, and a guard has confirmed its newest states.
+    /// Returns whether the record is not an old copy and a guard has confirmed its latest states.
     pub(super) fn is_verified(&self) -> bool {
         self.is_compared() && self.is_confirmed()
     }
@@ -313,7 +317,7 @@ impl GuardedChannel {
         matches!(self.statuses.borrow()[..], [only] if only.is_partner)
     }
 
-    /// Why payments wait for a remote guard.
+    /// Returns the reason why payments are waiting for a remote guard.
     pub(super) fn holds_up(&self) -> Option<String> {
         if self.is_old_copy() {
             return Some("a guard has a newer state, so this agent's records are an old copy".to_owned());
@@ -328,11 +332,11 @@ impl GuardedChannel {
                 return Some(format!("the guard {name} is the partner, and does not count"));
             }
             Some(format!(
-                "the guard {name} does not take its states: {}",
+                "the guard {name} does not accept its states: {}",
                 guard.trouble()?
             ))
         });
-        let reasons: Option<Vec<_>> = reasons.collect(); // one that takes them is enough
+        let reasons: Option<Vec<_>> = reasons.collect(); // one accepting guard is enough
         Some(reasons?.join("; "))
     }
 
@@ -348,7 +352,7 @@ impl GuardedChannel {
         self.state_of(shown.sub.clone(), None).id()
     }
 
-    /// Updates what remote guards should know, and waits until one has confirmed it.
+    /// Updates the states that remote guards should have, and waits until one guard has confirmed them.
     async fn tell(&self, change: impl FnOnce(&mut WantedStates)) {
         if self.elsewhere.is_empty() {
             return;
@@ -390,7 +394,7 @@ impl WantedStates {
     }
 }
 
-/// Makes a guard watch a payment channel or sub-channel, or continue.
+/// Starts or resumes watching a payment channel or sub-channel on a guard.
 async fn start(guard: &dyn Watcher, first: SignedState) -> Result<StatesPub, PublishError> {
     let (parent, id, state) = (channel_id(&first.params), first.id(), first.state.clone());
     let started = if first.sub.is_none() {
@@ -413,7 +417,7 @@ async fn start(guard: &dyn Watcher, first: SignedState) -> Result<StatesPub, Pub
     Ok(states)
 }
 
-/// It is no error if this agent's own watcher has a newer state: it shares the member's disk.
+/// Ignores a stale state: the local watcher shares the member's disk, so it may have a newer one.
 fn accept(published: Result<(), PublishError>) -> Result<(), PublishError> {
     match published {
         Err(PublishError::Stale) => Ok(()),

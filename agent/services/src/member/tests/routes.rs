@@ -189,7 +189,7 @@ async fn money_that_cannot_get_to_its_receiver_comes_back_with_the_reason() {
     let mut too_little = request(AMOUNT).await;
     too_little.amount -= 1;
     for (invoice, reason) in [
-        (too_much, "passes on 500 eur at most"),
+        (too_much, "forwards at most 500 eur"),
         (too_little, "not what the invoice asks for"),
     ] {
         let paid = timeout(TIMEOUT, route.pay(&invoice)).await;
