@@ -1,4 +1,5 @@
-//! Opening payment channels: one member offers, the other one signs too, and the ordering channel takes the deposits.
+//! Opens payment channels: one member makes an offer, the other countersigns it, and the ordering channel collects the
+//! deposits.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,11 +23,11 @@ use state::wire::settlement::{
     Balances, Open, Params, Part, PaymentChannel, SettlementMessage, Signed, settlement_message,
 };
 
-/// Time limit for the partner's answer to an offer.
+/// Timeout for the partner's response to an offer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
-/// How long the signatures can open the payment channel.
+/// How long the signatures remain valid for opening the payment channel.
 const OPEN_TIME: Duration = Duration::from_mins(10);
-/// The longest such time that is accepted from others, whose clocks and replicas differ.
+/// The longest validity accepted from other members, whose clocks and replicas may differ.
 const OPEN_TIME_MAX: Duration = Duration::from_mins(20);
 
 /// Terms of a new payment channel.
@@ -44,7 +45,8 @@ pub struct Opening {
 }
 
 impl Payments {
-    /// Opens a payment channel. Returns its id when it is in a block. Goes on without a caller that stops waiting.
+    /// Opens a payment channel and returns its ID once it is in a block. The opening continues even if the caller stops
+    /// waiting.
     pub async fn open(&self, opening: Opening) -> Result<Id, PaymentError> {
         let (payments, (answer, opened)) = (self.clone(), oneshot::channel());
         self.0.life.spawn(async move {
@@ -90,8 +92,12 @@ impl Payments {
                 };
                 let opened = self.submit_open(&id, signed).await;
                 if let Err(PaymentError::Refused(code)) = &opened {
-                    self.withdraw(partner, &id, &format!("the ordering channel has answered {code}"))
-                        .await;
+                    self.withdraw(
+                        partner,
+                        &id,
+                        &format!("the ordering channel rejected the opening with code {code}"),
+                    )
+                    .await;
                 }
                 opened.map(|()| id)
             }
@@ -100,7 +106,7 @@ impl Payments {
                 Err(PaymentError::Declined(reason))
             }
             _ => {
-                let reason = "it has not answered in time";
+                let reason = "no response within the timeout";
                 self.withdraw(partner, &id, reason).await;
                 Err(PaymentError::Declined(reason.to_owned()))
             }
@@ -127,14 +133,14 @@ impl Payments {
         }
     }
 
-    /// Forgets a payment channel that does not open, and has the partner forget it.
+    /// Removes a payment channel that will not open, and asks the partner to do the same.
     async fn withdraw(&self, partner: Account, id: &Id, reason: &str) {
         self.tell(id, Command::Gone).await;
         let reason = reason.to_owned();
         self.say(partner, id, pair_message::Kind::Decline(Decline { reason }));
     }
 
-    /// Forgets payment channels that an earlier run has offered, and that do not open.
+    /// Removes payment channels that were offered before a restart and will not open.
     pub(super) fn forget_offers(&self) {
         for id in self.ids() {
             let Ok(handle) = self.handle(&id) else {
@@ -148,16 +154,17 @@ impl Payments {
             self.0.life.spawn(async move {
                 payments.0.submitter.wait_for_all(&submission_key(&id)).await;
                 if matches!(payments.in_state(&id), Ok(None)) {
-                    let reason = "the agent that has offered it was started again";
+                    let reason = "the offering agent was restarted";
                     payments.withdraw(handle.partner, &id, reason).await;
                 }
             });
         }
     }
 
-    /// The other member does not open a payment channel, or knows nothing of it. If it opens it later all the same, this agent closes
-    /// it, and nothing is lost: money in it counts only once it is open. One into which this member puts money stays until it can be
-    /// opened no more: the other one has both signatures, and could take more than the limits allow if it were forgotten.
+    /// Handles a partner that declines a payment channel or does not know it. If the partner opens it later anyway,
+    /// this agent closes it. Nothing is lost, because payments take effect only once it is open. A payment channel with
+    /// a deposit from this member is kept until its opening deadline: the partner has both signatures, and could exceed
+    /// the limits if the record were removed.
     pub(super) fn declined(&self, from: Account, id: &Id, reason: String) {
         if self.0.offers.lock().contains_key(id) {
             return self.answered(id, Err(reason));
@@ -167,7 +174,7 @@ impl Payments {
             && !has_accepted_deposit(&handle.family.borrow())
             && matches!(self.in_state(id), Ok(None))
         {
-            // If there is no room for it, the other member says it again on the next connection.
+            // If the queue is full, the partner repeats the decline on the next connection.
             let _ = handle.commands.try_send(Command::Gone);
         }
     }
@@ -195,7 +202,7 @@ impl Payments {
         })
     }
 
-    /// The account of a member, by its name in the settings. Known once the two agents have met.
+    /// Returns the account of the member with this name in the settings. Available once the two agents have connected.
     pub fn account_of(&self, name: &str) -> Option<Account> {
         let named = self.0.partners.get(name).and_then(|account| *account.borrow());
         named.or_else(|| {
@@ -229,18 +236,18 @@ impl Payments {
         })
     }
 
-    /// Answers the offer of another member. Does not wait for the disk, since others speak meanwhile.
+    /// Responds to another member's offer. Does not wait for the disk, so that other members' messages are not delayed.
     pub(super) fn offered(&self, from: Account, offer: Offer) {
         let params = offer.params.unwrap_or_default();
         let id = channel_id(&params);
         if self.0.accepting.lock().contains_key(&id) {
-            return; // answered soon
+            return; // a response is already on its way
         }
         let body = Bytes::from(params.encode_to_vec());
         let organisation = self.0.links.organisation(from);
         let current = self.gate().check();
-        let current =
-            current.map_err(|why| format!("it accepts nothing at the moment: {why}; try again later"));
+        let current = current
+            .map_err(|why| format!("it is not accepting offers at the moment: {why}; try again later"));
         let signed = current.and_then(|current| {
             self.judge(from, &organisation, &params, &body, &offer.signature)?;
             Ok(self.sign_open(&body, &current))
@@ -290,11 +297,11 @@ impl Payments {
         let is_between_us =
             params.account(Part::Leader) == Some(from) && params.account(Part::Follower) == Some(own);
         if !is_between_us || !params.is_well_formed(channel) || params.app.is_some() {
-            return Err("these are no terms for a payment channel between us".to_owned());
+            return Err("the terms are invalid for a payment channel between these two members".to_owned());
         }
         let claim = Claim::new(OPEN, channel, from, body, signature);
         if !claim.is_some_and(|claim| claim.verify()) {
-            return Err("the terms are not signed".to_owned());
+            return Err("the signature on the terms is invalid".to_owned());
         }
         self.judge_times(params)?;
         self.check_window(params).map_err(|error| error.to_string())?;
@@ -305,12 +312,12 @@ impl Payments {
             let allowed = self.0.terms.accept.get(name).copied().unwrap_or(0);
             if *amount > allowed {
                 return Err(format!(
-                    "it puts in {allowed} {name} at most by itself, not {amount}"
+                    "it deposits at most {allowed} {name} automatically, but {amount} was requested"
                 ));
             }
             let balance = self.0.replica.read(|state| asset::balance(state, own, name));
             if balance.map_err(|error| error.to_string())? < *amount {
-                return Err(format!("it does not have {amount} {name}"));
+                return Err(format!("its available balance is less than {amount} {name}"));
             }
         }
         Ok(())
@@ -324,7 +331,7 @@ impl Payments {
         });
         if params.open_until > farthest.map_err(|error| error.to_string())? {
             return Err(
-                "it signs payment channels that can be opened within 20 minutes, and no later".to_owned(),
+                "the deadline for opening the payment channel must be at most 20 minutes away".to_owned(),
             );
         }
         Ok(())
@@ -362,18 +369,19 @@ impl Payments {
     }
 }
 
-/// Whether this member has offered the payment channel and signed no state of it. A leader signs states only in an open one.
+/// Returns whether this member offered the payment channel and has not signed any state of it. A leader signs states
+/// only after the opening.
 fn is_own_offer(family: &Family) -> bool {
     family.part == Part::Leader && !family.has_signed_state()
 }
 
-/// Whether this member has signed that it puts money into a payment channel of another one.
+/// Returns whether this member has agreed to a deposit in a payment channel that another member offered.
 fn has_accepted_deposit(family: &Family) -> bool {
     let mut deposits = family.params.first.iter().flat_map(|first| &first.follower);
     family.part == Part::Follower && deposits.any(|amount| *amount > 0)
 }
 
-/// Under which the submitter has the message that opens a payment channel.
+/// Returns the submitter's key for the message that opens a payment channel.
 fn submission_key(id: &Id) -> Vec<u8> {
     [b"open/", &id[..]].concat()
 }

@@ -1,4 +1,4 @@
-//! Known preimages of hash locks. Each can claim all incoming locks with its hash.
+//! Known preimages of hash locks. A preimage can claim every incoming lock with its hash.
 //!
 //! A preimage is stored before it is used, and [`payments`](crate) decides when it is removed.
 
@@ -14,12 +14,13 @@ use state::fold::{Writes, key};
 use state::store::{Store, StoreError};
 
 const RECORDS: &[u8] = b"preimage/";
-/// Preimages of the member's own payments. They claim no money, so they are never held in memory.
+/// Preimages of the member's own payments. They cannot claim funds, so they are never cached in memory.
 const RECEIPTS: &[u8] = b"receipt/";
-/// Preimages in memory, which a failing disk cannot hide. Further ones are read from the store.
+/// Maximum number of preimages cached in memory, where they stay available if the disk fails. Others are read from the
+/// store.
 const CACHED_MAX: usize = 100_000;
 
-/// The secret behind a hash lock.
+/// The secret that unlocks a hash lock.
 pub type Preimage = [u8; 32];
 /// SHA-256 of a [`Preimage`].
 pub type Hash = [u8; 32];
@@ -31,18 +32,18 @@ pub struct Preimages(Arc<Shared>);
 struct Shared {
     store: Store,
     known: Mutex<Cache>,
-    /// How many were added since the start.
+    /// Number of preimages added since startup.
     learnt: watch::Sender<usize>,
 }
 
-/// The preimages that were learnt or read last.
+/// The most recently learnt or read preimages.
 #[derive(Default)]
 struct Cache {
     capacity: usize,
     preimages: BTreeMap<Hash, Preimage>,
     /// Oldest first.
     order: VecDeque<Hash>,
-    /// The store may have more.
+    /// The store may contain preimages that are not cached.
     is_partial: bool,
 }
 
@@ -89,7 +90,7 @@ impl Preimages {
         self.learn_with(preimage, Writes::new()).await
     }
 
-    /// Stores a preimage and other records in one write. Nothing is written if it is known already.
+    /// Stores a preimage and other records in one write. Writes nothing if the preimage is already known.
     pub(crate) async fn learn_with(&self, preimage: Preimage, mut writes: Writes) -> Result<(), StoreError> {
         let hash = hash(&preimage);
         if self.get(&hash).is_some() {
@@ -102,7 +103,7 @@ impl Preimages {
         Ok(())
     }
 
-    /// Stores a receipt and other records in one write. Nothing is written if it is known already.
+    /// Stores a receipt and other records in one write. Writes nothing if the preimage is already known.
     pub(crate) async fn store_receipt(
         &self,
         preimage: Preimage,
@@ -118,7 +119,7 @@ impl Preimages {
         Ok(())
     }
 
-    /// At most `max` stored preimages that are not marked as receipts, by their hashes from `after` on, exclusive.
+    /// Returns up to `max` stored preimages that are not receipts, in hash order, starting after `after`.
     pub(crate) fn list(&self, after: Option<Hash>, max: usize) -> Result<Vec<Preimage>, StoreError> {
         let from = after.map_or_else(|| RECORDS.to_vec(), |hash| key(&[RECORDS, &hash, &[0]]));
         let records = self.0.store.scan(&from, &after_prefix(RECORDS), max)?;
@@ -141,8 +142,8 @@ impl Preimages {
         self.remove(&hashes, writes).await
     }
 
-    /// Removes the preimages of these hashes, and writes other records, in one write. They stay known until that is
-    /// durable, so no hash is used again before.
+    /// Removes the preimages of these hashes and applies `writes` atomically. The preimages stay known until the write
+    /// is durable, so their hashes cannot be reused earlier.
     pub async fn forget(&self, hashes: &[Hash], mut writes: Writes) -> Result<(), StoreError> {
         writes.extend(hashes.iter().map(|hash| (key(&[RECEIPTS, hash]), None)));
         self.remove(hashes, writes).await
@@ -175,11 +176,11 @@ impl Preimages {
 
     fn read(&self, area: &[u8], hash: &Hash) -> Option<Preimage> {
         let value = self.0.store.get(&key(&[area, hash]));
-        let value = value.inspect_err(|error| tracing::error!("a preimage cannot be read: {error}"));
+        let value = value.inspect_err(|error| tracing::error!("cannot read a preimage: {error}"));
         value.ok()??.try_into().ok()
     }
 
-    /// Changes with each new preimage.
+    /// Returns a receiver that is notified of each new preimage.
     pub fn changes(&self) -> watch::Receiver<usize> {
         self.0.learnt.subscribe()
     }
@@ -194,7 +195,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_was_learnt_is_known_after_a_restart() {
+    async fn learnt_preimages_survive_restart() {
         let store = Store::on(InMemoryBackend::new(), Path::new("own")).unwrap();
         let preimages = Preimages::open(store.clone()).unwrap();
         let mut changes = preimages.changes();

@@ -1,10 +1,10 @@
 //! Applies requests to a state. Both members compute this, so the results must be equal.
 //!
-//! | change | wanted by | does |
+//! | change | requested by | effect |
 //! |---|---|---|
 //! | pay | payer | moves money |
-//! | add, settle, cancel a lock | payer; whom it pays; whom it pays | locks money under a hash, gives it to one of the two |
-//! | open, settle a sub-channel | either | takes its balances out, and puts its newest ones back |
+//! | add, settle, cancel a lock | payer; recipient; recipient | locks funds under a hash, or releases them to one party |
+//! | open, settle a sub-channel | either | moves funds into the sub-channel, or returns its latest balances |
 //! | finish | either | makes the state final, with nothing locked |
 
 use std::iter::zip;
@@ -17,17 +17,17 @@ use crate::wire::payments::{AddLock, OpenSub, Request, SettleSub, Verdict};
 use state::modules::settlement::states::{HASH_BYTES, LOCKS_MAX, SUBS_MAX, other};
 use state::wire::settlement::{Balances, LedgerState, Lock, Part, Sub};
 
-/// Longest reference of a payment.
+/// Maximum length of a payment reference.
 const REFERENCE_BYTES_MAX: usize = 64;
-/// Longest reason for cancelling a lock.
+/// Maximum length of the reason for cancelling a lock.
 pub(crate) const REASON_BYTES_MAX: usize = 200;
-/// Most hops behind the next one.
+/// Maximum number of hops after the next one.
 pub(crate) const ROUTE_MAX: usize = 8;
-/// Longest name of a member on a route; an account has as many digits.
+/// Maximum length of a member name in a route, which is the length of an account in hexadecimal.
 pub(crate) const NAME_BYTES_MAX: usize = 64;
 
 impl Request {
-    /// Whether it has no effect.
+    /// Returns whether the request is skipped and has no effect.
     pub fn is_refused(&self) -> bool {
         self.verdict() != Verdict::Good
     }
@@ -61,7 +61,7 @@ pub(super) fn is_well_formed(change: &Change, assets: usize) -> bool {
     }
 }
 
-/// The hash of the lock that a change is about.
+/// Returns the hash of the lock that a change refers to.
 pub fn hash_of(change: &Change) -> Option<Hash> {
     match change {
         Change::AddLock(lock) => Hash::try_from(&lock.hash[..]).ok(),
@@ -71,7 +71,7 @@ pub fn hash_of(change: &Change) -> Option<Hash> {
     }
 }
 
-/// Whether a state with this request has no others. Such a state is never voided.
+/// Returns whether this request must be the only one in its state. Such a state is never voided.
 pub(super) fn is_alone(request: &Request) -> bool {
     let change = request.change.as_ref().filter(|_| !request.is_refused());
     matches!(change, Some(Change::Finish(_) | Change::SettleSub(_)))
@@ -91,7 +91,7 @@ pub(super) fn done(state: &LedgerState, part: Part) -> u64 {
     }
 }
 
-/// Counts a request in a state. None if an earlier one is missing.
+/// Advances the state's request counter. Returns `None` if an earlier request is missing.
 pub(super) fn count(state: &mut LedgerState, request: &Request) -> Option<()> {
     let done = match Part::try_from(request.part).ok()? {
         Part::Leader => &mut state.leader_done,
@@ -174,7 +174,7 @@ fn add_lock(state: &mut LedgerState, from: Part, lock: &AddLock) -> Result<(), V
     Ok(())
 }
 
-/// Settles or cancels a lock, which only its receiver can request.
+/// Settles or cancels a lock. Only the lock's recipient can request either.
 fn end_lock(state: &mut LedgerState, request: &Request) -> Result<(), Verdict> {
     let change = request.change.as_ref().ok_or(Verdict::Bad)?;
     let hash = hash_of(change).ok_or(Verdict::Bad)?;
@@ -220,7 +220,7 @@ fn settle_sub(state: &mut LedgerState, settle: &SettleSub) -> Result<(), Verdict
     Ok(())
 }
 
-/// Combines amounts in pairs. None if one of them fails.
+/// Combines amounts pairwise. Returns `None` if any operation fails.
 fn combine(
     balances: &Balances,
     others: &Balances,

@@ -6,17 +6,17 @@ use super::Pair;
 use crate::preimages::Hash;
 use state::wire::settlement::Lock;
 
-/// A hash lock over all states of a payment channel that may be enforced.
+/// The status of a hash lock across all enforceable states of a payment channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockStatus {
-    /// It pays this member.
+    /// The lock pays this member.
     pub is_incoming: bool,
-    /// All of these states have it.
+    /// The lock is present in every enforceable state.
     pub is_everywhere: bool,
     pub asset: String,
-    /// Its amount. Where states differ, the smaller one if it is incoming.
+    /// The locked amount. If states differ, the smaller amount for an incoming lock.
     pub amount: u64,
-    /// First beat at which a reveal is too late. Where states differ, the worse one for this member.
+    /// First beat at which a reveal is too late. If states differ, the value less favourable to this member.
     pub expiry: u64,
     /// The remaining hops.
     pub route: Vec<String>,

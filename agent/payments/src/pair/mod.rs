@@ -5,16 +5,16 @@
 //!                                                              └──> Refuse ──> leader: a void in its place ──> Sign
 //! ```
 //!
-//! Only the leader proposes states, so there are never two signed ones of a version. The caller first stores the
-//! records where [`Step::is_changed`] says so, then sends, then reports (`docs/spec/services.md` §2.6).
+//! Only the leader proposes states, so no version has two signed states. The caller first stores the records if
+//! [`Step::is_changed`] is set, then sends messages, then reports results (`docs/spec/services.md` §2.6).
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `series` | the states of one payment channel or sub-channel, for leader and follower |
-//! | `changes` | what requests do to a state |
-//! | `locks` | the hash locks of all states that may count |
-//! | `newest` | what a member does that has lost its newest states |
-//! | here | what binds the two together: when a sub-channel can be used, and when it can be settled |
+//! | `changes` | the effect of requests on a state |
+//! | `locks` | the hash locks of all enforceable states |
+//! | `newest` | recovery after a member has lost its latest states |
+//! | this module | the rules for when a sub-channel can be used and settled |
 
 pub(super) mod changes;
 mod locks;
@@ -36,10 +36,10 @@ use state::wire::settlement::{Balances, LedgerState, ShownSub, Sub};
 
 #[doc(hidden)] // for tests of other crates
 pub use changes::{hash_of, next_state};
-#[allow(deprecated, reason = "earlier names stay")]
+#[allow(deprecated, reason = "re-exports deprecated names for compatibility")]
 pub use locks::{LockStatus, Standing};
 use series::Series;
-#[allow(deprecated, reason = "earlier names stay")]
+#[allow(deprecated, reason = "re-exports deprecated names for compatibility")]
 pub use series::{About, HashFacts, Incoming, Outside, PairContext};
 
 /// One member's side of a payment channel.
@@ -50,7 +50,8 @@ pub struct Pair {
     subs: BTreeMap<Id, Series>,
 }
 
-/// The effects of an event in a payment channel or sub-channel. The record has to be durable before any of them.
+/// The effects of an event in a payment channel or sub-channel. The record must be durable before any of them is
+/// carried out.
 #[derive(Debug, Default)]
 pub struct Step {
     /// The record has changed.
@@ -79,14 +80,14 @@ impl Step {
 /// The effects of an event in a payment channel and its sub-channels.
 #[derive(Debug, Default)]
 pub struct Steps {
-    /// In the payment channel itself.
+    /// Effects in the payment channel itself.
     pub ledger: Step,
-    /// In sub-channels, by id.
+    /// Effects in sub-channels, by ID.
     pub subs: BTreeMap<Id, Step>,
 }
 
 impl Steps {
-    /// What follows from one event after the other.
+    /// Appends the effects of the next event.
     pub fn add(&mut self, next: Self) {
         self.ledger.add(next.ledger);
         for (id, step) in next.subs {
@@ -98,21 +99,21 @@ impl Steps {
 /// Why a request is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// The payment channel is at its end, or the sub-channel is settled.
+    /// The payment channel is closing, or the sub-channel is settled.
     #[error("the payment channel is being closed")]
     Over,
-    /// No such amount, asset or reference.
+    /// The amount, asset or reference is invalid.
     #[error(
-        "a payment has an amount above 0, an asset of the payment channel, and a reference of at most 64 bytes"
+        "a payment needs an amount above 0, an asset of the payment channel, and a reference of at most 64 bytes"
     )]
     Malformed,
-    /// Another request about this lock is pending.
-    #[error("a payment with the same hash is under way")]
+    /// Another request for this lock is pending.
+    #[error("a payment with the same hash is already in progress")]
     UnderWay,
-    /// Too many pending requests about locks.
-    #[error("512 payments over other members wait for this one already; try again later")]
+    /// Too many lock requests are pending.
+    #[error("512 routed payments are already waiting on this payment channel; try again later")]
     TooMany,
-    #[error("there is no such sub-channel, or its money is back in the payment channel")]
+    #[error("the sub-channel does not exist or is already settled")]
     NoSub,
 }
 
@@ -130,7 +131,7 @@ impl Pair {
         }
     }
 
-    /// The record that has to be durable.
+    /// Returns the record to persist.
     pub fn record(&self) -> &Record {
         &self.ledger.record
     }
@@ -187,7 +188,7 @@ impl Pair {
         series.request(change)
     }
 
-    /// Proposes or asks for pending requests, as far as possible.
+    /// Proposes (leader) or sends (follower) as many pending requests as possible.
     pub fn go_on(&mut self, outside: &PairContext) -> Steps {
         let mut steps = Steps::default();
         if self.is_over() {
@@ -205,7 +206,8 @@ impl Pair {
         steps
     }
 
-    /// Handles a message of the partner. One that does not fit is ignored: it is outdated, or will be repeated.
+    /// Handles a message from the partner. Unexpected messages are ignored, because they are either outdated or will be
+    /// resent.
     pub fn received(&mut self, sub: Option<&Id>, kind: Kind, outside: &PairContext) -> Steps {
         let mut steps = Steps::default();
         if self.ledger.record.is_over {
@@ -226,7 +228,7 @@ impl Pair {
         steps
     }
 
-    /// Repeats open messages, with the same bytes, after a reconnect or restart.
+    /// Resends pending messages, byte for byte, after a reconnect or restart.
     pub fn resume(&mut self) -> Steps {
         if self.ledger.record.is_over {
             return self.recall();
@@ -249,7 +251,7 @@ impl Pair {
         self.ledger.record.is_over = true;
     }
 
-    /// Removes sub-channels that the newest complete state no longer has, and returns their ids. To be called once a
+    /// Removes sub-channels that are no longer in the latest complete state, and returns their IDs. Call this once a
     /// guard has that state.
     pub fn forget_settled(&mut self) -> Vec<Id> {
         let is_settled = |series: &Series| {
@@ -264,7 +266,8 @@ impl Pair {
         settled
     }
 
-    /// A sub-channel in which states can be signed: all states of the payment channel that may be enforced have it.
+    /// Returns the sub-channel if states can be signed in it, which requires it to be present in every enforceable
+    /// state of the payment channel.
     fn usable(&mut self, id: &Id) -> Option<&mut Series> {
         let ledger = &self.ledger;
         let is_usable = |sub: &Sub| ledger.may_count().all(|state| state.subs.contains(sub));
@@ -300,7 +303,7 @@ impl Pair {
         let newest = |sub: &Sub| -> Option<Balances> {
             let mut subs = self.subs.values();
             let Some(series) = subs.find(|series| series.record.sub.as_ref() == Some(sub)) else {
-                return sub.first.clone(); // nothing was ever signed in it
+                return sub.first.clone(); // no state was ever signed in it
             };
             series.complete.balances.clone().filter(|_| series.half.is_none())
         };

@@ -1,11 +1,12 @@
-//! The newest states of a payment channel, for a member whose records come from a backup.
+//! Recovers the latest states of a payment channel for a member whose records were restored from a backup.
 //!
 //! ```text
 //! restored member: Recall ──> the other one ──Newest──> of each state the highest version stays
 //! ```
 //!
-//! It signs no more, since it cannot learn which states only it has signed. The same goes for a member whose records are an old
-//! copy that nobody has marked: it asks once after each start, and notices its own signature on a state that it does not know.
+//! Such a member stops signing, because it cannot find out which states carry only its own signature. The same applies
+//! to a member whose records are an unmarked old copy: it asks once after each start, and detects its own signature on
+//! an unknown state.
 
 use super::{Pair, Step, Steps};
 use crate::wire::payments::pair_message::Kind;
@@ -20,7 +21,8 @@ impl Pair {
         record.is_restored && !record.is_compared
     }
 
-    /// Asks the partner on each new connection, even after an answer of a guard: the partner may have newer ones.
+    /// Asks the partner on each new connection, even after a guard has responded, because the partner may have newer
+    /// states.
     pub(super) fn recall(&self) -> Steps {
         let mut steps = Steps::default();
         if self.record().is_restored {
@@ -39,7 +41,7 @@ impl Pair {
         steps
     }
 
-    /// Takes over states that are newer than its own. No effect where this member has not lost any.
+    /// Adopts states that are newer than this member's. Has no effect if this member has not lost any.
     pub fn compare(&mut self, newest: Newest) -> Steps {
         let mut steps = Steps::default();
         if !self.record().is_restored {
@@ -50,13 +52,13 @@ impl Pair {
         }
         if let Some(signed) = newest.ledger {
             let Some(state) = self.ledger.read_complete(&signed) else {
-                return steps; // it says nothing
+                return steps; // an invalid state proves nothing
             };
             steps.ledger.is_newer = self.ledger.take_newer(state, signed);
         }
         for ShownSub { sub, state } in newest.subs {
             let (Some(sub), Some(signed)) = (sub, state) else {
-                continue; // version 0, which stands anyway
+                continue; // version 0 needs no recovery
             };
             let ledger = &self.ledger;
             if !ledger.complete.subs.contains(&sub) {
@@ -79,7 +81,7 @@ impl Pair {
         steps
     }
 
-    /// Whether this member has signed one of these states and does not know it.
+    /// Returns whether one of these states has this member's signature but is missing from its records.
     fn has_lost(&self, newest: &Newest) -> bool {
         let is_lost = |shown: &ShownSub| {
             let (Some(sub), Some(signed)) = (&shown.sub, &shown.state) else {

@@ -11,7 +11,7 @@ use crate::wire::payments::request::Change;
 use crate::wire::payments::{AddLock, Request, Verdict};
 use state::wire::settlement::Balances;
 
-/// What a member knows beside the states of a payment channel. The default is enough for direct payments.
+/// A member's knowledge beyond the states of a payment channel. The default suffices for direct payments.
 #[derive(Clone, Debug, Default)]
 pub struct PairContext {
     /// The current beat of the replica.
@@ -20,8 +20,8 @@ pub struct PairContext {
     pub delay: u64,
     /// How many beats ahead a lock may expire.
     pub lock_max: u64,
-    /// What is known of the hashes that [`Pair::hashes`](crate::pair::Pair::hashes) returns. Requests about
-    /// others are refused.
+    /// Known facts about the hashes that [`Pair::hashes`](crate::pair::Pair::hashes) returns. Requests for other hashes
+    /// are refused.
     pub hashes: BTreeMap<Hash, HashFacts>,
     /// Balances of the sub-channels that can be settled now, by nonce. Filled in by the payment channel.
     pub subs: BTreeMap<Bytes, Balances>,
@@ -29,20 +29,20 @@ pub struct PairContext {
     pub is_settling: bool,
 }
 
-/// What a member knows of a hash from outside of the payment channel in question.
+/// Facts about a hash from outside the payment channel in question.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HashFacts {
     /// The beat at which the preimage was revealed on the ordering channel.
     pub revealed: Option<u64>,
-    /// The preimage is stored, also by the guards.
+    /// The preimage is stored locally and by the guards.
     pub is_known: bool,
-    /// Asset and amount of this member's own payment, in contrast to a forwarded one.
+    /// Asset and amount if this member originated the payment instead of forwarding it.
     pub own: Option<(String, u64)>,
     /// The best incoming lock in another payment channel that is in all states that may be enforced.
     pub incoming: Option<Incoming>,
-    /// The first expiry of any incoming lock in other payment channels.
+    /// The earliest expiry of any incoming lock in other payment channels.
     pub claim_until: Option<u64>,
-    /// The last expiry of any outgoing lock in other payment channels, in any state that may be enforced.
+    /// The latest expiry of any outgoing lock in other payment channels, in any enforceable state.
     pub outgoing: Option<u64>,
 }
 
@@ -56,7 +56,8 @@ pub struct Incoming {
 }
 
 impl Series {
-    /// Whether this member loses nothing by a valid request. That it has made its own requests is checked separately.
+    /// Checks that a valid request cannot cause this member a loss. The authenticity of its own requests is checked
+    /// separately.
     pub(super) fn judge(&self, request: &Request, outside: &PairContext) -> Result<(), Verdict> {
         let change = request.change.as_ref().ok_or(Verdict::Bad)?;
         if let Change::SettleSub(settle) = change {
@@ -74,7 +75,7 @@ impl Series {
                 if is_own {
                     self.judge_paying(lock, about)
                 } else {
-                    // Where it pays under the same hash, the preimage may be its receipt, which it keeps.
+                    // If this member pays under the same hash, the preimage may be its receipt, which it keeps.
                     check(about.outgoing.is_none(), Verdict::Used)?;
                     // There must be time to use the preimage.
                     let is_in_time = lock.expiry >= outside.now + outside.delay + 2;
@@ -87,14 +88,15 @@ impl Series {
         }
     }
 
-    /// Checks for both payer and receiver.
+    /// Performs the checks that apply to both payer and recipient.
     fn judge_new_lock(
         &self,
         lock: &AddLock,
         about: &HashFacts,
         outside: &PairContext,
     ) -> Result<(), Verdict> {
-        // Also if the same state removes it: a hash is used once in all states that may be enforced.
+        // Reject this even if the same state removes the old lock: a hash may be used only once across all enforceable
+        // states.
         let stands = self
             .complete
             .locks
@@ -141,7 +143,7 @@ impl Series {
         check(is_in_time, Verdict::Late)
     }
 
-    /// The receiver cancels if nobody can claim money from it with the same hash any more.
+    /// The recipient cancels only if no one can still claim funds from it with the same hash.
     fn judge_giving_back(
         &self,
         hash: &Hash,

@@ -1,4 +1,4 @@
-//! The follower: asks for changes, and signs proposals that it has checked.
+//! The follower requests changes, and signs proposals after checking them.
 
 use super::{PairContext, Series, Step, TOGETHER_MAX, read};
 use crate::pair::changes::next_state;
@@ -31,7 +31,7 @@ impl Series {
             return say(self.signature());
         }
         if self.complete.r#final {
-            return Step::default(); // it pays at once, so whatever follows is worth nothing
+            return Step::default(); // a final state pays out immediately, so later states are worthless
         }
         let Some(LedgerState { version, .. }) = read(&self.record, &propose.state) else {
             return Step::default();
@@ -40,7 +40,7 @@ impl Series {
             return Step::default();
         }
         if !self.is_signed_by_other(&propose.state, &propose.signature) {
-            return Step::default(); // not the leader's word
+            return Step::default(); // not signed by the leader
         }
         let expected = if propose.is_void {
             self.void(version).ok_or_else(Vec::new)
@@ -57,7 +57,7 @@ impl Series {
         let state = match expected {
             Ok(expected) => expected,
             Err(_) if version != self.complete.version + 1 || propose.is_void => {
-                return Step::default(); // there is one in between
+                return Step::default(); // an intermediate version is missing
             }
             Err(refused) => {
                 self.record.refused = version;
@@ -78,7 +78,7 @@ impl Series {
         };
         let decided = self.complete_with(state, signed, propose.changes);
         if propose.is_void {
-            self.asked_until = 0; // what the refused state had is asked for anew
+            self.asked_until = 0; // resend the requests of the refused state
         }
         let ask = self.ask().send;
         Step {
@@ -90,7 +90,7 @@ impl Series {
         }
     }
 
-    /// The void after a refused version: the content of the newest complete state.
+    /// Returns the void that follows a refused version. It has the content of the latest complete state.
     fn void(&self, version: u64) -> Option<LedgerState> {
         let is_after_refused =
             self.record.refused > self.complete.version && version == self.record.refused + 1;
@@ -100,8 +100,8 @@ impl Series {
         })
     }
 
-    /// The state after these changes. The error lists those that this member would lose by. It is empty for other
-    /// reasons, such as a payment that this member has not requested.
+    /// Returns the state after these changes. The error lists the changes that would cause this member a loss. The list
+    /// is empty for other failures, such as a payment that this member did not request.
     fn expected(&self, changes: &[Request], outside: &PairContext) -> Result<LedgerState, Vec<Request>> {
         let is_possible = |request: &Request| {
             let change = request.change.as_ref();
@@ -129,7 +129,7 @@ impl Series {
         }
     }
 
-    /// Whether this member has made the request that is proposed as its own.
+    /// Returns whether this member really made a request that the proposal attributes to it.
     fn has_asked(&self, request: &Request) -> bool {
         let open = &self.record.open;
         let first = open.first().map_or(0, |first| first.number);
@@ -163,7 +163,7 @@ fn say(kind: Option<Kind>) -> Step {
 fn refuse(version: u64, refused: Vec<Request>) -> Kind {
     Kind::Refuse(Refuse {
         version,
-        reason: "it is not the newest state with changes that I agree to".to_owned(),
+        reason: "the proposal is not the newest state with acceptable changes applied".to_owned(),
         refused,
     })
 }

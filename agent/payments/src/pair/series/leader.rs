@@ -1,4 +1,4 @@
-//! The leader: proposes one state at a time, with all pending requests.
+//! The leader proposes one state at a time, with all pending requests.
 
 use std::collections::BTreeMap;
 
@@ -63,8 +63,8 @@ impl Series {
         next
     }
 
-    /// Adds requests of one member up to one that needs a state for itself, and returns that if it closes the payment
-    /// channel.
+    /// Adds one member's requests up to the first that needs a state of its own. Returns that request if it closes the
+    /// payment channel.
     fn gather<'a>(
         &self,
         requests: impl Iterator<Item = &'a Request>,
@@ -89,7 +89,7 @@ impl Series {
         self.complete.subs.iter().any(|sub| sub.nonce == *nonce)
     }
 
-    /// Adds a request. It is marked as refused if it does not apply or this member would lose by it.
+    /// Adds a request, marking it as refused if it does not apply or would cause this member a loss.
     fn add(&self, mut request: Request, next: &mut Proposal, outside: &PairContext) {
         if count(&mut next.state, &request).is_none() {
             return;

@@ -1,10 +1,10 @@
 //! The sequence of states of a payment channel or sub-channel, on the side of one member.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `leader` | who makes the states |
-//! | `follower` | who asks, and signs what it can check |
-//! | `agree` | what a member does not sign, since it would lose by it |
+//! | `leader` | proposes states |
+//! | `follower` | requests changes, and verifies and signs proposals |
+//! | `agree` | checks that keep a member from signing a loss |
 
 mod agree;
 mod follower;
@@ -25,19 +25,19 @@ use state::account::{AccountKey, ChannelTag, Claim, Purpose};
 use state::modules::settlement::states::{LEDGER_STATE, LOCKS_MAX, SUB_STATE, channel_id, other, sub_id};
 use state::wire::settlement::{LedgerState, Part, Signed, Sub, SubState};
 
-#[allow(deprecated, reason = "earlier names stay")]
+#[allow(deprecated, reason = "re-exports deprecated names for compatibility")]
 pub use agree::{About, HashFacts, Incoming, Outside, PairContext};
 
-/// Most requests in a state, and in the leader's queue for the follower.
+/// Maximum number of requests in a state, and of follower requests in the leader's queue.
 pub(super) const TOGETHER_MAX: usize = 10_000;
 
-/// One member's side.
+/// One member's view of a sequence of states.
 #[derive(Clone, Debug)]
 pub(super) struct Series {
     pub(super) record: Record,
     key: AccountKey,
     channel: ChannelTag,
-    /// The newest complete state. Those of sub-channels have only balances.
+    /// The latest complete state. Sub-channel states contain only balances.
     pub(super) complete: LedgerState,
     /// Leader: the state that the follower has not signed yet. It may be enforced even after a refusal.
     pub(super) half: Option<LedgerState>,
@@ -45,7 +45,7 @@ pub(super) struct Series {
     asked: VecDeque<Request>,
     /// Follower: number of the last request sent on this connection.
     asked_until: u64,
-    /// There are requests about locks.
+    /// Set if lock requests are pending.
     wants_locks: bool,
 }
 
@@ -123,7 +123,7 @@ impl Series {
         Ok(self.record.last_number)
     }
 
-    /// Allows one request about a lock at a time, and limits their number.
+    /// Allows only one pending request per lock, and limits the number of lock requests.
     fn check_lock(&self, hash: &Hash) -> Result<(), RequestError> {
         let open = self.record.open.iter();
         let hashes: Vec<_> = open
@@ -138,7 +138,7 @@ impl Series {
         Ok(())
     }
 
-    /// Proposes or asks for pending requests, as far as possible.
+    /// Proposes (leader) or sends (follower) as many pending requests as possible.
     pub(super) fn go_on(&mut self, outside: &PairContext) -> Step {
         if self.is_over() {
             return Step::default();
@@ -149,7 +149,8 @@ impl Series {
         }
     }
 
-    /// Handles a message of the partner. One that does not fit is ignored: it is outdated, or will be repeated.
+    /// Handles a message from the partner. Unexpected messages are ignored, because they are either outdated or will be
+    /// resent.
     pub(super) fn received(&mut self, kind: Kind, outside: &PairContext) -> Step {
         match (self.part(), kind) {
             (Part::Leader, Kind::Ask(ask)) => self.asked(ask, outside),
@@ -160,7 +161,7 @@ impl Series {
         }
     }
 
-    /// Repeats open messages, with the same bytes, after a reconnect or restart.
+    /// Resends pending messages, byte for byte, after a reconnect or restart.
     pub(super) fn resume(&mut self) -> Step {
         let (again, asked) = match self.part() {
             Part::Leader => (self.proposal(), Step::default()),
@@ -196,7 +197,7 @@ impl Series {
         wanted.filter_map(|request| hash_of(request.change.as_ref()?))
     }
 
-    /// [`wanted_hashes`](Self::wanted_hashes), without a scan if there are no requests about locks.
+    /// Like [`wanted_hashes`](Self::wanted_hashes), but skips the scan if no lock requests are pending.
     pub(super) fn hashes(&self) -> Vec<Hash> {
         if self.wants_locks {
             self.wanted_hashes().collect()
@@ -249,7 +250,7 @@ impl Series {
         claim.is_some_and(|claim| claim.verify())
     }
 
-    /// Takes over a state with both signatures, and returns the requests that it decides.
+    /// Adopts a fully signed state and returns the requests that it decides.
     fn complete_with(&mut self, state: LedgerState, signed: Signed, changes: Vec<Request>) -> Vec<Request> {
         let own_done = done(&state, self.part());
         let decided = self
@@ -274,7 +275,8 @@ impl Series {
         changes
     }
 
-    /// Decodes a state from the partner or a guard. None if a signature is wrong, or it is of another payment channel.
+    /// Decodes a state from the partner or a guard. Returns `None` if a signature is invalid or the state belongs to
+    /// another payment channel.
     pub(super) fn read_complete(&self, signed: &Signed) -> Option<LedgerState> {
         let params = self.record.params.as_ref()?;
         let state = read(&self.record, &signed.body)?;
@@ -282,7 +284,7 @@ impl Series {
         is_complete.then_some(state)
     }
 
-    /// Whether a complete state is newer than all that this member has signed by its own records.
+    /// Returns whether a complete state is newer than every state that this member has signed according to its records.
     pub(super) fn has_lost(&self, signed: &Signed) -> bool {
         let state = read(&self.record, &signed.body);
         if state.is_none_or(|state| state.version <= self.complete.version) {
@@ -293,7 +295,7 @@ impl Series {
         !is_own && self.read_complete(signed).is_some()
     }
 
-    /// Replaces the complete state where no more states are signed. False if it is not newer.
+    /// Replaces the complete state after signing has stopped. Returns false if the given state is not newer.
     pub(super) fn take_newer(&mut self, state: LedgerState, signed: Signed) -> bool {
         if state.version <= self.complete.version {
             return false;
@@ -309,7 +311,7 @@ impl Series {
         true
     }
 
-    /// Stores the routes of incoming locks while these exist.
+    /// Keeps the routes of incoming locks for as long as the locks exist.
     fn note_routes(&mut self, state: &LedgerState, changes: &[Request]) {
         if state.locks.is_empty() {
             self.record.onward.clear();
@@ -344,7 +346,8 @@ fn read(record: &Record, body: &Bytes) -> Option<LedgerState> {
     })
 }
 
-/// The half-signed state, decoded from its bytes: after a refusal the verdicts of its changes differ.
+/// Decodes the half-signed state from its bytes. It cannot be recomputed, because a refusal alters the verdicts of its
+/// changes.
 fn half_signed(record: &Record, complete: &LedgerState) -> Option<LedgerState> {
     let half = record.half.as_ref()?;
     let mut state = read(record, &half.state.as_ref()?.body)?;

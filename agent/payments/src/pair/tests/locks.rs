@@ -1,11 +1,12 @@
-//! The table of `docs/spec/services.md` §2.6: who loses by a change of a hash lock signs only if nothing can go wrong.
+//! Tests the table in `docs/spec/services.md` §2.6: a member that is put at risk by a lock change signs only if the
+//! change is safe.
 
 use super::*;
 use crate::preimages::{Preimage, hash};
 use crate::wire::payments::{AddLock, CancelLock, SettleLock};
 
 const SECRET: Preimage = [7; 32];
-/// In beats: the time is now, and what is sent is in a block so much later.
+/// The current beat, and the delay in beats until a submitted message is in a block.
 const NOW: u64 = 20;
 const D: u64 = 2;
 
@@ -54,7 +55,7 @@ fn known() -> HashFacts {
     }
 }
 
-/// Somebody else pays this member for the same hash.
+/// A third party pays this member under the same hash.
 fn incoming(amount: u64, expiry: u64) -> HashFacts {
     HashFacts {
         incoming: Some(Incoming {
@@ -67,7 +68,7 @@ fn incoming(amount: u64, expiry: u64) -> HashFacts {
     }
 }
 
-/// Somebody else is paid by this member for the same hash.
+/// This member pays a third party under the same hash.
 fn outgoing(expiry: u64) -> HashFacts {
     HashFacts {
         outgoing: Some(expiry),
@@ -75,10 +76,10 @@ fn outgoing(expiry: u64) -> HashFacts {
     }
 }
 
-/// What becomes of something that one of them wants, the leader or the follower, with what each of them knows.
+/// Returns the verdict on a change requested by the leader or the follower, given each member's context.
 fn verdict(line: &mut Line, who: usize, change: Change, known: [PairContext; 2]) -> Verdict {
     line.outside = known;
-    let number = line.want(who, change, 1).expect("it can be asked for");
+    let number = line.want(who, change, 1).expect("the request should be accepted");
     line.settle();
     let part = [Part::Leader, Part::Follower][who];
     let told = [0, 1].map(|side| line.told[side][&(None, part.into(), number)].verdict());
@@ -99,7 +100,7 @@ fn with_lock(payer: usize) -> Line {
 }
 
 #[test]
-fn a_lock_goes_to_the_one_who_shows_the_preimage_or_back() {
+fn lock_is_settled_with_preimage_or_refunded() {
     for payer in [0, 1] {
         let payee = 1 - payer;
         for (change, gains) in [(settle(), payee), (cancel(), payer)] {
@@ -118,9 +119,9 @@ fn a_lock_goes_to_the_one_who_shows_the_preimage_or_back() {
     }
 }
 
-/// The payer of a lock is `who`; what it knows decides.
+/// `who` is the payer of the lock, and its context determines the verdict.
 #[test]
-fn a_payer_and_a_member_on_the_way_lock_money_only_if_they_get_something_for_it() {
+fn payer_and_forwarder_lock_funds_only_when_covered() {
     let revealed = HashFacts {
         revealed: Some(3),
         ..own()
@@ -170,7 +171,7 @@ fn a_payer_and_a_member_on_the_way_lock_money_only_if_they_get_something_for_it(
 }
 
 #[test]
-fn a_lock_leaves_time_to_use_the_preimage_and_does_not_last_for_ever() {
+fn lock_expiry_must_be_within_bounds() {
     for (expiry, expected) in [
         (NOW + D + 1, Verdict::Late),
         (NOW + D + 2, Verdict::Good),
@@ -188,9 +189,9 @@ fn a_lock_leaves_time_to_use_the_preimage_and_does_not_last_for_ever() {
     }
 }
 
-/// The preimage may be the receipt of its own payment.
+/// The preimage may be the receipt for the member's own payment.
 #[test]
-fn a_member_takes_no_lock_with_a_hash_under_which_it_pays() {
+fn incoming_lock_with_outgoing_hash_is_refused() {
     for payer in [0, 1] {
         let mut known = [0, 1].map(|_| outside(NOW, own()));
         known[1 - payer] = outside(NOW, outgoing(50));
@@ -200,7 +201,7 @@ fn a_member_takes_no_lock_with_a_hash_under_which_it_pays() {
 }
 
 #[test]
-fn a_payer_lets_the_money_go_only_for_a_preimage_that_it_can_still_use() {
+fn payer_settles_only_while_preimage_is_usable() {
     let passed_on = |expiry, revealed| HashFacts {
         is_known: true,
         revealed,
@@ -242,7 +243,7 @@ fn a_payer_lets_the_money_go_only_for_a_preimage_that_it_can_still_use() {
 }
 
 #[test]
-fn money_is_given_back_only_if_nobody_else_can_take_it_for_the_same_hash() {
+fn lock_is_cancelled_only_if_unclaimable_downstream() {
     let shown = HashFacts {
         revealed: Some(40),
         ..outgoing(50)
@@ -267,7 +268,7 @@ fn money_is_given_back_only_if_nobody_else_can_take_it_for_the_same_hash() {
 }
 
 #[test]
-fn only_whom_a_lock_pays_can_end_it_and_a_hash_stands_once() {
+fn only_recipient_ends_lock_and_hashes_are_unique() {
     let mut line = with_lock(0);
     let nothing = [0, 1].map(|_| outside(NOW, HashFacts::default()));
     for change in [settle(), cancel()] {
@@ -278,16 +279,16 @@ fn only_whom_a_lock_pays_can_end_it_and_a_hash_stands_once() {
 }
 
 #[test]
-fn one_thing_at_a_time_is_wanted_about_a_lock() {
+fn second_pending_request_for_lock_is_rejected() {
     let mut line = with_lock(0);
     let payee = &mut line.members[1];
     payee.request(None, cancel()).unwrap();
     assert_eq!(payee.request(None, settle()), Err(RequestError::UnderWay));
 }
 
-/// The follower may have signed it secretly, and can show it until the void is complete.
+/// The follower may have signed the state secretly, and can register it until the void is complete.
 #[test]
-fn a_lock_of_a_refused_state_may_count_also_after_a_restart() {
+fn lock_in_refused_state_stays_enforceable_after_restart() {
     let mut line = Line::new();
     line.outside = [0, 1].map(|_| outside(NOW, own()));
     line.want(0, add(4, 60), 0);

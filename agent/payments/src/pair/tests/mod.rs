@@ -1,6 +1,6 @@
-//! Two honest members, a line that loses, doubles and breaks, restarts of either side from its record: every request is decided
-//! exactly once and alike, and no version has two signed states. `locks` and `subs` have what is special about those, and `newest`
-//! has a member that goes on with a backup.
+//! Tests two honest members on a link that drops and duplicates messages and disconnects, with either side restarting
+//! from its record. Both must decide every request exactly once and identically, and no version may have two signed
+//! states. `locks` and `subs` cover locks and sub-channels, and `newest` covers a member restored from a backup.
 
 mod locks;
 mod newest;
@@ -70,18 +70,18 @@ fn request(part: Part, number: u64, change: Change) -> Request {
 /// Requests by sub-channel, part and number.
 type Told = BTreeMap<(Option<Id>, i32, u64), Request>;
 
-/// Both members, with what is on its way between them.
+/// Both members and the messages in flight between them.
 struct Line {
     /// Leader and follower.
     members: [Pair; 2],
-    /// To whom, of which sub-channel, and what.
+    /// Messages in flight: recipient, sub-channel and content.
     wire: Vec<(usize, Option<Id>, Kind)>,
     told: [Told; 2],
     /// Body of each version that the leader has signed.
     signed: BTreeMap<(Option<Id>, u64), Bytes>,
     /// The follower refuses the next proposal.
     refuses: bool,
-    /// What each knows beside the payment channel.
+    /// Each member's context.
     outside: [PairContext; 2],
 }
 
@@ -160,7 +160,7 @@ impl Line {
         self.compare();
     }
 
-    /// Neither is taken for one that goes by an old copy of its records.
+    /// Checks that neither member is mistaken for one running on an old copy of its records.
     fn compare(&mut self) {
         let newest = self.members.each_ref().map(|member| Family::of(member).newest());
         for (member, newest) in self.members.iter_mut().zip(newest.into_iter().rev()) {
@@ -170,7 +170,7 @@ impl Line {
         }
     }
 
-    /// The line breaks, or a member starts again from its records.
+    /// Simulates a reconnect, or a member restarting from its records.
     fn resume(&mut self, restarts: usize) {
         self.wire.clear();
         if let Some(member) = self.members.get_mut(restarts) {
@@ -202,10 +202,10 @@ impl Line {
                 self.resume(2);
             }
         }
-        panic!("they do not come to an end");
+        panic!("the members did not converge");
     }
 
-    /// What the leader and the follower have, also in sub-channels.
+    /// Returns the balances of the leader and the follower, including sub-channels.
     fn balances(&self) -> [u64; 2] {
         let [leader, follower] = &self.members;
         let of_sub = |sub: &Sub| {
@@ -224,7 +224,7 @@ impl Line {
 
 proptest! {
     #[test]
-    fn both_come_to_the_same(steps in prop::collection::vec((0u8..24, 1u64..30, 0usize..3), 1..100)) {
+    fn members_converge_on_the_same_state(steps in prop::collection::vec((0u8..24, 1u64..30, 0usize..3), 1..100)) {
         let mut line = Line::new();
         let mut wanted = 0;
         for (what, amount, copies) in steps {
@@ -248,7 +248,7 @@ proptest! {
         for request in line.told[0].values().filter(|request| !request.is_refused()) {
             if let Some(Change::Pay(pay)) = &request.change {
                 let from = request.part() as usize;
-                // In another order than they were applied, so sums only.
+                // The order differs from the order of application, so only the sums are comparable.
                 balances[from] = balances[from].wrapping_sub(pay.amount);
                 balances[1 - from] = balances[1 - from].wrapping_add(pay.amount);
             }
@@ -260,7 +260,7 @@ proptest! {
 }
 
 #[test]
-fn the_end_waits_for_what_was_wanted_before_and_nothing_follows_it() {
+fn finish_follows_earlier_requests_and_rejects_later_ones() {
     let mut line = Line::new();
     line.want(0, pay(5), 1);
     line.want(1, Change::Finish(Finish {}), 1);
@@ -271,7 +271,7 @@ fn the_end_waits_for_what_was_wanted_before_and_nothing_follows_it() {
     assert_eq!(line.members[1].request(None, pay(1)), Err(RequestError::Over));
 }
 
-/// A final state pays at once, so what came after it could be taken back.
+/// A final state pays out immediately, so later payments could be undone.
 #[test]
 fn nothing_is_signed_after_a_final_state() {
     let mut line = Line::new();
@@ -288,7 +288,7 @@ fn nothing_is_signed_after_a_final_state() {
     assert!(steps.ledger.send.is_empty() && steps.ledger.decided.is_empty());
 }
 
-/// What the leader says with a state of its own choice.
+/// Builds a leader proposal for an arbitrary state.
 fn proposal(state: &LedgerState, changes: Vec<Request>) -> Kind {
     let [leader, _] = keys();
     let state = Bytes::from(state.encode_to_vec());
@@ -309,16 +309,16 @@ fn refuse(version: u64, refused: Vec<Request>) -> Kind {
 }
 
 #[test]
-fn a_final_state_that_is_refused_is_never_voided() {
+fn refused_final_state_is_never_voided() {
     let mut line = Line::new();
     line.want(0, Change::Finish(Finish {}), 1);
     let steps = line.members[0].received(None, refuse(1, Vec::new()), &PairContext::default());
     assert!(steps.ledger.must_close && steps.ledger.send.is_empty());
 }
 
-/// Otherwise the same would be proposed and refused for ever.
+/// Otherwise the same request would be proposed and refused forever.
 #[test]
-fn what_the_follower_does_not_agree_to_is_passed_over_and_the_rest_goes_on() {
+fn refused_request_is_skipped_and_others_proceed() {
     let mut line = Line::new();
     line.want(0, pay(5), 0);
     line.want(0, pay(6), 0);
@@ -336,9 +336,9 @@ fn what_the_follower_does_not_agree_to_is_passed_over_and_the_rest_goes_on() {
     assert_eq!(line.balances(), [44, 56]);
 }
 
-/// The line does not break, so nothing is said again.
+/// The link stays up, so nothing is resent.
 #[test]
-fn a_follower_may_want_more_than_the_leader_keeps() {
+fn follower_requests_can_exceed_leader_queue() {
     const COUNT: usize = 2 * TOGETHER_MAX + 1;
     let mut line = Line::new();
     for _ in 0..COUNT {
@@ -352,9 +352,9 @@ fn a_follower_may_want_more_than_the_leader_keeps() {
     assert_eq!(line.told[1].len(), COUNT);
 }
 
-/// As while the payment channel is in no block yet.
+/// This happens while the opening is not yet in a block.
 #[test]
-fn what_was_wanted_before_the_follower_could_ask_is_asked_for_then() {
+fn queued_follower_request_is_sent_when_possible() {
     let mut line = Line::new();
     line.members[1].request(None, pay(1)).unwrap();
     line.want(1, pay(2), 1);
@@ -365,7 +365,7 @@ fn what_was_wanted_before_the_follower_could_ask_is_asked_for_then() {
 }
 
 #[test]
-fn what_the_balance_does_not_cover_is_refused_and_the_next_one_counts() {
+fn overdraft_is_refused_and_next_payment_succeeds() {
     let mut line = Line::new();
     line.want(1, pay(51), 1);
     line.want(1, pay(50), 1);
@@ -379,7 +379,7 @@ fn what_the_balance_does_not_cover_is_refused_and_the_next_one_counts() {
 }
 
 #[test]
-fn what_was_wanted_before_the_payment_channel_was_open_is_asked_for_later() {
+fn requests_made_before_opening_are_sent_later() {
     let mut follower = pair(Part::Follower);
     for _ in 0..2 {
         follower.request(None, pay(1)).unwrap();
@@ -393,9 +393,9 @@ fn what_was_wanted_before_the_payment_channel_was_open_is_asked_for_later() {
     );
 }
 
-/// Before there were locks and sub-channels, `verdict` was a flag: the balance did not cover it.
+/// Before locks and sub-channels were added, `verdict` was a flag for insufficient balance.
 #[test]
-fn a_record_of_before_still_reads() {
+fn legacy_request_record_still_decodes() {
     let old: &[u8] = &[
         0x10, 3, // number
         0x1a, 2, 0x10, 9, // pay 9

@@ -1,10 +1,11 @@
-//! A member that has only a backup of its records.
+//! Tests a member that has only a backup of its records.
 
 use super::*;
 use crate::wire::payments::Newest;
 use state::wire::settlement::Signed;
 
-/// Both have paid, also in a sub-channel, since the backup of one of them was made. It has nothing else.
+/// Both members have made payments, including in a sub-channel, since the backup of `who` was taken. `who` has only
+/// that backup.
 fn restored(who: usize) -> Line {
     let mut line = Line::new();
     line.want(0, pay(1), 1);
@@ -33,7 +34,7 @@ fn deliver_all(line: &mut Line) {
 }
 
 #[test]
-fn a_restored_member_gets_the_newest_states_from_the_other_one_and_signs_nothing_more() {
+fn restored_member_recovers_states_and_stops_signing() {
     for who in [0, 1] {
         let mut line = restored(who);
         assert!(line.members[who].is_unchecked());
@@ -58,7 +59,7 @@ fn a_restored_member_gets_the_newest_states_from_the_other_one_and_signs_nothing
 }
 
 #[test]
-fn of_all_that_a_restored_member_is_shown_the_highest_version_stays() {
+fn restored_member_keeps_highest_version_received() {
     let mut line = restored(0);
     let [restored, other] = &mut line.members;
     let newest = other.record().complete.clone().unwrap();
@@ -75,7 +76,7 @@ fn of_all_that_a_restored_member_is_shown_the_highest_version_stays() {
             restored.record().complete.clone(),
         )
     };
-    // One signature twice: the other member can make that alone.
+    // The same signature twice, which the other member can produce alone.
     let forged = Signed {
         leader: newest.follower.clone(),
         ..newest.clone()
@@ -86,9 +87,9 @@ fn of_all_that_a_restored_member_is_shown_the_highest_version_stays() {
     assert_eq!(show(backup), (false, false, Some(newest)));
 }
 
-/// As after an old copy of its folder was put back.
+/// This happens when an old copy of the data directory is put back.
 #[test]
-fn a_member_that_is_shown_a_state_which_it_has_signed_and_does_not_know_goes_on_as_restored() {
+fn unknown_state_with_own_signature_marks_record_restored() {
     for who in [0, 1] {
         let mut line = restored(who);
         let record = Record {
@@ -107,9 +108,9 @@ fn a_member_that_is_shown_a_state_which_it_has_signed_and_does_not_know_goes_on_
     }
 }
 
-/// The only newer state that the follower can have is the one that waits for its signature.
+/// The only newer state that the follower can have is the pending proposal.
 #[test]
-fn a_member_with_all_its_records_stays_as_it_is_whatever_it_is_shown() {
+fn member_with_intact_records_ignores_received_states() {
     let mut line = Line::new();
     line.want(0, pay(1), 1);
     line.settle();

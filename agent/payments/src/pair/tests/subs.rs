@@ -1,4 +1,4 @@
-//! Sub-channels: money of the payment channel with states of its own, until it is settled back.
+//! Tests sub-channels, which hold part of a payment channel's funds in their own states until they are settled.
 
 use super::*;
 use crate::wire::payments::{OpenSub, SettleSub};
@@ -16,7 +16,7 @@ pub(super) fn settle(sub: &Sub) -> Change {
     }))
 }
 
-/// A line with a sub-channel in which the leader has 10 and the follower 5.
+/// Returns a `Line` with a sub-channel in which the leader has 10 and the follower has 5.
 fn with_sub() -> (Line, Sub, Id) {
     let mut line = Line::new();
     line.want(1, open(10, 5), 1);
@@ -29,7 +29,7 @@ fn with_sub() -> (Line, Sub, Id) {
 }
 
 #[test]
-fn what_is_paid_in_a_sub_channel_comes_back_with_it() {
+fn settling_sub_channel_returns_its_latest_balances() {
     let (mut line, sub, id) = with_sub();
     line.want_in(0, Some(&id), pay(4), 1);
     line.want_in(1, Some(&id), pay(1), 1);
@@ -44,15 +44,15 @@ fn what_is_paid_in_a_sub_channel_comes_back_with_it() {
         Err(RequestError::NoSub),
         "it is settled"
     );
-    // The same sub-channel does not come back.
+    // Reopening creates a different sub-channel.
     line.want(1, open(10, 5), 1);
     line.settle();
     assert_ne!(line.members[0].complete().subs, [sub]);
 }
 
-/// The half-signed state may count, and what it pays would be paid twice or not at all.
+/// The half-signed state is enforceable, so its payments would be made twice or not at all.
 #[test]
-fn a_sub_channel_is_settled_once_nothing_is_half_signed_in_it() {
+fn sub_channel_settles_only_without_half_signed_state() {
     let (mut line, sub, id) = with_sub();
     line.want_in(0, Some(&id), pay(4), 0);
     line.want(0, settle(&sub), 1);
@@ -66,7 +66,7 @@ fn a_sub_channel_is_settled_once_nothing_is_half_signed_in_it() {
 }
 
 #[test]
-fn nothing_is_signed_in_a_sub_channel_that_is_being_settled() {
+fn settling_sub_channel_signs_no_new_states() {
     let (mut line, sub, id) = with_sub();
     line.want(0, settle(&sub), 0);
     assert_eq!(
@@ -78,9 +78,9 @@ fn nothing_is_signed_in_a_sub_channel_that_is_being_settled() {
     assert!(steps.subs.values().all(|step| step.send.is_empty()));
 }
 
-/// What the void would bring back has been settled by the refused state, which may count.
+/// A void would revive a sub-channel that the refused, still enforceable state has settled.
 #[test]
-fn a_state_that_settles_a_sub_channel_is_never_voided() {
+fn state_settling_sub_channel_is_never_voided() {
     let (mut line, sub, _) = with_sub();
     line.want(0, settle(&sub), 0);
     let version = line.members[0].half().unwrap().version;
@@ -89,7 +89,7 @@ fn a_state_that_settles_a_sub_channel_is_never_voided() {
 }
 
 #[test]
-fn a_follower_does_not_sign_other_balances_than_the_newest_ones_of_a_sub_channel() {
+fn follower_refuses_settlement_with_outdated_balances() {
     let (mut line, sub, id) = with_sub();
     line.want_in(0, Some(&id), pay(4), 1);
     line.settle();
@@ -113,7 +113,7 @@ fn a_follower_does_not_sign_other_balances_than_the_newest_ones_of_a_sub_channel
 }
 
 #[test]
-fn a_payment_channel_with_a_sub_channel_has_no_end() {
+fn channel_with_sub_channel_cannot_finish() {
     let (mut line, ..) = with_sub();
     line.want(0, Change::Finish(Finish {}), 1);
     line.settle();
@@ -123,23 +123,26 @@ fn a_payment_channel_with_a_sub_channel_has_no_end() {
     assert!(line.want(0, pay(1), 1).is_some(), "it goes on");
 }
 
-/// The two would not agree, and one of them would have to close the payment channel.
+/// The members would disagree, and one of them would have to close the payment channel.
 #[test]
-fn a_sub_channel_that_is_settled_with_something_half_signed_is_refused() {
+fn settlement_with_half_signed_state_is_refused() {
     for (is_forgotten, is_signed) in [(false, true), (true, false)] {
         let (mut line, sub, id) = with_sub();
         line.want_in(0, Some(&id), pay(4), 1);
         line.deliver(0, 1);
-        // The follower has signed, and the leader does not know it.
-        let signature = line.wire.pop().expect("a signature");
-        let series = line.members[0].subs.get_mut(&id).expect("it was used");
+        // The follower has signed, but the leader has not received the signature.
+        let signature = line.wire.pop().expect("a signature should be in flight");
+        let series = line.members[0]
+            .subs
+            .get_mut(&id)
+            .expect("the sub-channel should have a record");
         series.half = series.half.take().filter(|_| !is_forgotten);
         line.want(0, settle(&sub), 1);
         if line.wire.is_empty() {
             line.wire.push(signature);
             line.deliver(0, 1);
         }
-        let (_, _, proposed) = line.wire.pop().expect("a proposal");
+        let (_, _, proposed) = line.wire.pop().expect("a proposal should be in flight");
         let steps = line.members[1].received(None, proposed, &PairContext::default());
         assert_eq!(matches!(&steps.ledger.send[..], [Kind::Sign(_)]), is_signed);
     }
