@@ -79,8 +79,8 @@ pub enum FoldError {
     Source(#[from] SourceError),
     /// The channel has switched to rules that this program does not support.
     #[error(
-        "from block {block} on the channel goes by version {version} of the rules for `{module}`, which this program does \
-         not have; install a newer one, which goes on where this one has stopped"
+        "from block {block} on, the channel uses version {version} of the rules for `{module}`, which this \
+         program does not have; install a newer version, which resumes where this one stopped"
     )]
     NoRules {
         module: String,

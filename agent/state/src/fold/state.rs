@@ -170,7 +170,7 @@ impl<'a> StateTx<'a> {
         let damaged = |error| {
             let key = key.escape_ascii();
             SourceError(format!(
-                "the record {key} is damaged ({error}); rebuild the state from the channel's blocks"
+                "the record {key} is corrupt ({error}); rebuild the state from the channel's blocks"
             ))
         };
         decoded

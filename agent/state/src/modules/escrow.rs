@@ -42,13 +42,14 @@ impl fmt::Display for EscrowError {
             Self::UnknownAsset(name) => {
                 write!(
                     f,
-                    "it names the smallest redemption of {name}, and there is no such asset"
+                    "the setup sets the smallest redemption of the unknown asset {name}"
                 )
             }
             Self::TooManyKeys(count) => write!(
                 f,
-                "{count} voters have a release key, and a contract on Ethereum can be told of {RELEASE_KEYS_MAX} at a time; next: \
-                 leave out release_key where the others are enough"
+                "{count} voters have a release key, but an Ethereum contract can be updated with at most \
+                 {RELEASE_KEYS_MAX} at a time; next: omit release_key for voters that are not needed to \
+                 release funds"
             ),
         }
     }

@@ -1,7 +1,8 @@
-//! Makes rejections final, from version 3 of the rules on.
+//! Makes rejections final, starting with rules version 3.
 //!
-//! A rejected message is public in its block, and any member can submit it again. So a correctly signed order uses up its number
-//! whatever its code. This also holds while the setup lacks the order's module, since a later setup may add it.
+//! A rejected message is public in its block, and any member can resubmit it. A correctly signed order therefore uses
+//! up its number regardless of its result code. This applies even while the setup lacks the order's module, since a
+//! later setup may add it.
 //!
 //! Source: `docs/spec/services.md` §1.1.
 
@@ -11,18 +12,18 @@ use crate::fold::{BlockCtx, Message, StateTx};
 use crate::wire::asset::asset_message::Kind;
 use crate::wire::asset::{AssetMessage, Order};
 
-/// How far above the next number a rejected one is still used up. Without a bound, one order with the highest number would lock
-/// its account permanently.
+/// How far above the next number a rejected order's number may be and still be used up. Without a bound, one order with
+/// the highest number would lock its account permanently.
 const SKIPPED_MAX: u64 = 1 << 32;
 
-/// The field that the bodies of all built-in orders begin with.
+/// The first field of every built-in order body.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Numbered {
     #[prost(uint64, tag = "1")]
     number: u64,
 }
 
-/// Ensures that a rejected message is never executed later. `state` belongs to the module `asset`.
+/// Ensures that a rejected message is never executed later. `state` belongs to the `asset` module.
 pub(crate) fn make_final(state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) {
     let order = match message.module.as_str() {
         asset::NAME => match block
@@ -55,7 +56,8 @@ fn void_order(state: &mut StateTx<'_>, purpose: Purpose, order: &Order, block: &
     }
 }
 
-/// The next number once `rejected` is used up. A number above `next` would become valid later, so it uses up the lower ones too.
+/// Returns the next number once `rejected` is used up. A number above `next` would become valid later, so it uses up
+/// the lower ones too.
 pub(super) fn next_after(rejected: u64, next: u64) -> Option<u64> {
     let skipped = rejected.checked_sub(next)?;
     rejected.checked_add(1).filter(|_| skipped < SKIPPED_MAX)

@@ -35,8 +35,8 @@ impl fmt::Display for LeftBehind {
         } = self;
         let next = match module.as_str() {
             relay::NAME => {
-                "wait until its sessions are settled, and have the members take back what they have staked (ordain-agent relay \
-                 unstake)"
+                "wait until its sessions are settled, and have the members withdraw their stakes \
+                 (ordain-agent relay unstake)"
             }
             settlement::NAME => {
                 "have the members finish their payment channels, or close them (ordain-agent payment finish, payment close)"
@@ -47,12 +47,12 @@ impl fmt::Display for LeftBehind {
             resolution::NAME => {
                 "have the members redeem it (ordain-agent asset redeem), and wait until the outside contract has paid"
             }
-            _ => "have the module give it back to the accounts",
+            _ => "have the module return the funds to the accounts",
         };
         write!(
             f,
-            "the setup leaves out the module `{module}`, without which nobody gets {amount} {asset} back; next: keep the module, \
-             or first {next}"
+            "the setup removes the module `{module}`, which would strand {amount} {asset}; next: keep the \
+             module, or first {next}"
         )
     }
 }

@@ -1,34 +1,36 @@
-//! How many requests an application signs for a supplier that does not serve them: it could claim each of them.
+//! Limits the requests that an application signs for a supplier that does not serve them, since the supplier could
+//! claim each one.
 
 use std::time::Duration;
 
 use sdk::Backoff;
 
-/// Signed requests that were not served before there are pauses. So many can be under way at first.
+/// Number of unserved signed requests at which throttling starts. This many can be in flight initially.
 const UNSERVED_MAX: u32 = 64;
-/// A refused request counts as so many: after eight in a row there are pauses.
+/// Weight of a refused request. Eight consecutive refusals start throttling.
 const REFUSED: u32 = 8;
-/// A served request makes up for itself and so many others. If it made up for all, a supplier that serves one in eight could claim
-/// the other seven for ever.
+/// Number of unserved requests that a served request offsets, in addition to itself. If it offset all of them, a
+/// supplier that serves one in eight could claim the other seven indefinitely.
 const MADE_UP: u32 = 2;
-/// The count while there are pauses. They end after three served requests without a refused one between them.
+/// The count while throttled. Throttling ends after three served requests with no refusal between them.
 const PAUSED: u32 = UNSERVED_MAX + 2 * (1 + MADE_UP);
-/// Pauses before each further request.
+/// Backoff before each request while throttled.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_mins(5));
 
-/// Decides when an application signs the next request for one supplier, in whatever session. Times begin anywhere, and never go back.
+/// Decides when an application may sign the next request for one supplier, across all sessions. Times are monotonic,
+/// with an arbitrary origin.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SigningAllowance {
-    /// Signed requests that no served one has made up for.
+    /// Signed requests that have not been offset by served ones.
     unserved: u32,
-    /// How many of them had to wait for a pause.
+    /// Number of these requests that were delayed by the backoff.
     paused: u32,
-    /// The end of the pause.
+    /// The end of the current delay.
     next: Duration,
 }
 
 impl SigningAllowance {
-    /// How long the application has to wait before it signs a request.
+    /// Returns how long the application must wait before signing a request.
     pub fn pause(&self, now: Duration) -> Duration {
         if self.has_pauses() {
             self.next.saturating_sub(now)
@@ -37,7 +39,7 @@ impl SigningAllowance {
         }
     }
 
-    /// Counts a request that is about to be signed. False if it has to wait.
+    /// Counts a request that is about to be signed. Returns `false` if it must wait.
     pub fn sign(&mut self, now: Duration) -> bool {
         if !self.pause(now).is_zero() {
             return false;
@@ -50,7 +52,7 @@ impl SigningAllowance {
         true
     }
 
-    /// The supplier has refused a request, or has not answered it as it should.
+    /// Records that the supplier refused a request or responded incorrectly.
     pub fn refused(&mut self, now: Duration) {
         if self.has_pauses() {
             self.unserved = PAUSED;
@@ -59,7 +61,7 @@ impl SigningAllowance {
         }
     }
 
-    /// A signed request has not reached the supplier.
+    /// Records that a signed request did not reach the supplier.
     pub fn unsent(&mut self) {
         if self.has_pauses() {
             self.end_pause();
@@ -68,7 +70,7 @@ impl SigningAllowance {
         }
     }
 
-    /// The supplier has served a request.
+    /// Records that the supplier served a request.
     pub fn served(&mut self) {
         self.unserved = self.unserved.saturating_sub(1 + MADE_UP);
         if self.has_pauses() {
@@ -78,14 +80,14 @@ impl SigningAllowance {
         }
     }
 
-    /// The supplier has begun to serve a request whose end may be far, as that of a feed is. It does not count as unserved meanwhile.
+    /// Records the start of a long-running response, such as a feed. It does not count as unserved while it runs.
     pub fn begun(&mut self) {
         if !self.has_pauses() {
             self.unserved = self.unserved.saturating_sub(1);
         }
     }
 
-    /// The supplier has served a request that it had [`begun`](Self::begun).
+    /// Records the successful end of a response that was reported with [`begun`](Self::begun).
     pub fn ended(&mut self) {
         if !self.has_pauses() {
             self.unserved += 1;
@@ -120,7 +122,7 @@ impl SigningAllowance {
 mod tests {
     use super::*;
 
-    /// Requests that are signed within this time by somebody who tries each millisecond.
+    /// Returns the number of requests signed within `seconds`, with one attempt per millisecond.
     fn signed_within(seconds: u64, mut answered: impl FnMut(&mut SigningAllowance, Duration)) -> u32 {
         let (mut allowance, mut signed) = (SigningAllowance::default(), 0);
         for now in (0..seconds * 1000).map(Duration::from_millis) {
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_supplier_that_only_refuses_gets_few_signed_requests() {
+    fn supplier_that_only_refuses_gets_few_signed_requests() {
         let signed = signed_within(3600, SigningAllowance::refused);
         assert!((15..35).contains(&signed), "{signed}");
         let silent = signed_within(3600, |_, _| {});
@@ -154,12 +156,12 @@ mod tests {
     }
 
     #[test]
-    fn who_serves_most_requests_gets_them_without_a_pause() {
+    fn supplier_serving_most_requests_is_not_throttled() {
         assert_eq!(signed_if_one_is_refused_of(6, 2), 2000);
     }
 
     #[test]
-    fn feeds_that_never_end_cause_no_pause_and_end_none() {
+    fn endless_feeds_neither_start_nor_end_throttling() {
         let signed = signed_within(1, |allowance, _| allowance.begun());
         assert_eq!(signed, 1000);
         let signed = signed_within(3600, |allowance, now| {
@@ -170,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_ends_late_makes_up_for_no_more_than_others() {
+    fn long_response_offsets_no_more_than_a_short_one() {
         let [mut late, mut quick] = [SigningAllowance::default(); 2];
         for _ in 0..10 {
             assert!(late.sign(Duration::ZERO) && quick.sign(Duration::ZERO));
@@ -181,15 +183,15 @@ mod tests {
         assert_eq!(late.unserved, quick.unserved);
     }
 
-    /// It claims those that it refuses too.
+    /// The supplier could claim the refused requests too.
     #[test]
-    fn who_serves_every_second_request_gets_few() {
+    fn supplier_serving_half_the_requests_is_throttled() {
         let signed = signed_if_one_is_refused_of(2, 3600);
         assert!(signed < 100, "{signed}");
     }
 
     #[test]
-    fn who_serves_again_soon_gets_requests_without_a_pause() {
+    fn throttling_ends_soon_after_the_supplier_recovers() {
         let mut allowance = SigningAllowance::default();
         let mut now = Duration::ZERO;
         for _ in 0..30 {

@@ -1,4 +1,4 @@
-//! What a supplier claims for a session, what others ask it to show, and what it shows.
+//! Claims, challenges and proofs of a session.
 
 use bytes::Bytes;
 use smst::Root;
@@ -17,17 +17,19 @@ use crate::wire::relay::{
     SessionHeader, SessionTerms, Signed,
 };
 
-/// How many leaves a challenge asks for. A claim half as high again as the truth passes in 4 % of cases.
+/// Number of leaves per challenge. A claim that is inflated by 50 % passes in 4 % of cases.
 pub const NUMBERS: usize = 8;
-/// Longest value of a leaf. A supplier does not serve what would need more, since it could not show it.
+/// Maximum size of a leaf value. A supplier refuses requests that would need more, since it could not prove them.
 pub const LEAF_BYTES_MAX: usize = 2 * 1024;
 pub const PROOF_BYTES_MAX: usize = 64 * 1024;
-/// Most challenges to a claim.
+/// Maximum number of challenges per claim.
 const CHALLENGES_MAX: usize = 4;
-/// A claim's bond is at most so many times what it claims. Otherwise sessions of one request each would block a supplier's stake.
+/// A claim's bond is at most this multiple of the claimed sum. Otherwise single-request sessions could lock a
+/// supplier's stake.
 const BOND_FACTOR: u64 = 10;
 
-/// The part of the service's bond that applies to a claim of this sum. [`SessionTerms::bond`] is the whole bond.
+/// Returns the part of the service's bond that applies to a claim of `sum`. [`SessionTerms::bond`] returns the whole
+/// bond.
 pub fn bond(header: &SessionHeader, sum: u64, rules: RulesVersion) -> u64 {
     match rules {
         RulesVersion::V1 => header.bond,
@@ -35,10 +37,10 @@ pub fn bond(header: &SessionHeader, sum: u64, rules: RulesVersion) -> u64 {
     }
 }
 
-/// What is reserved for a claim.
+/// Returns the bond that is reserved for a claim.
 pub(super) fn reserved(header: &SessionHeader, claimed: &Claimed) -> u64 {
     if claimed.bond == 0 {
-        header.bond // by the rules of version 1
+        header.bond // rules version 1
     } else {
         claimed.bond
     }
@@ -48,20 +50,21 @@ pub(super) fn claim_key(session: &[u8], supplier: Account) -> Vec<u8> {
     key(&[b"claim/", session, &supplier.0])
 }
 
-/// What a supplier has claimed for a session, until that is settled.
+/// Returns a supplier's unsettled claim for a session.
 pub fn claimed(state: &StateTx<'_>, session: &[u8], supplier: Account) -> Option<Claimed> {
     state.read_of(NAME, &claim_key(session, supplier))
 }
 
-/// Random leaf numbers to challenge a claim with. None if there is no claim, or it is challenged already. For agents: the fold must
-/// not call it.
+/// Returns random leaf numbers for a challenge, or `None` if there is no claim or it is already challenged. For agents
+/// only: the fold must not call this.
 pub fn random_challenge(state: &StateTx<'_>, session: &[u8], supplier: Account) -> Option<Vec<u64>> {
     let claimed = claimed(state, session, supplier).filter(|claimed| claimed.challenges.is_empty())?;
     let count = Root::from_bytes(&claimed.root)?.count();
     (count > 0).then(|| (0..NUMBERS).map(|_| rand::random_range(0..count)).collect())
 }
 
-/// A random path for a challenge in a session with these terms: empty unless it is sampled. For agents: the fold must not call it.
+/// Returns a random challenge path, which is empty unless the session is sampled. For agents only: the fold must not
+/// call this.
 pub fn random_path(terms: &SessionTerms) -> Bytes {
     if terms.is_sampled() {
         Bytes::copy_from_slice(&rand::random::<smst::Path>())
@@ -184,7 +187,7 @@ fn read_proof(signed: &Signed, rules: RulesVersion) -> Result<(Account, Proof), 
     is_well_formed.then_some((supplier, proof)).ok_or(Code::Bad)
 }
 
-/// The signatures that the leaves of a proof will be asked for. None if it answers nothing.
+/// Returns the signatures needed to verify the leaves of a proof, or `None` if the proof answers no challenge.
 pub(super) fn leaf_signatures(
     state: &StateTx<'_>,
     signed: &Signed,
@@ -204,7 +207,7 @@ pub(super) fn leaf_signatures(
         .collect()
 }
 
-/// Both ends belong to a window.
+/// Checks that `beat` is within the window, including both ends.
 fn check_window(beat: u64, first: u64, last: u64) -> Result<(), Code> {
     if beat < first {
         return Err(Code::Early);

@@ -1,4 +1,4 @@
-//! Trees as a dishonest supplier makes them, by hand: beside real leaves hang subtrees that nobody has ever made.
+//! Trees forged by a dishonest supplier, which mix real leaves with fabricated subtrees.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use crate::wire::relay::LeafProof;
 
 const EMPTY: Root = Root([0; 48]);
 
-/// A subtree, and for each of its leaves what lies beside the way up to its top.
+/// A subtree, with the side nodes from each of its leaves up to its root.
 struct Subtree {
     top: Root,
     ways: Vec<Vec<Root>>,
 }
 
-/// A leaf, and what is said to lie between it and the real ones before and after it.
+/// A leaf, with the fabricated subtrees between it and the adjacent real leaves.
 #[derive(Clone, Copy)]
 struct PlacedLeaf {
     leaf: Leaf,
@@ -26,14 +26,14 @@ struct PlacedLeaf {
 }
 
 impl Tree {
-    /// A tree that is said to have `count` leaves of this price. Those that there are have the first ones of these ascending
-    /// numbers.
+    /// Forges a tree that claims `count` leaves of this price. The real leaves get the first of the ascending
+    /// `numbers`.
     pub fn forged(leaves: &[LeafProof], numbers: &[u64], count: u64, price: u64) -> Self {
         let hash = |leaf: &LeafProof| (Leaf::new(&leaf.key, &leaf.value, leaf.weight), leaf.clone());
         let mut leaves: Vec<_> = leaves.iter().map(hash).collect();
         leaves.sort_by_key(|(leaf, _)| leaf.path);
         leaves.dedup_by_key(|(leaf, _)| leaf.path);
-        assert!(leaves.len() <= numbers.len(), "a number for each leaf");
+        assert!(leaves.len() <= numbers.len(), "each leaf needs a number");
         let mut placed = Vec::new();
         let mut next = 0;
         for ((leaf, _), number) in leaves.iter().zip(numbers) {
@@ -70,7 +70,7 @@ fn root(hash: &[u8], sum: u64, count: u64) -> Root {
     Root::from_bytes(&bytes).expect("48 bytes")
 }
 
-/// What is said to be a subtree with so many leaves.
+/// Returns a fabricated root for a subtree with `count` leaves.
 fn made_up(count: u64, price: u64) -> Root {
     if count == 0 {
         return EMPTY;
@@ -105,8 +105,7 @@ fn without_leaves(top: Root) -> Subtree {
     }
 }
 
-/// A leaf lies as deep as it takes to have what is said to be before it on its left, and what is said to be after it on its
-/// right.
+/// Places a leaf deep enough that `before` is on its left and `after` is on its right.
 fn alone(placed: PlacedLeaf, depth: usize) -> Subtree {
     let PlacedLeaf { leaf, before, after } = placed;
     if before == EMPTY && after == EMPTY {
@@ -150,7 +149,7 @@ fn join(mut left: Subtree, mut right: Subtree) -> Subtree {
     }
 }
 
-/// A leaf with what lies beside its way, but for empty subtrees.
+/// Attaches the side nodes to a leaf, omitting empty subtrees.
 fn with_way(leaf: LeafProof, way: &[Root]) -> LeafProof {
     let mut bit_mask = vec![0; way.len().div_ceil(8)];
     let mut side_nodes = Vec::new();
@@ -163,7 +162,7 @@ fn with_way(leaf: LeafProof, way: &[Root]) -> LeafProof {
     }
     LeafProof {
         bit_mask: bit_mask.into(),
-        num_side_nodes: u32::try_from(way.len()).expect("a depth"),
+        num_side_nodes: u32::try_from(way.len()).expect("the depth fits in u32"),
         side_nodes,
         ..leaf
     }

@@ -1,4 +1,4 @@
-//! Leaves that suppliers show: each has to stand for a request of its own that the application has signed.
+//! Verification of proven leaves. Each must represent a distinct request signed by the application.
 
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
@@ -32,7 +32,8 @@ impl ClaimedTree<'_> {
         self.has_leaves(numbers, path, leaves) && leaves.iter().all(is_signed)
     }
 
-    /// The same without the application's signatures, which the fold verifies in batches.
+    /// Like [`is_answered_by`](Self::is_answered_by), without the application's signatures, which the fold verifies in
+    /// batches.
     pub(super) fn has_leaves(&self, numbers: &[u64], path: &[u8], leaves: &[LeafProof]) -> bool {
         let (Some(root), Some((numbered, rest))) = (
             Root::from_bytes(self.root),
@@ -53,7 +54,7 @@ impl ClaimedTree<'_> {
             && leaves.iter().all(|leaf| self.is_payable(leaf))
     }
 
-    /// Whether a leaf holds a request of this session and supplier that counts.
+    /// Whether a leaf holds a payable request of this session and supplier.
     fn is_payable(&self, leaf: &LeafProof) -> bool {
         let Ok(relay) = Relay::decode(leaf.value.clone()) else {
             return false;
@@ -72,8 +73,8 @@ impl ClaimedTree<'_> {
     }
 }
 
-/// Whether a leaf has this number in a supplier's tree, and holds a request that the application has signed for this session and
-/// supplier. For sessions in which every relay counts; [`ClaimedTree`] verifies sampled ones too.
+/// Whether a leaf has this number in a supplier's tree, and holds a request that the application signed for this
+/// session and supplier. Only for unsampled sessions. [`ClaimedTree`] verifies sampled ones too.
 pub fn is_good_leaf(
     channel: &ChannelTag,
     header: &SessionHeader,
@@ -86,7 +87,7 @@ pub fn is_good_leaf(
     is_in_place(header, supplier, root, number, leaf) && signature.is_some_and(|claim| claim.verify())
 }
 
-/// The application's signature on the request in a leaf.
+/// Returns the application's signature on the request in a leaf.
 pub(super) fn signature(channel: &ChannelTag, header: &SessionHeader, leaf: &LeafProof) -> Option<Claim> {
     let application = Account::from_bytes(&header.application).ok()?;
     let relay = Relay::decode(leaf.value.clone()).ok()?;
@@ -99,7 +100,7 @@ pub(super) fn signature(channel: &ChannelTag, header: &SessionHeader, leaf: &Lea
     )
 }
 
-/// [`is_good_leaf`] without the application's signature.
+/// Like [`is_good_leaf`], without verifying the application's signature.
 pub fn is_in_place(
     header: &SessionHeader,
     supplier: Account,

@@ -1,9 +1,10 @@
-//! Module `relay`: metered service between members.
+//! The `relay` module: metered services between members.
 //!
-//! An application opens a session with suppliers of a service and reserves a share of its stake for each of them. A supplier
-//! claims the root of a tree that has a leaf for each request it has served. The application pays, or asks for leaves by their
-//! numbers. A supplier that cannot show them loses the claim and its bond; before version 3, only a wrong leaf costs the bond.
-//! In a sampled session the tree has only the requests that meet a difficulty, and each pays that many times the price.
+//! An application opens a session with suppliers of a service and reserves a share of its stake for each. A supplier
+//! claims the root of a tree that has one leaf per served request. The application either pays or challenges leaves by
+//! number. A supplier that cannot prove them loses the claim and its bond. Before version 3, only an invalid leaf costs
+//! the bond. In a sampled session the tree holds only the requests that meet a difficulty, and each pays the price
+//! times the difficulty.
 //!
 //! ```text
 //! OpenSession ──session, grace──> Claim ──> paid after the challenge window
@@ -12,30 +13,30 @@
 //!
 //! | key | record |
 //! |---|---|
-//! | `service/{name}` | `Service`: for ever, since the name belongs to the account that set it first |
-//! | `offer/{service}/{account}` | where a supplier serves it: until the supplier ends its offer |
-//! | `stake/{account}/{asset}` | `Staked`: while there is any |
-//! | `session/{id}` | `SessionHeader`: until all of it is settled |
-//! | `of/{account}{role}{id}` | the same, by everyone who takes part: applications have role 0, and suppliers 1 |
+//! | `service/{name}` | `Service`, kept permanently, since the name belongs to the account that set it first |
+//! | `offer/{service}/{account}` | the supplier's URL, until it withdraws its offer |
+//! | `stake/{account}/{asset}` | `Staked`, while the stake is not zero |
+//! | `session/{id}` | `SessionHeader`, until the session is fully settled |
+//! | `of/{account}{role}{id}` | index of these sessions by participant; the role is 0 for applications and 1 for suppliers |
 //! | `difficulty/{name}` | the difficulty of a service, while it is above 1 |
-//! | `terms/{id}` | `SessionTerms` of a session opened under version 3: until all of it is settled |
-//! | `uncommitted/{supplier}{id}` | a sampled session: until the supplier commits, or its part is settled |
-//! | `sample/{id}{supplier}` | `Sample`: from the commitment until the part is settled |
-//! | `claim/{id}{supplier}` | `Claimed`: until it is settled |
-//! | `settled/{id}{supplier}` | `Settled`: a day longer than the session's last window, for agents that were away |
-//! | `until/{beat}{id}` | the ends of these days, in the order of the beats |
+//! | `terms/{id}` | `SessionTerms` of a session opened under version 3, until it is fully settled |
+//! | `uncommitted/{supplier}{id}` | marks a sampled session until the supplier commits or its share is settled |
+//! | `sample/{id}{supplier}` | `Sample`, from the commitment until the share is settled |
+//! | `claim/{id}{supplier}` | `Claimed`, until it is settled |
+//! | `settled/{id}{supplier}` | `Settled`, kept for a day after the session's last window, for agents that were offline |
+//! | `until/{beat}{id}` | expiry index of these records, ordered by beat |
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `services` | what services cost, and who offers them |
-//! | `stakes` | money that shares and bonds are reserved from |
-//! | `sessions` | from the opening of a session until it is forgotten |
+//! | `services` | service prices and offers |
+//! | `stakes` | the funds from which shares and bonds are reserved |
+//! | `sessions` | the session lifecycle, from opening to deletion |
 //! | `terms` | the difficulty of a session, and the bond of its claims |
 //! | `sampling` | which relays of a sampled session count |
 //! | `claims` | claims, challenges and proofs |
-//! | `leaf` | whether a leaf stands for a request that was served |
-//! | `settling` | payment, and what is lost |
-//! | `allowance` | how many requests an application signs for a supplier that serves none |
+//! | `leaf` | whether a leaf represents a served request |
+//! | `settling` | payouts and forfeits |
+//! | `allowance` | throttling of requests for a supplier that does not serve them |
 //!
 //! Source: `docs/spec/services.md` §4.2 and §4.3.
 
@@ -82,27 +83,27 @@ const fn purpose(kind: &'static str) -> Purpose {
     Purpose { module: NAME, kind }
 }
 
-/// What an order to set a service is signed for.
+/// The signature purpose of an order to set a service.
 pub const SET_SERVICE: Purpose = purpose("set_service");
-/// What an order to offer a service, or to end that, is signed for.
+/// The signature purpose of an order to make or withdraw an offer.
 pub const OFFER: Purpose = purpose("offer");
-/// What an order to add to a stake is signed for.
+/// The signature purpose of an order to add to a stake.
 pub const STAKE: Purpose = purpose("stake");
-/// What an order to take from a stake is signed for.
+/// The signature purpose of an order to withdraw from a stake.
 pub const UNSTAKE: Purpose = purpose("unstake");
-/// What an application's order to open a session is signed for.
+/// The signature purpose of an application's order to open a session.
 pub const OPEN_SESSION: Purpose = purpose("open_session");
-/// The purpose of a supplier's signature on its commitment.
+/// The signature purpose of a supplier's commitment.
 pub const COMMIT: Purpose = purpose("commit");
-/// What a supplier signs a claim for.
+/// The signature purpose of a supplier's claim.
 pub const CLAIM: Purpose = purpose("claim");
-/// What an application, or another challenger, signs a challenge for.
+/// The signature purpose of a challenge by the application or another challenger.
 pub const CHALLENGE: Purpose = purpose("challenge");
-/// What a supplier signs a proof for.
+/// The signature purpose of a supplier's proof.
 pub const PROOF: Purpose = purpose("proof");
-/// What an application signs each request for.
+/// The signature purpose of an application's request.
 pub const REQUEST: Purpose = purpose("request");
-/// What a supplier signs each response for.
+/// The signature purpose of a supplier's response.
 pub const RESPONSE: Purpose = purpose("response");
 
 #[derive(Clone, Copy, Debug)]
@@ -135,7 +136,8 @@ impl Module for Relays {
             return;
         };
         let settled = settling::settle_due(state, &header, block);
-        // What is given back here was reserved before. If it were not there, this would drop what was done by halves.
+        // The released amounts were reserved earlier. If they were missing, the panic would discard the partial
+        // changes.
         assert!(settled.is_ok(), "shares and bonds are there");
     }
 
@@ -166,7 +168,7 @@ fn read_commit(message: &Message, rules: RulesVersion) -> Result<Signed, Code> {
     commit.filter(|_| rules >= RulesVersion::V3).ok_or(Code::Bad)
 }
 
-/// The order in a message, with the purpose of its signature.
+/// Returns the order in a message, with its signature purpose.
 pub(super) fn order(message: &Message, rules: RulesVersion) -> Option<(Purpose, Order)> {
     match read(message, rules)? {
         Kind::SetService(order) => Some((SET_SERVICE, order)),
@@ -178,7 +180,7 @@ pub(super) fn order(message: &Message, rules: RulesVersion) -> Option<(Purpose, 
     }
 }
 
-/// The signature of whoever speaks.
+/// Returns the account signature on a message.
 fn signature(kind: &Kind, channel: &ChannelTag) -> Option<Claim> {
     let (purpose, account, body, signature) = match kind {
         Kind::SetService(order) => (SET_SERVICE, &order.account, &order.body, &order.signature),
@@ -199,7 +201,7 @@ fn signature(kind: &Kind, channel: &ChannelTag) -> Option<Claim> {
     )
 }
 
-/// Who is said to speak, and what was said. The signature is checked last, since that takes the longest.
+/// Decodes the claimed signer and the body. Callers verify the signature last, since it is the slowest check.
 fn said<M: prost::Message + Default>(
     account: &Bytes,
     body: &Bytes,
@@ -225,7 +227,7 @@ fn said_extended<Old: prost::Message + Default, New: prost::Message + Default>(
     Ok((account, new))
 }
 
-/// Tells what became of a session, or of a supplier's part in it.
+/// Emits an event about a session or a supplier's share in it.
 fn tell(state: &mut StateTx<'_>, session: &Bytes, supplier: Option<Account>, kind: relay_event::Kind) {
     let event = RelayEvent {
         session: session.clone(),

@@ -7,7 +7,7 @@
 //! | supplier | predict which requests count, and stop while it is ahead | the hash covers the application's signature |
 //! | supplier | try a request again | it cannot alter that signature, and the hash does not cover the response |
 //!
-//! The request alone would not be enough: session ids, numbers and often payloads are known in advance.
+//! Hashing the request alone would not be enough: session IDs, numbers and often payloads are known in advance.
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
@@ -18,7 +18,7 @@ use crate::account::{Account, AccountKey, ChannelTag, Purpose};
 use crate::fold::{BlockCtx, Code, StateTx, key};
 use crate::wire::relay::{Commit, Relay, Sample, SessionHeader, Signed};
 
-/// The signature for this purpose is never published. It derives a supplier's secret.
+/// The signature for this purpose is never published. A supplier's secret is derived from it.
 const SECRET: Purpose = super::purpose("sampling_secret");
 
 /// Decides which relays of one supplier in one session count.
@@ -35,18 +35,18 @@ impl Sampler {
         Self { secret, difficulty }
     }
 
-    /// From a revealed secret. None unless it has 32 bytes.
+    /// Creates a sampler from a revealed secret. Returns `None` unless the secret has 32 bytes.
     pub fn from_secret(secret: &[u8], difficulty: u64) -> Option<Self> {
         let secret = secret.try_into().ok()?;
         Some(Self { secret, difficulty })
     }
 
-    /// Must stay private until the session's grace time is over.
+    /// Returns the secret, which must stay private until the session's grace period has ended.
     pub fn secret(&self) -> Bytes {
         Bytes::copy_from_slice(&self.secret)
     }
 
-    /// The hash that the supplier publishes before the first request.
+    /// Returns the hash that the supplier publishes before the first request.
     pub fn commitment(&self) -> Bytes {
         let hash = Sha256::new_with_prefix("ordain relay commitment").chain_update(self.secret);
         Bytes::copy_from_slice(&hash.finalize())
@@ -74,12 +74,12 @@ pub(super) fn uncommitted_key(supplier: &[u8], session: &[u8]) -> Vec<u8> {
     key(&[b"uncommitted/", supplier, session])
 }
 
-/// A supplier's part in a sampled session. None before its commitment and after its settlement.
+/// Returns a supplier's record in a sampled session, or `None` before its commitment and after settlement.
 pub fn sample(state: &StateTx<'_>, session: &[u8], supplier: Account) -> Option<Sample> {
     state.read_of(NAME, &sample_key(session, supplier))
 }
 
-/// Sampled sessions that lack this supplier's commitment, at most `max` of them.
+/// Returns up to `max` sampled sessions that lack this supplier's commitment.
 pub fn uncommitted(state: &StateTx<'_>, supplier: Account, max: usize) -> Vec<SessionHeader> {
     let ids = state.list_of::<u64>(NAME, &uncommitted_key(&supplier.0, &[]), max);
     ids.into_iter()

@@ -1,4 +1,4 @@
-//! What services cost, and who offers them.
+//! Service prices and offers.
 
 use bytes::Bytes;
 
@@ -14,9 +14,9 @@ use crate::wire::relay::{Offer, SampledService, Service, SetService};
 pub const DIFFICULTY_MAX: u64 = 10_000;
 const NAME_BYTES_MAX: usize = 32;
 const ADDRESS_BYTES_MAX: usize = 256;
-/// Most offers that are read to find those with a stake.
+/// Maximum number of offers scanned to find staked suppliers.
 const SCANNED_MAX: usize = 10_000;
-/// A name is kept permanently.
+/// Service names are stored permanently, so their number is limited.
 const NAMES: Quota = Quota {
     kind: "services",
     max: 1000,
@@ -75,13 +75,13 @@ pub(super) fn offer(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>
     asset::check_order(order, OFFER, block)
 }
 
-/// As names of assets are, so that it can be typed and stands in keys without ambiguity.
+/// Same rules as for asset names, so that a name is easy to type and unambiguous in keys.
 fn is_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
 }
 
-/// Empty: an offer that ends.
+/// An empty address is valid and withdraws the offer.
 fn is_address(address: &str) -> bool {
     address.len() <= ADDRESS_BYTES_MAX && address.bytes().all(|byte| byte.is_ascii_graphic())
 }
@@ -94,7 +94,7 @@ fn difficulty_key(name: &str) -> Vec<u8> {
     key(&[b"difficulty/", name.as_bytes()])
 }
 
-/// The difficulty of a service: on average one relay in this many counts, if the application accepts sampling.
+/// Returns the difficulty of a service: on average one relay in this many counts, if the application accepts sampling.
 pub fn difficulty(state: &StateTx<'_>, name: &str) -> u64 {
     state.read_of(NAME, &difficulty_key(name)).unwrap_or(1)
 }
@@ -103,12 +103,12 @@ fn offer_key(service: &str, supplier: &[u8]) -> Vec<u8> {
     key(&[b"offer/", service.as_bytes(), b"/", supplier])
 }
 
-/// A service by its name.
+/// Looks up a service by name.
 pub fn service(state: &StateTx<'_>, name: &str) -> Option<Service> {
     state.read_of(NAME, &service_key(name))
 }
 
-/// All services by their names, at most `max` of them.
+/// Returns up to `max` services with their names.
 pub fn services(state: &StateTx<'_>, max: usize) -> Vec<(String, Service)> {
     let services = state.list_of::<Service>(NAME, &service_key(""), max);
     let read = |(name, service): (Vec<u8>, Service)| Some((String::from_utf8(name).ok()?, service));
@@ -121,13 +121,14 @@ pub(super) fn is_offered(state: &StateTx<'_>, service: &str, supplier: &Bytes) -
     address.is_some()
 }
 
-/// The URL at which applications reach a supplier of a service.
+/// Returns the URL at which applications reach a supplier of a service.
 pub fn offer_of(state: &StateTx<'_>, service: &str, supplier: Account) -> Option<String> {
     state.read_of(NAME, &offer_key(service, &supplier.0))
 }
 
-/// Who could serve a further session, from `first` on in the order of the accounts and then from the lowest one. With a random first
-/// account nobody is hidden by others whose accounts are lower. Offers are free, so those without the money for a bond do not count.
+/// Returns the suppliers that could serve another session, in account order, starting at `first` and wrapping around. A
+/// random `first` keeps suppliers with low accounts from hiding the others. Offers are free, so suppliers whose stake
+/// does not cover a bond are skipped.
 pub fn offers_from(state: &StateTx<'_>, name: &str, first: Account, max: usize) -> Vec<(Account, String)> {
     let Some(service) = service(state, name) else {
         return Vec::new();
@@ -151,7 +152,7 @@ pub fn offers_from(state: &StateTx<'_>, name: &str, first: Account, max: usize) 
         .collect()
 }
 
-/// Who offers a service, at most `max` of them, each with the URL at which applications reach it.
+/// Returns up to `max` suppliers of a service, with their URLs.
 pub fn offers(state: &StateTx<'_>, service: &str, max: usize) -> Vec<(Account, String)> {
     let offers = state.list_of::<String>(NAME, &offer_key(service, &[]), max);
     let read = |(supplier, address): (Vec<u8>, String)| Some((Account::from_bytes(&supplier).ok()?, address));

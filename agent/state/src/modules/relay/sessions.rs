@@ -1,4 +1,4 @@
-//! Sessions: opened with fixed terms, kept until all of it is settled, and then forgotten.
+//! Sessions, which are opened with fixed terms, kept until fully settled, and then deleted.
 
 use std::collections::BTreeSet;
 use std::iter::once;
@@ -20,16 +20,16 @@ use crate::wire::relay::{
     OpenSession, SampledSessionOrder, Service, SessionHeader, SessionOrder, SessionTerms, Settled,
 };
 
-/// Most suppliers of a session.
+/// Maximum number of suppliers per session.
 pub const SUPPLIERS_MAX: usize = 16;
-/// Most accounts besides its application that may challenge in a session.
+/// Maximum number of challengers per session, in addition to the application.
 pub const CHALLENGERS_MAX: usize = 16;
-/// What an account is in a session, in the order in which its sessions are listed.
+/// An account's roles in a session, in the order in which its sessions are listed.
 const APPLICATION: u8 = 0;
 const SUPPLIER: u8 = 1;
-/// How long it can be read what became of a session.
+/// How long the outcome of a session is kept.
 const RETENTION: Duration = Duration::from_hours(24);
-/// Sessions that are forgotten at the end of a block.
+/// Maximum number of sessions deleted at the end of a block.
 const FORGOTTEN_MAX: usize = 100;
 
 pub(super) fn open(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>) -> Result<(), Code> {
@@ -61,7 +61,7 @@ pub(super) fn open(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>)
     asset::check_order(order, OPEN_SESSION, block)
 }
 
-/// Version 1 reserves all that is free.
+/// Decodes the order. Version 1 always reserves the entire free stake.
 fn read(order: &Order, rules: RulesVersion) -> Result<(Account, SampledSessionOrder), Code> {
     if rules == RulesVersion::V1 {
         said_extended::<OpenSession, _>(&order.account, &order.body, rules)
@@ -80,7 +80,7 @@ fn is_well_formed(open: &SampledSessionOrder) -> bool {
         && are_different
 }
 
-/// What holds from now on, whatever becomes of the service and of the setup.
+/// Builds the session header, which later changes to the service or the setup do not affect.
 fn header(
     application: Account,
     open: SampledSessionOrder,
@@ -113,7 +113,7 @@ fn header(
     }
 }
 
-/// The id of the session that the order with this number opens.
+/// Returns the ID of the session that the order with this number opens.
 pub fn session_id(application: Account, number: u64) -> Bytes {
     let hash = Sha256::new()
         .chain_update(application.0)
@@ -125,7 +125,7 @@ fn session_key(id: &[u8]) -> Vec<u8> {
     key(&[b"session/", id])
 }
 
-/// Where the session is found by each account that takes part.
+/// Returns the session's index key for each participant.
 fn part_keys(header: &SessionHeader) -> Vec<Vec<u8>> {
     let part = |account: &Bytes, role: u8| key(&[b"of/", account, &[role], &header.id]);
     let suppliers = header.suppliers.iter().map(|account| part(account, SUPPLIER));
@@ -134,7 +134,7 @@ fn part_keys(header: &SessionHeader) -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// When something of a session may have to be settled.
+/// Returns the beats at which part of a session may have to be settled.
 fn due_beats(header: &SessionHeader) -> [u64; 3] {
     [header.claim_end, header.challenge_end, header.proof_end].map(|last| last + 1)
 }
@@ -159,24 +159,24 @@ fn keep_terms(state: &mut StateTx<'_>, header: &SessionHeader, difficulty_max: u
     }
 }
 
-/// A session by its id, until all of it is settled.
+/// Looks up a session that is not fully settled.
 pub fn session(state: &StateTx<'_>, id: &[u8]) -> Option<SessionHeader> {
     state.read_of(NAME, &session_key(id))
 }
 
-/// Sessions that are not settled yet and have this account as application or supplier, at most `max` of them. Those that it pays
-/// for come first: of the others, strangers can open as many as they like.
+/// Returns up to `max` unsettled sessions in which the account is the application or a supplier. Sessions that it pays
+/// for come first, since other accounts can open any number of the rest.
 pub fn sessions_of(state: &StateTx<'_>, account: Account, max: usize) -> Vec<SessionHeader> {
     let found = state.list_of::<u64>(NAME, &key(&[b"of/", &account.0]), max);
     let header = |(place, _): (Vec<u8>, u64)| {
         let (role, id) = place.split_first()?;
-        // Who serves itself stands there twice.
+        // An account that is its own supplier is indexed twice.
         session(state, id).filter(|header| *role == APPLICATION || header.application != account.0[..])
     };
     found.into_iter().filter_map(header).collect()
 }
 
-/// Ends a session of which everything is settled. The clock does not go on for it any more.
+/// Removes a fully settled session, so that it no longer keeps the clock running.
 pub(super) fn end_if_settled(state: &mut StateTx<'_>, header: &SessionHeader, block: &BlockCtx<'_>) {
     let mut suppliers = header.suppliers.iter();
     let is_settled = |supplier: &Bytes| {
@@ -201,7 +201,7 @@ pub(super) fn end_if_settled(state: &mut StateTx<'_>, header: &SessionHeader, bl
     state.write(&key(&[b"until/", &until.to_be_bytes(), &header.id]), &0u64);
 }
 
-/// Forgets what became of sessions that have ended long ago.
+/// Deletes session outcomes whose retention period has passed.
 pub(super) fn forget_old(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
     for (beat_and_id, _) in state.list::<u64>(b"until/", FORGOTTEN_MAX) {
         let Some((until, id)) = beat_and_id.split_first_chunk() else {

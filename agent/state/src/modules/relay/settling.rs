@@ -1,4 +1,4 @@
-//! The end of a supplier's part in a session: it is paid, or not.
+//! Settlement of a supplier's share in a session.
 
 use super::claims::reserved;
 use super::sampling::{sample_key, uncommitted_key};
@@ -13,12 +13,12 @@ fn settled_key(session: &[u8], supplier: Account) -> Vec<u8> {
     key(&[b"settled/", session, &supplier.0])
 }
 
-/// How a supplier's part in a session has ended. Kept until a day after the session's last window.
+/// Returns the settlement of a supplier's share. It is kept until a day after the session's last window.
 pub fn outcome(state: &StateTx<'_>, session: &[u8], supplier: Account) -> Option<Settled> {
     state.read_of(NAME, &settled_key(session, supplier))
 }
 
-/// Settles each part whose time has come. A second time this changes nothing, and a late one comes to the same.
+/// Settles every share that is due. Idempotent, and a late call has the same result.
 pub(super) fn settle_due(
     state: &mut StateTx<'_>,
     header: &SessionHeader,
@@ -44,7 +44,7 @@ fn is_answered(claimed: &Claimed) -> bool {
     claimed.challenges.iter().all(|challenged| challenged.is_answered)
 }
 
-/// Ends a supplier's part. What is left of share and bond is free again.
+/// Settles a supplier's share, and releases the remainder of the share and the bond.
 pub(super) fn settle(
     state: &mut StateTx<'_>,
     header: &SessionHeader,
@@ -86,7 +86,7 @@ pub(super) fn settle(
     Ok(())
 }
 
-/// What is paid for a claim: never more than the share.
+/// Returns the payout for a claim, which is capped at the share.
 fn amount(header: &SessionHeader, claimed: &Claimed) -> Result<u64, Code> {
     let root = smst::Root::from_bytes(&claimed.root).ok_or(Code::Bad)?;
     Ok(root.sum().min(header.share))

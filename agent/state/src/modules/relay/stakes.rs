@@ -1,4 +1,4 @@
-//! Stakes: money of accounts that the shares of sessions and the bonds of claims are reserved from.
+//! Stakes: account funds from which session shares and claim bonds are reserved.
 
 use super::{NAME, STAKE, UNSTAKE, said};
 use crate::account::Account;
@@ -32,13 +32,13 @@ pub(super) fn unstake(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'
 }
 
 impl Staked {
-    /// What is reserved for nothing.
+    /// Returns the unreserved amount.
     pub fn free(&self) -> u64 {
         self.total.saturating_sub(self.reserved)
     }
 }
 
-/// What an account has staked.
+/// Returns an account's stake.
 pub fn staked(state: &StateTx<'_>, account: Account, asset: &str) -> Staked {
     state
         .read_of(NAME, &stake_key(account, asset))
@@ -58,7 +58,7 @@ fn keep(state: &mut StateTx<'_>, account: Account, asset: &str, staked: &Staked)
     }
 }
 
-/// More is staked. The caller has taken it from somewhere.
+/// Increases a stake. The caller must debit the amount elsewhere.
 pub(super) fn add(state: &mut StateTx<'_>, account: Account, asset: &str, amount: u64) -> Result<(), Code> {
     let mut staked = staked(state, account, asset);
     staked.total = staked.total.checked_add(amount).ok_or(Code::Bad)?;
@@ -66,7 +66,7 @@ pub(super) fn add(state: &mut StateTx<'_>, account: Account, asset: &str, amount
     Ok(())
 }
 
-/// Takes from what is free. The caller gives it to somebody.
+/// Decreases the free stake. The caller must credit the amount elsewhere.
 pub(super) fn remove(
     state: &mut StateTx<'_>,
     account: Account,
@@ -82,7 +82,7 @@ pub(super) fn remove(
     Ok(())
 }
 
-/// Reserves some of what is free.
+/// Reserves part of the free stake.
 pub(super) fn reserve(
     state: &mut StateTx<'_>,
     account: Account,
@@ -98,7 +98,7 @@ pub(super) fn reserve(
     Ok(())
 }
 
-/// What was reserved is free again.
+/// Releases a reservation.
 pub(super) fn release(
     state: &mut StateTx<'_>,
     account: Account,

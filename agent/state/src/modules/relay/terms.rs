@@ -1,5 +1,5 @@
-//! Terms that version 3 of the rules adds to a session. They are fixed when it opens, so a change of the rules never raises
-//! the bond for relays that were already served.
+//! The terms that rules version 3 adds to a session. They are fixed when it opens, so a rules change never raises the
+//! bond for relays that were already served.
 
 use super::{NAME, bond};
 use crate::fold::{StateTx, key};
@@ -10,7 +10,8 @@ use crate::wire::relay::{SessionHeader, SessionTerms};
 pub const SAMPLE_LEAVES_MIN: u64 = 64;
 
 impl SessionTerms {
-    /// Terms of a new session. The difficulty is lowered to the application's limit, and to what the share allows.
+    /// Creates the terms of a new session. The difficulty is capped by the application's limit and by the size of the
+    /// share.
     pub(super) fn new(header: &SessionHeader, difficulty: u64, difficulty_max: u64) -> Self {
         let affordable = header.share / header.price / SAMPLE_LEAVES_MIN;
         Self {
@@ -24,12 +25,12 @@ impl SessionTerms {
         self.difficulty > 1
     }
 
-    /// The weight of each leaf, which is the amount paid for it.
+    /// Returns the weight of each leaf, which is the amount paid for it.
     pub fn weight(&self, header: &SessionHeader) -> u64 {
         header.price.saturating_mul(self.difficulty.max(1))
     }
 
-    /// The free stake that a supplier needs to claim `sum`.
+    /// Returns the free stake that a supplier needs to claim `sum`.
     pub fn bond(&self, header: &SessionHeader, sum: u64, rules: RulesVersion) -> u64 {
         let service_bond = bond(header, sum, rules);
         if !self.bond_covers_claim || sum == 0 {
@@ -43,7 +44,7 @@ pub(super) fn terms_key(session: &[u8]) -> Vec<u8> {
     key(&[b"terms/", session])
 }
 
-/// The terms of a session, until all of it is settled.
+/// Returns the terms of a session that is not fully settled.
 pub fn terms(state: &StateTx<'_>, session: &[u8]) -> SessionTerms {
     state.read_of(NAME, &terms_key(session)).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! A service for tests: who uses it and who offers it, what they send to the channel, and trees of served requests.
+//! Test fixtures: a service with applications and suppliers, their messages, and trees of served requests.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -27,9 +27,9 @@ use crate::wire::setup::{Setup, Windows};
 pub const SERVICE: &str = "weather";
 pub const PRICE: u64 = 3;
 pub(crate) const BOND: u64 = 20;
-/// What each application and supplier has staked.
+/// The stake of each application and supplier.
 pub const STAKED: u64 = 100;
-/// Accounts, by the seeds of their keys.
+/// The key seeds of the accounts.
 pub const APPLICATIONS: RangeInclusive<u8> = 1..=3;
 pub const SUPPLIERS: RangeInclusive<u8> = 4..=6;
 
@@ -37,12 +37,12 @@ pub fn owner() -> AccountKey {
     key(7)
 }
 
-/// Whom applications let challenge beside themselves.
+/// Returns the additional challenger that applications name.
 pub fn friend() -> AccountKey {
     key(8)
 }
 
-/// Session 6 beats, grace 1, claims 6, challenges 7, proofs 6.
+/// Sets short windows, in beats: session 6, grace 1, claims 6, challenges 7, proofs 6.
 pub fn short_windows(setup: &mut Setup) {
     setup.windows = Some(Windows {
         relay_session_ms: 6_000,
@@ -54,7 +54,7 @@ pub fn short_windows(setup: &mut Setup) {
     });
 }
 
-/// A channel with the service, whose suppliers offer it and whose applications can pay.
+/// Creates a channel with the service, suppliers that offer it, and funded applications.
 pub fn market(rules: Rules, change: impl FnOnce(&mut Setup)) -> Chain {
     let mut chain = Chain::bare(rules);
     let mut setup = chain.setup();
@@ -74,13 +74,13 @@ pub fn market(rules: Rules, change: impl FnOnce(&mut Setup)) -> Chain {
     chain
 }
 
-/// Sends a message by whatever rules the channel goes.
+/// Sends a message, encoded for the channel's current rules.
 pub fn send(chain: &mut Chain, message: Bytes) -> Code {
     let message = chain.rewrite(message);
     chain.send(vec![message])[0]
 }
 
-/// An envelope for the module. It does not matter who sends it.
+/// Builds an envelope for the module. Its sender is irrelevant.
 pub fn say(kind: Kind) -> Bytes {
     envelope("north", NAME, &RelayMessage { kind: Some(kind) })
 }
@@ -166,7 +166,7 @@ pub fn open_session(
     say(Kind::OpenSession(order(chain, key, OPEN_SESSION, &open)))
 }
 
-/// Reserves no more than this.
+/// Builds an order to open a session that reserves only `amount`.
 pub fn open_session_of(chain: &Chain, key: &AccountKey, suppliers: &[Account], amount: u64) -> Bytes {
     let open = SessionOrder {
         number: next_order(chain, key),
@@ -259,7 +259,7 @@ pub fn proof(
     say(Kind::Proof(signed(tag, key, PROOF, &proof)))
 }
 
-/// A request that an application signs for a supplier.
+/// Builds a request for an application to sign.
 pub fn request(header: &SessionHeader, supplier: Account, number: u64) -> Request {
     Request {
         session: header.id.clone(),
@@ -269,7 +269,7 @@ pub fn request(header: &SessionHeader, supplier: Account, number: u64) -> Reques
     }
 }
 
-/// The leaf of a request that `key` has signed. It has no place in a tree yet.
+/// Builds the leaf of a request signed by `key`, without a position in a tree.
 pub fn served(tag: &ChannelTag, key: &AccountKey, request: &Request, price: u64) -> LeafProof {
     let request = Bytes::from(request.encode_to_vec());
     let relay = Relay {
@@ -290,7 +290,7 @@ pub fn counts(sampler: &Sampler, leaf: &LeafProof) -> bool {
     sampler.counts(&Relay::decode(leaf.value.clone()).unwrap())
 }
 
-/// What a supplier claims, and the leaves that it can show, by their numbers.
+/// A supplier's claimed root and the leaves that it can prove, by number.
 #[derive(Clone, Debug)]
 pub struct Tree {
     pub root: Bytes,
@@ -318,14 +318,14 @@ impl Tree {
         }
     }
 
-    /// The leaf that is closest to `path`. None if the path leads into a subtree that does not exist.
+    /// Returns the leaf closest to `path`, or `None` if the path leads into a fabricated subtree.
     pub fn closest(&self, path: &smst::Path) -> Option<LeafProof> {
         let root = smst::Root::from_bytes(&self.root)?;
         let is_closest = |leaf: &&LeafProof| smst::LeafProof::from(*leaf).is_closest(&root, path);
         self.leaves.values().find(is_closest).cloned()
     }
 
-    /// Those with these numbers, as far as it can show them.
+    /// Returns the provable leaves among these numbers.
     pub fn show(&self, numbers: &[u64]) -> Vec<LeafProof> {
         let shown = numbers.iter().filter_map(|number| self.leaves.get(number));
         shown.cloned().collect()

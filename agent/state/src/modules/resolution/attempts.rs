@@ -1,7 +1,7 @@
-//! Attempts to have something decided: from the first vote until it is done, has failed, or has run out of time.
+//! Attempts at a resolution, from the first vote until it is done, fails or expires.
 //!
-//! Windows are computed when an attempt opens. Whether one is open is a matter of its expiry, not of whether its due entry has
-//! run already.
+//! Windows are computed when an attempt opens. Whether an attempt is open depends on its expiry, not on whether its due
+//! entry has run.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::wire::resolution::{Attempt, Item, Outcome, Resolution, ResolutionEven
 
 pub const ID_BYTES: usize = 32;
 
-/// The id of what is voted on, by its type and body.
+/// Computes a resolution's ID from its type and body.
 pub fn id_of(kind: &str, body: &[u8]) -> Bytes {
     let hash = Sha256::new()
         .chain_update(kind.as_bytes())
@@ -24,12 +24,12 @@ pub fn id_of(kind: &str, body: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&hash.finalize())
 }
 
-/// The block in which something was done. None: it was not.
+/// Returns the block in which a resolution was executed, if any.
 pub fn done_in(state: &StateTx<'_>, id: &[u8]) -> Option<u64> {
     state.read_of(NAME, &key(&[b"done/", id]))
 }
 
-/// The newest attempt for something that is not done. One with the number 0: there was none.
+/// Returns the latest attempt at an unfinished resolution. Its number is 0 if there has been none.
 pub fn attempt(state: &StateTx<'_>, id: &[u8]) -> Attempt {
     state.read_of(NAME, &key(&[b"try/", id])).unwrap_or_default()
 }
@@ -38,26 +38,26 @@ pub(super) fn resolution(state: &StateTx<'_>, id: &[u8]) -> Option<Resolution> {
     state.read_of(NAME, &key(&[b"res/", id]))
 }
 
-/// Ids of what is open, at most `max`.
+/// Returns the IDs of up to `max` open resolutions.
 pub fn all_open(state: &StateTx<'_>, max: usize) -> Vec<Vec<u8>> {
     open_with(state, &[], max)
 }
 
-/// Those of them that begin with these bytes.
+/// Like [`all_open`], for IDs with the prefix `begin`.
 pub fn open_with(state: &StateTx<'_>, begin: &[u8], max: usize) -> Vec<Vec<u8>> {
     let open = state.list_of::<()>(NAME, &key(&[b"open/", begin]), max);
     let open = open.into_iter().map(|(rest, ())| key(&[begin, &rest]));
     open.collect()
 }
 
-/// How many of those that an organisation has opened are open.
+/// Returns the number of open resolutions that an organisation proposed.
 pub fn opened_by(state: &StateTx<'_>, organisation: &str) -> u64 {
     let key = key(&[b"opened/", organisation.as_bytes()]);
     state.read_of(NAME, &key).unwrap_or_default()
 }
 
 impl Attempt {
-    /// Whether votes for it count at this beat.
+    /// Whether the attempt accepts votes at this beat.
     pub fn is_open(&self, beat: u64) -> bool {
         self.number > 0 && !self.is_over && beat <= self.expiry
     }
@@ -76,7 +76,7 @@ fn count_opened(state: &mut StateTx<'_>, organisation: &str, count: u64) {
     }
 }
 
-/// Opens the next attempt, if that is the one that `item` names.
+/// Opens the next attempt, if `item` has its number.
 pub(super) fn open(
     state: &mut StateTx<'_>,
     id: &[u8],
@@ -111,7 +111,7 @@ pub(super) fn open(
     state.write(&key(&[b"open/", id]), &());
     let count = opened_by(state, proposer) + 1;
     count_opened(state, proposer, count);
-    // The clock goes on until the next attempt may open, also if the setup has no votes meanwhile.
+    // Keep the clock running until the next attempt may open, even if the setup drops voting in the meantime.
     for beat in due_beats(&next) {
         state.set_due(beat, id);
     }
@@ -119,7 +119,7 @@ pub(super) fn open(
     Ok(next)
 }
 
-/// One that opens now, with the end of its window and of the pause after it.
+/// Creates an attempt that opens now, with the ends of its window and of the following delay.
 fn next(number: u64, lasts: Duration, block: &BlockCtx<'_>) -> Attempt {
     let pause = Duration::from_millis(windows(block.setup).resolution_pause_ms);
     let expiry = block.beat + block.beats(lasts);
@@ -131,12 +131,12 @@ fn next(number: u64, lasts: Duration, block: &BlockCtx<'_>) -> Attempt {
     }
 }
 
-/// When it expires, and when the next one may open.
+/// Returns the beats at which the attempt expires and the next one may open.
 fn due_beats(attempt: &Attempt) -> [u64; 2] {
     [attempt.expiry + 1, attempt.next_from]
 }
 
-/// Takes an attempt away that is open no more. What stays of it is its number, and when the next one may open.
+/// Removes a closed attempt, keeping only its number and the beat at which the next one may open.
 fn close(state: &mut StateTx<'_>, id: &[u8], attempt: &mut Attempt) -> Resolution {
     let resolution = resolution(state, id).unwrap_or_default();
     for area in [&b"res/"[..], b"open/"] {
@@ -152,7 +152,7 @@ fn close(state: &mut StateTx<'_>, id: &[u8], attempt: &mut Attempt) -> Resolutio
     resolution
 }
 
-/// It was decided, and its function has run.
+/// Records that a resolution passed and its function succeeded.
 pub(super) fn finish(state: &mut StateTx<'_>, id: &[u8], block: &BlockCtx<'_>) {
     let mut attempt = attempt(state, id);
     let resolution = close(state, id, &mut attempt);
@@ -162,7 +162,7 @@ pub(super) fn finish(state: &mut StateTx<'_>, id: &[u8], block: &BlockCtx<'_>) {
     tell(state, id, &resolution, Outcome::Done, "");
 }
 
-/// It was decided, and cannot be carried out.
+/// Records that a resolution passed but could not be executed.
 pub(super) fn fail(state: &mut StateTx<'_>, id: &[u8], reason: &str, block: &BlockCtx<'_>) {
     let mut attempt = attempt(state, id);
     let pause = attempt.next_from - attempt.expiry;
@@ -179,13 +179,13 @@ fn expire(state: &mut StateTx<'_>, id: &[u8], mut attempt: Attempt) {
     tell(state, id, &resolution, Outcome::Expired, "");
 }
 
-/// The clock goes on until the next attempt may open: somebody may wait for that.
+/// Keeps the clock running until the next attempt may open, since a voter may be waiting for it.
 fn pause_after(state: &mut StateTx<'_>, id: &[u8], attempt: &Attempt) {
     keep(state, id, attempt);
     state.set_due(attempt.next_from, id);
 }
 
-/// The expiry of an attempt has passed, or the pause after it.
+/// Handles the expiry of an attempt, or the end of the delay after it.
 pub(super) fn due(state: &mut StateTx<'_>, id: &[u8], block: &BlockCtx<'_>) {
     let attempt = attempt(state, id);
     if attempt.number > 0 && !attempt.is_over && attempt.expiry < block.beat {

@@ -1,14 +1,15 @@
-//! The types that come with the program.
+//! The built-in resolution types.
 //!
-//! | type | does |
+//! | type | effect |
 //! |---|---|
-//! | `credit_account` | gives an account what has come to the outside contract of an asset, once for each deposit |
-//! | `validator_join`, `validator_remove` | change who votes |
-//! | `kv_set` | sets a value that everybody can read |
-//! | `redemptions_paid` | notes up to which number an outside contract has paid; from version 2 of the rules on |
+//! | `credit_account` | credits an account for a deposit in an asset's external contract, once per deposit |
+//! | `validator_join`, `validator_remove` | change the voters |
+//! | `kv_set` | sets a publicly readable value |
+//! | `redemptions_paid` | records up to which number an external contract has paid; since rules version 2 |
 //!
-//! Those that change voters and values have a number, since a resolution is done once and for all: how often the voter or key was
-//! changed, + 1. With another number they are done without effect. The texts of failures are a part of the state.
+//! A resolution is executed only once, so the types that change voters and values carry a number: the count of previous
+//! changes to the voter or key, plus 1. With any other number they complete without effect. Failure texts are part of
+//! the state and must not change.
 
 use prost::Message;
 
@@ -24,15 +25,15 @@ use crate::wire::resolution::{
 use crate::wire::setup::Outside;
 use crate::wire::setup::asset::Source;
 
-/// Money has come to the outside contract of an asset. Its body is a [`CreditAccount`].
+/// Funds were deposited in an asset's external contract. The body is a [`CreditAccount`].
 pub const CREDIT_ACCOUNT: &str = "credit_account";
-/// An organisation becomes a voter, or has another power or release key. Its body is a [`ValidatorJoin`].
+/// Adds a voter, or changes its power or release key. The body is a [`ValidatorJoin`].
 pub const VALIDATOR_JOIN: &str = "validator_join";
-/// An organisation is a voter no more. Its body is a [`ValidatorRemove`].
+/// Removes a voter. The body is a [`ValidatorRemove`].
 pub const VALIDATOR_REMOVE: &str = "validator_remove";
-/// The outside contract of an asset has paid all redemptions below a number. Its body is a [`RedemptionsPaid`].
+/// An asset's external contract has paid all redemptions below a number. The body is a [`RedemptionsPaid`].
 pub const REDEMPTIONS_PAID: &str = "redemptions_paid";
-/// A value for all. Its body is a [`KvSet`].
+/// Sets a shared value. The body is a [`KvSet`].
 pub const KV_SET: &str = "kv_set";
 
 const ADDRESS_BYTES: usize = 20;
@@ -50,13 +51,14 @@ pub(super) fn types() -> [(&'static str, ResolutionConfig); 5] {
     ]
 }
 
-/// A value that voters have set. One that was never changed is empty.
+/// Returns a value set by the voters. A value that was never set is empty.
 pub fn kv(state: &StateTx<'_>, name: &[u8]) -> KvRecord {
     let record = state.read_of(NAME, &key(&[b"kv/", name]));
     record.unwrap_or_default()
 }
 
-/// None if there is another way to write the same: votes must not be for different resolutions that mean one thing.
+/// Decodes a body, or returns `None` if its encoding is not canonical. Otherwise votes could be split among equivalent
+/// resolutions.
 fn read<M: Message + Default>(body: &[u8]) -> Option<M> {
     let decoded = M::decode(body).ok()?;
     (decoded.encode_to_vec() == body).then_some(decoded)
@@ -131,7 +133,7 @@ fn is_join(body: &[u8]) -> bool {
     })
 }
 
-/// Counts a change of a voter and carries it out, if `number` is that of its next change.
+/// Counts and applies a change to a voter, if `number` is its next change number.
 fn change(
     state: &mut StateTx<'_>,
     resolution: &Resolution,
@@ -148,7 +150,7 @@ fn change(
     delayed::change_voter(state, resolution, block)
 }
 
-/// Applies a `validator_join` or `validator_remove` that was counted before.
+/// Applies a `validator_join` or `validator_remove` that has already been counted.
 pub(super) fn apply_change(
     state: &mut StateTx<'_>,
     resolution: &Resolution,
@@ -231,7 +233,7 @@ fn note_paid(
     Ok(())
 }
 
-/// All redemptions of an asset below this number are paid.
+/// Returns the number below which all redemptions of an asset are paid.
 pub(in crate::modules) fn paid(state: &StateTx<'_>, asset: &str) -> u64 {
     state.read_of(NAME, &paid_key(asset)).unwrap_or_default()
 }

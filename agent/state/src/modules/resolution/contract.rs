@@ -1,31 +1,31 @@
-//! What voters sign for a contract on an outside chain, which computes the same.
+//! The digests that voters sign for a contract on an external chain. The contract computes the same digests.
 
 use k256::ecdsa::{RecoveryId, Signature, VerifyingKey};
 use sha3::{Digest as _, Keccak256};
 
 use crate::account::ChannelTag;
 
-/// An address on an outside chain.
+/// An address on an external chain.
 pub type Address = [u8; 20];
-/// What is signed.
+/// The hash that voters sign.
 pub type Digest = [u8; 32];
 
-/// Ethereum's names for the two keys that can have made a signature.
+/// Ethereum's recovery IDs for the two keys that could have produced a signature.
 const PARITIES: [u8; 2] = [27, 28];
 
-/// The contract that holds the money of an asset.
+/// The contract that holds the funds of an asset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutsideContract {
-    /// Its chain.
+    /// The ID of the contract's chain.
     pub chain_id: u64,
-    /// Its address there.
+    /// The contract's address on that chain.
     pub address: Address,
-    /// The channel that it was made for. None: its asset is older than version 2 of the rules.
+    /// The channel that the contract is bound to. `None` if its asset predates rules version 2.
     pub channel: Option<ChannelTag>,
 }
 
 impl OutsideContract {
-    /// What voters sign to have a redemption paid.
+    /// Returns the digest that voters sign to release a redemption.
     pub fn release_digest(&self, number: u64, to: &Address, amount: u64) -> Digest {
         keccak(&[
             &self.purpose(b"ordain/release"),
@@ -37,7 +37,7 @@ impl OutsideContract {
         ])
     }
 
-    /// What voters sign to have others take their place. `voters` are in the order of their addresses.
+    /// Returns the digest that voters sign to hand over to a new voter list. `voters` must be sorted by address.
     pub fn voters_digest(&self, number: u64, voters: &[(Address, u64)]) -> Digest {
         let packed = voters.iter().flat_map(|(address, power)| {
             let power = power.to_be_bytes();
@@ -59,12 +59,12 @@ impl OutsideContract {
     }
 }
 
-/// [`OutsideContract::release_digest`] for a contract that was made for no channel.
+/// [`OutsideContract::release_digest`] for a contract that is not bound to a channel.
 pub fn release_digest(chain_id: u64, contract: &Address, number: u64, to: &Address, amount: u64) -> Digest {
     untagged(chain_id, contract).release_digest(number, to, amount)
 }
 
-/// [`OutsideContract::voters_digest`] for a contract that was made for no channel.
+/// [`OutsideContract::voters_digest`] for a contract that is not bound to a channel.
 pub fn voters_digest(chain_id: u64, contract: &Address, number: u64, voters: &[(Address, u64)]) -> Digest {
     untagged(chain_id, contract).voters_digest(number, voters)
 }
@@ -77,12 +77,12 @@ fn untagged(chain_id: u64, contract: &Address) -> OutsideContract {
     }
 }
 
-/// Whose key has made a signature (r, s, v), if it is in the one form that the contract takes.
+/// Recovers the signer's address from a signature (r, s, v), if it is in the canonical form that the contract accepts.
 pub fn signer(digest: &Digest, signature: &[u8]) -> Option<Address> {
     let (parity, r_and_s) = signature.split_last()?;
     let is_odd = PARITIES.iter().position(|known| known == parity)? == 1;
     let r_and_s = Signature::from_slice(r_and_s).ok()?;
-    // Refuses a high s, the second form of every signature.
+    // Rejects a high s, the malleated form of a signature.
     let key = VerifyingKey::recover_from_prehash(digest, &r_and_s, RecoveryId::new(is_odd, false));
     let point = key.ok()?.to_encoded_point(false);
     let hash = keccak(&[point.as_bytes().get(1..)?]);
@@ -97,7 +97,7 @@ fn keccak(parts: &[&[u8]]) -> Digest {
     hash.finalize().into()
 }
 
-/// As the contract lays out its arguments.
+/// Left-pads a value to 32 bytes, as in the contract's ABI encoding.
 fn word(bytes: &[u8]) -> [u8; 32] {
     let mut word = [0; 32];
     word[32 - bytes.len()..].copy_from_slice(bytes);
@@ -108,7 +108,7 @@ fn integer(number: u64) -> [u8; 32] {
     word(&number.to_be_bytes())
 }
 
-/// Reads an address as redemptions have it.
+/// Parses an address in the format used by redemptions.
 pub fn address(text: &str) -> Option<Address> {
     let digits = text.strip_prefix("0x")?;
     hex::decode(digits).ok()?.try_into().ok()

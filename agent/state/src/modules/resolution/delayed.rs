@@ -1,4 +1,4 @@
-//! Voted changes of the voters that wait for the [voter delay](crate::modules::voter_delay).
+//! Approved voter changes that are waiting for the [voter delay](crate::modules::voter_delay).
 
 use super::types::ResolveError;
 use super::{NAME, builtin};
@@ -7,9 +7,9 @@ use crate::modules::voter_delay;
 use crate::wire::resolution::Resolution;
 
 const DELAYED: &[u8] = b"delayed/";
-/// Counts the changes, so that those of one beat keep their order.
+/// Key of a counter that preserves the order of changes within a beat.
 const COUNT: &[u8] = b"delays";
-/// Changes that take effect in one block.
+/// Maximum number of changes that take effect in one block.
 const APPLIED_MAX: usize = 100;
 
 /// Applies a change now, or when the delay has passed.
@@ -21,7 +21,7 @@ pub(super) fn change_voter(
     let Some(beats) = voter_delay::in_beats(state, block.setup) else {
         return builtin::apply_change(state, resolution, block);
     };
-    // A trial that is always rolled back, so that an impossible change fails while its voters still watch.
+    // A dry run that is always rolled back, so that an impossible change fails while its voters are still watching.
     let trial = state.attempt(NAME, |state| {
         Err::<(), _>(builtin::apply_change(state, resolution, block))
     });
@@ -39,7 +39,7 @@ pub(super) fn change_voter(
     Ok(())
 }
 
-/// The beat at which the earliest one takes effect.
+/// Returns the beat at which the earliest delayed change takes effect.
 pub(in crate::modules) fn delayed_until(state: &StateTx<'_>) -> Option<u64> {
     let (place, _) = state.list_of::<Resolution>(NAME, DELAYED, 1).pop()?;
     Some(u64::from_be_bytes(*place.first_chunk()?))
@@ -50,7 +50,8 @@ pub(super) fn is_due(state: &StateTx<'_>, block: &BlockCtx<'_>) -> bool {
     delayed_until(state).is_some_and(|until| until <= block.beat)
 }
 
-/// Drops all waiting changes. A setup that names voters replaces all of them, so the replaced ones must not return by an earlier vote.
+/// Drops all delayed changes. A setup that names voters replaces all of them, and an earlier vote must not reinstate
+/// the replaced ones.
 pub(super) fn cancel_all(state: &mut StateTx<'_>) {
     for (place, _) in state.list::<Resolution>(DELAYED, usize::MAX) {
         state.remove(&key(&[DELAYED, &place]));
@@ -60,7 +61,8 @@ pub(super) fn cancel_all(state: &mut StateTx<'_>) {
     }
 }
 
-/// Applies the changes whose delay has passed. One that has become impossible, such as the removal of the last voter, is dropped.
+/// Applies the changes whose delay has passed. A change that has become impossible, such as removing the last voter, is
+/// dropped.
 pub(super) fn apply_due(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
     for (place, resolution) in state.list::<Resolution>(DELAYED, APPLIED_MAX) {
         if place

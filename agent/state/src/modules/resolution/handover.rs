@@ -1,24 +1,24 @@
-//! Lists of voters that the contracts on other chains have not been told of, since signatures are missing.
+//! Voter lists that cannot be submitted to external contracts yet because signatures are missing.
 
 use super::contract::{Digest, OutsideContract};
 use super::release::{first_list, has_signed, key_of, list, listed, newest_list, voter_lists};
 use super::voters::voters;
 use crate::fold::StateTx;
 
-/// A list for which too few of the voters before it have signed.
+/// A voter list that too few of the previous voters have signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandOver {
     /// Number of the list.
     pub number: u64,
-    /// What is signed.
+    /// The digest to sign.
     pub digest: Digest,
     /// Organisations that have signed.
     pub signed: Vec<String>,
-    /// Organisations that have not, and can.
+    /// Organisations that can sign but have not.
     pub missing: Vec<String>,
 }
 
-/// Those of an asset, from the newest one down to one that its contract can be told of.
+/// Returns an asset's pending hand-overs, from the newest list back to the last one with enough signatures.
 pub fn hand_overs(state: &StateTx<'_>, contract: &OutsideContract, asset: &str) -> Vec<HandOver> {
     let first = first_list(state, asset).unwrap_or(u64::MAX);
     let open = (first.saturating_add(1)..=newest_list(state)).rev();
@@ -26,7 +26,7 @@ pub fn hand_overs(state: &StateTx<'_>, contract: &OutsideContract, asset: &str) 
         .collect()
 }
 
-/// None if enough have signed.
+/// Returns `None` if the list has enough signatures.
 fn hand_over(state: &StateTx<'_>, contract: &OutsideContract, asset: &str, number: u64) -> Option<HandOver> {
     let digest = contract.voters_digest(number, &listed(state, number));
     let signatures = voter_lists(state, asset, number);
@@ -52,7 +52,8 @@ fn hand_over(state: &StateTx<'_>, contract: &OutsideContract, asset: &str, numbe
     })
 }
 
-/// Organisations with a release key that have left the channel, and whether the others can have a redemption paid without them.
+/// Returns the organisations with a release key that have left the channel, and whether the others can release a
+/// redemption without them.
 pub fn gone(state: &StateTx<'_>) -> (Vec<String>, bool) {
     let known = voters(state).into_iter();
     let listed = known.filter(|(_, voter)| voter.power > 0 && !voter.release_key.is_empty());

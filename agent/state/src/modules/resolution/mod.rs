@@ -1,23 +1,23 @@
-//! Module `resolution`: what organisations vote on, and what follows when enough of them have.
+//! The `resolution` module: organisations vote on resolutions, which are executed once they have enough votes.
 //!
 //! | key | record |
 //! |---|---|
 //! | `voter/{organisation}` | `VoterRecord`: power, term, release key |
-//! | `seen` | the setup and the config by which the voters were looked at last |
-//! | `try/{id}` | `Attempt`: the newest one, until it is done |
-//! | `res/{id}`, `open/{id}` | `Resolution` that is open, and its place among all that are |
-//! | `opened/{organisation}` | how many that it has opened are open |
-//! | `vote/{id}/{organisation}` | `Cast`: its newest word, until it is done |
-//! | `waits/{block}{id}` | its votes wait for a tally since that block |
-//! | `done/{id}` | the block in which it was done, for ever |
-//! | `credited/{source}` | a deposit that was credited, for ever |
-//! | `delayed/{beat}{count}`, `delays` | `Resolution` that changes a voter at that beat, and how many have waited |
+//! | `seen` | the setup and config against which the voters were last checked |
+//! | `try/{id}` | the latest `Attempt`, until the resolution is done |
+//! | `res/{id}`, `open/{id}` | an open `Resolution`, and its entry in the index of open ones |
+//! | `opened/{organisation}` | number of open resolutions that it proposed |
+//! | `vote/{id}/{organisation}` | `Cast`: its latest vote, until the resolution is done |
+//! | `waits/{block}{id}` | marks votes that have been waiting for a tally since that block |
+//! | `done/{id}` | the block in which it was executed, kept permanently |
+//! | `credited/{source}` | marks a credited deposit, kept permanently |
+//! | `delayed/{beat}{count}`, `delays` | a `Resolution` that changes a voter at that beat, and the count of delayed changes |
 //! | `kv/{key}` | `KvRecord` |
-//! | `release/{asset}/{number}` | `Signatures` for the outside contract; until the redemption is paid |
-//! | `list/{asset}/{number}` | the same for lists of voters |
-//! | `voters/{number}`, `voters` | lists of voters for these contracts, and the number of the newest |
-//! | `base/{asset}` | number of the list that its contract began with |
-//! | `paid/{asset}` | redemptions below this number are paid, as the voters say |
+//! | `release/{asset}/{number}` | `Signatures` for the external contract, until the redemption is paid |
+//! | `list/{asset}/{number}` | `Signatures` for a voter list |
+//! | `voters/{number}`, `voters` | voter lists for these contracts, and the number of the latest |
+//! | `base/{asset}` | number of the contract's initial list |
+//! | `paid/{asset}` | the number below which the voters report all redemptions as paid |
 //!
 //! ```text
 //!          a vote                 enough votes: its function runs
@@ -65,11 +65,11 @@ pub use voters::{standing, voters, voters_named};
 pub use votes::cast;
 
 pub const NAME: &str = "resolution";
-/// Votes that a message may have.
+/// Maximum number of votes per message.
 pub const ITEMS_MAX: usize = 100;
-/// Length of a resolution's body.
+/// Maximum size of a resolution's body.
 pub const BODY_BYTES_MAX: usize = 16 << 10;
-/// How many resolutions that an organisation has opened may be open.
+/// Maximum number of open resolutions proposed by one organisation.
 pub const OPEN_MAX: u64 = 1000;
 
 #[derive(Clone, Copy, Debug)]
@@ -95,7 +95,7 @@ impl Module for Resolutions {
         if is_release && block.rules > RulesVersion::V1 {
             return judged.err().unwrap_or(Code::Ok);
         }
-        // Last, since it takes the longest.
+        // Verified last, since it is the slowest check.
         let signed = judged.and_then(|()| message.organisation(block.config).ok_or(Code::BadSignature));
         if let Err(code) = signed {
             return code;

@@ -1,14 +1,14 @@
-//! The way back: voters allow the outside contract of an asset to pay a redemption, and tell it who the voters are.
+//! Withdrawals: voters authorise an asset's external contract to pay a redemption, and keep its voter list up to date.
 //!
 //! ```text
 //! a redemption ─────> SignRelease of each voter ─────> signatures in the state ──> anybody takes them to the contract
 //! other voters ─────> SignVoters of each old voter ───────^
 //! ```
 //!
-//! Lists of voters are numbered, and each is signed with the keys of the list before it, which is the one that the contract has by
-//! then. So removed voters sign too. A contract begins with the list in force when a setup names it, and takes no older one.
-//! By version 2 of the rules a signature proves itself: anybody can bring it, also for those who have left the channel.
-//! Source: `docs/spec/services.md` §3.6.
+//! Voter lists are numbered, and each is signed with the keys of the previous list, which the contract has at that
+//! point. Removed voters therefore sign too. A contract starts with the list that is current when a setup names it, and
+//! accepts no older one. Since rules version 2 a signature is self-authenticating: anyone can submit it, even for
+//! voters that have left the channel. Source: `docs/spec/services.md` §3.6.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -29,10 +29,10 @@ pub use super::contract::{release_digest, signer, voters_digest};
 pub use super::handover::{HandOver, gone, hand_overs};
 
 const NEWEST: &[u8] = b"voters";
-/// Redemptions whose signatures are deleted together. Those of more stay.
+/// Maximum number of redemptions whose signatures are deleted at a time. The signatures of the rest remain.
 const FORGOTTEN_MAX: usize = 100_000;
 
-/// The contract of an asset, if it has one. `channel`: that of the state.
+/// Returns the contract of an asset, if it has one. `channel` is the tag of the state's channel.
 pub fn contract_of(
     state: &StateTx<'_>,
     setup: &Setup,
@@ -50,12 +50,12 @@ pub fn contract_of(
     })
 }
 
-/// Signatures for the payment of a redemption.
+/// Returns the signatures that release a redemption.
 pub fn releases(state: &StateTx<'_>, asset: &str, number: u64) -> Signatures {
     signatures(state, &signatures_key("release", asset, number))
 }
 
-/// Signatures for a list of voters, for the contract of an asset.
+/// Returns the signatures on a voter list for an asset's contract.
 pub fn voter_lists(state: &StateTx<'_>, asset: &str, number: u64) -> Signatures {
     signatures(state, &signatures_key("list", asset, number))
 }
@@ -67,7 +67,7 @@ pub fn has_signed(signatures: &Signatures, digest: &Digest, organisation: &str, 
     signatures.contains_key(&signer_key(key)) || signatures.get(organisation).is_some_and(is_by_key)
 }
 
-/// By version 2 of the rules, signatures are kept by the address of their signer, and before by organisation.
+/// Signatures are keyed by signer address since rules version 2, and by organisation before that.
 fn signer_key(address: &Address) -> String {
     format!("0x{}", hex::encode(address))
 }
@@ -86,17 +86,17 @@ fn signatures_key(area: &str, asset: &str, number: u64) -> Vec<u8> {
     ])
 }
 
-/// Number of the newest list of voters. 0: there was none yet.
+/// Returns the number of the latest voter list, or 0 if there is none yet.
 pub fn newest_list(state: &StateTx<'_>) -> u64 {
     state.read_of(NAME, NEWEST).unwrap_or_default()
 }
 
-/// Number of the list that the contract of an asset has begun with: it needs no signatures for this one and those before it.
+/// Returns the number of the initial list of an asset's contract. That list and earlier ones need no signatures.
 pub fn first_list(state: &StateTx<'_>, asset: &str) -> Option<u64> {
     state.read_of(NAME, &key(&[b"base/", asset.as_bytes()]))
 }
 
-/// The voters of a list as contracts take them: with one entry for each key, in the order of the addresses.
+/// Returns the voters of a list in the contract's format: one entry per key, sorted by address.
 pub fn listed(state: &StateTx<'_>, number: u64) -> Vec<(Address, u64)> {
     let mut listed: BTreeMap<Address, u64> = BTreeMap::new();
     for voter in list(state, number).voters {
@@ -108,7 +108,7 @@ pub fn listed(state: &StateTx<'_>, number: u64) -> Vec<(Address, u64)> {
     listed.into_iter().collect()
 }
 
-/// Lists that an organisation has to sign for the contract of an asset, and has not. It has to even if it is a voter no more.
+/// Returns the lists that an organisation still has to sign for an asset's contract, even if it is no longer a voter.
 pub fn lists_to_sign(state: &StateTx<'_>, asset: &str, organisation: &str) -> Vec<u64> {
     let Some(first) = first_list(state, asset) else {
         return Vec::new();
@@ -136,7 +136,7 @@ pub(super) fn key_of(voter: &ListedVoter) -> Option<Address> {
     Address::try_from(&voter.release_key[..]).ok()
 }
 
-/// Keeps a new list if the voters have changed, and notes with which one new contracts begin.
+/// Stores a new list if the voters have changed, and records the initial list of new contracts.
 pub(super) fn renew_list(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
     let can_sign = |voter: &VoterRecord| voter.power > 0 && !voter.release_key.is_empty();
     let with_key = voters(state).into_iter().filter(|(_, voter)| can_sign(voter));
@@ -190,7 +190,8 @@ pub(super) fn sign_release(
     keep(state, &key, (sender, own), &digest, &sign.signature)
 }
 
-/// Deletes the signatures for redemptions that are paid now, as the voters say. If they were wrong, the signatures can be sent again.
+/// Deletes the signatures of redemptions that the voters report as paid. If the report was wrong, the signatures can be
+/// resubmitted.
 pub(super) fn forget_paid(state: &mut StateTx<'_>, asset: &str, paid: Range<u64>) {
     for number in paid.take(FORGOTTEN_MAX) {
         state.remove(&signatures_key("release", asset, number));
@@ -219,7 +220,8 @@ pub(super) fn sign_voters(
     keep(state, &key, (sender, own), &digest, &sign.signature)
 }
 
-/// Keeps a signature of somebody in a list of voters, whoever has sent it: its organisation may have left the channel.
+/// Stores a signature by a member of a voter list, regardless of the sender, since the signer's organisation may have
+/// left the channel.
 fn keep_of(
     state: &mut StateTx<'_>,
     key: &[u8],
@@ -241,7 +243,7 @@ fn keep_of(
     Ok(())
 }
 
-/// Keeps a signature with an organisation's own key. One with a newer key takes the place of an older one.
+/// Stores a signature made with the organisation's own key. A signature with a newer key replaces an older one.
 fn keep(
     state: &mut StateTx<'_>,
     key: &[u8],

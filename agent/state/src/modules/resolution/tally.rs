@@ -1,7 +1,8 @@
-//! The count at the end of each block: what has enough votes is carried out.
+//! The tally at the end of each block, which executes the resolutions that have enough votes.
 //!
-//! Counted is what got a vote in the block, and everything that is open after a change of voters or config. A block counts a
-//! bounded number; the rest is first in the next one, so nobody can keep others waiting by opening more and more.
+//! The tally covers the resolutions that received a vote in the block, and all open ones after a change of voters or
+//! config. Each block tallies a bounded number and the rest go first in the next block, so opening many resolutions
+//! cannot starve others.
 
 use super::attempts::{self, all_open, attempt, resolution};
 use super::types::Type;
@@ -10,15 +11,15 @@ use super::{delayed, release, votes};
 use crate::fold::{BlockCtx, StateTx, key};
 use crate::wire::resolution::{Attempt, Resolution};
 
-/// Resolutions that a block counts.
+/// Maximum number of resolutions tallied per block.
 const COUNTED_MAX: usize = 1000;
 /// Length of the block number in a key.
 const SINCE_BYTES: usize = 8;
-/// Length of the reason that is kept of a failure.
+/// Maximum stored length of a failure reason.
 const REASON_MAX: usize = 200;
 const WAITS: &[u8] = b"waits/";
 
-/// One with enough votes.
+/// A resolution with enough votes.
 struct PassedResolution<'a> {
     id: Vec<u8>,
     resolution: Resolution,
@@ -29,7 +30,7 @@ fn waits_key(since: u64, id: &[u8]) -> Vec<u8> {
     key(&[WAITS, &since.to_be_bytes(), id])
 }
 
-/// Has the votes for something counted at the end of this block, or of one of the next ones.
+/// Schedules a resolution for a tally at the end of this block or a later one.
 pub(super) fn want(state: &mut StateTx<'_>, id: &[u8], attempt: &mut Attempt, block: &BlockCtx<'_>) {
     if attempt.waits_since > 0 {
         return;
@@ -39,7 +40,7 @@ pub(super) fn want(state: &mut StateTx<'_>, id: &[u8], attempt: &mut Attempt, bl
     attempts::keep(state, id, attempt);
 }
 
-/// There is nothing to be counted any more.
+/// Removes a resolution from the tally queue.
 pub(super) fn forget(state: &mut StateTx<'_>, id: &[u8], attempt: &mut Attempt) {
     if attempt.waits_since > 0 {
         state.remove(&waits_key(attempt.waits_since, id));
@@ -47,7 +48,8 @@ pub(super) fn forget(state: &mut StateTx<'_>, id: &[u8], attempt: &mut Attempt) 
     }
 }
 
-/// The power of the voters has changed. As many are open as all organisations together may have opened.
+/// Schedules all open resolutions after a change in voting power. Their number is bounded by the per-organisation
+/// limit.
 fn want_all(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
     for id in all_open(state, usize::MAX) {
         let mut attempt = attempt(state, &id);
@@ -69,7 +71,7 @@ pub(super) fn end_of_block(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
         .into_iter()
         .map(|(place, ())| place[SINCE_BYTES..].to_vec());
     let passed = ids.filter_map(|id| count(state, id, &voters, block));
-    // All are counted before the first one takes effect, so that none moves the threshold of another.
+    // Tally all resolutions before executing any, so that none changes the threshold of another.
     for passed in passed.collect::<Vec<_>>() {
         carry_out(state, &passed, block);
     }
@@ -83,7 +85,7 @@ pub(super) fn end_of_block(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
     }
 }
 
-/// Returns it if it has enough votes.
+/// Returns the resolution if it has enough votes.
 fn count<'a>(
     state: &mut StateTx<'_>,
     id: Vec<u8>,
@@ -94,12 +96,12 @@ fn count<'a>(
     forget(state, &id, &mut attempt);
     attempts::keep(state, &id, &attempt);
     if !attempt.is_open(block.beat) {
-        // Its expiry may have passed while the setup had no votes.
+        // The attempt may have expired while the setup had no `resolution` module.
         attempts::due(state, &id, block);
         return None;
     }
     let resolution = resolution(state, &id)?;
-    // Without its module nothing can be decided. The next setup may bring that back.
+    // A resolution cannot pass without its module, which a later setup may restore.
     let kind = block.types.find(block.setup, &resolution.r#type)?;
     let (seats, total) = seats(voters);
     let casts = votes::casts(state, &id).into_iter();
@@ -113,7 +115,7 @@ fn count<'a>(
     has_passed.then_some(PassedResolution { id, resolution, kind })
 }
 
-/// Runs its function. What that has done is undone if it fails.
+/// Runs the resolution's function, and rolls back its changes if it fails.
 fn carry_out(state: &mut StateTx<'_>, passed: &PassedResolution<'_>, block: &BlockCtx<'_>) {
     let PassedResolution { id, resolution, kind } = passed;
     let ran = state.attempt(kind.module, |state| {

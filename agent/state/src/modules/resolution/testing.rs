@@ -1,4 +1,4 @@
-//! Votes for tests. A vote lasts 12 beats and a pause 2, since a beat is two hours long.
+//! Voting fixtures. A beat is two hours long, so an attempt lasts 12 beats and the delay after it 2.
 
 use std::sync::Arc;
 
@@ -22,27 +22,27 @@ use crate::wire::resolution::{
 use crate::wire::setup::asset::Source;
 use crate::wire::setup::{Asset, Outside, Setup, Voter, Windows};
 
-/// How long votes for an attempt count, in beats.
+/// How long an attempt accepts votes, in beats.
 pub const EXPIRY: u64 = 12;
-/// From the end of an attempt to the next one, in beats.
+/// Delay between two attempts, in beats.
 pub const PAUSE: u64 = 2;
-/// An asset whose money is elsewhere.
+/// An asset that is held on an external chain.
 pub const ETHER: &str = "eth";
 pub(crate) const CHAIN_ID: u64 = 5;
 pub(crate) const CONTRACT: Address = [7; 20];
-/// Who gets what is redeemed.
+/// The recipient of redemptions.
 pub(crate) const RECEIVER: &str = "0x00000000000000000000000000000000000000Aa";
 
 const HOUR: u64 = 3_600_000;
 
-/// Each organisation has a key of its own.
+/// Returns the organisation's own release key.
 pub fn secret(organisation: &str) -> SigningKey {
     let place = ORGS.iter().position(|name| *name == organisation);
-    let number = u8::try_from(place.expect("one of the channel")).unwrap();
+    let number = u8::try_from(place.expect("the organisation is in the channel")).unwrap();
     SigningKey::from_slice(&[number + 1; 32]).unwrap()
 }
 
-/// As a wallet signs.
+/// Signs a digest in the format that wallets use.
 pub fn sign(key: &SigningKey, digest: &Digest) -> Bytes {
     let (signature, recovery) = key.sign_prehash_recoverable(digest).unwrap();
     let parity = 27 + recovery.to_byte();
@@ -50,7 +50,7 @@ pub fn sign(key: &SigningKey, digest: &Digest) -> Bytes {
 }
 
 pub(crate) fn address_of(key: &SigningKey) -> Address {
-    signer(&[1; 32], &sign(key, &[1; 32])).expect("a signature in the right form")
+    signer(&[1; 32], &sign(key, &[1; 32])).expect("the signature is canonical")
 }
 
 pub fn voter((organisation, power): (&str, u64)) -> Voter {
@@ -61,7 +61,7 @@ pub fn voter((organisation, power): (&str, u64)) -> Voter {
     }
 }
 
-/// The next one, for the next block but one. It has no voter delay.
+/// Builds the next setup, effective from the block after next, without a voter delay.
 pub fn setup(chain: &Chain, voters: &[(&str, u64)]) -> Setup {
     let last = chain.read(crate::modules::setup::current);
     let mut setup = Setup {
@@ -88,20 +88,20 @@ pub fn setup(chain: &Chain, voters: &[(&str, u64)]) -> Setup {
     setup
 }
 
-/// Replaces the voters. They are in force when this returns.
+/// Replaces the voters. They are active when this returns.
 pub fn set_voters(chain: &mut Chain, voters: &[(&str, u64)]) {
     let setup = setup(chain, voters);
     assert_eq!(chain.activate(&setup), Code::Ok);
 }
 
-/// A channel where these organisations vote.
+/// Creates a channel with these voters.
 pub fn channel(rules: Rules, voters: &[(&str, u64)]) -> Chain {
     let mut chain = Chain::bare(rules);
     set_voters(&mut chain, voters);
     chain
 }
 
-/// The config without some of its members.
+/// Returns the config without the organisations in `gone`.
 pub fn config_without(gone: &[&str], sequence: u64) -> Arc<Bundle> {
     let first = Bundle::from_block(&MATERIAL.genesis.decode().unwrap()).unwrap();
     let mut config = first.config().clone();
@@ -125,7 +125,7 @@ pub fn full(kind: &str, body: &impl Message, attempt: u64, turn: u64) -> Item {
     }
 }
 
-/// By id, as for something that is open.
+/// Returns the item in its short form, which refers to an open resolution by ID.
 pub fn short(item: &Item) -> Item {
     Item {
         id: id_of(&item.r#type, &item.body),
@@ -153,7 +153,7 @@ pub fn kv_set(key: &str, value: &str, number: u64) -> KvSet {
     }
 }
 
-/// A deposit of that amount, the only one in its transaction.
+/// Builds a deposit that is the only one in its transaction.
 pub fn deposit(transaction: u8, amount: u64) -> CreditAccount {
     CreditAccount {
         account: crate::testing::key(1).account().to_bytes(),
@@ -168,7 +168,7 @@ pub fn deposit(transaction: u8, amount: u64) -> CreditAccount {
     }
 }
 
-/// An account takes money back to the outside chain.
+/// Redeems an account's funds to the external chain.
 pub fn redeem(chain: &mut Chain, account: &AccountKey, amount: u64) -> Code {
     let redemption = Redemption {
         number: chain.read(|state| asset::next_order(state, account.account())),
@@ -186,7 +186,7 @@ pub fn redeem(chain: &mut Chain, account: &AccountKey, amount: u64) -> Code {
     chain.say(asset::NAME, &AssetMessage { kind })
 }
 
-/// What became of resolutions, in order, with the number of the attempt and the reason.
+/// Returns the resolution outcomes in order, each with its attempt number and reason.
 pub fn outcomes(chain: &Chain) -> Vec<(Outcome, u64, String)> {
     let told = chain
         .events
@@ -197,7 +197,7 @@ pub fn outcomes(chain: &Chain) -> Vec<(Outcome, u64, String)> {
         .collect()
 }
 
-/// Whether votes for this count now.
+/// Whether the item's resolution currently accepts votes.
 pub fn is_open(chain: &Chain, item: &Item) -> bool {
     let id = id_of(&item.r#type, &item.body);
     chain.read(|state| attempt(state, &id).is_open(chain.beat()))

@@ -1,6 +1,6 @@
-//! What can be voted on: types of resolutions, each with the function that runs when one has passed.
+//! Resolution types, each with the function that runs when a resolution passes.
 //!
-//! A module brings its types, and they exist while the setup in force has that version of it.
+//! Types belong to a module, and exist while the active setup has that version of the module.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,30 +11,30 @@ use crate::modules::RulesVersion;
 use crate::wire::resolution::Resolution;
 use crate::wire::setup::Setup;
 
-/// For how long votes for a resolution count, where its type says nothing else.
+/// Default voting period of a resolution.
 pub const EXPIRY: Duration = Duration::from_hours(24);
 
-/// Longest time for which votes may count.
+/// Maximum voting period.
 const EXPIRY_MAX: Duration = Duration::from_hours(366 * 24);
 const NAME_MAX: usize = 64;
 
-/// A part of the voters' power.
+/// A fraction of the total voting power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ratio {
-    /// Above 0.
+    /// Must be above 0.
     pub numerator: u32,
-    /// At least the numerator.
+    /// Must be at least the numerator.
     pub denominator: u32,
 }
 
 impl Ratio {
-    /// What most types need: less than a third can neither decide nor prevent anything.
+    /// The usual threshold. Less than a third of the power can neither pass nor block a resolution.
     pub const TWO_THIRDS: Self = Self {
         numerator: 2,
         denominator: 3,
     };
 
-    /// The power that a resolution needs of so much, rounded up. Without any power nothing passes.
+    /// Returns the power required out of `total`, rounded up. At least 1, so nothing passes without voters.
     pub(super) fn of(self, total: u128) -> u128 {
         let share = total * u128::from(self.numerator);
         share.div_ceil(u128::from(self.denominator)).max(1)
@@ -45,12 +45,12 @@ impl Ratio {
     }
 }
 
-/// Does what was voted for. Like every rule it must come to the same on every agent, today and in a year. It writes the records
-/// of the module that brings its type. What it has done is undone if it fails.
+/// Executes a passed resolution. Like every rule, it must be deterministic across agents and over time. It writes the
+/// records of the module that owns its type. Its changes are rolled back if it fails.
 pub type ResolveFunc = fn(&mut StateTx<'_>, &Resolution, &BlockCtx<'_>) -> Result<(), ResolveError>;
 
-/// Why a resolution that has passed cannot be carried out. The text is a part of the channel's state, so it must stay as it is,
-/// like the rules.
+/// Why a passed resolution cannot be executed. The text is part of the channel's state, so like the rules it must never
+/// change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ResolveError(pub String);
@@ -61,7 +61,7 @@ impl From<&str> for ResolveError {
     }
 }
 
-/// What the functions of other modules return, such as those for money.
+/// Converts the errors of other modules' functions, such as those that move funds.
 impl From<Code> for ResolveError {
     fn from(code: Code) -> Self {
         Self(code.to_string())
@@ -70,19 +70,19 @@ impl From<Code> for ResolveError {
 
 #[derive(Clone, Copy)]
 pub struct ResolutionConfig {
-    /// Whose votes it needs, as a part of all power.
+    /// The fraction of the total power that is required to pass.
     pub threshold: Ratio,
-    /// For how long votes for one attempt count.
+    /// How long one attempt accepts votes.
     pub expiry: Duration,
-    /// Whether this can be the body of one. Two bodies are two resolutions, even if they mean the same, so it should accept
-    /// only one way to write something.
+    /// Validates a resolution body. Different bodies are different resolutions even if they mean the same, so this
+    /// should accept only a canonical encoding.
     pub check_body: fn(&[u8]) -> bool,
-    /// What happens when it has passed.
+    /// The function that runs when a resolution passes.
     pub resolve: ResolveFunc,
 }
 
 impl ResolutionConfig {
-    /// Needs two thirds of the power within a day.
+    /// Creates a config that requires two thirds of the power within a day.
     pub fn new(check_body: fn(&[u8]) -> bool, resolve: ResolveFunc) -> Self {
         Self {
             threshold: Ratio::TWO_THIRDS,
@@ -102,10 +102,10 @@ impl fmt::Debug for ResolutionConfig {
     }
 }
 
-/// Why a name is not taken up.
+/// Why a name cannot be registered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegisterError {
-    /// It is empty or too long, or has a character that names do not have.
+    /// The name is empty, too long, or contains an invalid character.
     #[error(
         "`{0}` cannot be a name; use up to 64 letters, digits and other visible ASCII characters without spaces"
     )]
@@ -115,12 +115,12 @@ pub enum RegisterError {
     /// The program has no such module.
     #[error("there is no version {version} of a module `{module}`; add the module to the rules first")]
     NoModule { module: String, version: u32 },
-    /// Threshold or expiry.
+    /// The threshold or expiry is out of range.
     #[error("`{0}` needs a threshold above 0 and up to 1, and an expiry above 0 and up to 366 days")]
     Limits(String),
 }
 
-/// Whether something can have this name.
+/// Validates a name.
 pub fn check_name(name: &str) -> Result<(), RegisterError> {
     let is_name = (1..=NAME_MAX).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());
     is_name
@@ -128,11 +128,11 @@ pub fn check_name(name: &str) -> Result<(), RegisterError> {
         .ok_or_else(|| RegisterError::Name(name.to_owned()))
 }
 
-/// All types that a program knows.
+/// All resolution types that a program supports.
 #[derive(Clone, Debug)]
 pub struct Types(Vec<Type>);
 
-/// One of them, with the module that brings it.
+/// A resolution type and the module that owns it.
 #[derive(Clone, Debug)]
 pub struct Type {
     name: String,
@@ -141,7 +141,7 @@ pub struct Type {
     pub config: ResolutionConfig,
 }
 
-/// Those of the module `resolution` itself.
+/// The built-in types of the `resolution` module.
 impl Default for Types {
     fn default() -> Self {
         let own = |(name, config): (&str, ResolutionConfig)| Type {
@@ -155,7 +155,7 @@ impl Default for Types {
 }
 
 impl Types {
-    /// A newer version of a module may bring its types again, by other rules.
+    /// Registers a type. A newer version of a module may register its types again with different rules.
     pub fn register(
         &mut self,
         module: &'static str,
@@ -182,7 +182,7 @@ impl Types {
         Ok(())
     }
 
-    /// The type of that name, if a channel with this setup has it.
+    /// Returns the type with this name, if it is available under `setup`.
     pub fn find(&self, setup: &Setup, name: &str) -> Option<&Type> {
         if name == builtin::REDEMPTIONS_PAID && RulesVersion::of(setup) == RulesVersion::V1 {
             return None;
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn the_power_that_is_needed_is_exact_or_rounded_up_and_never_zero() {
+    fn required_power_is_rounded_up_and_never_zero() {
         let needed = |total| Ratio::TWO_THIRDS.of(total);
         assert_eq!([0, 1, 2, 3, 4, 5, 6].map(needed), [1, 1, 2, 2, 3, 4, 4]);
         let most = u128::from(u64::MAX) * 10_000;
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_given_once_and_only_by_a_module_that_is_there() {
+    fn registration_requires_a_free_name_and_a_known_module() {
         let mut rules = Rules::default();
         let mut register =
             |module: &str, version, name: &str| rules.register_resolution(module, version, name, config());
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_threshold_that_nobody_can_reach_or_everybody_has_is_refused() {
+    fn unreachable_or_zero_threshold_is_rejected() {
         let mut types = Types::default();
         for (numerator, denominator) in [(0, 3), (4, 3), (0, 0)] {
             let threshold = Ratio {
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_type_is_there_while_the_setup_has_its_version_of_the_module() {
+    fn type_follows_the_module_version_in_the_setup() {
         let mut types = Types::default();
         let longer = ResolutionConfig {
             expiry: 2 * EXPIRY,

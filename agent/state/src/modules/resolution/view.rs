@@ -1,4 +1,4 @@
-//! What is open, for people: who has voted, and who is missing.
+//! A human-readable view of open resolutions and their voters.
 
 use std::time::Duration;
 
@@ -13,26 +13,26 @@ use crate::modules::{clock, setup};
 use crate::wire::resolution::Resolution;
 use crate::wire::setup::Setup;
 
-/// Something that is voted on.
+/// A resolution that is being voted on.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OpenResolution {
     pub id: Vec<u8>,
-    /// What would be done, and until when votes count.
+    /// The proposed action and its expiry.
     pub resolution: Resolution,
     /// Organisations whose votes count.
     pub votes: Vec<String>,
     /// Voters who have not voted for it.
     pub missing: Vec<String>,
     pub power: u128,
-    /// Power that it needs. None: the channel has no such type at the moment.
+    /// The power required to pass. `None` if the channel does not currently have this type.
     pub needed: Option<u128>,
-    /// For how long votes for it count, at least.
+    /// Lower bound on the remaining voting time.
     pub left: Duration,
-    /// For how long it has been open, at least.
+    /// Lower bound on how long the resolution has been open.
     pub age: Duration,
 }
 
-/// By what votes are counted at the moment.
+/// The current setup, voters and beat, against which votes are counted.
 pub struct Now<'a> {
     state: &'a StateTx<'a>,
     types: &'a Types,
@@ -41,7 +41,7 @@ pub struct Now<'a> {
     beat: u64,
 }
 
-/// What is open, in the order of the ids, at most `max`.
+/// Returns up to `max` open resolutions, sorted by ID.
 pub fn open(state: &StateTx<'_>, config: &Bundle, types: &Types, max: usize) -> Vec<OpenResolution> {
     let now = Now::new(state, config, types);
     let ids = all_open(state, max).into_iter();
@@ -65,13 +65,13 @@ impl<'a> Now<'a> {
         }
     }
 
-    /// How long it takes at least until `beat`.
+    /// Returns the minimum time until `beat`.
     pub fn until(&self, beat: u64) -> Duration {
         let beats = u32::try_from(beat.saturating_sub(self.beat)).unwrap_or(u32::MAX);
         Duration::from_millis(self.setup.interval_ms).saturating_mul(beats)
     }
 
-    /// What is open under this id.
+    /// Returns the open resolution with this ID.
     pub fn open(&self, id: Vec<u8>) -> Option<OpenResolution> {
         let attempt = attempt(self.state, &id);
         let resolution = resolution(self.state, &id).filter(|_| attempt.is_open(self.beat))?;

@@ -1,7 +1,8 @@
-//! Who votes, and with what power.
+//! Voters and their power.
 //!
-//! A setup that names voters replaces all of them, and resolutions change single ones. An organisation that is not in the config
-//! has no power and is not in the total. When it comes back it has a new term, so that its old votes count no more.
+//! A setup that names voters replaces all of them, while resolutions change individual ones. An organisation that is
+//! not in the config has no power and is excluded from the total. It starts a new term when it returns, so its old
+//! votes no longer count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ use crate::modules::{OrgPrincipal, RulesVersion};
 use crate::wire::resolution::{Seen, VoterRecord};
 use crate::wire::setup::{Setup, Voter};
 
-/// Far more organisations than have ever been voters of a channel.
+/// Far more than the number of current and former voters of any channel.
 pub(super) const VOTERS_MAX: usize = 10_000;
 
 const VOTER: &[u8] = b"voter/";
@@ -24,14 +25,15 @@ const SEEN: &[u8] = b"seen";
 /// Voters by organisation.
 pub(super) type Voters = BTreeMap<String, VoterRecord>;
 
-/// All organisations that are voters or were, as the newest block has left them.
+/// Returns all current and former voters as of the latest block.
 pub fn voters(state: &StateTx<'_>) -> BTreeMap<String, VoterRecord> {
     let records = state.list_of(NAME, VOTER, VOTERS_MAX).into_iter();
     let read = |(name, voter): (Vec<u8>, VoterRecord)| Some((String::from_utf8(name).ok()?, voter));
     records.filter_map(read).collect()
 }
 
-/// An organisation as a voter under this setup and config, which may be newer than the last block. Its power is 0 if it is none.
+/// Returns an organisation's voter record under this setup and config, which may be newer than the last block. The
+/// power is 0 if it is not a voter.
 pub fn standing(state: &StateTx<'_>, setup: &Setup, config: &Bundle, organisation: &str) -> VoterRecord {
     let mut voter: VoterRecord = state.read_of(NAME, &voter_key(organisation)).unwrap_or_default();
     let seen: Seen = state.read_of(NAME, SEEN).unwrap_or_default();
@@ -53,19 +55,20 @@ pub fn standing(state: &StateTx<'_>, setup: &Setup, config: &Bundle, organisatio
     voter
 }
 
-/// The term in which an organisation votes, as above. None: its votes do not count, or the setup has no votes at all.
+/// Returns the term in which an organisation votes under this setup and config, or `None` if its votes do not count or
+/// the setup has no voting.
 pub fn voting_term(state: &StateTx<'_>, setup: &Setup, config: &Bundle, organisation: &str) -> Option<u64> {
     let voter = standing(state, setup, config, organisation);
     (has_module(setup, NAME) && voter.has_vote()).then_some(voter.term)
 }
 
-/// The organisations that a setup names as voters.
+/// Returns the organisations that a setup names as voters.
 pub fn voters_named(setup: &Setup) -> impl Iterator<Item = String> {
     let named = setup.voters.iter();
     named.map(|voter| principal(setup, voter).organisation.to_owned())
 }
 
-/// Whether a setup names other voters, powers, release keys or roles than the channel has.
+/// Whether a setup changes the channel's voters, powers, release keys or roles.
 pub(in crate::modules) fn changes_voters(state: &StateTx<'_>, setup: &Setup) -> bool {
     let mut current = voters(state);
     current.retain(|_, voter| voter.power > 0);
@@ -86,7 +89,7 @@ fn principal<'a>(setup: &Setup, voter: &'a Voter) -> OrgPrincipal<'a> {
 }
 
 impl VoterRecord {
-    /// Gives it power. Who was no voter before begins a new term.
+    /// Sets the power and release key. A new voter starts a new term.
     pub(super) fn seat(&mut self, power: u64, release_key: &Bytes) {
         self.term += u64::from(self.power == 0);
         self.power = power;
@@ -98,7 +101,7 @@ impl VoterRecord {
     }
 }
 
-/// The same for a message or a tally.
+/// Like [`standing`], under the block's setup and config.
 pub(super) fn now(state: &StateTx<'_>, organisation: &str, block: &BlockCtx<'_>) -> VoterRecord {
     standing(state, block.setup, block.config, organisation)
 }
@@ -107,7 +110,7 @@ pub(super) fn write(state: &mut StateTx<'_>, organisation: &str, voter: &VoterRe
     state.write(&voter_key(organisation), voter);
 }
 
-/// Writes down what a new setup or config has changed. Whether there was one.
+/// Applies the voter changes of a new setup or config. Returns whether there was a new setup or config.
 pub(super) fn look(state: &mut StateTx<'_>, block: &BlockCtx<'_>) -> bool {
     let seen = Seen {
         setup: block.setup.sequence,
@@ -130,7 +133,7 @@ pub(super) fn look(state: &mut StateTx<'_>, block: &BlockCtx<'_>) -> bool {
     true
 }
 
-/// Those whose votes count, with their power, and the sum of it.
+/// Returns the voters whose votes count, and their total power.
 pub(super) fn seats(voters: &Voters) -> (BTreeMap<&str, &VoterRecord>, u128) {
     let seats = voters.iter().filter(|(_, voter)| voter.has_vote());
     let seats: BTreeMap<_, _> = seats.map(|(name, voter)| (name.as_str(), voter)).collect();

@@ -1,7 +1,7 @@
-//! What voters say: votes, and that they take one back.
+//! Votes and their withdrawal.
 //!
-//! A voter counts its words on a resolution, and only a newer one than the last that was kept has an effect. So an old envelope
-//! that somebody sends again changes nothing.
+//! A voter numbers its messages on a resolution with increasing turns, and only a turn above the stored one takes
+//! effect. Replaying an old envelope therefore changes nothing.
 
 use bytes::Bytes;
 
@@ -12,28 +12,28 @@ use crate::fold::{BlockCtx, Code, StateTx, key};
 use crate::modules::RulesVersion;
 use crate::wire::resolution::{Cast, Item, TakeBack, Vote, VoterRecord};
 
-/// Turns that a voter may leave out, since not all of its words come into a block.
+/// Maximum number of turns that a voter may skip. Gaps occur because not every message reaches a block.
 const TURNS_MAX: u64 = 1000;
 
-/// An organisation's newest word on a resolution that is not done. One with the turn 0: it has said nothing.
+/// Returns an organisation's latest vote or withdrawal on an unfinished resolution. The turn is 0 if there is none.
 pub fn cast(state: &StateTx<'_>, id: &[u8], organisation: &str) -> Cast {
     let key = cast_key(id, organisation);
     state.read_of(NAME, &key).unwrap_or_default()
 }
 
 impl Cast {
-    /// Whether it is a vote for the attempt with this number, by a voter whose term is this one.
+    /// Whether this is a vote for the given attempt, cast in the given term.
     pub fn is_vote(&self, attempt: u64, term: u64) -> bool {
         self.attempt == attempt && self.term == term && !self.is_taken_back
     }
 }
 
-/// What all organisations have said.
+/// Returns the casts of all organisations.
 pub(super) fn casts(state: &StateTx<'_>, id: &[u8]) -> Vec<(Vec<u8>, Cast)> {
     state.list_of(NAME, &cast_key(id, ""), VOTERS_MAX)
 }
 
-/// It is done, and what was said counts no more.
+/// Deletes the casts of a completed resolution.
 pub(super) fn forget(state: &mut StateTx<'_>, id: &[u8]) {
     for (organisation, _) in casts(state, id) {
         state.remove(&key(&[b"vote/", id, b"/", &organisation]));
@@ -44,7 +44,7 @@ fn cast_key(id: &[u8], organisation: &str) -> Vec<u8> {
     key(&[b"vote/", id, b"/", organisation.as_bytes()])
 }
 
-/// Bad items are passed over. If none is good, the first one says why.
+/// Applies a vote, skipping invalid items. If all are invalid, returns the error of the first.
 pub(super) fn vote(
     state: &mut StateTx<'_>,
     vote: &Vote,
@@ -71,7 +71,7 @@ fn voter(state: &StateTx<'_>, sender: &str, block: &BlockCtx<'_>) -> Result<Vote
     voter.has_vote().then_some(voter).ok_or(Code::Denied)
 }
 
-/// One that is refused has changed nothing.
+/// Applies one item. A rejected item changes nothing.
 fn vote_for(
     state: &mut StateTx<'_>,
     item: &Item,
@@ -97,7 +97,7 @@ fn vote_for(
     Ok(())
 }
 
-/// Either the id of something that is open, or all of it.
+/// Returns an item's ID, which is either given or computed from its type and body.
 fn id(item: &Item, block: &BlockCtx<'_>) -> Result<Bytes, Code> {
     if item.r#type.is_empty() {
         let is_id = item.id.len() == ID_BYTES;
@@ -121,7 +121,7 @@ fn check_turn(
     block: &BlockCtx<'_>,
 ) -> Result<(), Code> {
     let last = cast(state, id, sender).turn;
-    // Or one message could use up all turns, and the voter would have none left.
+    // Otherwise one message could use up all of the voter's turns.
     if block.rules > RulesVersion::V1 && turn.saturating_sub(last) > TURNS_MAX {
         return Err(Code::Bad);
     }
@@ -132,7 +132,7 @@ fn check_turn(
     }
 }
 
-/// Also without a vote: one may be on its way.
+/// Withdraws a vote. Accepted even if there is no vote yet, since one may be in flight.
 pub(super) fn take_back(
     state: &mut StateTx<'_>,
     take_back: &TakeBack,

@@ -1,4 +1,5 @@
-//! Apps: what two members play or trade in a payment channel, with moves that one can make alone in a dispute.
+//! Apps: games or trades between the two members of a payment channel, with moves that one party can make alone during
+//! a dispute.
 
 use super::states::{MOVE, canonical};
 use super::{Settlement, dispute, payment_channel, tell};
@@ -7,22 +8,23 @@ use crate::fold::{BlockCtx, Code, StateTx};
 use crate::wire::settlement::adjudicator_event::Kind;
 use crate::wire::settlement::{LedgerState, Move, Params, Part, PaymentChannel, Progressed};
 
-/// The rules of an app. They must come to the same on every agent.
+/// The rules of an app. They must be deterministic.
 pub trait App: Send + Sync {
-    /// As params name it.
+    /// Returns the name that the channel params use.
     fn name(&self) -> &str;
 
-    /// Of these rules. A change of them is a new version.
+    /// Returns the version of these rules. Any change requires a new version.
     fn version(&self) -> u32 {
         1
     }
 
-    /// Whether `mover` may go on from `from` to `to`. That version, sums and moves left are right was checked before.
+    /// Whether `mover` may move from `from` to `to`. The version, the sums and the remaining moves have already been
+    /// validated.
     fn accepts(&self, from: &LedgerState, to: &LedgerState, mover: Part) -> bool;
 }
 
 impl Settlement {
-    /// A move of one part alone.
+    /// Applies a forced move, which one party makes alone.
     pub(super) fn force(
         &self,
         state: &mut StateTx<'_>,
@@ -86,7 +88,7 @@ impl Settlement {
     }
 }
 
-/// Whether a part can go on alone from there.
+/// Whether a party can make a forced move from this state.
 pub fn is_forced(params: &Params, state: &LedgerState) -> bool {
     let has_moves = state.app.as_ref().is_some_and(|app| app.moves_left > 0);
     let is_allowed = params.app.as_ref().is_some_and(|app| app.forced_moves);

@@ -1,4 +1,4 @@
-//! The end of a payment channel: from the first Register until all its money is back on accounts.
+//! Closing a payment channel, from the first `Register` until all its funds are paid out.
 
 use std::iter::zip;
 
@@ -14,7 +14,7 @@ use crate::wire::settlement::{
     Balances, Concluded, Dispute, Lock, LockDecided, Params, Part, PaymentChannel,
 };
 
-/// Starts a dispute. Nothing moves the end of its window later.
+/// Starts a dispute. Its window is never extended.
 pub(super) fn begin(state: &mut StateTx<'_>, id: &Bytes, params: &Params, block: &BlockCtx<'_>) -> Dispute {
     let end = block.beat + params.window;
     let dispute = Dispute {
@@ -56,7 +56,7 @@ pub(super) fn conclude(state: &mut StateTx<'_>, id: &Bytes, block: &BlockCtx<'_>
     pay(state, id, channel, block)
 }
 
-/// Pays the balances, once, and the locks that are decided. Without any left the payment channel is gone.
+/// Pays the balances (once) and the decided locks. Deletes the payment channel if no locks remain.
 pub(super) fn pay(
     state: &mut StateTx<'_>,
     id: &Bytes,
@@ -71,7 +71,7 @@ pub(super) fn pay(
     };
     if !dispute.paid {
         pay_balances(state, id, &mut remaining, &mut dispute)?;
-        // Nobody can keep the clock going for ever: who waits for one that ends later sends a Wake.
+        // The clock must not be kept running indefinitely. A party that waits for a later lock sends a `Wake`.
         let farthest = block.beat + block.beats(WAKE_MAX);
         for lock in dispute.undecided.iter().filter(|lock| lock.expiry <= farthest) {
             state.set_due(lock.expiry, &key(&[id, &lock.hash]));
@@ -145,7 +145,7 @@ fn add(paid: &mut Balances, more: &Balances) -> Result<(), Code> {
     Ok(())
 }
 
-/// To whom a lock goes, if that is known. A reveal in time counts for ever.
+/// Returns the recipient of a lock, if it is decided. A timely reveal stays valid permanently.
 fn decide(state: &StateTx<'_>, lock: &Lock, block: &BlockCtx<'_>) -> Option<Part> {
     let from = Part::try_from(lock.from).ok()?;
     let revealed = revealed_at(state, &lock.hash);
@@ -155,7 +155,7 @@ fn decide(state: &StateTx<'_>, lock: &Lock, block: &BlockCtx<'_>) -> Option<Part
     (block.beat >= lock.expiry).then_some(from)
 }
 
-/// The money that a payment channel still has.
+/// The funds remaining in a payment channel.
 struct RemainingFunds<'a> {
     params: &'a Params,
     held: Vec<u64>,

@@ -1,13 +1,13 @@
-//! Module `settlement`: payment channels, and what is left of them in a dispute.
+//! The `settlement` module: payment channels and their disputes.
 //!
 //! | key | record |
 //! |---|---|
-//! | `chan/{id}` | [`PaymentChannel`]: until all is paid out |
-//! | `closed/{id}` | last beat at which it could be opened again; until that has passed |
-//! | `until/{beat}{id}` | the same in the order of the beats |
-//! | `revealed/{hash}` | the beat of the reveal; from version 3 of the rules on for [`REVEAL_RETENTION`] |
-//! | `forget/{beat}{hash}` | the ends of these periods, in the order of the beats |
-//! | `events/{beat}{id}` | from version 3 on: until when replicas keep the events of a payment channel or sub-channel that has ended |
+//! | `chan/{id}` | [`PaymentChannel`], until it is fully paid out |
+//! | `closed/{id}` | the last beat at which it could be reopened, kept until that beat has passed |
+//! | `until/{beat}{id}` | expiry index of these records, ordered by beat |
+//! | `revealed/{hash}` | the beat of the reveal; kept for [`REVEAL_RETENTION`] since rules version 3 |
+//! | `forget/{beat}{hash}` | expiry index of the reveals, ordered by beat |
+//! | `events/{beat}{id}` | since version 3: how long replicas keep the events of a closed payment channel or sub-channel |
 //!
 //! ```text
 //!            Register: a request to close, or a final state           end of the window: Conclude
@@ -47,21 +47,21 @@ pub use app::{App, is_forced};
 use states::{OPEN, canonical, channel_id};
 
 pub const NAME: &str = "settlement";
-/// Name of the event with a preimage that somebody has shown.
+/// Name of the event that carries a revealed preimage.
 pub const REVEALED: &str = "Revealed";
-/// How far ahead a payment channel can be signed.
+/// How far in advance a payment channel can be signed.
 pub const OPEN_MAX: Duration = Duration::from_hours(30 * 24);
-/// How long a reveal is kept: twice the longest dispute window. Anybody can reveal for free, but a quota could keep a member from
-/// claiming a lock.
+/// How long a reveal is kept: twice the longest dispute window. Reveals are free and have no quota, since a quota could
+/// prevent a member from claiming a lock.
 pub const REVEAL_RETENTION: Duration = Duration::from_hours(2 * 366 * 24);
 
-/// How long the events of a payment channel are kept after its end. Its members read them to learn how it ended.
+/// How long the events of a closed payment channel are kept. Its members read them to learn the outcome.
 pub const EVENT_RETENTION: Duration = REVEAL_RETENTION;
 
-/// Apps that every agent has, from version 3 of the rules on.
+/// Apps that every agent has, since rules version 3.
 const BUILT_IN_APPS: [&dyn App; 1] = [&nim::Nim];
 const PREIMAGE_BYTES: usize = 32;
-/// Closed ids that are forgotten at the end of a block.
+/// Maximum number of closed IDs deleted at the end of a block.
 const FORGOTTEN_MAX: usize = 100;
 
 #[derive(Clone, Default)]
@@ -70,16 +70,16 @@ pub struct Settlement {
 }
 
 impl Settlement {
-    /// With a game or contract whose moves can be forced in a dispute. It can be played while the setup lists it among its modules, as
-    /// `settlement/NAME`.
+    /// Adds a game or contract whose moves can be forced in a dispute. It is available while the setup lists it among
+    /// its modules as `settlement/NAME`.
     #[must_use]
     pub fn with_app(mut self, app: impl App + 'static) -> Self {
         self.apps.push(Arc::new(app));
         self
     }
 
-    /// The app of that name by which the channel goes. By version 1 of the rules each agent takes its own program's where the setup
-    /// lists none.
+    /// Returns the channel's active version of the named app. Under rules version 1, if the setup lists none, each
+    /// agent uses the one in its own program.
     fn app(&self, name: &str, block: &BlockCtx<'_>) -> Option<&dyn App> {
         let listed = setup::version_of(block.setup, &format!("{NAME}/{name}"));
         let is_in_force = |app: &dyn App| match listed {
@@ -146,7 +146,7 @@ impl Module for Settlement {
     }
 }
 
-/// Removes the entries of `index` whose last beat has passed, and returns their ids.
+/// Removes the entries of `index` whose last beat has passed, and returns their IDs.
 fn take_expired(state: &mut StateTx<'_>, index: &[u8], block: &BlockCtx<'_>) -> Vec<Vec<u8>> {
     let mut ids = Vec::new();
     for (beat_and_id, _) in state.list::<u64>(index, FORGOTTEN_MAX) {
@@ -170,7 +170,7 @@ fn expire_events(state: &mut StateTx<'_>, id: &[u8], block: &BlockCtx<'_>) {
     }
 }
 
-/// The hashes and ids whose events expire with the writes of a block.
+/// Returns the hashes and IDs whose events expire with the writes of a block.
 pub(crate) fn expired_subjects(writes: &Writes) -> BTreeSet<&[u8]> {
     let removed = |area: &[u8]| {
         let prefix = record_key(NAME, area);
@@ -192,14 +192,15 @@ fn open_claims(open: &Open) -> Option<Vec<Claim>> {
     Some(params.claims(OPEN, signed)?.into())
 }
 
-/// What the channel has of a payment channel.
+/// Returns the stored record of a payment channel.
 pub fn payment_channel(state: &StateTx<'_>, id: &[u8]) -> Option<PaymentChannel> {
     state.read_of(NAME, &key(&[b"chan/", id]))
 }
 
-/// The terms of all payment channels of an account.
+/// Returns the params of all payment channels of an account.
 pub fn channels_of(state: &StateTx<'_>, account: Account) -> Vec<Params> {
-    // Ids are hashes, so each of their first bytes brings as many: there can be far more than this account has.
+    // Scan by first ID byte. IDs are hashes, so the slices are even, and the total can far exceed this account's
+    // channels.
     let some = |first: u8| state.list_of::<PaymentChannel>(NAME, &key(&[b"chan/", &[first]]), usize::MAX);
     let all = (0..=u8::MAX).flat_map(some);
     let params = all.filter_map(|(_, channel)| channel.params);
@@ -208,13 +209,13 @@ pub fn channels_of(state: &StateTx<'_>, account: Account) -> Vec<Params> {
         .collect()
 }
 
-/// Whether a payment channel is over, and its Open could still come again.
+/// Whether a payment channel is closed while its `Open` could still be replayed.
 pub fn is_closed(state: &StateTx<'_>, id: &[u8]) -> bool {
     let until: Option<u64> = state.read_of(NAME, &key(&[b"closed/", id]));
     until.is_some()
 }
 
-/// When a hash was revealed.
+/// Returns the beat at which a hash was revealed.
 pub fn revealed_at(state: &StateTx<'_>, hash: &[u8]) -> Option<u64> {
     state.read_of(NAME, &key(&[b"revealed/", hash]))
 }
@@ -294,7 +295,7 @@ impl Settlement {
     }
 }
 
-/// Tells what happened to `id`, which belongs to the payment channel `family`.
+/// Emits an event for `id`, which belongs to the payment channel `family`.
 fn tell(
     state: &mut StateTx<'_>,
     (id, family): (&Bytes, &Bytes),

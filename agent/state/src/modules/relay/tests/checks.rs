@@ -1,4 +1,4 @@
-//! Who may send what, and what is refused.
+//! Authorisation and validation of messages.
 
 use bytes::Bytes;
 
@@ -18,7 +18,7 @@ use crate::wire::relay::LeafProof;
 use crate::wire::relay::relay_message::Kind;
 
 #[test]
-fn the_name_of_a_service_belongs_to_whoever_set_it_first() {
+fn service_name_belongs_to_its_first_owner() {
     let mut chain = market(Rules::default(), short_windows);
     for (by, price, bond, expected) in [
         (friend(), PRICE, BOND, Code::Denied),
@@ -38,7 +38,7 @@ fn the_name_of_a_service_belongs_to_whoever_set_it_first() {
 }
 
 #[test]
-fn a_session_needs_suppliers_that_offer_the_service_and_a_share_for_each() {
+fn session_requires_offers_and_a_share_per_supplier() {
     let mut chain = market(Rules::default(), short_windows);
     let suppliers: Vec<_> = SUPPLIERS.map(|number| key(number).account()).collect();
     let strangers: Vec<_> = (20..37).map(|number| key(number).account()).collect();
@@ -59,7 +59,7 @@ fn a_session_needs_suppliers_that_offer_the_service_and_a_share_for_each() {
 }
 
 #[test]
-fn an_offer_ends_with_an_empty_address() {
+fn empty_address_withdraws_an_offer() {
     let mut chain = market(Rules::default(), short_windows);
     let listed = |chain: &Chain| chain.read(|state| offers(state, SERVICE, 9));
     assert_eq!(listed(&chain).len(), 3);
@@ -79,7 +79,7 @@ fn an_offer_ends_with_an_empty_address() {
 
 /// Accounts are free, so a thousand of them could offer a service.
 #[test]
-fn offers_without_the_money_for_a_bond_hide_no_others() {
+fn unstaked_offers_do_not_hide_staked_ones() {
     for (rules, offered) in [(RulesVersion::V1, Code::Ok), (RulesVersion::V2, Code::Poor)] {
         let mut chain = market(Rules::default(), |setup| rules.name_in(setup));
         for number in 20..60 {
@@ -96,7 +96,7 @@ fn offers_without_the_money_for_a_bond_hide_no_others() {
             listed.sort();
             assert_eq!(listed, suppliers);
         }
-        // Who has all of its stake in use can still move.
+        // A supplier whose whole stake is reserved can still change its address.
         let own = open_session(&chain, &supplier(), &[other().account()], &[]);
         assert_eq!(send(&mut chain, own), Code::Ok);
         let moved = offer(&chain, &supplier(), "https://weather.example/2");
@@ -105,7 +105,7 @@ fn offers_without_the_money_for_a_bond_hide_no_others() {
 }
 
 #[test]
-fn a_claim_never_changes() {
+fn claim_cannot_be_changed() {
     let mut market = Market::open();
     let [tree, larger] = [5, 6].map(|count| Tree::of(&market.served(count)));
     market.chain.wait_until(8);
@@ -115,7 +115,7 @@ fn a_claim_never_changes() {
 }
 
 #[test]
-fn a_claim_needs_a_bond_and_a_sum_that_fits_the_price() {
+fn claim_requires_a_bond_and_a_matching_sum() {
     let mut market = Market::open();
     let tree = Tree::of(&market.served(5));
     market.chain.wait_until(8);
@@ -142,7 +142,7 @@ fn a_claim_needs_a_bond_and_a_sum_that_fits_the_price() {
 }
 
 #[test]
-fn the_application_and_whom_it_has_named_can_each_challenge_a_claim_once() {
+fn each_authorised_challenger_can_challenge_once() {
     let mut market = Market::open();
     let tree = Tree::of(&market.served(5));
     market.chain.wait_until(8);
@@ -170,7 +170,7 @@ fn the_application_and_whom_it_has_named_can_each_challenge_a_claim_once() {
 }
 
 #[test]
-fn a_claim_has_four_challenges_at_most() {
+fn claim_accepts_at_most_four_challenges() {
     let mut chain = market(Rules::default(), short_windows);
     let friends = [8, 9, 10, 11].map(key);
     let accounts = friends.each_ref().map(AccountKey::account);
@@ -187,7 +187,7 @@ fn a_claim_has_four_challenges_at_most() {
     assert_eq!(market.challenge(&application(), &FIRST), Code::Bad);
 }
 
-/// The same message with a signature that is not its account's.
+/// Returns the message with an invalid account signature.
 fn unsigned(message: &Bytes) -> Bytes {
     let mut kind = read(&Message::read(message.clone()).unwrap(), RulesVersion::NEWEST).unwrap();
     let signature = match &mut kind {
@@ -202,7 +202,7 @@ fn unsigned(message: &Bytes) -> Bytes {
     say(kind)
 }
 
-/// Sends a message without its signature, and then as it is.
+/// Sends a message with an invalid signature, and then unchanged.
 fn check(market: &mut Market, message: Bytes) {
     let before = market.chain.state.clone();
     assert_eq!(market.send(unsigned(&message)), Code::BadSignature);
@@ -211,7 +211,7 @@ fn check(market: &mut Market, message: Bytes) {
 }
 
 #[test]
-fn nothing_counts_without_the_signature_of_whoever_it_names() {
+fn every_message_requires_its_account_signature() {
     let mut market = Market::open();
     let tree = Tree::of(&market.served(5));
     let (tag, id) = (market.tag(), market.header.id.clone());
@@ -235,7 +235,7 @@ fn nothing_counts_without_the_signature_of_whoever_it_names() {
 }
 
 #[test]
-fn the_signatures_in_a_proof_are_checked_together_with_those_of_its_block() {
+fn proof_signatures_are_verified_in_the_block_batch() {
     let mut market = Market::open();
     let tree = Tree::of(&market.served(5));
     let asked = (&market.header.id, application().account());
@@ -255,9 +255,9 @@ fn the_signatures_in_a_proof_are_checked_together_with_those_of_its_block() {
     assert_eq!(signatures(&market), 1 + NUMBERS);
 }
 
-/// A gateway that did not find its own would open one after the other.
+/// A gateway that did not find its own sessions would keep opening new ones.
 #[test]
-fn sessions_that_an_account_pays_for_are_listed_before_those_that_it_serves() {
+fn paid_sessions_are_listed_before_served_sessions() {
     let mut chain = market(Rules::default(), short_windows);
     for (pays, serves) in [(supplier(), other()), (other(), supplier())] {
         let message = open_session(&chain, &pays, &[serves.account()], &[]);

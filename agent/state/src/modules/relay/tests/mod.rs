@@ -1,11 +1,11 @@
 //! Sessions on the channel: `docs/spec/services.md` §4.3.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
 //! | `outcomes` | how sessions end: paid, lost, forged |
 //! | `sampling` | difficulties, commitments and closest leaves |
-//! | `windows` | both ends of each window, and what does not move them |
-//! | `checks` | who may send what, and what is refused |
+//! | `windows` | window boundaries and their stability |
+//! | `checks` | authorisation and validation |
 
 mod checks;
 mod outcomes;
@@ -24,7 +24,7 @@ use crate::modules::Rules;
 use crate::testing::{Chain, EURO, key};
 use crate::wire::relay::{LeafProof, Outcome, SessionHeader};
 
-/// Asks for the first leaf alone.
+/// Challenges only the first leaf.
 const FIRST: [u64; NUMBERS] = [0; NUMBERS];
 
 fn application() -> AccountKey {
@@ -35,12 +35,12 @@ fn supplier() -> AccountKey {
     key(4)
 }
 
-/// Has a part in each session too.
+/// Returns the second supplier of each session.
 fn other() -> AccountKey {
     key(5)
 }
 
-/// A session that is opened at beat 0. With [`short_windows`] it takes requests until beat 6 and those on their way until 7,
+/// A session opened at beat 0. With [`short_windows`] it accepts new requests until beat 6, in-flight requests until 7,
 /// claims from 8 to 13, challenges from 14 to 20, and proofs until 26.
 struct Market {
     chain: Chain,
@@ -52,7 +52,7 @@ impl Market {
         Self::on(market(Rules::default(), short_windows))
     }
 
-    /// The application opens a session with both suppliers: each has a share of 50.
+    /// Opens a session with both suppliers, each with a share of 50.
     fn on(mut chain: Chain) -> Self {
         let suppliers = [supplier(), other()].map(|key| key.account());
         let message = open_session(&chain, &application(), &suppliers, &[friend().account()]);
@@ -73,7 +73,7 @@ impl Market {
         *self.chain.fold.channel()
     }
 
-    /// Leaves of this many requests that the supplier has served.
+    /// Returns the leaves of `count` requests served by the supplier.
     fn served(&self, count: u64) -> Vec<LeafProof> {
         let leaf = |number| {
             let request = request(&self.header, supplier().account(), number);
@@ -107,14 +107,14 @@ impl Market {
         self.send(message)
     }
 
-    /// What became of the supplier's part, and what it was paid.
+    /// Returns the supplier's outcome and payout.
     fn outcome(&self) -> Option<(Outcome, u64)> {
         let id = &self.header.id;
         let settled = self.chain.read(|state| outcome(state, id, supplier().account()));
         settled.map(|settled| (settled.outcome(), settled.paid))
     }
 
-    /// What an account has staked, and how much of it is reserved.
+    /// Returns an account's total and reserved stake.
     fn staked(&self, key: &AccountKey) -> (u64, u64) {
         let staked = self.chain.read(|state| staked(state, key.account(), EURO));
         (staked.total, staked.reserved)

@@ -13,7 +13,7 @@ use crate::modules::{Rules, RulesVersion, setup};
 use crate::wire::relay::{LeafProof, Outcome, Request};
 
 #[test]
-fn a_claim_that_nobody_challenges_is_paid_when_the_window_is_over() {
+fn unchallenged_claim_is_paid_after_the_window() {
     let mut market = Market::open();
     assert_eq!(market.staked(&application()), (100, 100));
     let tree = Tree::of(&market.served(5));
@@ -30,7 +30,7 @@ fn a_claim_that_nobody_challenges_is_paid_when_the_window_is_over() {
 }
 
 #[test]
-fn a_claim_over_the_share_is_paid_up_to_it() {
+fn payout_is_capped_at_the_share() {
     let mut market = Market::open();
     let tree = Tree::of(&market.served(30));
     market.chain.wait_until(8);
@@ -41,7 +41,7 @@ fn a_claim_over_the_share_is_paid_up_to_it() {
 }
 
 #[test]
-fn a_challenged_claim_is_paid_when_all_that_was_asked_for_is_shown() {
+fn challenged_claim_is_paid_once_all_leaves_are_proven() {
     let mut market = Market::open();
     let tree = Tree::of(&market.served(5));
     let numbers = [4, 3, 2, 1, 0, 0, 4, 2];
@@ -62,7 +62,7 @@ fn a_challenged_claim_is_paid_when_all_that_was_asked_for_is_shown() {
 }
 
 #[test]
-fn a_claim_whose_leaves_were_shown_early_can_still_be_challenged_by_others() {
+fn claim_proven_early_can_still_be_challenged_by_others() {
     let mut market = Market::open();
     let tree = Tree::of(&market.served(5));
     market.chain.wait_until(8);
@@ -99,7 +99,7 @@ fn silence_costs_the_bond_only_in_sessions_opened_under_version_3() {
     }
 }
 
-/// A session that was opened under `opened`, on a channel that now has the rules `current`.
+/// Opens a session under the rules `opened`, then upgrades the channel to `current`.
 fn upgraded(opened: RulesVersion, current: RulesVersion) -> Market {
     let mut market = Market::on(market(Rules::default(), |setup| {
         short_windows(setup);
@@ -148,9 +148,9 @@ fn the_bond_exceeds_the_payout_of_any_claim() {
     }
 }
 
-/// A request that the supplier has signed itself, two that were for others, and one under another key.
+/// Covers a request signed by the supplier itself, two requests meant for others, and one under the wrong key.
 #[test]
-fn a_leaf_that_is_not_good_costs_the_bond() {
+fn invalid_leaf_costs_the_bond() {
     let first = Market::open();
     let (header, tag) = (&first.header, first.tag());
     let good = request(header, supplier().account(), 99);
@@ -184,7 +184,7 @@ fn a_leaf_that_is_not_good_costs_the_bond() {
 }
 
 #[test]
-fn numbers_in_a_made_up_subtree_cannot_be_answered() {
+fn numbers_in_a_fabricated_subtree_cannot_be_proven() {
     let market = Market::open();
     let tree = Tree::forged(&market.served(4), &[0, 2, 7, 8], 12, PRICE);
     let is_good = |number: u64, leaf: &LeafProof| {
@@ -205,7 +205,7 @@ fn numbers_in_a_made_up_subtree_cannot_be_answered() {
 }
 
 #[test]
-fn one_request_that_is_served_a_thousand_times_counts_once() {
+fn request_served_a_thousand_times_counts_once() {
     let market = Market::open();
     let leaf = market.served(1).remove(0);
     let with_other_key = |number: u64| LeafProof {
@@ -227,15 +227,15 @@ fn one_request_that_is_served_a_thousand_times_counts_once() {
     assert_eq!(good.count(), 1);
 }
 
-/// A claim of half as many requests again as there were passes in 4 % of cases, one of twice as many in 0.4 %.
+/// A claim inflated by 50 % passes in 4 % of cases, and one inflated by 100 % in 0.4 %.
 #[test]
-fn a_challenge_asks_for_enough_leaves_to_find_a_false_claim() {
+fn challenge_covers_enough_leaves_to_detect_false_claims() {
     let numbers = i32::try_from(NUMBERS).unwrap();
     assert!((2.0_f64 / 3.0).powi(numbers) < 0.04);
     assert!((1.0_f64 / 2.0).powi(numbers) < 0.004);
 }
 
-/// A channel on which a claim of little needs less than the bond, by these rules.
+/// Creates a channel with these rules on which a small claim needs less than the service's bond.
 fn dear(rules: RulesVersion) -> Market {
     let mut chain = market(Rules::default(), |setup| {
         short_windows(setup);
@@ -247,7 +247,7 @@ fn dear(rules: RulesVersion) -> Market {
 }
 
 #[test]
-fn a_claim_of_little_blocks_little_of_the_stake_and_costs_no_more_if_it_is_forged() {
+fn small_claim_locks_and_forfeits_only_a_small_bond() {
     let mut market = dear(RulesVersion::V2);
     let mut leaves = market.served(1);
     leaves.push(served(
@@ -270,7 +270,7 @@ fn a_claim_of_little_blocks_little_of_the_stake_and_costs_no_more_if_it_is_forge
 }
 
 #[test]
-fn by_the_first_rules_each_claim_needs_the_whole_bond() {
+fn rules_version_1_require_the_full_bond() {
     let mut market = dear(RulesVersion::V1);
     let tree = Tree::of(&market.served(1));
     market.chain.wait_until(8);
@@ -280,9 +280,9 @@ fn by_the_first_rules_each_claim_needs_the_whole_bond() {
     assert_eq!(market.staked(&supplier()), (100, 0));
 }
 
-/// It leaves the bond that it is going to claim with.
+/// The supplier leaves enough stake free for the bond of its claim.
 #[test]
-fn a_supplier_that_uses_a_service_itself_can_still_claim() {
+fn supplier_that_also_buys_can_still_claim() {
     for (rules, claims) in [(RulesVersion::V1, Code::Poor), (RulesVersion::V2, Code::Ok)] {
         let mut market = dear(rules);
         let tree = Tree::of(&market.served(5));
@@ -294,7 +294,7 @@ fn a_supplier_that_uses_a_service_itself_can_still_claim() {
 }
 
 #[test]
-fn a_session_reserves_no_more_than_there_is() {
+fn session_cannot_reserve_more_than_the_free_stake() {
     let mut market = Market::open();
     let too_much = open_session_of(&market.chain, &supplier(), &[other().account()], 101);
     assert_eq!(market.send(too_much), Code::Poor);

@@ -64,7 +64,7 @@ impl Market {
         self.send(commit(&self.tag(), key, &self.header.id, sampler))
     }
 
-    /// Leaves of the requests that count, and of the others.
+    /// Returns the leaves that meet the difficulty, and those that do not.
     fn mined(&self, requests: u64) -> (Vec<LeafProof>, Vec<LeafProof>) {
         let sampler = self.sampler(&supplier());
         let leaves = self.served(requests).into_iter();

@@ -1,4 +1,4 @@
-//! Both ends of each window, what does not move them, and what is left when all are over.
+//! Window boundaries, their stability, and the state after the last window.
 
 use bytes::Bytes;
 
@@ -13,13 +13,13 @@ use crate::testing::signer;
 use crate::wire::relay::Outcome;
 
 #[test]
-fn a_claim_counts_from_the_first_to_the_last_beat_of_its_window() {
+fn claim_is_accepted_only_within_its_window() {
     let ends: [(u64, Code); 4] = [(7, Code::Early), (8, Code::Ok), (13, Code::Ok), (14, Code::Late)];
     for (beat, expected) in ends {
         let mut market = Market::open();
         let tree = Tree::of(&market.served(5));
         market.chain.wait_until(beat.min(8));
-        // The session goes on for it when the supplier has missed its window.
+        // This claim keeps the session alive if the supplier misses its window.
         market.claim_by(&other(), &tree);
         market.chain.wait_until(beat);
         assert_eq!(market.claim(&tree), expected, "at beat {beat}");
@@ -27,7 +27,7 @@ fn a_claim_counts_from_the_first_to_the_last_beat_of_its_window() {
 }
 
 #[test]
-fn a_share_without_a_claim_is_free_after_the_window() {
+fn unclaimed_share_is_released_after_the_window() {
     let mut market = Market::open();
     market.chain.wait_until(13);
     assert_eq!(market.staked(&application()), (100, 100));
@@ -37,7 +37,7 @@ fn a_share_without_a_claim_is_free_after_the_window() {
 }
 
 #[test]
-fn a_challenge_counts_from_the_first_to_the_last_beat_of_its_window() {
+fn challenge_is_accepted_only_within_its_window() {
     let ends: [(u64, Code); 4] = [
         (13, Code::Early),
         (14, Code::Ok),
@@ -51,7 +51,7 @@ fn a_challenge_counts_from_the_first_to_the_last_beat_of_its_window() {
         assert_eq!(market.claim(&tree), Code::Ok);
         assert_eq!(market.claim_by(&other(), &tree), Code::Ok);
         market.chain.wait_until(beat.min(14));
-        // The session goes on for it when the supplier is paid.
+        // This challenge keeps the session alive after the supplier is paid.
         let part = (&market.header.id, other().account());
         let message = challenge(&market.tag(), &application(), part, &FIRST);
         market.send(message);
@@ -65,7 +65,7 @@ fn a_challenge_counts_from_the_first_to_the_last_beat_of_its_window() {
 }
 
 #[test]
-fn a_proof_counts_until_the_last_beat_of_its_window() {
+fn proof_is_accepted_until_its_window_ends() {
     for (beat, expected) in [(20, Code::Ok), (26, Code::Ok), (27, Code::Unknown)] {
         let mut market = Market::open();
         let tree = Tree::of(&market.served(5));
@@ -79,7 +79,7 @@ fn a_proof_counts_until_the_last_beat_of_its_window() {
     }
 }
 
-/// Has as many entries due at beat 27 as a block can run, and they come before those of `relay`.
+/// A module that fills the per-block limit with entries due at beat 27, ordered before those of `relay`.
 struct Crowd;
 
 impl Module for Crowd {
@@ -96,7 +96,7 @@ impl Module for Crowd {
 }
 
 #[test]
-fn a_late_proof_does_not_count_though_the_claim_is_settled_later_still() {
+fn late_proof_is_rejected_even_if_settlement_is_delayed() {
     let crowd = crate::wire::setup::Module {
         name: "crowd".to_owned(),
         version: 1,
@@ -120,12 +120,12 @@ fn a_late_proof_does_not_count_though_the_claim_is_settled_later_still() {
 }
 
 #[test]
-fn a_later_setup_or_price_changes_nothing_for_a_session_that_runs() {
+fn later_setup_or_price_does_not_affect_open_sessions() {
     let mut market = Market::open();
     let tree = Tree::of(&market.served(5));
     let message = set_service(&market.chain, &owner(), 10, 90);
     assert_eq!(market.send(message), Code::Ok);
-    let mut setup = market.chain.setup(); // names no windows of sessions
+    let mut setup = market.chain.setup(); // specifies no session windows
     setup.sequence = 2;
     let message = market.chain.signed_setup(&setup);
     assert_eq!(market.send(message), Code::Ok);
@@ -144,9 +144,9 @@ fn a_later_setup_or_price_changes_nothing_for_a_session_that_runs() {
     assert_eq!((next.start, next.session_end), (26, 26 + 3600), "an hour");
 }
 
-/// Beats of an hour, and windows as they are by default.
+/// Uses one-hour beats and the default windows.
 #[test]
-fn a_session_is_forgotten_when_all_is_settled_and_how_it_ended_a_day_later() {
+fn settled_session_is_deleted_and_its_outcome_a_day_later() {
     let chain = market(Rules::default(), |setup| setup.interval_ms = 3_600_000);
     let mut market = Market::on(chain);
     let header = &market.header;
@@ -184,7 +184,7 @@ fn a_session_is_forgotten_when_all_is_settled_and_how_it_ended_a_day_later() {
 }
 
 #[test]
-fn a_stake_is_free_for_the_next_session_when_one_is_settled() {
+fn settlement_frees_the_stake_for_the_next_session() {
     let mut market = Market::open();
     market.chain.wait_until(5);
     let message = open_session(&market.chain, &application(), &[supplier().account()], &[]);

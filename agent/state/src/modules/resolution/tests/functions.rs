@@ -1,4 +1,4 @@
-//! What a module of one's own lets organisations vote on, and what happens when it fails.
+//! Resolution types of custom modules, and their failures.
 
 use super::{THREE, both};
 use crate::fold::{BlockCtx, Code, Message, Module, StateTx};
@@ -8,7 +8,7 @@ use crate::modules::resolution::{ResolutionConfig, attempt};
 use crate::testing::Chain;
 use crate::wire::resolution::{Item, Outcome};
 
-/// A module whose members vote on what it notes. Some of it cannot be carried out.
+/// A module that stores notes approved by vote. Some notes fail to execute.
 struct Notes;
 
 const NOTES: &str = "notes";
@@ -53,7 +53,7 @@ fn note(text: &'static str, attempt: u64) -> Item {
     }
 }
 
-/// With the module in force.
+/// Creates a channel with the module active.
 fn noting() -> Chain {
     let mut chain = channel(with_notes(), &THREE);
     let mut setup = setup(&chain, &[]);
@@ -66,7 +66,7 @@ fn noting() -> Chain {
 }
 
 #[test]
-fn a_module_of_ones_own_carries_out_what_was_voted_for() {
+fn custom_module_executes_a_passed_resolution() {
     let mut chain = noting();
     assert_eq!(both(&mut chain, &note("hello", 1)), [Code::Ok, Code::Ok]);
     assert_eq!(chain.read(|state| state.read_of::<u64>(NOTES, b"hello")), Some(1));
@@ -74,7 +74,7 @@ fn a_module_of_ones_own_carries_out_what_was_voted_for() {
 }
 
 #[test]
-fn a_type_is_there_as_long_as_its_module() {
+fn type_exists_only_while_its_module_is_active() {
     let mut chain = channel(with_notes(), &THREE);
     assert_eq!(
         both(&mut chain, &note("hello", 1)),
@@ -82,14 +82,14 @@ fn a_type_is_there_as_long_as_its_module() {
     );
     let mut chain = noting();
     chain.send(vec![vote("bank", 1, vec![note("hello", 1)])]);
-    set_voters(&mut chain, &[]); // and without the module
+    set_voters(&mut chain, &[]); // the new setup also drops the module
     let approve = vote("north", 1, vec![short(&note("hello", 1))]);
     assert_eq!(chain.send(vec![approve]), [Code::Ok]);
     assert!(is_open(&chain, &note("hello", 1)), "nobody can carry it out");
 }
 
 #[test]
-fn a_function_that_fails_undoes_its_own_writes_alone_is_on_record_and_can_be_tried_again() {
+fn failed_function_is_rolled_back_recorded_and_retryable() {
     for (text, reason) in [
         ("error", "as it was told"),
         ("panic", "its function has panicked"),

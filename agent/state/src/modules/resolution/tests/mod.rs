@@ -1,4 +1,4 @@
-//! Votes, tallies and what becomes of resolutions: `docs/spec/services.md` §3.2, §3.5 and §3.6.
+//! Votes, tallies and resolution outcomes: `docs/spec/services.md` §3.2, §3.5 and §3.6.
 
 mod functions;
 mod money;
@@ -13,7 +13,7 @@ use crate::wire::resolution::Item;
 
 const THREE: [(&str, u64); 3] = [("bank", 1), ("north", 1), ("south", 1)];
 
-/// Two vote for the same: enough of three.
+/// Two of the three voters vote for the item, which is enough to pass.
 fn both(chain: &mut Chain, item: &Item) -> Vec<Code> {
     chain.send(["bank", "north"].map(|by| vote(by, 1, vec![item.clone()])).into())
 }

@@ -1,4 +1,4 @@
-//! Money comes from an outside contract, once for each deposit.
+//! Deposits from an external contract, each credited once.
 
 use bytes::Bytes;
 
@@ -14,7 +14,7 @@ fn two() -> Chain {
     channel(Rules::default(), &[("bank", 1), ("north", 1)])
 }
 
-/// Both vote for it.
+/// Both voters vote for the credit.
 fn credit(chain: &mut Chain, credit: &CreditAccount) -> Vec<Code> {
     both(chain, &full(CREDIT_ACCOUNT, credit, 1, 1))
 }
@@ -24,7 +24,7 @@ fn ether(chain: &Chain) -> u64 {
 }
 
 #[test]
-fn a_deposit_is_credited_once_whatever_else_is_said_of_it() {
+fn deposit_is_credited_once_despite_conflicting_resolutions() {
     let mut chain = two();
     assert_eq!(credit(&mut chain, &deposit(1, 5)), [Code::Ok, Code::Ok]);
     assert_eq!(ether(&chain), 5);
@@ -34,13 +34,13 @@ fn a_deposit_is_credited_once_whatever_else_is_said_of_it() {
     assert_eq!(ether(&chain), 5);
     assert_eq!(credit(&mut chain, &deposit(2, 9)), [Code::Ok, Code::Ok]);
     assert_eq!(ether(&chain), 14);
-    // `Chain::send` has compared the sums with what is in circulation after each block.
+    // `Chain::send` has checked the sums against the amount in circulation after each block.
     let sums = asset::sums(&chain.state).unwrap();
     assert_eq!(sums[ETHER], (14, 14));
 }
 
 #[test]
-fn a_contract_owes_what_is_in_circulation_and_what_it_has_not_paid() {
+fn contract_owes_circulation_plus_unpaid_redemptions() {
     let mut chain = two();
     credit(&mut chain, &deposit(1, 100));
     for amount in [10, 20] {
@@ -52,7 +52,7 @@ fn a_contract_owes_what_is_in_circulation_and_what_it_has_not_paid() {
 }
 
 #[test]
-fn only_the_contract_of_the_asset_brings_its_money() {
+fn deposit_from_another_contract_is_not_credited() {
     let mut chain = two();
     let mut elsewhere = deposit(1, 5);
     elsewhere.source.as_mut().unwrap().contract = Bytes::copy_from_slice(&[8; 20]);
@@ -71,7 +71,7 @@ fn only_the_contract_of_the_asset_brings_its_money() {
 }
 
 #[test]
-fn money_that_does_not_fit_is_refused_whole() {
+fn overflowing_deposit_is_rejected_entirely() {
     let mut chain = two();
     credit(&mut chain, &deposit(1, u64::MAX));
     credit(&mut chain, &deposit(2, 1));
@@ -81,7 +81,7 @@ fn money_that_does_not_fit_is_refused_whole() {
 }
 
 #[test]
-fn a_body_has_one_form() {
+fn non_canonical_body_is_rejected() {
     let mut chain = two();
     let none = CreditAccount {
         amount: 0,
@@ -99,7 +99,7 @@ fn a_body_has_one_form() {
         assert_eq!(credit(&mut chain, &wrong), [Code::Bad, Code::Bad]);
     }
     let mut item = full(CREDIT_ACCOUNT, &deposit(1, 1), 1, 1);
-    // A field that nobody knows: the same deposit, and another id.
+    // An unknown field gives the same deposit a different ID.
     item.body = [&item.body[..], &[0xf8, 0x01, 0x01]].concat().into();
     assert_eq!(chain.send(vec![vote("bank", 1, vec![item])]), [Code::Bad]);
 }

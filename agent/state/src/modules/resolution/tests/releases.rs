@@ -1,4 +1,4 @@
-//! Money goes back to the outside chain: what voters sign, and what the state keeps of it.
+//! Withdrawals to the external chain: the voters' signatures and how they are stored.
 
 use bytes::Bytes;
 use k256::ecdsa::{Signature, SigningKey};
@@ -22,9 +22,9 @@ use crate::wire::resolution::{RedemptionsPaid, ResolutionMessage, SignRelease, S
 use crate::wire::setup::asset::Source;
 use crate::wire::setup::{Asset, Outside};
 
-/// The key and the message of the Ethereum libraries' own examples.
+/// Uses the key and message from the Ethereum libraries' own examples.
 #[test]
-fn a_signer_is_found_as_on_the_outside_chain() {
+fn signer_recovery_matches_ethereum() {
     let key = hex::decode("4c0883a69102937d6231471b5dbb6204fe5129617082792ae468d01a3f362318").unwrap();
     let key = SigningKey::from_slice(&key).unwrap();
     assert_eq!(
@@ -45,9 +45,9 @@ fn a_signer_is_found_as_on_the_outside_chain() {
     }
 }
 
-/// Every signature has a second form, which the contract does not take.
+/// Every signature has a malleated form, which the contract rejects.
 #[test]
-fn a_signature_has_one_form() {
+fn malleated_signature_is_rejected() {
     let (key, digest) = (secret("bank"), [7; 32]);
     let signature = sign(&key, &digest);
     let low = Signature::from_slice(&signature[..64]).unwrap();
@@ -57,9 +57,9 @@ fn a_signature_has_one_form() {
     assert_eq!(signer(&digest, &second), None);
 }
 
-/// Computed by the contract's own language: `keccak256(abi.encode(...))`.
+/// The expected values were computed in Solidity: `keccak256(abi.encode(...))`.
 #[test]
-fn digests_are_laid_out_as_the_contract_does() {
+fn digests_match_the_contract_encoding() {
     let hash = |text: &str| hex::encode(Keccak256::digest(text.as_bytes()));
     let to = address(RECEIVER).unwrap();
     let contract = "07".repeat(20);
@@ -88,9 +88,9 @@ fn digests_are_laid_out_as_the_contract_does() {
     assert_eq!(voters_digest(5, &CONTRACT, 3, &[([1; 20], 9)]), expected);
 }
 
-/// Computed by the contract's own language too: `abi.encodePacked("ordain/release", channel)`.
+/// The expected values were computed in Solidity: `abi.encodePacked("ordain/release", channel)`.
 #[test]
-fn what_is_signed_for_the_contract_of_a_channel_names_the_channel() {
+fn digests_of_a_bound_contract_cover_the_channel() {
     let contract = |channel| OutsideContract {
         chain_id: 5,
         address: CONTRACT,
@@ -117,7 +117,7 @@ fn what_is_signed_for_the_contract_of_a_channel_names_the_channel() {
     assert_ne!(ours.voters_digest(3, &list), none.voters_digest(3, &list));
 }
 
-/// That of the asset, as agents take it from the state.
+/// Returns the asset's contract, as agents read it from the state.
 fn contract(chain: &Chain) -> OutsideContract {
     let next = crate::modules::setup::for_block;
     let found =
@@ -125,7 +125,7 @@ fn contract(chain: &Chain) -> OutsideContract {
     found.expect("the asset has a contract")
 }
 
-/// An account has 10, and takes 4 of them out.
+/// Creates a chain in which an account was credited 10 and has redeemed 4.
 fn redeemed(voters: &[(&str, u64)]) -> Chain {
     let mut chain = channel(Rules::default(), voters);
     let item = full(CREDIT_ACCOUNT, &deposit(1, 10), 1, 1);
@@ -156,7 +156,7 @@ fn voters_sign_a_redemption_with_their_own_keys() {
     ];
     let expected = [Code::Ok, Code::Same, Code::Denied, Code::Denied];
     assert_eq!(chain.send(messages), expected);
-    // Whoever brings it, it is that of north.
+    // The signature counts for north, regardless of who submits it.
     let brought = sign_release(&chain, "south", &secret("north"), 4);
     assert_eq!(chain.send(vec![brought]), [Code::Ok]);
     let (kept, digest) = (
@@ -214,7 +214,7 @@ fn brought_by(sender: &str, chain: &Chain, organisation: &str, number: u64) -> B
 }
 
 #[test]
-fn the_old_voters_sign_who_the_new_ones_are_even_if_they_are_none_any_more() {
+fn former_voters_sign_the_new_voter_list() {
     let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 2)]);
     let first = chain.read(|state| (newest_list(state), first_list(state, ETHER)));
     assert_eq!(first, (1, Some(1)), "the contract begins with it");
@@ -237,9 +237,9 @@ fn the_old_voters_sign_who_the_new_ones_are_even_if_they_are_none_any_more() {
     assert_eq!(chain.send(vec![old, unknown]), [Code::Late, Code::Unknown]);
 }
 
-/// Without them nobody could ever be paid from the contract again, which has their list.
+/// The contract has their list, so without them it could never pay out again.
 #[test]
-fn voters_who_have_left_the_channel_still_sign_who_takes_their_place() {
+fn voters_that_left_the_channel_can_sign_their_successors() {
     let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1), ("south", 1)]);
     chain.config = config_without(&["north", "south"], 1);
     chain.send(Vec::new());
@@ -258,9 +258,9 @@ fn voters_who_have_left_the_channel_still_sign_who_takes_their_place() {
     assert!(open(&chain).is_empty());
 }
 
-/// It has no tag in it, and pays only for signatures without one.
+/// Such a contract has no channel tag, and accepts only untagged signatures.
 #[test]
-fn a_contract_of_the_first_release_goes_on_paying_under_newer_rules() {
+fn first_release_contract_keeps_paying_under_newer_rules() {
     let mut chain = Chain::bare(Rules::default());
     let mut first = setup(&chain, &[("bank", 1), ("north", 1)]);
     RulesVersion::V1.name_in(&mut first);
@@ -309,7 +309,7 @@ fn a_contract_of_the_first_release_goes_on_paying_under_newer_rules() {
     later.assets.extend([other("with", 8), other("after", 9)]);
     assert_eq!(chain.activate(&later), Code::Ok);
     let tag = *chain.fold.channel();
-    // When its members made the first one, `escrow show` still printed no tag.
+    // When the members deployed the first contract, `escrow show` did not print a tag yet.
     for (name, expected) in [("with", None), ("after", Some(tag))] {
         let contract = chain.read(|state| {
             let setup = crate::modules::setup::current(state);

@@ -1,4 +1,4 @@
-//! Organisations join and leave in the middle of votes.
+//! Organisations that join and leave during a vote.
 
 use crate::fold::Code;
 use crate::modules::resolution::testing::{
@@ -49,16 +49,16 @@ fn voter(chain: &Chain, organisation: &str) -> VoterRecord {
     chain.read(voters).remove(organisation).unwrap_or_default()
 }
 
-/// The vote would be done, and the voter would stay.
+/// Otherwise the resolution would complete while the voter remained.
 #[test]
-fn a_voter_is_removed_by_the_name_that_the_setup_has_for_it() {
+fn voter_can_be_removed_by_its_setup_name() {
     let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1)]);
     all_vote(&mut chain, &["bank", "north"], &remove("north.admin", 1));
     assert_eq!(voter(&chain, "north").power, 0);
 }
 
 #[test]
-fn a_vote_can_ask_a_new_voter_for_a_role() {
+fn vote_can_require_a_role_of_a_new_voter() {
     let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1)]);
     for (name, power) in [("south.admin", 1), ("south", 2)] {
         all_vote(&mut chain, &["bank", "north", "south"], &join(name, power, power));
@@ -68,7 +68,7 @@ fn a_vote_can_ask_a_new_voter_for_a_role() {
 }
 
 #[test]
-fn a_voter_with_a_role_is_known_by_its_organisation() {
+fn voter_with_a_role_is_keyed_by_organisation() {
     let chain = Chain::with(Rules::default(), |setup| {
         let voter = |name: &str| Voter {
             organisation: name.to_owned(),
@@ -83,7 +83,7 @@ fn a_voter_with_a_role_is_known_by_its_organisation() {
 }
 
 #[test]
-fn a_new_voter_raises_what_is_needed_from_the_next_block_on() {
+fn new_voter_raises_the_threshold_from_the_next_block() {
     let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1)]);
     let item = price("7");
     assert_eq!(all_vote(&mut chain, &["bank"], &item), [Code::Ok]);
@@ -109,7 +109,7 @@ fn a_new_voter_raises_what_is_needed_from_the_next_block_on() {
 }
 
 #[test]
-fn the_votes_that_are_there_are_counted_again_when_a_voter_goes() {
+fn existing_votes_are_retallied_when_a_voter_leaves() {
     let mut chain = channel(Rules::default(), &FOUR);
     let item = price("7");
     assert_eq!(
@@ -125,7 +125,7 @@ fn the_votes_that_are_there_are_counted_again_when_a_voter_goes() {
 }
 
 #[test]
-fn who_was_removed_and_comes_back_has_to_vote_again() {
+fn readded_voter_must_vote_again() {
     let mut chain = channel(Rules::default(), &FOUR);
     let item = price("7");
     let old = vote("south", 1, vec![item.clone()]);
@@ -150,7 +150,7 @@ fn who_was_removed_and_comes_back_has_to_vote_again() {
 }
 
 #[test]
-fn a_change_of_power_keeps_the_votes() {
+fn power_change_keeps_existing_votes() {
     let mut chain = channel(Rules::default(), &FOUR);
     let item = price("7");
     assert_eq!(all_vote(&mut chain, &["south"], &item), [Code::Ok]);
@@ -161,7 +161,7 @@ fn a_change_of_power_keeps_the_votes() {
 }
 
 #[test]
-fn a_change_that_comes_too_late_has_no_effect() {
+fn change_with_a_stale_number_has_no_effect() {
     let mut chain = channel(Rules::default(), &FOUR);
     let voters = FOUR.map(|(name, _)| name);
     all_vote(&mut chain, &voters, &join("south", 2, 1));
@@ -172,13 +172,13 @@ fn a_change_that_comes_too_late_has_no_effect() {
         (voter(&chain, "south").power, voter(&chain, "south").changes),
         (2, 1)
     );
-    // The same again, by its number.
+    // The same change again, with the correct number.
     all_vote(&mut chain, &voters, &join("south", 9, 2));
     assert_eq!(voter(&chain, "south").power, 9);
 }
 
 #[test]
-fn the_last_voter_in_the_config_cannot_be_removed() {
+fn last_voter_in_the_config_cannot_be_removed() {
     let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1)]);
     chain.config = config_without(&["north"], 1);
     let removed = remove("bank", 1);
@@ -190,7 +190,7 @@ fn the_last_voter_in_the_config_cannot_be_removed() {
 }
 
 #[test]
-fn the_others_still_decide_when_two_of_four_organisations_leave_the_config() {
+fn remaining_voters_decide_after_half_leave_the_config() {
     let mut chain = channel(Rules::default(), &FOUR);
     let item = price("7");
     assert_eq!(
@@ -204,7 +204,7 @@ fn the_others_still_decide_when_two_of_four_organisations_leave_the_config() {
 }
 
 #[test]
-fn who_comes_back_into_the_config_begins_a_new_term() {
+fn voter_returning_to_the_config_starts_a_new_term() {
     let mut chain = channel(Rules::default(), &FOUR);
     let item = price("7");
     assert_eq!(
@@ -225,7 +225,7 @@ fn who_comes_back_into_the_config_begins_a_new_term() {
 }
 
 #[test]
-fn without_any_voter_nothing_passes_and_a_setup_brings_new_ones() {
+fn nothing_passes_without_voters_until_a_setup_adds_some() {
     let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1)]);
     let item = price("7");
     assert_eq!(all_vote(&mut chain, &["bank"], &item), [Code::Ok]);

@@ -1,4 +1,4 @@
-//! Votes, attempts, and what follows from them.
+//! Votes, attempts and their outcomes.
 
 use std::ops::Range;
 
@@ -29,7 +29,7 @@ fn value(chain: &Chain) -> Bytes {
 }
 
 #[test]
-fn one_opens_it_others_approve_and_it_takes_effect_in_the_block_of_the_deciding_vote() {
+fn resolution_takes_effect_in_the_block_of_the_deciding_vote() {
     let mut chain = three();
     let item = price("7");
     assert_eq!(chain.send(vec![vote("bank", 1, vec![item.clone()])]), [Code::Ok]);
@@ -55,7 +55,7 @@ fn one_opens_it_others_approve_and_it_takes_effect_in_the_block_of_the_deciding_
 }
 
 #[test]
-fn an_unknown_id_opens_nothing() {
+fn unknown_id_opens_nothing() {
     let mut chain = three();
     let item = short(&price("7"));
     assert_eq!(
@@ -71,7 +71,7 @@ fn an_unknown_id_opens_nothing() {
 }
 
 #[test]
-fn a_second_vote_changes_nothing() {
+fn duplicate_vote_changes_nothing() {
     let mut chain = three();
     let item = price("7");
     assert_eq!(chain.send(vec![vote("bank", 1, vec![item.clone()])]), [Code::Ok]);
@@ -85,7 +85,7 @@ fn a_second_vote_changes_nothing() {
 }
 
 #[test]
-fn who_is_no_voter_has_no_say() {
+fn non_voter_cannot_vote() {
     let mut chain = three();
     let item = price("7");
     let id = short(&item).id;
@@ -98,7 +98,7 @@ fn who_is_no_voter_has_no_say() {
 }
 
 #[test]
-fn a_vote_that_was_taken_back_counts_no_more_and_can_be_given_again() {
+fn withdrawn_vote_does_not_count_and_can_be_recast() {
     let mut chain = three();
     let item = price("7");
     let id = short(&item).id;
@@ -115,9 +115,9 @@ fn a_vote_that_was_taken_back_counts_no_more_and_can_be_given_again() {
     assert_eq!(value(&chain), "7");
 }
 
-/// A vote may be on its way when its voter changes its mind.
+/// A vote may still be in flight when its voter withdraws it.
 #[test]
-fn what_is_taken_back_before_the_vote_arrives_stays_taken_back() {
+fn withdrawal_that_overtakes_its_vote_still_applies() {
     let mut chain = three();
     let item = price("7");
     assert_eq!(
@@ -128,7 +128,7 @@ fn what_is_taken_back_before_the_vote_arrives_stays_taken_back() {
 }
 
 #[test]
-fn votes_count_until_the_expiry_and_not_a_beat_longer() {
+fn votes_count_only_until_the_expiry() {
     for (beat, code) in [
         (EXPIRY - 1, Code::Ok),
         (EXPIRY, Code::Ok),
@@ -149,7 +149,7 @@ fn votes_count_until_the_expiry_and_not_a_beat_longer() {
 }
 
 #[test]
-fn what_has_expired_can_pass_a_pause_later_and_old_votes_do_not_count_for_it() {
+fn expired_resolution_can_be_retried_with_fresh_votes() {
     let mut chain = three();
     let item = price("7");
     let old = vote("bank", 1, vec![item.clone()]);
@@ -179,7 +179,7 @@ fn what_has_expired_can_pass_a_pause_later_and_old_votes_do_not_count_for_it() {
 }
 
 #[test]
-fn too_many_items_and_too_large_a_body_are_refused_and_good_items_count_beside_bad_ones() {
+fn vote_limits_are_enforced_and_bad_items_are_skipped() {
     let mut chain = three();
     let set = |value: usize| full(KV_SET, &kv_set("price", &"x".repeat(value), 1), 1, 1);
     let many: Vec<_> = (0..=ITEMS_MAX).map(set).collect();
@@ -199,7 +199,7 @@ fn too_many_items_and_too_large_a_body_are_refused_and_good_items_count_beside_b
 }
 
 #[test]
-fn a_voter_has_a_bounded_number_of_open_proposals_and_can_still_approve() {
+fn voter_at_the_proposal_limit_can_still_approve() {
     let mut chain = three();
     let sets = |from: u64, until: u64| -> Vec<_> {
         let set = |number: u64| full(KV_SET, &kv_set(&number.to_string(), "", 1), 1, 1);
@@ -213,18 +213,18 @@ fn a_voter_has_a_bounded_number_of_open_proposals_and_can_still_approve() {
     assert_eq!(chain.send(vec![vote("bank", 1, more.clone())]), [Code::Poor]);
     assert_eq!(chain.send(vec![vote("north", 1, more.clone())]), [Code::Ok]);
     assert_eq!(chain.send(vec![vote("bank", 1, more.clone())]), [Code::Ok]);
-    // Once one of its own is done, there is room.
+    // Completing one of the voter's proposals frees a slot.
     assert_eq!(chain.send(vec![vote("north", 1, sets(0, 1))]), [Code::Ok]);
     let room = sets(OPEN_MAX + 1, OPEN_MAX + 2);
     assert_eq!(chain.send(vec![vote("bank", 1, room)]), [Code::Ok]);
 }
 
-/// 1,400 at once: a thousand in that block, the others in the next one, before anything newer.
+/// Of 1,400 resolutions, 1,000 are tallied in that block and the rest in the next, ahead of newer ones.
 #[test]
-fn what_a_block_cannot_count_is_first_in_the_next_one() {
+fn tally_overflow_goes_first_in_the_next_block() {
     let mut chain = three();
     let set = |number: u64| full(KV_SET, &kv_set(&number.to_string(), "", 1), 1, 1);
-    // The first one opens them all.
+    // The first voter opens all of them.
     let votes = |numbers: Range<u64>, voters: [&str; 2]| {
         let items: Vec<_> = numbers.map(set).collect();
         let votes = items.chunks(ITEMS_MAX);
@@ -251,7 +251,7 @@ fn what_a_block_cannot_count_is_first_in_the_next_one() {
 }
 
 #[test]
-fn what_is_done_leaves_one_record() {
+fn completed_resolution_leaves_one_record() {
     let mut chain = three();
     let before = chain.state.len();
     both(&mut chain, &price("7"));
@@ -280,9 +280,9 @@ fn garbage_changes_nothing() {
     assert!(chain.state == before);
 }
 
-/// There is no higher turn, so whoever has one certificate of an organisation could silence it for good.
+/// No turn could follow the maximum, so a single certificate of an organisation could silence it permanently.
 #[test]
-fn an_organisation_has_no_last_word() {
+fn organisation_cannot_exhaust_its_turns() {
     let mut chain = three();
     let item = price("7");
     let last = Item {
