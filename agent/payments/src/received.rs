@@ -1,10 +1,10 @@
-//! Payments that have come, by number: applications read later what they have missed.
+//! A numbered log of received payments, from which applications can read the payments that they missed.
 //!
 //! ```text
 //! task ──begin──> number and records ──write of the state──> end ──> readable
 //! ```
 //!
-//! Tasks write at the same time, so a payment is readable once all with lower numbers are.
+//! Tasks write concurrently, so a payment becomes readable only after all lower-numbered payments are.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use state::fold::{Source as _, Writes, key};
 use state::modules::settlement::states::Id;
 use state::store::{Store, StoreError, View};
 
-/// How many payments stay readable: of older ones the balances tell.
+/// Number of payments retained. Older payments are reflected only in the balances.
 pub const RECEIVED_KEPT: u64 = 1_000_000;
-/// Older ones are removed each time that a hundredth of those is new.
+/// Old payments are pruned each time the log has grown by 1/`REMOVALS` of the retained count.
 const REMOVALS: u64 = 100;
 const RECORDS: &[u8] = b"received/";
-/// In a payment channel that is not open yet.
+/// Key prefix of payments received in a payment channel that is not open yet.
 const EARLY: &[u8] = b"early/";
-/// Records read at a time. Each has up to 10,000 payments.
+/// Maximum number of records read per batch. Each holds up to 10,000 payments.
 const TOGETHER_MAX: usize = 16;
 
 /// The payments on disk. Cheap to clone.
@@ -45,12 +45,12 @@ struct Shared {
 #[derive(Default)]
 struct Sequence {
     next: u64,
-    /// First numbers of writes under way.
+    /// The first payment number of each write in progress.
     writing: BTreeSet<u64>,
     remove_at: u64,
 }
 
-/// Payments that are being written. They become readable when this is dropped: after a failed write their numbers stay empty.
+/// Guards payments that are being written. They become readable on drop; a failed write leaves a gap in the numbers.
 pub(super) struct WriteGuard {
     log: ReceivedLog,
     first: u64,
@@ -85,7 +85,7 @@ impl ReceivedLog {
         })))
     }
 
-    /// Numbers payments of one payment channel, and adds their record to `writes`.
+    /// Assigns numbers to payments of one payment channel and adds their record to `writes`.
     pub(super) fn begin(&self, id: &Id, payments: &[ReceivedPayment], writes: &mut Writes) -> WriteGuard {
         let (first, next, must_remove) = {
             let mut numbers = self.0.numbers.lock();
@@ -104,7 +104,7 @@ impl ReceivedLog {
         };
         if must_remove {
             let until = place(next.saturating_sub(self.0.kept));
-            // Those that cannot be read, since the disk has failed, are removed the next time.
+            // If the scan fails because of a disk error, the records are removed next time.
             let old = self.scan(&place(0), &until, usize::MAX).unwrap_or_default();
             writes.extend(old.into_iter().map(|(key, _)| (key, None)));
         }
@@ -112,7 +112,7 @@ impl ReceivedLog {
         writing
     }
 
-    /// At most `max` payments from number `first` on, and none that is not readable yet.
+    /// Returns up to `max` readable payments, starting at number `first`.
     fn read(&self, first: u64, max: usize) -> Result<Vec<(u64, ReceivedPayment)>, StoreError> {
         let readable = *self.0.readable.borrow();
         let mut found = Vec::new();
@@ -141,18 +141,18 @@ impl ReceivedLog {
 }
 
 impl Payments {
-    /// Payments to this member from number `first` on, at most `max`. Numbers rise from 0; a crash can leave a gap. The last
-    /// [`RECEIVED_KEPT`] are kept.
+    /// Returns up to `max` payments to this member, starting at number `first`. Numbers increase from 0, and a crash
+    /// can leave a gap. The last [`RECEIVED_KEPT`] payments are retained.
     pub fn received_from(&self, first: u64, max: usize) -> Result<Vec<(u64, ReceivedPayment)>, StoreError> {
         self.0.received_log.read(first, max)
     }
 
-    /// The number that the next payment gets, as far as those before it can be read.
+    /// Subscribes to the number of the first payment that is not readable yet.
     pub fn received_until(&self) -> watch::Receiver<u64> {
         self.0.received_log.0.readable.subscribe()
     }
 
-    /// Payments in a payment channel that was not open when they came.
+    /// Returns the payments that were received before the payment channel was open.
     pub(super) fn early_payments(&self, id: &Id) -> Result<Vec<ReceivedPayment>, StoreError> {
         let (store, key) = (&self.0.store, early_key(id));
         let found = store.get(&key)?;
@@ -199,7 +199,7 @@ fn number(key: &[u8]) -> u64 {
     u64::from_be_bytes(number)
 }
 
-/// One above the highest number on disk, by bisection.
+/// Finds the highest number on disk by binary search and returns the next one.
 fn next_number(store: &Store, view: &View) -> Result<u64, StoreError> {
     let end = after_prefix(RECORDS);
     let (mut low, mut high) = (0, u64::MAX);
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn payments_are_read_from_any_number_on_and_after_a_restart() {
+    async fn payments_are_readable_from_any_number_after_restart() {
         let store = open(&Disk::default());
         let log = ReceivedLog::open(store.clone()).unwrap();
         assert_eq!(read(&log, 0, 9), []);
@@ -265,9 +265,9 @@ mod tests {
         assert_eq!(read(&log, 5, 9), []);
     }
 
-    /// A reader would take it for missing otherwise.
+    /// Otherwise a reader would treat the earlier payment as missing.
     #[tokio::test]
-    async fn a_payment_is_readable_once_those_before_it_are() {
+    async fn payment_becomes_readable_after_its_predecessors() {
         let log = ReceivedLog::open(open(&Disk::default())).unwrap();
         let mut writes = Writes::new();
         let slow = log.begin(&Bytes::from_static(&[1]), &payments([10]), &mut writes);
@@ -278,9 +278,9 @@ mod tests {
         assert_eq!(read(&log, 0, 9), [(0, 10), (1, 11)]);
     }
 
-    /// An error would end the payment channel until the next start.
+    /// An error would disable the payment channel until the next restart.
     #[tokio::test]
-    async fn a_payment_is_numbered_while_the_disk_cannot_be_read() {
+    async fn numbering_succeeds_while_disk_is_unreadable() {
         let (disk, is_opened) = (Disk::default(), AtomicBool::new(false));
         let opened = disk.clone();
         let open_once = move || {
@@ -302,7 +302,7 @@ mod tests {
         };
         timeout(Duration::from_secs(30), failed)
             .await
-            .expect("the disk fails");
+            .expect("the disk should fail");
         let mut writes = Writes::new();
         drop(log.begin(&Bytes::from_static(&[1]), &payments([10]), &mut writes));
         assert_eq!(writes.len(), 1);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_oldest_payments_make_room() {
+    async fn oldest_payments_are_pruned() {
         let log = ReceivedLog::keeping(100, open(&Disk::default())).unwrap();
         for _ in 0..50 {
             add(&log, 0..7).await;

@@ -1,4 +1,4 @@
-//! The payment channels of a member: their records and tasks, and the dispatch of incoming messages to these.
+//! A member's payment channels: their records, their tasks, and the dispatch of incoming messages to the tasks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use state::store::StoreError;
 
 const RECORDS: &[u8] = b"pair/";
 const SUB_RECORDS: &[u8] = b"sub/";
-/// Queue of one payment channel's task.
+/// Capacity of the command queue of a payment channel's task.
 const COMMANDS_MAX: usize = 1024;
 
 impl Payments {
@@ -32,7 +32,7 @@ impl Payments {
         let view = self.0.store.view()?;
         let store = &self.0.store;
         let read = |area: &[u8]| {
-            // Without the area's own key, where a store keeps its format.
+            // Skip the bare prefix, under which the store keeps its format version.
             let from = [area, &[0]].concat();
             let records = view.scan(&from, &after_prefix(area), usize::MAX);
             let records = records.map_err(|error| store.error(error.to_string()))?;
@@ -121,9 +121,10 @@ impl Payments {
         }
     }
 
-    /// A full queue holds up no other payment channel: the connection ends, and the next one begins with everything that is open.
+    /// Never blocks, so a full queue cannot delay other payment channels. The connection is closed instead, and pending
+    /// messages are resent on the next one.
     fn hand_over(&self, handle: &ChannelHandle, command: Command) {
-        // One that is closed has nothing to say.
+        // A closed queue is ignored, because its task has finished.
         if let Err(TrySendError::Full(_)) = handle.commands.try_send(command) {
             self.0.links.hang_up_on(handle.partner);
         }
@@ -146,7 +147,7 @@ impl Payments {
             kind => {
                 let handle = self.0.handles.lock().get(&id).cloned();
                 if handle.is_none() && matches!(kind, pair_message::Kind::Recall(_)) {
-                    let reason = "there is no such payment channel here".to_owned();
+                    let reason = "unknown payment channel".to_owned();
                     return self.say(from, &id, pair_message::Kind::Decline(Decline { reason }));
                 }
                 let Some(handle) = handle.filter(|handle| handle.partner == from) else {
@@ -154,7 +155,7 @@ impl Payments {
                 };
                 let command = match kind {
                     pair_message::Kind::Recall(_) => {
-                        // Answered here, since the task may be waiting for a guard.
+                        // Respond here, because the task may be waiting for a guard.
                         let newest = handle.family.borrow().newest();
                         return self.say(from, &id, pair_message::Kind::Newest(newest));
                     }
@@ -180,7 +181,7 @@ impl ChannelHandle {
     }
 }
 
-/// The payment channel of a record, also for that of a sub-channel.
+/// Returns the payment channel ID of a record. For a sub-channel's record, this is the parent's ID.
 fn id_of(record: &Record) -> Id {
     record.params.as_ref().map(channel_id).unwrap_or_default()
 }

@@ -1,12 +1,12 @@
-//! Payment channels from a backup. This member may have signed newer states since, so it signs no more and closes them,
-//! but only after the partner or a guard has sent the newest states.
+//! Payment channels restored from a backup. This member may have signed newer states since the backup, so it stops
+//! signing and closes them, but only after the partner or a guard has sent the latest states.
 //!
 //! ```text
 //! the other member, on each connection ──┐
 //! guards elsewhere, after a start ───────┴──> pair: the highest version stays ──> arbitrator: closes with it
 //! ```
 //!
-//! States that arrive during the dispute window still count: this agent's own guard submits them.
+//! States that arrive during the dispute window still take effect, because the local guard submits them.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -29,21 +29,20 @@ use state::modules::settlement::states::{Id, canonical};
 use state::store::{Store, StoreError};
 use state::wire::settlement::LedgerState;
 
-/// Before a guard that failed to answer is asked again.
+/// Delay before retrying a guard that failed to respond.
 const PAUSE: Duration = Duration::from_secs(10);
-/// Partners are asked first: only they know whether the agent of the original folder still runs.
+/// Head start for partners, because only they know whether the original agent is still running.
 const PARTNERS_TIME: Duration = Duration::from_secs(3);
-/// How long the word of a partner that stays with another agent keeps this one from its guards. Without an end a partner could
-/// hide the newest states for ever.
+/// How long a partner's refusal in favour of another agent delays recovery from the guards. Without a limit, a partner
+/// could withhold the latest states forever.
 const REFUSED_TIME_MAX: Duration = Duration::from_hours(1);
 
-/// Marks a member's own records (`own.redb`) as restored from a backup. To be called before an agent uses
-/// them.
+/// Marks a member's own records (`own.redb`) as restored from a backup. Must be called before an agent uses them.
 pub async fn mark_restored(store: &Store) -> Result<(), StoreError> {
     let mut writes = Writes::new();
     for (key, value) in store.scan_prefix(&record_key(&[]))? {
         let record: Record = store.decode(&key, &value)?;
-        // Where nothing more was signed, nothing can be lost.
+        // If signing had already stopped, no newer state can exist.
         if !record.is_over {
             let restored = Record {
                 is_over: true,
@@ -58,16 +57,17 @@ pub async fn mark_restored(store: &Store) -> Result<(), StoreError> {
 }
 
 impl Payments {
-    /// Closes a payment channel unilaterally with the states of the backup. What this member has received since is
-    /// lost, unless the newest state arrives within the dispute window.
+    /// Closes a payment channel unilaterally with the states in the backup. Payments received since the backup are
+    /// lost, unless the latest state arrives within the dispute window.
     pub async fn close_from_backup(&self, id: &Id) -> Result<(), PaymentError> {
-        // Counts as an answer without newer states.
+        // Treated as a response with no newer states.
         self.tell(id, Command::Found(Box::default())).await;
         self.stop_signing(id).await?;
         self.close(id).await
     }
 
-    /// Partners with whom a payment channel is closed with the newest known state, since the records here were an old copy.
+    /// Returns the partners whose payment channels are being closed with the latest known state because the local
+    /// records were an old copy.
     pub fn closed_as_copies(&self) -> BTreeSet<String> {
         let handles = self.0.handles.lock();
         let restored = handles.values().filter(|handle| {
@@ -76,7 +76,7 @@ impl Payments {
         restored.map(|handle| handle.partner_name.clone()).collect()
     }
 
-    /// Whether this agent has the newest records of its account, as far as it knows.
+    /// Fails if this agent has evidence that its records are not the latest for its account.
     pub(super) fn check_records(&self, handle: &ChannelHandle) -> Result<(), PaymentError> {
         if handle.is_restored.load(Ordering::Relaxed) {
             return Err(PaymentError::OldCopy);
@@ -107,9 +107,7 @@ impl Payments {
                 Err(error) if logged.as_ref() == Some(&error) => {}
                 Err(error) => {
                     let name = guard.name();
-                    tracing::warn!(
-                        "the guard {name} does not show the newest states, and is asked again: {error}"
-                    );
+                    tracing::warn!("cannot fetch the newest states from the guard {name}, retrying: {error}");
                     logged = Some(error);
                 }
             }
@@ -118,8 +116,8 @@ impl Payments {
         None
     }
 
-    /// Adopts a guard's record, unless the partner reports that the agent of the original folder still runs. Nothing is signed
-    /// in the payment channel meanwhile.
+    /// Adopts a guard's record, unless the partner reports that the original agent is still running. No states are
+    /// signed in the meantime.
     async fn recover(self, id: Id, kept: Watched) {
         sleep(PARTNERS_TIME).await;
         let Ok(partner) = self.handle(&id).map(|handle| handle.partner) else {
@@ -130,14 +128,14 @@ impl Payments {
             sleep(PAUSE).await;
         }
         if let Err(error) = self.found(&id, kept).await {
-            tracing::warn!("{error}; a guard's record of a payment channel is not used");
+            tracing::warn!("cannot adopt a guard's record of a payment channel: {error}");
         }
     }
 
     /// Adopts a guard's record of a payment channel whose own record is a backup or an old copy.
     pub(super) async fn found(&self, id: &Id, kept: Watched) -> Result<(), PaymentError> {
         let Ok(handle) = self.handle(id) else {
-            return Ok(()); // it is closed
+            return Ok(()); // already closed
         };
         for preimage in &kept.preimages {
             if let Ok(preimage) = Preimage::try_from(&preimage[..]) {
@@ -145,7 +143,7 @@ impl Payments {
             }
         }
         let state: Option<LedgerState> = kept.ledger.as_ref().and_then(|signed| canonical(&signed.body));
-        // Payments may continue without a guard. One that lacks states of the backup may lack later ones too.
+        // Payments may proceed without a guard, so a guard that is behind the backup may also lack later states.
         let own = handle.family.borrow().state().version;
         let newest = Box::new(Newest {
             ledger: kept.ledger,

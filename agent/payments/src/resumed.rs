@@ -1,4 +1,4 @@
-//! Payments that were under way when the agent last ended. They go on, though nobody waits for their answers.
+//! Payments that were in flight when the agent last stopped. They continue, although no caller waits for their results.
 
 use parking_lot::Mutex;
 
@@ -8,12 +8,12 @@ use crate::wire::payments::request::Change;
 use crate::wire::payments::{Pay, Request};
 use state::modules::settlement::states::Id;
 
-/// Those of one payment channel and its sub-channels.
+/// The resumed payments of one payment channel and its sub-channels.
 pub(super) struct ResumedPayments(Mutex<Vec<ResumedPayment>>);
 
 struct ResumedPayment {
     sub: Option<Id>,
-    /// The number of its request.
+    /// The payment's request number.
     number: u64,
     pay: Pay,
 }
@@ -35,7 +35,7 @@ impl ResumedPayments {
         Self(Mutex::new(payments))
     }
 
-    /// Requests are decided in the order of their numbers.
+    /// Removes decided payments. Requests are decided in numerical order.
     pub(super) fn remove_decided(&self, pair: &Pair) {
         self.0.lock().retain(|payment| {
             let oldest = undecided(pair, payment.sub.as_ref()).first();
@@ -44,7 +44,7 @@ impl ResumedPayments {
     }
 }
 
-/// The own requests that may still be carried out.
+/// Returns this member's requests that may still be executed.
 fn undecided<'a>(pair: &'a Pair, sub: Option<&Id>) -> &'a [Request] {
     let record = sub.map_or(Some(pair.record()), |sub| pair.sub_record(sub));
     record
@@ -53,7 +53,7 @@ fn undecided<'a>(pair: &'a Pair, sub: Option<&Id>) -> &'a [Request] {
 }
 
 impl Payments {
-    /// The payments in the payment channel `id` that were made before the agent's start and are not decided yet.
+    /// Returns the undecided payments in payment channel `id` that were made before the agent started.
     pub fn resumed(&self, id: &Id) -> Vec<Pay> {
         let Ok(handle) = self.handle(id) else {
             return Vec::new();

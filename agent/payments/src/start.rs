@@ -1,6 +1,6 @@
-//! Startup: finds out which payment channels are still open before it talks to other members.
+//! Startup: determines which payment channels are still open before communicating with other members.
 //!
-//! The replica may be days old, and payments in a payment channel that was closed meanwhile are worth nothing.
+//! The replica may be days behind, and payments are worthless in a payment channel that has since been closed.
 
 use tokio::sync::mpsc;
 
@@ -15,14 +15,14 @@ use state::modules::settlement::states::{channel_id, other};
 use state::store::StoreError;
 use state::wire::settlement::Params;
 
-/// What a member does with open payment channels of its account that it has no record of.
+/// The policy for open payment channels that belong to the member's account but have no local record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UnknownChannels {
-    /// It closes them: their records may be lost, as after a restore.
+    /// Close them, because their records may have been lost, for example in a restore.
     #[default]
     Close,
-    /// They are another program's, which signs with the same key. The member neither closes nor guards them.
+    /// Neither close nor guard them, because they belong to another application that signs with the same key.
     Leave,
 }
 
@@ -82,8 +82,8 @@ impl Payments {
         Ok(())
     }
 
-    /// Adds a payment channel that is open but not in the records, as after a restore, or if the partner opens one that
-    /// this member has declined. It is closed, and nothing is signed there.
+    /// Adds a payment channel that is open but has no record, which happens after a restore or if the partner opens one
+    /// that this member declined. The payment channel is closed without signing any state.
     pub(super) async fn take_up(&self, params: Params) -> Result<(), StoreError> {
         let Some(part) = params.part_of(self.0.key.account()) else {
             return Ok(());
@@ -94,11 +94,11 @@ impl Payments {
         }
         if self.0.unknown_channels == UnknownChannels::Leave {
             let id = hex::encode(&id);
-            tracing::info!("payment channel {id}: the agent has no record of it, and leaves it alone");
+            tracing::info!("payment channel {id}: the agent has no record of it; ignoring it");
             return Ok(());
         }
         tracing::warn!(
-            "payment channel {}: the agent has no record of it, and closes it",
+            "payment channel {}: the agent has no record of it; closing it",
             hex::encode(&id)
         );
         let partner = params.account(other(part));
@@ -106,7 +106,7 @@ impl Payments {
             part: part.into(),
             partner: partner.map(|partner| self.name_of(partner)).unwrap_or_default(),
             is_over: true,
-            // One that was opened before this start may have been used.
+            // A payment channel that was opened before this start may have been used.
             is_restored: !*self.0.is_ready.borrow(),
             params: Some(params),
             ..Record::default()

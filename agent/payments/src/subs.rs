@@ -1,6 +1,6 @@
 //! Sub-channels: part of a payment channel's money, with states of its own.
 //!
-//! Payments in one do not wait for those in others, and its balances can be settled back at any time.
+//! Payments in different sub-channels do not wait for each other, and a sub-channel can be settled at any time.
 
 use bytes::Bytes;
 
@@ -13,7 +13,7 @@ use state::modules::settlement::states::{Id, sub_id};
 use state::wire::settlement::{Balances, Part, Sub};
 
 impl Payments {
-    /// Opens a sub-channel with these amounts of both balances. Returns its id when it can be used.
+    /// Opens a sub-channel funded with these amounts from both balances. Returns its ID once it is usable.
     pub async fn open_sub(&self, id: &Id, asset: &str, own: u64, theirs: u64) -> Result<Id, PaymentError> {
         let family = self.handle(id)?.family.borrow().clone();
         let place = family.params.assets.iter().position(|name| name == asset);
@@ -55,7 +55,7 @@ impl Payments {
         Ok(())
     }
 
-    /// Makes many payments in a sub-channel. Assets are indices into those of the payment channel.
+    /// Makes a batch of payments in a sub-channel. Assets are given as indices into the payment channel's assets.
     pub async fn pay_all_in(&self, id: &Id, sub: &Id, payments: Vec<Pay>) -> Vec<Result<(), PaymentError>> {
         self.pay_together(id, Some(sub), payments).await
     }

@@ -5,8 +5,8 @@
 //! a preimage is learnt ──┴──> no new lock with the hash ──8 days──> all have expired, and none stands: forgotten
 //! ```
 //!
-//! Until its expiry, an old state with a lock may be submitted, and the preimage is worth money. Afterwards only a
-//! reveal in time counts.
+//! Until a lock expires, an old state containing it can be submitted, so the preimage can still claim funds. After the
+//! expiry, only an earlier reveal matters.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,22 +21,22 @@ use state::fold::{StateTx, Writes, beats, key};
 use state::modules::{clock, setup};
 use state::store::StoreError;
 
-/// Index of hashes by the beat from which on they get no new locks: `forget/{beat}{hash}`.
+/// Index of hashes by the first beat at which they can get no new locks: `forget/{beat}{hash}`.
 const UNUSED: &[u8] = b"forget/";
-/// The beat in index entries that were written while the replica's beat may have been old, as during a rebuild. Their value is
-/// the additional retention in seconds.
+/// Placeholder beat for index entries written while the replica's beat may have been stale, such as during a rebuild.
+/// The value of such an entry is the additional retention in seconds.
 const UNDATED: u64 = u64::MAX;
-/// How long they are kept after that beat: longer than any lock lasts, even one that was signed while the preimage was
-/// written.
+/// Retention after the indexed beat. Longer than the lifetime of any lock, including one signed while the preimage was
+/// being written.
 const RETENTION: Duration = LOCK_TIME_MAX.saturating_add(Duration::from_hours(24));
-/// How much longer receipts are kept. A receipt keeps the member from paying an invoice twice, and is its proof of payment.
+/// Additional retention for receipts. A receipt prevents paying an invoice twice and serves as proof of payment.
 const RECEIPT_RETENTION: Duration = Duration::from_hours(2 * 366 * 24);
-/// Key that exists once the receipts of earlier versions are in the index.
+/// Marker key, written once the receipts of earlier versions have been indexed.
 const RECEIPTS_INDEXED: &[u8] = b"receipts indexed";
-/// Hashes removed in one write.
+/// Maximum number of hashes removed per write.
 const TOGETHER_MAX: usize = 1000;
 
-/// Index key of a hash that gets no new locks from `beat` on.
+/// Returns the index key of a hash that gets no new locks starting at `beat`.
 pub(super) fn unused_key(beat: u64, hash: &[u8]) -> Vec<u8> {
     key(&[UNUSED, &beat.to_be_bytes(), hash])
 }
@@ -123,7 +123,7 @@ impl Payments {
     /// Removes old entries at each beat.
     pub(crate) async fn keep_forgetting(self) {
         if let Err(error) = self.index_old_receipts().await {
-            tracing::warn!("old receipts cannot be indexed; retrying at the next start: {error}");
+            tracing::warn!("cannot index old receipts, retrying at the next start: {error}");
         }
         let mut position = self.0.replica.position();
         let mut now = 0;
@@ -134,12 +134,14 @@ impl Payments {
             };
             now = next;
             if let Err(error) = self.forget_until(now).await {
-                tracing::warn!("old preimages and invoices are removed at the next beat: {error}");
+                tracing::warn!(
+                    "cannot remove old preimages and invoices, retrying at the next beat: {error}"
+                );
             }
         }
     }
 
-    /// Removes entries that are old enough at beat `now`, except for those with a lock.
+    /// Removes entries whose retention has ended by beat `now`, unless they still have a lock.
     pub async fn forget_until(&self, now: u64) -> Result<(), StoreError> {
         self.date_entries().await?;
         let kept = self
@@ -162,8 +164,8 @@ impl Payments {
         }
     }
 
-    /// Removes those of these entries that have no lock. The invoice is removed in the same write as the preimage, or
-    /// else it could be paid again.
+    /// Removes the given entries unless they have a lock. The invoice and the preimage are removed in one write,
+    /// because otherwise the invoice could be paid again.
     async fn forget_unlocked(&self, old: Vec<Record>) -> Result<(), StoreError> {
         let (mut hashes, mut writes) = (Vec::new(), Writes::new());
         for (entry, _) in old {

@@ -1,4 +1,4 @@
-//! Invoices, as one line of text.
+//! Invoices, encoded as one line of text.
 
 use std::fmt;
 
@@ -20,14 +20,14 @@ pub struct Invoice {
     pub payee: Account,
     pub asset: String,
     pub amount: u64,
-    /// Of the preimage.
+    /// Hash of the preimage.
     pub hash: Hash,
     signature: Bytes,
 }
 
 /// The text is not an invoice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this is no invoice of this channel, or some of its characters are wrong; copy the whole line again")]
+#[error("the invoice is malformed or belongs to another channel; copy the whole line again")]
 pub struct InvoiceError;
 
 impl Invoice {
@@ -75,7 +75,7 @@ impl Invoice {
     }
 }
 
-/// The text for [`read`](Invoice::read).
+/// Formats the invoice as text that [`read`](Invoice::read) can parse.
 impl fmt::Display for Invoice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&hex::encode(self.encode()))
@@ -88,7 +88,7 @@ mod tests {
     use state::testing::key;
 
     #[test]
-    fn an_invoice_reads_back_and_a_wrong_character_is_noticed() {
+    fn invoice_round_trips_and_detects_corruption() {
         let (here, there) = (ChannelTag([1; 32]), ChannelTag([2; 32]));
         let invoice = Invoice::new(&key(1), &here, "eur", 250, [7; 32]);
         let text = invoice.to_string();

@@ -28,7 +28,7 @@ use state::wire::settlement::Revealed;
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 /// Interval between checks of all locks while there is no new beat.
 const POLL_INTERVAL: Duration = Duration::from_mins(1);
-/// Events read at a time.
+/// Maximum number of events read per batch.
 const EVENTS_MAX: usize = 1000;
 
 impl Payments {
@@ -42,8 +42,8 @@ impl Payments {
             let is_new = last_beat.replace(beat) != Some(beat);
             let hashes = self.0.locks.take_changed(is_new);
             if let Err(error) = self.look_at_all(hashes, &mut next_event) {
-                tracing::warn!("payments over other members wait for the next block: {error}");
-                last_beat = None; // so that all of them are looked at then
+                tracing::warn!("cannot process routed payments, retrying at the next block: {error}");
+                last_beat = None; // forces a check of all locks next time
             }
             tokio::select! {
                 changed = position.changed() => {
@@ -69,7 +69,8 @@ impl Payments {
         hashes.iter().try_for_each(|hash| self.look_at(hash))
     }
 
-    /// Hashes that were revealed on the ordering channel from event number `next` on. None if there are no new events.
+    /// Returns the hashes revealed on the ordering channel starting at event number `next`, or `None` if there are no
+    /// new events.
     fn shown(&self, next: &mut u64) -> Result<Option<Vec<Hash>>, StoreError> {
         let events = self.0.replica.events(*next, EVENTS_MAX)?;
         let Some((last, _)) = events.last() else {
@@ -150,7 +151,7 @@ impl Payments {
         let next = LockAction::of(&place.lock, facts);
         let is_needed = match next {
             LockAction::Wait => false,
-            // Even where no more states are signed, the guards need the preimage.
+            // The guards need the preimage even if signing has stopped.
             LockAction::Settle => true,
             // After a restore the payer may know the preimage already. A payment channel that is not open pays nothing.
             LockAction::Accept => place.is_open || matches!(self.in_state(&id), Ok(Some(_))),
@@ -165,7 +166,7 @@ impl Payments {
             let carried_out = payments.carry_out(next, &hash, &id, &place).await;
             if let Err(error) = &carried_out {
                 let (lock, channel) = (hex::encode(hash), hex::encode(&id));
-                tracing::info!("the lock {lock} in payment channel {channel} is tried again: {error}");
+                tracing::info!("retrying lock {lock} in payment channel {channel}: {error}");
                 sleep(payments.0.locks.pause(&hash, &id)).await;
             }
             payments.0.locks.end(&hash, &id);
@@ -196,12 +197,15 @@ impl Payments {
                 // Set first, so the payment is never forwarded twice.
                 self.0
                     .locks
-                    .note_return(hash, "it has come back from the next member");
+                    .note_return(hash, "the next hop cancelled the payment");
                 match timeout(ANSWER_TIME_MAX, self.pass_on(hash, &place.lock)).await {
                     Ok(Ok(())) => {}
                     Ok(Err(error)) => self.0.locks.note_return(hash, &error.to_string()),
                     // After the incoming lock is cancelled, no lock to the next hop is signed.
-                    Err(_) => self.0.locks.note_return(hash, "the next member does not answer"),
+                    Err(_) => self
+                        .0
+                        .locks
+                        .note_return(hash, "the next hop did not respond in time"),
                 }
                 Ok(())
             }
@@ -243,8 +247,8 @@ impl Payments {
         self.lock_to(next, &lock.asset, onward).await
     }
 
-    /// Settles an incoming lock. The guards get the preimage first, since the partner may refuse to pay once it knows
-    /// that.
+    /// Settles an incoming lock. The guards get the preimage first, because the partner may refuse to pay once it knows
+    /// the preimage.
     async fn settle(&self, hash: &Hash, id: &Id, place: &ChannelLock) -> Result<(), PaymentError> {
         let Some(preimage) = self.0.preimages.get(hash) else {
             return Ok(());
@@ -268,7 +272,7 @@ fn read_revealed(data: &Bytes) -> Option<Preimage> {
     Preimage::try_from(&revealed.preimage[..]).ok()
 }
 
-/// Cuts a reason, which is sent back over all hops.
+/// Truncates a reason, which is sent back through all hops.
 fn shorten(mut reason: String) -> String {
     let end = reason.floor_char_boundary(REASON_BYTES_MAX);
     reason.truncate(end);

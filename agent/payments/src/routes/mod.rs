@@ -5,13 +5,13 @@
 //!       <─settle─        <─settle─                   the preimage goes back, and in the end it is the payer's receipt
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `registry` | the locks of all payment channels, by hash |
-//! | `next` | what is next for a lock: pure |
-//! | `keeping` | the loop that does it |
+//! | `next` | a pure function that chooses the next action for a lock |
+//! | `keeping` | the loop that executes the actions |
 //! | `forgetting` | how long preimages and invoices are kept |
-//! | `invoice` | what a receiver asks for |
+//! | `invoice` | payment requests |
 //!
 //! The loop derives each action from the records and the state of the ordering channel, so it continues after a restart
 //! (`docs/spec/services.md` §2.6, §7.3).
@@ -46,17 +46,17 @@ use forgetting::unused_key;
 pub use invoice::{Invoice, InvoiceError};
 
 const INVOICES: &[u8] = b"invoice/";
-/// Longest time to the expiry of a lock.
+/// Maximum lifetime of a lock.
 pub(super) const LOCK_TIME_MAX: Duration = Duration::from_hours(7 * 24);
 /// How long an invoice can be paid.
 const INVOICE_TIME: Duration = Duration::from_hours(30 * 24);
-/// Time for the receiver, in addition to that of each hop.
+/// Time allowed for the payee, in addition to the time for each hop.
 const RECEIVER_TIME: Duration = Duration::from_mins(20);
 
 impl Payments {
     /// Creates an invoice, which can be paid for 30 days. The payer gets the preimage of its hash as a receipt.
     pub async fn request(&self, asset: &str, amount: u64) -> Result<Invoice, PaymentError> {
-        self.ready().await; // or else it could end too early
+        self.ready().await; // a stale beat would make the invoice expire too early
         let (setup, now) = self
             .0
             .replica
@@ -96,9 +96,9 @@ impl Payments {
         Ok(Invoice::read(text, self.0.replica.channel())?)
     }
 
-    /// Pays an invoice over the hops of `route`, the nearest first: accounts, or names that the hop before has in its
-    /// settings. Without hops the receiver has to be a partner. Returns the preimage, which together with the invoice
-    /// is a proof of payment. Idempotent.
+    /// Pays an invoice through the hops in `route`, nearest first. Each hop is an account, or a name in the previous
+    /// hop's settings. If the route is empty, the payee must be a partner. Returns the preimage, which together with
+    /// the invoice proves the payment. Idempotent.
     pub async fn send_over(&self, route: &[String], invoice: &Invoice) -> Result<Preimage, PaymentError> {
         if let Some(receipt) = self.0.preimages.get(&invoice.hash) {
             return Ok(receipt);
@@ -124,7 +124,7 @@ impl Payments {
 
     async fn begin_route(&self, route: &[String], invoice: &Invoice) -> Result<(), PaymentError> {
         let (first, behind) = route.split_first().ok_or(PaymentError::RouteTooLong)?;
-        self.current().await?; // or else the lock could end too early, and be refused
+        self.current().await?; // a stale beat would make the lock expire too early and be refused
         let members = u32::try_from(behind.len()).unwrap_or(u32::MAX);
         let on_the_way = self.0.terms.hop_delta.saturating_mul(members);
         let expiry = self.0.replica.read(|state| {
@@ -141,7 +141,7 @@ impl Payments {
         self.lock_to(first, &invoice.asset, lock).await
     }
 
-    /// Adds a lock to a payment channel with the next hop. Returns when a complete state has it.
+    /// Adds a lock to a payment channel with the next hop. Returns once the lock is in a complete state.
     async fn lock_to(&self, next: &str, asset: &str, lock: AddLock) -> Result<(), PaymentError> {
         let partner = self.partner(next)?;
         let no_way = || PaymentError::NoWay {
@@ -155,11 +155,11 @@ impl Payments {
         loop {
             states.mark_unchanged();
             match self.request_change(&id, None, add.clone()).await {
-                // Requested before a restart: one of the next states decides it.
+                // The lock was requested before a restart, and an upcoming state will decide that request.
                 Err(PaymentError::Request(RequestError::UnderWay)) => {
                     states.changed().await.map_err(|_| PaymentError::Stopping)?;
                 }
-                // The lock of that request exists.
+                // The earlier request has already created the lock.
                 Err(PaymentError::PassedOver(Verdict::Used)) if self.pays(&add) => return Ok(()),
                 result => return result.map(drop),
             }
@@ -171,8 +171,8 @@ impl Payments {
         hash_of(change).is_some_and(|hash| self.0.locks.case(&hash).outgoing().is_some())
     }
 
-    /// The open payment channel with a partner that has the highest balance of an asset, and the index of the asset
-    /// there.
+    /// Returns the open payment channel with `partner` that has the highest balance of the asset, and the asset's index
+    /// in it.
     fn way_to(&self, partner: Account, asset: &str, amount: u64) -> Option<(Id, u32)> {
         let mut ways: Vec<(u64, Id, u32)> = {
             let handles = self.0.handles.lock();
@@ -193,8 +193,8 @@ impl Payments {
         best.map(|(_, id, asset)| (id, asset))
     }
 
-    /// Returns when a preimage is stored, also by the guards of incoming locks. Then outgoing locks with its hash can
-    /// be settled.
+    /// Stores a preimage locally and at the guards of incoming locks. Outgoing locks with its hash can be settled once
+    /// this returns.
     pub(super) async fn keep_preimage(&self, preimage: Preimage) -> Result<(), PaymentError> {
         for (id, place) in self.0.locks.case(&hash(&preimage)).places {
             if place.lock.is_incoming {
@@ -205,7 +205,7 @@ impl Payments {
         Ok(self.learn(preimage).await?)
     }
 
-    /// This member's invoice with a hash.
+    /// Returns this member's invoice with the given hash.
     pub(super) fn receivable(&self, hash: &Hash) -> Result<Option<Receivable>, StoreError> {
         self.0.store.read(&invoice_key(hash))
     }

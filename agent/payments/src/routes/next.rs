@@ -12,7 +12,7 @@ use crate::pair::LockStatus;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockAction {
     Wait,
-    /// It pays an invoice of this member: the preimage may be used.
+    /// The lock pays one of this member's invoices, so the preimage may be used.
     Accept,
     /// Forward the payment to the next hop.
     PassOn,
@@ -22,7 +22,7 @@ pub enum LockAction {
     GiveBack(String),
 }
 
-/// What the decision depends on.
+/// The inputs to the decision.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
     /// The current beat of the replica.
@@ -35,7 +35,7 @@ pub struct Facts {
     pub is_known: bool,
     /// Asset and amount of this member's invoice with the hash, unless that has expired.
     pub invoice: Option<(String, u64)>,
-    /// The last expiry of an outgoing lock with the hash.
+    /// The latest expiry of an outgoing lock with the hash.
     pub outgoing: Option<u64>,
     pub why: Option<String>,
 }
@@ -48,20 +48,20 @@ impl Facts {
 }
 
 impl LockAction {
-    /// For an incoming lock.
+    /// Chooses the action for an incoming lock.
     pub fn of(lock: &LockStatus, facts: &Facts) -> Self {
         let give_back = |why: &str| Self::GiveBack(why.to_owned());
         if !lock.is_everywhere {
             return Self::Wait;
         }
         if !facts.is_alive(lock.expiry) {
-            return give_back("nobody has shown the preimage in time");
+            return give_back("the preimage was not revealed in time");
         }
         if facts.is_known {
             return Self::Settle;
         }
         if facts.revealed.is_some() || facts.outgoing.is_some_and(|expiry| facts.is_alive(expiry)) {
-            return Self::Wait; // for the preimage
+            return Self::Wait; // wait for the preimage
         }
         if let Some(why) = &facts.why {
             return give_back(why);
@@ -70,12 +70,12 @@ impl LockAction {
             return Self::PassOn;
         }
         match &facts.invoice {
-            None => give_back("its receiver has no such invoice, or it has ended; ask for a new one"),
+            None => give_back("the payee has no such invoice, or it has expired; ask for a new one"),
             Some((asset, amount)) if *asset != lock.asset || *amount > lock.amount => {
-                give_back("it is not what the invoice asks for")
+                give_back("the asset or amount does not match the invoice")
             }
             Some(_) if lock.expiry < facts.now + facts.delay + 2 => {
-                give_back("it came too late for its receiver")
+                give_back("the payment reached the payee too late")
             }
             Some(_) => Self::Accept,
         }
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_receiver_takes_what_it_has_asked_for_and_nothing_less() {
+    fn payee_rejects_lock_below_invoice_amount() {
         let invoice = |asset: &str, amount| Facts {
             invoice: Some((asset.to_owned(), amount)),
             ..facts(10)
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_on_the_way_waits_for_the_preimage_or_the_money() {
+    fn forwarder_waits_for_preimage_or_refund() {
         let lock = lock(60, &["carol"]);
         assert_eq!(LockAction::of(&lock, &facts(10)), LockAction::PassOn);
         let passed_on = |now, revealed| Facts {

@@ -1,7 +1,7 @@
 //! The registry of hash locks over all payment channels of a member.
 //!
-//! Two payment channels must not agree to changes of one hash at the same time, so the registry is locked while a state
-//! with locks is signed. Until that is durable, the registry has the worse of the old and the new locks.
+//! Two payment channels must not agree to changes for the same hash concurrently, so the registry is locked while a
+//! state with locks is signed. Until that state is durable, the registry holds the worst case of the old and new locks.
 
 use std::collections::btree_map::Entry as Found;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ use crate::pair::{HashFacts, Incoming, LockStatus};
 use crate::preimages::{Hash, Preimage};
 use state::modules::settlement::states::Id;
 
-/// Pauses before a failed action is retried.
+/// Backoff for retrying a failed action.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(1));
 
 /// Result of a payment: the preimage is its receipt.
@@ -34,22 +34,22 @@ pub struct Registry {
     hashes: BTreeMap<Hash, Entry>,
     /// Hashes by payment channel.
     channels: BTreeMap<Id, Vec<Hash>>,
-    /// Hashes that have to be looked at.
+    /// Hashes that need to be checked.
     changed: BTreeSet<Hash>,
 }
 
 /// All locks with one hash.
 #[derive(Default)]
 struct Entry {
-    /// By payment channel.
+    /// Locks by payment channel.
     places: BTreeMap<Id, ChannelLock>,
     /// Callers that wait for this member's own payment.
     payers: Vec<oneshot::Sender<Outcome>>,
     /// Asset and amount of this member's own payment.
     own: Option<(String, u64)>,
-    /// Its lock is requested and not in a state yet.
+    /// The lock for this member's own payment is requested but not yet in a state.
     is_requested: bool,
-    /// Why the payment could not be forwarded, or the reason to give if it comes back.
+    /// The reason why forwarding failed, or the reason to report if the next hop cancels the payment.
     why: Option<String>,
 }
 
@@ -57,11 +57,11 @@ struct Entry {
 #[derive(Clone, Debug)]
 pub struct ChannelLock {
     pub lock: LockStatus,
-    /// States are still signed there.
+    /// States can still be signed in the payment channel.
     pub is_open: bool,
-    /// An action for it is running.
+    /// An action for this lock is running.
     is_busy: bool,
-    /// It has changed during that action.
+    /// The lock changed while the action was running.
     was_passed_by: bool,
     /// Consecutive failures.
     failures: u32,
@@ -77,7 +77,7 @@ pub struct HashLocks {
 }
 
 impl HashLocks {
-    /// The last expiry of an outgoing lock.
+    /// Returns the latest expiry of any outgoing lock.
     pub fn outgoing(&self) -> Option<u64> {
         let places = self.places.iter().filter(|(_, place)| !place.lock.is_incoming);
         places.map(|(_, place)| place.lock.expiry).max()
@@ -96,7 +96,7 @@ impl Locks {
         self.news.notify_one();
     }
 
-    /// Waits until a hash has to be looked at.
+    /// Waits until a hash needs to be checked.
     pub async fn changed(&self) {
         self.news.notified().await;
     }
@@ -152,7 +152,7 @@ impl Locks {
         is_new
     }
 
-    /// The lock to the first hop exists, or was settled already.
+    /// Records that the lock to the first hop exists or is already settled.
     pub fn has_paid(&self, hash: &Hash) {
         if let Some(entry) = self.registry.lock().hashes.get_mut(hash) {
             entry.is_requested = false;
@@ -166,7 +166,7 @@ impl Locks {
         if let Some(entry) = registry.hashes.get_mut(hash) {
             (entry.is_requested, entry.own) = (false, None);
             for payer in entry.payers.drain(..) {
-                let _ = payer.send(outcome.clone()); // who does not wait any more finds the receipt later
+                let _ = payer.send(outcome.clone()); // a caller that stopped waiting can fetch the receipt later
             }
         }
         registry.tidy(hash);
@@ -180,7 +180,7 @@ impl Locks {
         self.look_again(hash);
     }
 
-    /// Starts an action for a lock. False if one is running.
+    /// Marks an action for a lock as started. Returns false if one is already running.
     pub fn begin(&self, hash: &Hash, id: &Id) -> bool {
         let mut registry = self.registry.lock();
         let place = registry.place(hash, id);
@@ -190,7 +190,7 @@ impl Locks {
         })
     }
 
-    /// Ends the action. If the lock has changed meanwhile, it is looked at again.
+    /// Marks the action as finished. If the lock changed meanwhile, it is checked again.
     pub fn end(&self, hash: &Hash, id: &Id) {
         let was_passed_by = self.registry.lock().place(hash, id).is_some_and(|place| {
             place.is_busy = false;
@@ -201,7 +201,7 @@ impl Locks {
         }
     }
 
-    /// Pause after a failure, with exponential backoff: the partner may be offline for days.
+    /// Returns the delay after a failure. The backoff is exponential, because the partner may be offline for days.
     pub fn pause(&self, hash: &Hash, id: &Id) -> Duration {
         let mut registry = self.registry.lock();
         let failures = registry.place(hash, id).map_or(0, |place| {
@@ -213,7 +213,7 @@ impl Locks {
 }
 
 impl Registry {
-    /// What payment channels other than `here` have of a hash.
+    /// Returns the facts about a hash from all payment channels except `here`.
     pub fn about(&self, hash: &Hash, here: &Id) -> HashFacts {
         let mut about = HashFacts::default();
         let Some(entry) = self.hashes.get(hash) else {
@@ -288,7 +288,7 @@ impl Registry {
     }
 }
 
-/// Merges the locks before and after a signature that is not durable yet: the worse of both counts.
+/// Merges the locks from before and after a signature that is not durable yet, taking the worst case of each.
 pub fn worst(
     before: BTreeMap<Hash, LockStatus>,
     after: &BTreeMap<Hash, LockStatus>,

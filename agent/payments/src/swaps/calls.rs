@@ -1,4 +1,5 @@
-//! What a user does in a swap channel. Each call makes its wish durable, and goes on without a caller that stops waiting.
+//! User operations on a swap channel. Each call stores its request durably and continues even if the caller stops
+//! waiting.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,7 +11,8 @@ use crate::wire::swaps::Offer;
 use state::modules::settlement::states::Id;
 use state::wire::settlement::Part;
 
-/// How long an acceptance holds. The partner's agent answers by itself, so more would only leave it the choice for longer.
+/// How long an acceptance is valid. The partner's agent responds automatically, so a longer time would only extend its
+/// option to back out.
 const ACCEPT_TIME: Duration = Duration::from_secs(15);
 
 pub(super) fn now_ms() -> u64 {
@@ -21,7 +23,7 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Waits until an entry, or the last one of a swap channel that is gone, is as wanted.
+/// Waits until the entry satisfies `is_reached`. For a removed swap channel, the last entry is checked.
 pub(super) async fn until(
     mut entry: watch::Receiver<Entry>,
     is_reached: impl Fn(&Entry) -> bool,
@@ -33,7 +35,8 @@ pub(super) async fn until(
 }
 
 impl Swaps {
-    /// Offers an exchange for the time `valid_for`, in place of an earlier offer. It happens when the partner accepts it.
+    /// Offers an exchange for the duration `valid_for`, replacing any earlier offer. The exchange is executed when the
+    /// partner accepts it.
     pub async fn offer(&self, id: &Id, exchange: &Exchange, valid_for: Duration) -> Result<(), SwapError> {
         let (swaps, exchange) = (self.clone(), exchange.clone());
         self.request(id, move |entry| {
@@ -44,7 +47,8 @@ impl Swaps {
         .await
     }
 
-    /// Accepts the partner's offer if it is this exchange. Returns the new version when both have signed it and a guard has it.
+    /// Accepts the partner's offer if it matches `exchange`. Returns the new version once both members have signed it
+    /// and a guard has stored it.
     pub async fn accept(&self, id: &Id, exchange: &Exchange) -> Result<u64, SwapError> {
         let (swaps, exchange, entry) = (self.clone(), exchange.clone(), self.follow(id)?);
         let wanted = self.request(id, move |entry| {
@@ -75,7 +79,7 @@ impl Swaps {
         }
     }
 
-    /// Takes back this member's offer. False: there was none, or it has become an exchange already.
+    /// Withdraws this member's offer. Returns false if there was no offer or it has already been executed.
     pub async fn withdraw(&self, id: &Id) -> Result<bool, SwapError> {
         self.request(id, |entry| {
             let record = &mut entry.channel.record;
@@ -87,7 +91,7 @@ impl Swaps {
         .await
     }
 
-    /// Ends a swap channel together with the partner. Returns when both ordering channels have paid out.
+    /// Closes a swap channel cooperatively. Returns when both ordering channels have paid out.
     pub async fn finish(&self, id: &Id) -> Result<(), SwapError> {
         let entry = self.follow(id)?;
         let finishing = self.request(id, |entry| {
@@ -100,8 +104,9 @@ impl Swaps {
         until(entry, |entry| entry.is_closed).await.map(drop)
     }
 
-    /// Ends a swap channel alone. Returns when that is durable. The arbitrators of both ledgers then start the dispute, after which the
-    /// money is paid out. While the disk is full, the dispute starts before the call returns.
+    /// Closes a swap channel unilaterally and returns once the decision is durable. The arbitrators of both ledgers
+    /// then start the dispute, after which the funds are paid out. If the disk is full, the dispute starts before the
+    /// call returns.
     pub async fn close(&self, id: &Id) -> Result<(), SwapError> {
         let (swaps, id) = (self.clone(), id.clone());
         self.detached(async move {
@@ -151,7 +156,7 @@ impl Swaps {
             .await
     }
 
-    /// A write that its caller gives up halfway would be on disk and not in memory.
+    /// Runs `work` in its own task. Otherwise a cancelled caller could leave a write on disk but not in memory.
     pub(super) async fn detached<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, SwapError>> + Send + 'static,

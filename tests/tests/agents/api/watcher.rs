@@ -219,10 +219,10 @@ fn a_published_state_answers_an_old_one_after_a_kill_and_the_agent_closes_nothin
         }
     });
     south.kill();
-    let before = south.log().matches("leaves it alone").count();
+    let before = south.log().matches("no record of it; ignoring it").count();
     south.launch();
     runtime.block_on(async {
-        let is_seen = async || south.log().matches("leaves it alone").count() > before;
+        let is_seen = async || south.log().matches("no record of it; ignoring it").count() > before;
         until("it has seen the payment channel", is_seen).await;
         until("it serves", async || transport(south.api()).await.is_some()).await;
         assert!(has_none(&south).await);

@@ -19,14 +19,14 @@ use state::modules::swap_channel::Agreement;
 use state::wire::settlement::adjudicator_event::Kind;
 use state::wire::settlement::{AdjudicatorEvent, Balances, Concluded, Opened, Registered};
 
-/// Members choose versions. Readers must be able to add one to each number.
+/// Members choose versions freely, so they are capped to let readers increment any event number without overflow.
 const NUMBERED_VERSION_MAX: u64 = u64::MAX - 3;
 
 /// An event of a multi-ledger channel.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct MultiLedgerEvent {
-    /// Rises with each event of this channel.
+    /// Increases with each event of this channel.
     pub number: u64,
     /// `until` counts beats of the first ledger. `paid` has an amount for each ledger.
     pub event: AdjudicatorEvent,
@@ -35,7 +35,8 @@ pub struct MultiLedgerEvent {
 }
 
 impl MultiLedgerWatcher {
-    /// The events from number `first` on. With `follow` the stream waits for new events until watching stops.
+    /// Streams the events starting at number `first`. With `follow`, the stream waits for new events until watching
+    /// stops.
     pub fn events(
         &self,
         id: PaymentChannelId,

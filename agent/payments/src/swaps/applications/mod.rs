@@ -24,7 +24,7 @@ use state::modules::swap_channel::{Agreement, PERMIT};
 use state::store::Store;
 use state::wire::settlement::Part;
 
-/// Prefix of the keys of clients' cursors.
+/// Key prefix of client cursors.
 const CURSORS: &[u8] = b"multi-ledger cursor/";
 
 type Handles = (StatesPub, AdjudicatorSub);
@@ -86,7 +86,7 @@ impl MultiLedgerWatcher {
             .await
             .map_err(|error| failed(&error))?;
         let _turn = self.0.0.turn.lock().await;
-        // Checked again after each wait, since a full disk may have delayed it beyond the dispute window.
+        // Check again after each wait, because a full disk may have delayed the write beyond the dispute window.
         let confirm = || {
             self.0
                 .confirm(&agreement, Some(&state))
@@ -165,7 +165,7 @@ impl MultiLedgerWatcher {
     async fn stop(self, id: PaymentChannelId) -> Result<(), WatchError> {
         let _turn = self.0.0.turn.lock().await;
         let (agreement, _) = self.record(&id).ok_or(WatchError::Unknown)?;
-        // Before the events end, which would be an error for the client.
+        // Cancel the handles first, or the client would see the end of the events as an error.
         if let Some(handles) = self.0.0.handles.lock().remove(&id) {
             handles.cancel();
         }
@@ -185,7 +185,7 @@ impl MultiLedgerWatcher {
             .await?)
     }
 
-    /// New handles for the client, which replace its earlier ones.
+    /// Creates new handles for the client, replacing its earlier ones.
     fn handles(&self, id: &PaymentChannelId) -> Result<Handles, WatchError> {
         let (record, over) = (key(&[CURSORS, id]), Ct::new());
         let cursor = relay::cursor(self.cursors(), &record)?;

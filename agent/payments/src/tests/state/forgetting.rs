@@ -71,7 +71,7 @@ async fn an_invoice_can_be_paid_until_it_ends() {
     let Change::CancelLock(cancel) = answer(1).await else {
         panic!("the money has to go back");
     };
-    assert!(cancel.reason.contains("it has ended"), "{}", cancel.reason);
+    assert!(cancel.reason.contains("it has expired"), "{}", cancel.reason);
 }
 
 /// It ends after 30 days, and nothing of it is left when all locks that it may have had are over.

@@ -190,7 +190,7 @@ async fn money_that_cannot_get_to_its_receiver_comes_back_with_the_reason() {
     too_little.amount -= 1;
     for (invoice, reason) in [
         (too_much, "forwards at most 500 eur"),
-        (too_little, "not what the invoice asks for"),
+        (too_little, "does not match the invoice"),
     ] {
         let paid = timeout(TIMEOUT, route.pay(&invoice)).await;
         let error = paid.expect("it comes to an end").unwrap_err().to_string();
