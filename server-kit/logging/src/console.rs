@@ -79,7 +79,7 @@ impl Console {
         entry.time = Timestamp::now();
         self.format.write(&entry, &mut line);
         let written = output.write_all(line.as_bytes()).and_then(|()| output.flush());
-        // A failure can only be reported by the counts.
+        // A write failure can only be reported through the counters.
         if written.is_ok() {
             self.entries.count_written(entry.level());
         }
@@ -147,7 +147,7 @@ mod tests {
         printed_as("", spec, color, log)
     }
 
-    /// What `log` prints under `spec` in this format.
+    /// Returns the output of `log` under `spec` in this format.
     fn printed_as(format: &str, spec: &str, color: bool, log: impl FnOnce(&Console)) -> String {
         let page = SharedBuffer::default();
         let spec = Spec::parse(spec).expect("a spec");
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_time_number_level_logger_message_and_fields() {
+    fn line_has_time_number_level_logger_message_and_fields() {
         let text = printed("info", false, |_| {
             tracing::info!(target: "orderer.common.server", "Beginning to serve requests");
             tracing::warn!(channel = "ch1", node = 1, "Raft leader changed: 0 -> 1");
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_may_name_its_function() {
+    fn event_can_override_function_name() {
         let text = printed("info", false, |_| {
             tracing::info!(target: "orderer.consensus", function = "startView", channel = "ch1", "Starting view");
         });
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_spec_decides_by_logger_and_can_change() {
+    fn spec_filters_by_logger_and_can_change() {
         let text = printed("orderer.consensus.etcdraft=debug:warn", false, |console| {
             for _ in 0..2 {
                 tracing::debug!(target: "consensus::raft", "raft debug");
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn colour_surrounds_level_and_place_only() {
+    fn colour_applies_only_to_level_and_location() {
         let text = printed("info", true, |_| tracing::info!("hello"));
         assert!(text.starts_with("\u{1b}[34m20"), "{text:?}");
         assert!(
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn text_of_others_cannot_forge_lines_or_send_control_codes() {
+    fn untrusted_text_cannot_forge_lines_or_control_codes() {
         let name = "x\n2026-11-21 UTC 0001 INFO forged\r\u{1b}[2J";
         let text = printed("info", false, |_| {
             tracing::info!(name, "channel {name} is unknown");
@@ -228,14 +228,14 @@ mod tests {
     }
 
     #[test]
-    fn a_field_with_blanks_is_quoted() {
+    fn field_with_spaces_is_quoted() {
         let text = printed("info", false, |_| {
             tracing::info!(why = "no leader", who = "a.b", "refused");
         });
         assert!(text.ends_with("refused why=\"no leader\" who=a.b\n"), "{text}");
     }
 
-    /// The end of the one line that a format makes of one entry, from `from` on.
+    /// Formats one entry and returns the line starting at `from`.
     fn line_as(format: &str, from: &str) -> String {
         let text = printed_as(format, "debug", false, |_| {
             tracing::warn!(
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_format_string_is_read_with_its_verbs_and_widths() {
+    fn format_string_supports_verbs_and_widths() {
         for (format, expected) in [
             (
                 "%{id:04x} %{level:.4s} [%{module}] %{shortfunc} -> %{message}",
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn colours_of_a_format_string_are_those_of_the_level() {
+    fn format_string_colours_follow_level() {
         let text = printed_as(
             "%{color}%{level}%{color:reset} %{color:bold}%{message}",
             "info",
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn json_has_the_field_names_of_the_reference() {
+    fn json_uses_fabric_field_names() {
         let line = line_as("json", "{");
         let read: serde_json::Value = serde_json::from_str(&line).expect("one object a line");
         let object = read.as_object().expect("an object");
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn logfmt_quotes_what_has_blanks() {
+    fn logfmt_quotes_values_with_spaces() {
         let line = line_as("logfmt", " level=");
         let (before, after) = line.split_once(" caller=src/console.rs:").expect("a place");
         assert_eq!(before, " level=warn name=orderer.common.server");
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_format_is_refused_with_what_is_wrong() {
+    fn invalid_format_is_rejected_with_cause() {
         let told = |text: &str| Format::parse(text, false).expect_err(text).to_string();
         assert_eq!(
             told("x %{id"),
@@ -334,8 +334,8 @@ mod tests {
         );
         assert_eq!(
             told("%{pid}"),
-            "invalid logging format '%{pid}': unknown verb 'pid'; there are color, id, level, message, module, \
-             shortfunc and time"
+            "invalid logging format '%{pid}': unknown verb 'pid'; expected color, id, level, message, \
+             module, shortfunc or time"
         );
         for bad in [
             "%{color:red}",
@@ -347,13 +347,13 @@ mod tests {
         ] {
             let verb = bad[2..].split(':').next().expect("a verb");
             let text = told(bad);
-            assert!(text.contains(&format!("is nothing that {verb} takes")), "{text}");
+            assert!(text.contains(&format!("' for {verb}: expected")), "{text}");
         }
     }
 
     #[test]
-    fn entries_are_counted_by_level_and_those_not_written_are_not() {
-        /// A terminal that is gone.
+    fn checked_and_written_entries_are_counted_by_level() {
+        /// An output whose writes always fail.
         struct BrokenOutput;
 
         impl Write for BrokenOutput {

@@ -1,4 +1,4 @@
-//! Counts log entries by level, those that the spec admits and those that were written.
+//! Counts the admitted and the written log entries by level.
 //!
 //! Messages that the spec excludes are not counted: their log statements are disabled and cost nothing.
 
@@ -21,7 +21,7 @@ struct Counts {
     written: AtomicU64,
 }
 
-/// The numbers for one level.
+/// The entry counts for one level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LevelCounts {
     pub level: &'static str,

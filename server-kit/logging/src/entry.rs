@@ -1,4 +1,4 @@
-//! A log entry with all that a line can contain.
+//! A log entry with all the fields that a line can contain.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -73,8 +73,8 @@ impl Entry {
         self.names.logger(self.metadata.target())
     }
 
-    /// The function that the event names, for texts that scripts search together with it; else the last part of the module
-    /// path.
+    /// Returns the event's `function` field, which is set for messages that scripts match together with it, or else the
+    /// last segment of the module path.
     pub(crate) fn place(&self) -> &str {
         if let Some(function) = &self.function {
             return function;

@@ -7,18 +7,18 @@ pub const NAME_BYTES_MAX: usize = 256;
 /// Longer than any error message without oversized input in it, and far below gRPC's limit for headers when escaped.
 pub const MESSAGE_BYTES_MAX: usize = 2048;
 
-/// Text of limited length, without control characters. It keeps the beginning and the end, since an error message often has its
-/// cause after the quoted input.
+/// Length-limited text without control characters. The beginning and the end are kept, because an error message often
+/// gives its cause after the quoted input.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Excerpt(String);
 
 impl Excerpt {
-    /// For a name that a client has chosen.
+    /// Creates an excerpt of a client-supplied name.
     pub fn name(name: impl Display) -> Self {
         Self(escape(&truncate(name, NAME_BYTES_MAX)))
     }
 
-    /// For a message that may quote a client.
+    /// Creates an excerpt of a message that may quote client input.
     pub fn message(message: impl Display) -> Self {
         Self(escape(&truncate(message, MESSAGE_BYTES_MAX)))
     }

@@ -20,7 +20,7 @@ pub struct Format(Shape);
 
 #[derive(Clone, Debug)]
 enum Shape {
-    /// A format string. Fields follow at the end of the line.
+    /// A format string. Fields are appended to the line.
     Pattern(Pattern),
     Json,
     Logfmt,
@@ -32,11 +32,11 @@ pub enum FormatError {
     #[error("invalid logging format '{format}': '{rest}' has no closing brace")]
     Open { format: String, rest: String },
     #[error(
-        "invalid logging format '{format}': unknown verb '{verb}'; there are color, id, level, message, module, \
-         shortfunc and time"
+        "invalid logging format '{format}': unknown verb '{verb}'; expected color, id, level, message, \
+         module, shortfunc or time"
     )]
     UnknownVerb { format: String, verb: String },
-    #[error("invalid logging format '{format}': '{option}' is nothing that {verb} takes: {expected}")]
+    #[error("invalid logging format '{format}': invalid option '{option}' for {verb}: expected {expected}")]
     BadOption {
         format: String,
         verb: String,

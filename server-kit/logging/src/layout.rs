@@ -1,4 +1,4 @@
-//! Time layouts in the notation of Go, which writes the time 2 January 2006, 15:04:05 in the wanted form.
+//! Go time layouts, which specify a format by writing the time 2 January 2006, 15:04:05 in it.
 //!
 //! A layout is converted to `strftime` formats once. Times are in UTC.
 
@@ -9,7 +9,7 @@ use jiff::Timestamp;
 /// The default layout of `%{time}`.
 pub(crate) const DEFAULT: &str = "2006-01-02T15:04:05.999Z07:00";
 
-/// Parts of a Go layout with their `strftime` form; a part comes before its prefixes.
+/// Go layout elements with their `strftime` equivalents. Longer elements precede their prefixes.
 const PARTS: &[(&str, &str)] = &[
     ("January", "%B"),
     ("Jan", "%b"),
@@ -105,7 +105,7 @@ fn part(text: &str) -> Option<(&'static str, &str)> {
     })
 }
 
-/// Parses a separator with only zeros, or only nines, behind it.
+/// Parses a separator followed by only zeros or only nines.
 fn fraction(text: &str) -> Option<(Piece, &str)> {
     let separator = text.chars().next().filter(|first| matches!(first, '.' | ','))?;
     let rest = &text[1..];
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_of_a_go_layout_is_understood() {
+    fn all_go_layout_elements_are_supported() {
         for (layout, expected) in [
             ("2006-01-02 15:04:05.000 MST", "2026-11-03 09:05:07.070 UTC"),
             (DEFAULT, "2026-11-03T09:05:07.07Z"),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn nines_leave_zeros_out_and_a_whole_second_has_no_fraction() {
+    fn nines_fraction_omits_trailing_zeros() {
         let whole: Timestamp = "2026-11-03T09:05:07Z".parse().unwrap();
         let mut out = String::new();
         Layout::parse("05.999|05.000").write(whole, &mut out);

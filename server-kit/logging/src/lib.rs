@@ -1,4 +1,4 @@
-//! Logs to standard error, in the format of the reference (`docs/spec/behaviour.md` §10.4).
+//! Logs to standard error in Fabric's format (`docs/spec/behaviour.md` §10.4).
 //!
 //! ```text
 //! `tracing` event ─► Console: does the spec admit it? ─► number, time ─► Format ─► standard error
@@ -6,7 +6,7 @@
 //! 2026-11-21 01:37:22.702 UTC 0001 INFO [orderer.common.server] server -> Beginning to serve requests
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`spec`] | `FABRIC_LOGGING_SPEC`: the lowest level of each logger |
 //! | [`names`] | logger names of a program's modules |
@@ -19,10 +19,10 @@
 //! | [`excerpt`] | truncates and escapes text from clients |
 //! | [`limiter`] | rate limits for messages that repeat |
 //!
-//! Each line is written at once, so that lines of several threads do not mix. There are colours on a terminal only, unless
-//! `NO_COLOR` is set. Text from the network cannot forge lines or contain control codes.
+//! Each line is written atomically, so that lines from different threads do not interleave. Colours are used only on a
+//! terminal, and only if `NO_COLOR` is unset. Text from the network cannot forge lines or contain control codes.
 //!
-//! Not here: the logger names of a program.
+//! Out of scope: the application's logger names.
 
 pub mod console;
 pub mod entries;
@@ -57,7 +57,7 @@ pub enum LoggingError {
     #[error(transparent)]
     Format(#[from] FormatError),
     /// The process has a logger already.
-    #[error("logging was started before")]
+    #[error("logging is already initialized")]
     Twice,
 }
 
@@ -67,8 +67,8 @@ pub struct Logging {
     console: Arc<Console>,
 }
 
-/// Logs to standard error, as `FABRIC_LOGGING_SPEC` and `FABRIC_LOGGING_FORMAT` in `environment` say. `names` are those of
-/// the program's loggers.
+/// Starts logging to standard error, configured by `FABRIC_LOGGING_SPEC` and `FABRIC_LOGGING_FORMAT` in `environment`.
+/// `names` are the application's logger names.
 pub fn init(environment: &BTreeMap<String, String>, names: LoggerNames) -> Result<Logging, LoggingError> {
     let setting = |name: &str| environment.get(name).map_or("", String::as_str);
     let spec = Spec::parse(setting("FABRIC_LOGGING_SPEC"))?;
@@ -82,7 +82,7 @@ pub fn init(environment: &BTreeMap<String, String>, names: LoggerNames) -> Resul
 }
 
 impl Logging {
-    /// The spec in force, in its normal form.
+    /// Returns the current spec in normalized form.
     pub fn spec(&self) -> String {
         self.console.spec().to_string()
     }

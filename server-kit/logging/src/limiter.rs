@@ -1,7 +1,7 @@
 //! Rate limits for log messages that repeat: the first few are logged, the others counted.
 //!
-//! Tools wait for some of these messages and look for them again after each of their own attempts. So limits let a few of a
-//! kind through at once.
+//! Tools wait for some of these messages after each of their own attempts, so the limits allow a small burst of each
+//! kind.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 
 use super::Excerpt;
 
-/// Kinds remembered. Others choose some of the texts, so at this many the older half is forgotten.
+/// Maximum number of tracked message kinds. Clients control some of the texts, so the older half is evicted at this
+/// limit.
 const KINDS_MAX: usize = 4096;
 
 /// Limits how often messages of each kind are logged.
@@ -39,12 +40,12 @@ impl<K: Eq + Hash> LogLimiter<K> {
         }
     }
 
-    /// Whether to log a message of this kind now: if so, how many were suppressed since the last one.
+    /// Returns `None` if this message should be suppressed, or else the number suppressed since the last logged one.
     pub fn admit(&self, kind: K, now: Instant) -> Option<u64> {
         self.admit_within(self.interval, kind, now)
     }
 
-    /// The same with an interval of its own for this kind.
+    /// Like [`admit`](Self::admit), with a custom interval for this kind.
     pub fn admit_within(&self, interval: Duration, kind: K, now: Instant) -> Option<u64> {
         let mut kinds = self.kinds.lock();
         if kinds.len() >= KINDS_MAX && !kinds.contains_key(&kind) {
@@ -118,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_of_a_kind_are_logged_and_the_rest_is_counted() {
+    fn burst_is_logged_and_excess_is_counted() {
         let (limiter, begin) = (LogLimiter::new(2, Duration::from_secs(1)), Instant::now());
         let admit =
             |kind: &'static str, after_ms| limiter.admit(kind, begin + Duration::from_millis(after_ms));
@@ -144,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_can_have_an_interval_of_its_own() {
+    fn kind_can_have_custom_interval() {
         let (limiter, begin) = (LogLimiter::new(1, Duration::from_secs(1)), Instant::now());
         let second = Duration::from_secs(1);
         let admits = |kind: &str, after: u32| {

@@ -5,8 +5,8 @@
 
 use std::borrow::Cow;
 
-/// Maps module paths to logger names, which hold for all modules below them. The longest matching path counts; a module
-/// without a name is logged as its path with dots.
+/// Maps module paths to logger names, which also apply to their submodules. The longest matching path wins. An unmapped
+/// module is logged as its path with dots.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LoggerNames(pub &'static [(&'static str, &'static str)]);
 
@@ -31,7 +31,7 @@ mod tests {
     use super::LoggerNames;
 
     #[test]
-    fn the_longest_path_that_matches_names_the_logger() {
+    fn longest_matching_path_selects_logger() {
         let names = LoggerNames(&[("agent", "agent"), ("agent::chain", "agent.ledger")]);
         for (target, name) in [
             ("agent", "agent"),

@@ -1,14 +1,14 @@
-//! The reference's format strings: text with verbs `%{name}` or `%{name:option}` in it.
+//! Fabric's format strings: text containing the verbs `%{name}` or `%{name:option}`.
 //!
 //! | verb | shows | option |
 //! |---|---|---|
 //! | `color` | the level's colour from here on | `bold`; `reset`: no colour from here on |
-//! | `id` | the line's number | a number's format of Go without its percent sign: `04x` |
-//! | `level` | `INFO` | a text's format: `.4s`, `-5s` |
-//! | `message` | the message | a text's format |
-//! | `module` | the logger | a text's format |
-//! | `shortfunc` | the function that the event names, or the last part of the module path | a text's format |
-//! | `time` | the time | a time layout of Go ([`layout`](mod@super::layout)) |
+//! | `id` | the line's number | a Go number format without the percent sign: `04x` |
+//! | `level` | `INFO` | a string format: `.4s`, `-5s` |
+//! | `message` | the message | a string format |
+//! | `module` | the logger | a string format |
+//! | `shortfunc` | the event's `function` field, or the last part of the module path | a string format |
+//! | `time` | the time | a Go time layout ([`layout`](mod@super::layout)) |
 //!
 //! The fields of an entry follow at the end of the line, ` key=value` for each.
 
@@ -63,8 +63,8 @@ struct Text {
 /// Longest width or precision. Bounds the length of lines.
 const WIDTH_MAX: usize = 256;
 
-const NUMBERS: &str = "a number's format of Go, such as 04x";
-const TEXTS: &str = "a text's format of Go, such as .4s or -5s";
+const NUMBERS: &str = "a Go number format, such as 04x";
+const TEXTS: &str = "a Go string format, such as .4s or -5s";
 
 impl Pattern {
     /// Parses a format string. Without `has_color`, its colours are left out.
@@ -247,7 +247,7 @@ impl Text {
     }
 }
 
-/// In capitals; Fabric's level payload is below debug.
+/// Returns the upper-case level name. Fabric's payload level is below debug.
 fn level(level: Level) -> &'static str {
     match level {
         Level::ERROR => "ERROR",
@@ -269,7 +269,7 @@ fn color(level: Level) -> u8 {
     }
 }
 
-/// Quotes text with blanks.
+/// Quotes text that contains spaces.
 fn field(value: &Value) -> std::borrow::Cow<'_, str> {
     match value {
         Value::Text(text) if text.is_empty() || text.contains([' ', '"', '=']) => format!("{text:?}").into(),
@@ -277,8 +277,8 @@ fn field(value: &Value) -> std::borrow::Cow<'_, str> {
     }
 }
 
-/// Replaces control codes, and continues after a line break with a tab, so that no part of a message looks like a line of
-/// its own.
+/// Escapes control codes and indents continuation lines with a tab, so that no part of a message looks like a separate
+/// entry.
 fn harmless(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for character in text.trim_end_matches('\n').chars() {

@@ -1,7 +1,7 @@
 //! `FABRIC_LOGGING_SPEC`: `[logger[,logger...]=]level[:...]`.
 //!
-//! The last level without a logger is the default. For a logger the longest dotted prefix decides; a name with a
-//! dot at its end means that logger alone. Unknown logger names are fine: they match nothing.
+//! The last level without a logger is the default. The longest dotted prefix determines a logger's level; a name with a
+//! trailing dot matches only that logger. Unknown logger names are allowed, and match nothing.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,11 +12,11 @@ use tracing::level_filters::LevelFilter;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spec {
     default: Level,
-    /// Names as written; one with a dot at its end stands for itself only.
+    /// Logger names as written. A name with a trailing dot matches only that logger.
     loggers: BTreeMap<String, Level>,
 }
 
-/// The levels of the reference.
+/// Fabric's log levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Level {
     Payload,
@@ -141,7 +141,7 @@ impl Level {
         })
     }
 
-    /// Levels of the reference above error turn all messages off.
+    /// Fabric's levels above error disable all messages.
     fn filter(self) -> LevelFilter {
         match self {
             Self::Payload => LevelFilter::TRACE,
@@ -167,7 +167,7 @@ impl Level {
     }
 }
 
-/// In normal form: loggers by name, the default last.
+/// Formats the normalized form: loggers sorted by name, then the default.
 impl fmt::Display for Spec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (logger, level) in &self.loggers {
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spec_is_read_as_in_the_reference() {
+    fn spec_is_parsed_as_in_fabric() {
         for (text, logger, level) in [
             ("", "any", LevelFilter::INFO),
             ("debug", "any", LevelFilter::DEBUG),
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_specs_are_refused_with_the_segment() {
+    fn invalid_spec_error_names_segment() {
         let told = |text: &str| Spec::parse(text).expect_err(text).to_string();
         assert_eq!(
             told("a=b=c:::"),

@@ -1,4 +1,4 @@
-//! Lines for programs: JSON and logfmt, with the field names of the reference.
+//! Machine-readable log lines: JSON and logfmt, with Fabric's field names.
 //!
 //! ```text
 //! {"level":"info","ts":1795226516.2479694,"name":"orderer.common.server","caller":"server/mod.rs:208","msg":"..."}
@@ -56,7 +56,7 @@ pub(crate) fn logfmt(entry: &Entry, line: &mut String) {
 /// Seconds since 1970.
 #[expect(
     clippy::cast_precision_loss,
-    reason = "a time stamp for readers: a double has 100 ns at this distance from 1970"
+    reason = "an f64 timestamp still has a resolution of about 100 ns"
 )]
 fn seconds(entry: &Entry) -> f64 {
     entry.time.as_nanosecond() as f64 / 1e9
@@ -73,7 +73,7 @@ fn level(level: Level) -> &'static str {
     }
 }
 
-/// Quotes values with blanks or special characters.
+/// Quotes values that contain spaces or special characters.
 fn quoted(value: &str) -> String {
     let is_plain = |c: char| !c.is_whitespace() && !c.is_control() && !matches!(c, '"' | '=' | '\\');
     if !value.is_empty() && value.chars().all(is_plain) {

@@ -10,7 +10,7 @@ use super::instrument::{Counter, Gauge, Histogram, Snapshot, Total, to_f64};
 /// Name, help and labels of a family.
 #[derive(Clone, Copy, Debug)]
 pub struct Description {
-    /// The name in statsd: parts with dots between them, where Prometheus has `_`.
+    /// The statsd name, with dots where Prometheus has `_`.
     pub path: &'static str,
     pub help: &'static str,
     /// Names of the labels, in the order of statsd.
@@ -98,7 +98,7 @@ impl Instrument for Histogram {
 
 /// The instruments of one name, by their labels. Cheap to clone.
 ///
-/// A lookup takes a lock: frequent callers keep the result.
+/// A lookup takes a lock, so frequent callers should cache the result.
 #[derive(Clone, Debug)]
 pub struct Family<T>(Arc<Members<T>>);
 
@@ -133,7 +133,7 @@ impl<T: Instrument> Family<T> {
         known.unwrap_or_else(|| self.0.member(labels, |member| member.instrument()))
     }
 
-    /// The same, exported until all its leases are dropped.
+    /// Returns the instrument with these labels, exported until all its leases are dropped.
     pub fn lease(&self, labels: &[&str]) -> Lease<T> {
         let labels: Vec<String> = labels.iter().map(|label| (*label).to_owned()).collect();
         let instrument = self.0.member(labels.clone(), |member| {
@@ -189,7 +189,7 @@ impl<T: Instrument> std::ops::Deref for Lease<T> {
 impl<T: Instrument> Drop for Lease<T> {
     fn drop(&mut self) {
         let mut members = self.family.0.by_labels.write();
-        // It may have been removed with `forget`.
+        // The member may have been removed with `forget`.
         if let Some(member) = members.get_mut(&self.labels) {
             member.leases = member.leases.saturating_sub(1);
             if member.leases == 0 {
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn members_of_a_channel_go_with_it() {
+    fn forgetting_channel_removes_its_members() {
         let family = family();
         family.with(&["h1", "ch1"]).set(1.0);
         let kept = family.with(&["h1", "ch2"]);
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_shows_its_member_until_the_last_one_goes() {
+    fn member_is_exported_until_last_lease_drops() {
         let family = family();
         let (first, second) = (family.lease(&["h", "ch"]), family.lease(&["h", "ch"]));
         first.add(2.0);

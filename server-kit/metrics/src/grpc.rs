@@ -37,7 +37,7 @@ pub struct Method {
     messages_sent: Counter,
     completed: Family<Counter>,
     duration: Family<Histogram>,
-    /// By status code, created with the first call that ends with it.
+    /// Metrics by status code, created when the first call ends with that code.
     by_code: [OnceLock<CodeMetrics>; CODES],
 }
 
@@ -58,10 +58,10 @@ impl Families {
         Self {
             conn_opened: registry.counter(
                 "grpc.comm.conn_opened",
-                "Connections taken by the gRPC listeners. Those that are open now are these minus the closed ones.",
+                "Connections accepted by the gRPC listeners. Subtract the closed connections to get the open ones.",
             ),
             conn_closed: registry
-                .counter("grpc.comm.conn_closed", "Connections of the gRPC listeners that ended."),
+                .counter("grpc.comm.conn_closed", "Connections of the gRPC listeners that were closed."),
             streams: Streams::new(registry),
             unary: Unary::new(registry),
         }
@@ -111,12 +111,12 @@ impl Streams {
             ),
             completed: registry.counters(
                 "grpc.server.stream_requests_completed",
-                "Streams that ended, by the code; Canceled where the client went first.",
+                "Streams completed, by status code; Canceled if the client disconnected first.",
                 METHOD_AND_CODE,
             ),
             duration: registry.histograms(
                 "grpc.server.stream_request_duration",
-                "Seconds from the opening of a stream to its end.",
+                "Stream duration, in seconds.",
                 METHOD_AND_CODE,
                 DEFAULT_BOUNDS,
             ),
@@ -150,17 +150,17 @@ impl Unary {
         Self {
             received: registry.counters(
                 "grpc.server.unary_requests_received",
-                "Calls of one message that came.",
+                "Unary requests received.",
                 METHOD,
             ),
             completed: registry.counters(
                 "grpc.server.unary_requests_completed",
-                "Calls of one message that were answered, by the code.",
+                "Unary requests completed, by status code.",
                 METHOD_AND_CODE,
             ),
             duration: registry.histograms(
                 "grpc.server.unary_request_duration",
-                "Seconds from a call of one message to its answer.",
+                "Unary request duration, in seconds.",
                 METHOD_AND_CODE,
                 DEFAULT_BOUNDS,
             ),
@@ -255,7 +255,7 @@ impl Call {
         &self.method
     }
 
-    /// Only the first call of this counts.
+    /// Records the end of the call. Only the first invocation has an effect.
     pub fn end(&mut self, code: Code) {
         if std::mem::replace(&mut self.has_ended, true) {
             return;
@@ -272,7 +272,7 @@ impl Drop for Call {
     }
 }
 
-/// Names of the status codes, as the reference spells them.
+/// Returns the name of a status code, in Fabric's spelling.
 fn code_name(code: Code) -> &'static str {
     match code {
         Code::Ok => "OK",
@@ -301,7 +301,7 @@ mod tests {
     use crate::text;
 
     #[test]
-    fn a_call_is_counted_at_both_ends_and_once() {
+    fn call_start_and_end_are_counted_once() {
         let mut registry = Registry::default();
         let deliver = Families::new(&mut registry).stream("orderer_AtomicBroadcast", "Deliver");
         let mut ended = deliver.begin();

@@ -36,7 +36,7 @@ impl Gauge {
         self.0.store(value.to_bits(), Ordering::Relaxed);
     }
 
-    /// Sets it to a count, rounded above 2^53.
+    /// Sets the gauge to a count, rounded above 2^53.
     pub fn set_count(&self, count: impl TryInto<u64>) {
         self.set(to_f64(count.try_into().unwrap_or(u64::MAX)));
     }
@@ -60,7 +60,7 @@ impl Gauge {
     }
 }
 
-/// A counter with a fraction, whose total comes from elsewhere.
+/// A floating-point counter whose total is maintained elsewhere.
 #[derive(Clone, Debug, Default)]
 pub struct Total(Gauge);
 
@@ -95,7 +95,7 @@ struct Buckets {
     buckets: Box<[Bucket]>,
 }
 
-/// A sum for each bucket costs no more than one for all, and statsd needs the mean of each.
+/// A per-bucket sum costs no more than a single sum, and statsd needs the mean of each bucket.
 #[derive(Debug, Default)]
 struct Bucket {
     count: AtomicU64,
@@ -141,7 +141,7 @@ impl Histogram {
         self.observe_many(begin.elapsed().as_secs_f64(), count);
     }
 
-    /// The present values. Values that are counted meanwhile may be included in part.
+    /// Returns the current values. Concurrent observations may be partially included.
     pub fn snapshot(&self) -> Snapshot {
         let read = |bucket: &Bucket| {
             let sum = f64::from_bits(bucket.sum.load(Ordering::Relaxed));
@@ -167,7 +167,7 @@ impl Snapshot {
 /// Rounds above 2^53.
 #[expect(
     clippy::cast_precision_loss,
-    reason = "a count on its way to whoever draws it"
+    reason = "rounding is acceptable for an exported metric"
 )]
 pub fn to_f64(count: u64) -> f64 {
     count as f64
@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_falls_into_the_first_bucket_that_reaches_it() {
+    fn value_falls_into_first_bucket_covering_it() {
         let histogram = Histogram::new(&[1.0, 2.0]);
         for value in [0.5, 1.0, 1.5, 2.0, 2.5] {
             histogram.observe(value);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn clones_count_into_the_same_number() {
+    fn clones_share_the_same_value() {
         let (counter, gauge) = (Counter::default(), Gauge::default());
         counter.clone().add(2);
         counter.inc();

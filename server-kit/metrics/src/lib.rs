@@ -6,21 +6,21 @@
 //!                               Registry ── collect ──> text (scraped) or statsd (sent each interval)
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`instrument`] | [`Counter`], [`Gauge`], [`Histogram`] |
 //! | [`family`] | instruments of one name, by their labels |
 //! | [`registry`] | all families of a process |
 //! | [`grpc`] | metrics of gRPC calls |
-//! | [`process`] | processor time, memory and open files |
-//! | [`text`] | the format of Prometheus |
-//! | [`statsd`] | the format of statsd, and the task that sends it |
+//! | [`process`] | CPU time, memory and open files |
+//! | [`text`] | the Prometheus text format |
+//! | [`statsd`] | the statsd format, and the task that sends it |
 //!
 //! A lookup by labels takes a lock, so frequent callers keep the handle. Counting with it takes no lock and allocates nothing.
 //!
-//! `docs/adr/022-metrics-are-counted-by-own-code.md` has the reasons for own code, and what counting costs.
+//! `docs/adr/022-metrics-are-counted-by-own-code.md` explains why no metrics library is used, and the cost of counting.
 //!
-//! Not here: the metrics of a program, which registers its own families.
+//! Out of scope: application metrics. Each application registers its own families.
 
 pub mod family;
 pub mod grpc;

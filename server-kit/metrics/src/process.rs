@@ -19,24 +19,24 @@ pub struct Process {
 }
 
 impl Process {
-    /// Registers them, and sets the start time to now.
+    /// Registers the metrics, and sets the start time to now.
     pub fn new(registry: &mut Registry) -> Self {
         let start = registry.gauge(
             "process_start_time_seconds",
-            "When the node was started, in seconds since 1970.",
+            "Start time of the process, in seconds since the Unix epoch.",
         );
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         start.set(since_epoch.as_secs_f64());
         Self {
-            cpu: registry.total("process_cpu_seconds_total", "Processor time used, in seconds."),
+            cpu: registry.total("process_cpu_seconds_total", "CPU time used, in seconds."),
             open_files: registry.gauge("process_open_fds", "Open files and sockets."),
-            open_files_max: registry.gauge("process_max_fds", "Files and sockets that may be open."),
+            open_files_max: registry.gauge("process_max_fds", "Maximum number of open files and sockets."),
             resident: registry.gauge("process_resident_memory_bytes", "Memory in use, in bytes."),
             address_space: registry.gauge("process_virtual_memory_bytes", "Address space in use, in bytes."),
         }
     }
 
-    /// Updates all values. Those that the system does not provide stay as they are.
+    /// Updates all values. Values that the OS does not provide are left unchanged.
     pub fn sample(&self) {
         let cpu = clock_gettime(ClockId::ProcessCPUTime);
         if let (Ok(seconds), Ok(nanos)) = (u64::try_from(cpu.tv_sec), u32::try_from(cpu.tv_nsec)) {
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_process_is_measured() {
+    fn process_metrics_are_sampled() {
         let mut registry = Registry::default();
         let process = Process::new(&mut registry);
         process.sample();

@@ -3,7 +3,7 @@
 use super::family::{Collect, Description, Family, Instrument, Kind, Sample};
 use super::instrument::{Counter, Gauge, Histogram, Total};
 
-/// The default buckets of the reference, in seconds.
+/// Fabric's default buckets, in seconds.
 pub const DEFAULT_BOUNDS: &[f64] = &[0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
 /// All metrics of a program.
@@ -17,7 +17,7 @@ pub struct Registry {
 pub struct FamilySnapshot {
     pub description: Description,
     pub kind: Kind,
-    /// At least one.
+    /// Never empty.
     pub samples: Vec<Sample>,
 }
 
@@ -35,7 +35,7 @@ impl Registry {
         self.counters(path, help, &[]).with(&[])
     }
 
-    /// A counter with a fraction, whose total comes from elsewhere.
+    /// Registers a floating-point counter whose total is maintained elsewhere.
     pub fn total(&mut self, path: &'static str, help: &'static str) -> Total {
         let labels = &[];
         self.family(Description { path, help, labels }, &[]).with(&[])

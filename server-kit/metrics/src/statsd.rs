@@ -1,12 +1,12 @@
 //! Sends changes to a statsd server each interval (`docs/spec/dropin.md` §9).
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `lines` | the format, and the changes since the last lines; pure |
 //! | `connection` | UDP packets, or a TCP connection that is replaced when it breaks |
 //!
-//! What could not be sent is sent with the next lines, so no count is lost while the server is unavailable. Nothing waits for
-//! this task.
+//! Changes that could not be sent are included in the next write, so no count is lost while the server is unavailable.
+//! Nothing blocks on this task.
 
 mod connection;
 mod lines;
@@ -21,7 +21,7 @@ use crate::registry::FamilySnapshot;
 use connection::Connection;
 use lines::SentValues;
 
-/// Longest time for the last values when the program stops.
+/// Timeout for the final flush at shutdown.
 const FINAL_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,10 +40,10 @@ pub enum Network {
     Tcp,
 }
 
-/// Returns the present values. May block.
+/// Returns the current values. May block.
 type Collect = Arc<dyn Fn() -> Vec<FamilySnapshot> + Send + Sync>;
 
-/// Sends the values of `collect` each interval until `stop`, and once more then.
+/// Sends the values of `collect` every interval until `stop` is cancelled, and then once more.
 pub async fn run(
     collect: impl Fn() -> Vec<FamilySnapshot> + Send + Sync + 'static,
     settings: Statsd,
@@ -65,7 +65,7 @@ pub async fn run(
             () = stop.cancelled() => break,
         }
     }
-    // After that time the last values are lost.
+    // On timeout, the final values are lost.
     let _ = tokio::time::timeout(FINAL_FLUSH_TIMEOUT, writer.write()).await;
 }
 
@@ -83,7 +83,7 @@ struct Writer {
     settings: Statsd,
     prefix: String,
     connection: Connection,
-    /// What the server has received.
+    /// The values last sent to the server.
     sent: SentValues,
     has_failed: bool,
 }
@@ -92,7 +92,7 @@ impl Writer {
     async fn write(&mut self) {
         let collect = Arc::clone(&self.collect);
         let Ok(families) = tokio::task::spawn_blocking(move || collect()).await else {
-            return; // the runtime ends
+            return; // the runtime is shutting down
         };
         let (lines, now) = self.sent.since(&families, &self.prefix);
         match self.connection.send(&lines).await {
@@ -107,14 +107,14 @@ impl Writer {
     fn log_failure(&mut self, error: &str) {
         if !std::mem::replace(&mut self.has_failed, true) {
             let address = &self.settings.address;
-            tracing::warn!("metrics do not reach the statsd server {address}, and are sent later: {error}");
+            tracing::warn!("cannot send metrics to the statsd server {address}, will retry: {error}");
         }
     }
 
     fn log_recovery(&mut self) {
         if std::mem::take(&mut self.has_failed) {
             let address = &self.settings.address;
-            tracing::info!("metrics reach the statsd server {address} again");
+            tracing::info!("resumed sending metrics to the statsd server {address}");
         }
     }
 }

@@ -1,6 +1,6 @@
-//! The text that Prometheus reads, format 0.0.4.
+//! The Prometheus text format, version 0.0.4.
 //!
-//! Labels stand in the order of their names, as the reference has them: tools search for whole lines.
+//! Labels are sorted by name, as in Fabric, because tools match whole lines.
 
 use std::fmt::Write as _;
 
@@ -87,7 +87,7 @@ mod tests {
     use crate::registry::Registry;
 
     #[test]
-    fn each_kind_is_written_as_prometheus_reads_it() {
+    fn all_kinds_are_encoded_in_prometheus_format() {
         let mut registry = Registry::default();
         registry.counter("b.opened", "how many \\ there\nwere").add(7);
         registry

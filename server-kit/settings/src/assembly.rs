@@ -31,12 +31,12 @@ impl<'a> Assembly<'a> {
         });
     }
 
-    /// Reports something that the operator should know.
+    /// Adds a warning for the operator.
     pub fn warn(&mut self, text: impl Into<String>) {
         self.warnings.push(text.into());
     }
 
-    /// The warnings; last those about keys and variables without effect.
+    /// Returns the warnings, ending with those about ineffective keys and variables.
     ///
     /// # Errors
     /// The problems, if there are any.
@@ -62,7 +62,7 @@ impl<'a> Assembly<'a> {
         })
     }
 
-    /// Reads host and port from a key each.
+    /// Reads the host and port from separate keys.
     pub fn host_and_port(&mut self, address: &str, port: &str) -> Listen {
         let host = self.values.text(address);
         let bare = host
@@ -72,7 +72,7 @@ impl<'a> Assembly<'a> {
         if Listen::parse(host).is_some() {
             self.problem(
                 address,
-                format!("{address} is '{host}', but the port belongs into {port}"),
+                format!("{address} is '{host}', but the port must be set in {port}"),
             );
         }
         Listen {
@@ -157,8 +157,9 @@ impl<'a> Assembly<'a> {
         if !self.values.quoted_variables.is_empty() {
             let names = self.values.quoted_variables.join(", ");
             self.warn(format!(
-                "these environment variables have quotes around their value, which are taken as part of it: {names}; Docker \
-                 hands them on as they stand in an env file or a list of a compose file, so write NAME=VALUE there"
+                "these environment variables have quotes around their value, which are treated as part of \
+                 it: {names}; Docker does not remove quotes in an env file or a compose file list, so write \
+                 NAME=VALUE there"
             ));
         }
         if !self.values.idle_variables.is_empty() {

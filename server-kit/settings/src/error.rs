@@ -17,11 +17,11 @@ pub enum SettingsError {
     Invalid { file: PathBuf, problems: Vec<Problem> },
 }
 
-/// A fault in one setting.
+/// An error in one setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub origin: Origin,
-    /// The fault, with the name of the key.
+    /// The error message, including the key name.
     pub what: String,
 }
 
@@ -33,12 +33,12 @@ pub enum Origin {
     Variable(String),
     /// The default, or a missing key.
     Default,
-    /// Follows from this key or place.
+    /// Derived from this key or location.
     Derived(&'static str),
 }
 
 impl Origin {
-    /// In words; `file` holds the settings.
+    /// Describes the origin; `file` is the settings file.
     pub fn describe(&self, file: &Path) -> String {
         match self {
             Self::Line(line) => format!("{}:{line}", file.display()),
@@ -64,7 +64,7 @@ fn listed(file: &Path, problems: &[Problem]) -> String {
 }
 
 impl Problem {
-    /// The fault with its source; `file` holds the settings.
+    /// Formats the error with its origin; `file` is the settings file.
     pub fn located(&self, file: &Path) -> String {
         match &self.origin {
             Origin::Line(line) => format!("{}:{line}: {}", file.display(), self.what),

@@ -10,7 +10,7 @@ use crate::SettingsError;
 /// Deepest nesting; real files need about five.
 const DEPTH_MAX: usize = 16;
 
-pub(crate) const NO_TEXTS: &str = "a list of something else than texts";
+pub(crate) const NO_TEXTS: &str = "a list whose elements are not all strings";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Setting {
@@ -26,13 +26,13 @@ pub(crate) enum Raw {
     Empty,
     Text(String),
     List(Vec<String>),
-    /// A list of maps of texts, by names in lower case.
+    /// A list of string maps, with lower-case keys.
     Records(Vec<BTreeMap<String, String>>),
-    /// A map; its entries follow as settings of their own.
+    /// A map; its entries follow as separate settings.
     Section,
     /// The settings below a key of the kind `Map`, which the file has as a section.
     Parts(Vec<Setting>),
-    /// A value that no key takes, such as a list of lists.
+    /// A value that no key accepts, such as a list of lists.
     Odd(&'static str),
 }
 

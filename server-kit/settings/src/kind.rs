@@ -1,4 +1,4 @@
-//! Parses texts to typed values.
+//! Parses strings into typed values.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,8 +7,7 @@ use std::time::Duration;
 use crate::file::{self, Raw, Setting};
 use crate::table::Kind;
 
-pub(crate) const NO_MAP: &str =
-    "names with settings of their own are expected, such as {name: {setting: value}}";
+pub(crate) const NO_MAP: &str = "expected a map of names to settings, such as {name: {setting: value}}";
 
 pub(crate) const NO_RECORDS: &str = "a list of maps is expected, such as [{name: value}]";
 
@@ -26,7 +25,7 @@ pub(crate) enum Value {
     Map(BTreeMap<String, String>),
 }
 
-/// Parses `text`. The error says what is expected, without the key.
+/// Parses `text`. The error describes the expected form, without naming the key.
 pub(crate) fn parse(kind: Kind, text: &str) -> Result<Value, String> {
     match kind {
         Kind::Text | Kind::Secret | Kind::Path(_) => Ok(Value::Text(text.to_owned())),
@@ -60,7 +59,7 @@ fn map(text: &str) -> Result<BTreeMap<String, String>, String> {
     texts(parts.map_err(|_| NO_MAP.to_owned())?)
 }
 
-/// The texts by their paths in lower case; those of a list are joined with commas.
+/// Returns the values by lower-case path. List elements are joined with commas.
 pub(crate) fn texts(parts: Vec<Setting>) -> Result<BTreeMap<String, String>, String> {
     let mut texts = BTreeMap::new();
     for Setting { path, raw, .. } in parts {
@@ -116,7 +115,7 @@ fn decimal(text: &str) -> Result<f64, String> {
         .ok_or_else(|| format!("'{text}' is not a number"))
 }
 
-/// The same as [`bytes`], below 4 GiB.
+/// Like [`bytes`], but limited to less than 4 GiB.
 fn size(text: &str) -> Result<u64, String> {
     bytes(text)
         .filter(|bytes| u32::try_from(*bytes).is_ok())
@@ -151,7 +150,7 @@ fn list(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Units of Go durations; a unit comes before its prefixes.
+/// Go duration units. Longer units precede their prefixes.
 const UNITS: [(&str, u64); 8] = [
     ("ns", 1),
     ("us", 1_000),
@@ -309,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn room_on_a_disk_may_be_larger_than_other_sizes() {
+    fn disk_size_may_exceed_other_size_limit() {
         for (text, bytes) in [("100 MB", 100 << 20), ("20 GB", 20 << 30), ("1 TB", 1 << 40)] {
             assert_eq!(parse(Kind::DiskSize, text), Ok(Value::Number(bytes)), "{text}");
         }
@@ -319,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_in_text_has_brackets_or_one_element() {
+    fn list_is_bracketed_or_single_element() {
         assert_eq!(list("[a, b]"), ["a", "b"]);
         assert_eq!(list("[ \"a b\" ]"), ["a b"]);
         assert_eq!(list("a"), ["a"]);

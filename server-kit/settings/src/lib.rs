@@ -1,4 +1,4 @@
-//! Settings of a program out of a YAML file and environment variables, by a table of its keys.
+//! Loads settings from a YAML file and environment variables, driven by a table of keys.
 //!
 //! ```text
 //! file (YAML, line numbers) ──────┐
@@ -6,24 +6,24 @@
 //! environment (PREFIX_*, *_FILE) ─┘
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`table`] | [`Table`]: the keys of a program with type, default and effect |
 //! | `file` | flattens a YAML file to paths, lines and raw values |
 //! | `resolve` | merges file and environment, and types the values |
 //! | [`values`] | [`Values`]: the values of all keys |
 //! | [`likely`] | suggestions for unknown keys |
-//! | [`kind`] | parses texts: Go durations, sizes, lists |
+//! | [`kind`] | parses Go durations, sizes and lists |
 //! | [`assembly`] | [`Assembly`]: converts values to the program's own types, and collects problems |
 //! | [`listener`] | settings of listeners: address, TLS, keepalive, limits |
 //! | `error` | problems and their sources |
 //!
-//! Names are matched in any case. Variables take precedence over the file, whether or not it has their section. Errors for
-//! unknown keys have the line, and suggest the key that was probably meant.
+//! Names are case-insensitive. Variables take precedence over the file, whether or not the file has their section.
+//! Errors for unknown keys include the line and a suggested key.
 //!
 //! Nothing here opens the files that keys name, except the `{File: path}` and `_FILE` forms, whose content *is* the value.
 //!
-//! Not here: the keys of a program, and the location of its file.
+//! Out of scope: the application's keys, and the location of its file.
 
 pub mod assembly;
 mod error;
@@ -47,7 +47,7 @@ pub use yaml::pasted;
 
 pub type Environment = BTreeMap<String, String>;
 
-/// The variables of this process that are valid text.
+/// Returns the environment variables of this process that are valid Unicode.
 pub fn environment() -> Environment {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))

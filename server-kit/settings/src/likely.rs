@@ -8,7 +8,7 @@ use crate::Environment;
 use crate::resolve::ancestors;
 use crate::table::Table;
 
-/// Most typing errors in the name of a variable that is still recognised.
+/// Maximum edit distance for suggesting a variable name.
 const LETTERS_OFF_MAX: usize = 2;
 
 /// The message for an unknown key; `lower` is `path` in lower case.
@@ -36,8 +36,8 @@ fn meant(table: &Table, lower: &str) -> Option<&'static str> {
     nearest(lower, paths).or_else(|| keys.find(|path| last(path) == last(lower)))
 }
 
-/// Variables that begin like a section but set no key. Others are ignored: many programs use the prefix, such as container
-/// platforms for addresses.
+/// Returns the variables that start with a section's prefix but set no key. Other variables are ignored, because other
+/// software uses the same prefix, such as container platforms for service addresses.
 pub(crate) fn idle_variables(table: &Table, environment: &Environment) -> Vec<String> {
     let variables: BTreeSet<String> = table.keys.iter().map(|key| table.variable(key)).collect();
     let sections: BTreeSet<&str> = variables

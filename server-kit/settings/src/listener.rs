@@ -20,11 +20,11 @@ pub struct ServerTls {
     pub private_key: PathBuf,
     /// PEM file with the certificate, followed by intermediate ones.
     pub certificate: PathBuf,
-    /// PEM files with the authorities that this program trusts as a client.
+    /// PEM files with the CAs that this process trusts as a client.
     pub root_cas: Vec<PathBuf>,
     /// Whether clients need a valid certificate.
     pub client_auth_required: bool,
-    /// PEM files with the authorities for client certificates.
+    /// PEM files with the CAs for client certificates.
     pub client_root_cas: Vec<PathBuf>,
     /// How far handshakes look back in time, so that expired certificates are accepted.
     pub handshake_time_shift: Duration,
@@ -40,11 +40,11 @@ pub struct CertificatePair {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keepalive {
-    /// Shortest time between pings of a client.
+    /// Minimum interval between client pings.
     pub server_interval_min: Duration,
     /// Time after which the server pings an idle connection.
     pub server_interval: Duration,
-    /// Longest time for the answer to a ping.
+    /// Timeout for a ping response.
     pub server_timeout: Duration,
 }
 
@@ -54,7 +54,7 @@ pub struct Limits {
     /// Concurrent handshakes; further connections wait in the system's backlog.
     pub handshakes: usize,
     pub streams_per_connection: u32,
-    /// Longest time for the headers of a request.
+    /// Timeout for receiving request headers.
     pub header_time: Duration,
 }
 
@@ -75,7 +75,7 @@ impl Listen {
             .strip_prefix('[')
             .map_or(Some(host), |rest| rest.strip_suffix(']'))?;
         if bare.contains(':') && bare.len() == host.len() {
-            return None; // an IPv6 address needs its brackets, else the port is a guess
+            return None; // without brackets, the port of an IPv6 address is ambiguous
         }
         Some(Self {
             host: bare.to_owned(),
@@ -83,13 +83,13 @@ impl Listen {
         })
     }
 
-    /// Whether only this machine can reach it.
+    /// Whether the address is reachable only from this machine.
     pub fn is_loopback(&self) -> bool {
         let address: Result<IpAddr, _> = self.host.parse();
         address.map_or(self.host == "localhost", |address| address.is_loopback())
     }
 
-    /// Whether it means every interface, on both IPv4 and IPv6.
+    /// Whether the address covers all interfaces, on both IPv4 and IPv6.
     pub fn is_wildcard(&self) -> bool {
         let address: Result<IpAddr, _> = self.host.parse();
         address.map_or(self.host.is_empty(), |address| address.is_unspecified())

@@ -210,7 +210,7 @@ impl Resolver<'_> {
         })
     }
 
-    /// The value of the environment, which takes precedence over the file.
+    /// Returns the value from the environment, which takes precedence over the file.
     fn overriding(&self, key: &Key, environment: &Environment) -> Option<RawValue> {
         let variable = self.table.variable(key);
         let text = environment

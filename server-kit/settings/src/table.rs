@@ -1,4 +1,4 @@
-//! The table of a program's keys: parsing, defaults, names of variables, warnings and suggestions all read it.
+//! The table of an application's keys, which drives parsing, defaults, variable names, warnings and suggestions.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,7 +11,7 @@ use crate::{Environment, SettingsError, file, resolve};
 pub struct Table {
     /// Prefix of the environment variables: `ORDERER` for `ORDERER_GENERAL_LISTENPORT`.
     pub prefix: &'static str,
-    /// All keys, in the order for lists.
+    /// All keys, in display order.
     pub keys: &'static [Key],
     /// Sections whose unknown keys are accepted.
     pub open_sections: &'static [&'static str],
@@ -21,7 +21,7 @@ pub struct Table {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Key {
-    /// Dotted path, in any case.
+    /// Dotted path, matched case-insensitively.
     pub path: &'static str,
     pub kind: Kind,
     /// The value if the key is absent, empty or null, in the notation of the file; may be empty.
@@ -36,14 +36,14 @@ pub enum Kind {
     Text,
     /// Text that is never printed.
     Secret,
-    /// One of these, in any case.
+    /// One of these values, matched case-insensitively.
     Choice(&'static [&'static str]),
     Flag,
     Port,
     Count,
     /// Bytes below 4 GiB: `65536`, `64k`, `1 MB`.
     Size,
-    /// Bytes of any number.
+    /// A size in bytes, without the 4 GiB limit.
     DiskSize,
     Decimal,
     /// A Go duration: `5s`, `1m0s`.
@@ -51,9 +51,9 @@ pub enum Kind {
     Path(Base),
     Paths(Base),
     Texts,
-    /// A list of maps of texts: `[{Name: a, Size: 1}]`.
+    /// A list of string maps: `[{Name: a, Size: 1}]`.
     Records,
-    /// Texts by names of any depth, for a component that checks them itself. They are never printed.
+    /// A nested map of strings, validated by the component that uses it. The values are never printed.
     Map,
 }
 
@@ -69,7 +69,7 @@ pub enum Base {
 pub enum Effect {
     Full,
     Ignored,
-    /// Only checked for its form: there is no such feature, for this reason. Setting it to another value than the default
+    /// The feature is unsupported, for this reason. The value is only checked for syntax, and a non-default value
     /// causes a warning.
     Unsupported(&'static str),
 }
@@ -85,7 +85,7 @@ pub const fn key(path: &'static str, kind: Kind, default: &'static str) -> Key {
     }
 }
 
-/// A key of a feature that does not exist.
+/// Declares a key of an unsupported feature.
 pub const fn unsupported(path: &'static str, kind: Kind, default: &'static str, why: &'static str) -> Key {
     Key {
         effect: Effect::Unsupported(why),
@@ -98,7 +98,7 @@ pub const fn ignored(path: &'static str, kind: Kind) -> Key {
     ignored_beside(path, kind, "")
 }
 
-/// An ignored key of a feature that another key enables, which is refused or causes a warning.
+/// Declares an ignored key of a feature whose enabling key is rejected or causes a warning.
 pub const fn ignored_beside(path: &'static str, kind: Kind, default: &'static str) -> Key {
     Key {
         effect: Effect::Ignored,
@@ -140,7 +140,7 @@ impl Table {
         )
     }
 
-    /// Faults of the table itself: invalid defaults, and keys with the same variable. For a program's tests.
+    /// Checks the table for invalid defaults and for keys that share a variable. Intended for tests.
     pub fn faults(&'static self) -> Vec<String> {
         let (mut faults, mut variables) = (Vec::new(), BTreeSet::new());
         for key in self.keys {
@@ -160,7 +160,7 @@ impl Table {
         faults
     }
 
-    /// The key of this path, in any case.
+    /// Finds the key with this path, ignoring case.
     pub(crate) fn find(&self, path: &str) -> Option<&'static Key> {
         self.keys.iter().find(|key| key.path.eq_ignore_ascii_case(path))
     }

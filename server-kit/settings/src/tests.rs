@@ -1,4 +1,4 @@
-//! A program of its own: its table, its file, its variables. What else holds is proved over the table of the orderer.
+//! Tests with a small sample table. Other behaviour is tested with the orderer's table.
 
 use std::path::Path;
 use std::time::Duration;
@@ -35,7 +35,7 @@ fn read(text: &str, variables: &[(&str, &str)]) -> Result<Values, SettingsError>
 }
 
 #[test]
-fn a_program_reads_its_own_keys_from_file_and_environment() {
+fn keys_are_read_from_file_and_environment() {
     let variables = [("ORDAIN_AGENT_FOLLOW_PATIENCE", "1m")];
     let values = read("listen: {address: ':1', tls: {rootcas: [a.pem]}}", &variables).unwrap();
     assert_eq!(values.text("Listen.Address"), ":1");
@@ -46,7 +46,7 @@ fn a_program_reads_its_own_keys_from_file_and_environment() {
 }
 
 #[test]
-fn what_is_mistyped_is_named_with_what_was_meant() {
+fn mistyped_key_error_includes_suggestion() {
     let error = read(
         "Listen:\n  Adress: ':1'\nFollow:\n  Slowly: true\n  Patience: 5\n",
         &[],
@@ -76,7 +76,7 @@ fn what_is_mistyped_is_named_with_what_was_meant() {
 }
 
 #[test]
-fn a_table_with_a_bad_default_or_two_keys_for_one_variable_is_faulty() {
+fn bad_default_or_shared_variable_is_table_fault() {
     static FAULTY: Table = Table {
         prefix: "AGENT",
         keys: &[
@@ -99,7 +99,7 @@ fn a_table_with_a_bad_default_or_two_keys_for_one_variable_is_faulty() {
 }
 
 #[test]
-fn several_texts_are_taken_as_they_stand() {
+fn string_list_is_read_verbatim() {
     let values = read("Follow: {Friends: [bob=b:1, 'carol=c:2']}", &[]).unwrap();
     assert_eq!(values.list("Follow.Friends"), ["bob=b:1", "carol=c:2"]);
     let values = read("", &[("ORDAIN_AGENT_FOLLOW_FRIENDS", "[bob=b:1, carol=c:2]")]).unwrap();
@@ -107,7 +107,7 @@ fn several_texts_are_taken_as_they_stand() {
 }
 
 #[test]
-fn a_map_is_handed_on_by_its_names_and_its_texts_are_not_printed() {
+fn map_is_passed_through_without_printing_values() {
     let habits = |text: &str, variables: &[(&str, &str)]| {
         let values = read(text, variables).map_err(|error| error.to_string())?;
         let habits = values.map("Follow.Habits");
@@ -138,7 +138,7 @@ fn a_map_is_handed_on_by_its_names_and_its_texts_are_not_printed() {
 }
 
 #[test]
-fn quotes_that_docker_hands_on_are_warned_of() {
+fn quoted_variable_causes_warning() {
     let warnings = |variables: &[(&str, &str)]| {
         let values = read("", variables).unwrap();
         Assembly::new(&values).finish().unwrap()
@@ -160,7 +160,7 @@ fn quotes_that_docker_hands_on_are_warned_of() {
 }
 
 #[test]
-fn what_only_looks_like_a_space_is_named_with_its_place() {
+fn space_lookalike_is_reported_with_location() {
     let blank = "is a no-break space (U+00A0); replace it with an ordinary space, or delete it";
     for (text, place) in [
         ("Follow:\n\u{a0} Patience: 5s\n", "2: not valid YAML: column 1"),
@@ -176,7 +176,7 @@ fn what_only_looks_like_a_space_is_named_with_its_place() {
 }
 
 #[test]
-fn a_listener_that_lacks_something_is_a_problem_of_its_section() {
+fn incomplete_listener_is_reported_for_its_section() {
     let values = read(
         "Listen: {Address: here, TLS: {Enabled: true, PrivateKey: k}}",
         &[],

@@ -27,7 +27,7 @@ pub struct Values {
 #[derive(Debug)]
 pub(crate) struct ResolvedSetting {
     pub(crate) key: &'static Key,
-    /// None: absent, without a default.
+    /// `None` if the key is absent and has no default.
     pub(crate) value: Option<Value>,
     pub(crate) origin: Origin,
 }
@@ -62,7 +62,7 @@ impl Values {
         }
     }
 
-    /// The texts of a key of the kind map, by names in lower case; none if absent.
+    /// Returns the entries of a map key, with lower-case names. Empty if the key is absent.
     pub fn map(&self, path: &str) -> impl Iterator<Item = (&str, &str)> {
         let texts = match self.value(path) {
             Some(Value::Map(texts)) => Some(texts),
@@ -204,7 +204,7 @@ fn shown(value: &Value) -> String {
             let records: Vec<_> = records.iter().map(|record| format!("{record:?}")).collect();
             format!("[{}]", records.join(", "))
         }
-        // They may contain secrets.
+        // The values may contain secrets.
         Value::Map(texts) => {
             let names: Vec<_> = texts.keys().map(String::as_str).collect();
             format!("{{{}}}", names.join(", "))

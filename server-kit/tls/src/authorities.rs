@@ -1,13 +1,13 @@
-//! The rules by which clients and servers verify certificates in a TLS handshake.
+//! Certificate verification rules for clients and servers in a TLS handshake.
 //!
-//! `webpki`, the verifier of the TLS library, refuses two kinds of certificates that Go's standard library accepts. Most other
-//! software on a network is written in Go, so they are accepted here as well:
+//! `webpki`, the TLS library's verifier, rejects two kinds of certificates that Go's standard library accepts. Most
+//! other software on a network is written in Go, so these are accepted here as well:
 //!
-//! - a certificate that is itself trusted: `openssl req -x509` creates such, for a node without an authority;
+//! - a directly trusted certificate, which `openssl req -x509` creates for a node without a CA;
 //! - certificates of X.509 version 1, which `openssl x509 -req` creates without an extension file.
 //!
-//! `webpki` lets every trusted certificate issue others, even one that may not. So it does not get those: the owner of a trusted
-//! certificate could otherwise issue more.
+//! `webpki` treats every trusted certificate as an issuer, even if it is not a CA. Such certificates are therefore
+//! withheld from it, so that their owners cannot issue further certificates.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -28,12 +28,12 @@ use rustls::{
 use super::names::check_name;
 use super::signature::SignatureVerifier;
 
-/// Trusted certificates, with which others are verified. Cheap to clone.
+/// A set of trusted certificates for verifying peers. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Authorities {
-    /// None: none of the certificates may issue others.
+    /// The verifier for server certificates, or `None` if no trusted certificate is a CA.
     servers: Option<Arc<WebPkiServerVerifier>>,
-    /// The same for clients.
+    /// The verifier for client certificates, or `None` if no trusted certificate is a CA.
     clients: Option<Arc<dyn ClientCertVerifier>>,
     as_in_go: Arc<TlsAuthorities>,
     subjects: Arc<[DistinguishedName]>,
@@ -41,9 +41,9 @@ pub struct Authorities {
     inspector: Option<Arc<dyn ServerInspector>>,
 }
 
-/// Decides about the certificate of a server in a handshake.
+/// A hook that can override the verification of a server's certificate.
 pub trait ServerInspector: Debug + Send + Sync {
-    /// `verdict` is the result for `certificate` and the dialled name; the return value replaces it.
+    /// `verdict` is the verification result for `certificate` and the dialled name; the return value replaces it.
     fn inspect(&self, certificate: &CertificateDer<'_>, verdict: Result<(), Error>) -> Result<(), Error>;
 }
 
@@ -66,7 +66,7 @@ impl Authorities {
         }
     }
 
-    /// The same authorities for handshakes in which `inspector` decides about the server's certificate.
+    /// Returns a copy in which `inspector` has the final decision on server certificates.
     #[must_use]
     pub fn inspected_by(&self, inspector: Arc<dyn ServerInspector>) -> Self {
         Self {
@@ -107,7 +107,7 @@ impl Authorities {
         self.check_as_in_go(certificate, behind, Usage::ClientAuth, now, refusal)
     }
 
-    /// The subjects that a server sends to clients, which choose their certificate by them.
+    /// Returns the CA subjects that a server sends to clients, which use them to select a certificate.
     pub fn subjects(&self) -> &[DistinguishedName] {
         &self.subjects
     }
@@ -127,7 +127,7 @@ impl Authorities {
     }
 }
 
-/// Whether a certificate can be trusted as an authority.
+/// Checks whether a certificate is usable as a CA.
 pub fn check_authority(certificate: &CertificateDer<'_>) -> Result<(), Error> {
     RootCertStore::empty().add(certificate.clone())
 }
@@ -136,7 +136,7 @@ fn unknown_issuer() -> Error {
     CertificateError::UnknownIssuer.into()
 }
 
-/// The valid ones of `certificates`.
+/// Builds a root store from the valid certificates.
 fn store<'a, 'b: 'a>(certificates: impl Iterator<Item = &'a CertificateDer<'b>>) -> RootCertStore {
     let mut store = RootCertStore::empty();
     for certificate in certificates {
@@ -150,7 +150,7 @@ fn may_issue(certificate: &CertificateDer<'_>) -> bool {
     Certificate::from_der(certificate).map_or(true, |certificate| certificate.may_issue())
 }
 
-/// The more precise error. The library derives the alert from it.
+/// Returns the more precise of the two errors. The library derives the TLS alert from it.
 fn told(refusal: Error, reason: TlsCertificateError) -> Error {
     use CertificateError::{ExpiredContext, InvalidPurposeContext, NotValidYetContext};
     let has_details = matches!(

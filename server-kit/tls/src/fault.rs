@@ -1,4 +1,4 @@
-//! Describes errors of certificates and TLS connections to users. The texts of the library are for programmers.
+//! User-facing descriptions of certificate and TLS errors. The library's own messages are aimed at programmers.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription as Alert, CertificateError, Error, InconsistentKeys, Side};
 use x509_parser::time::ASN1Time;
 
-/// Most hosts that a message lists.
+/// Maximum number of hosts listed in a message.
 const HOSTS_MAX: usize = 5;
 
 /// Describes a connection error; `other` is the other side.
@@ -17,12 +17,14 @@ pub fn connection_fault(error: &io::Error, other: Side) -> String {
         return tls_fault(error, other);
     }
     match error.kind() {
-        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => "the connection was cut".to_owned(),
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+            "the connection was closed unexpectedly".to_owned()
+        }
         _ => error.to_string(),
     }
 }
 
-/// Describes a fault of a certificate: `it has expired on ...`.
+/// Describes a certificate error, such as `it expired on ...`.
 pub fn certificate_fault(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(fault) => format!("it {}", predicate(fault)),
@@ -34,7 +36,7 @@ pub fn certificate_fault(error: &Error) -> String {
 pub fn pair_fault(error: &Error) -> String {
     match error {
         Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
-            "the key is not that of the certificate".to_owned()
+            "the key does not match the certificate".to_owned()
         }
         Error::InvalidCertificate(fault) => format!("the certificate {}", predicate(fault)),
         other => other.to_string(),
@@ -55,17 +57,17 @@ fn tls_fault(error: &Error, other: Side) -> String {
     match error {
         Error::InvalidCertificate(fault) => format!("the {who}'s certificate {}", predicate(fault)),
         Error::AlertReceived(alert) => alert_fault(*alert, who),
-        Error::NoCertificatesPresented => format!("the {who} showed no certificate, and one is required"),
+        Error::NoCertificatesPresented => format!("the {who} presented no certificate, but one is required"),
         Error::NoApplicationProtocol => other_protocol(who),
         Error::InvalidMessage(_) => format!("the {who} does not speak TLS"),
         Error::PeerIncompatible(_) => {
-            format!("the {who} offers no version or cipher of TLS that can be used here: TLS 1.2 and 1.3")
+            format!("the {who} offers no supported TLS version or cipher; TLS 1.2 or 1.3 is required")
         }
         Error::PeerMisbehaved(_)
         | Error::InappropriateMessage { .. }
         | Error::InappropriateHandshakeMessage { .. }
         | Error::DecryptError
-        | Error::PeerSentOversizedRecord => format!("the {who} does not follow the rules of TLS"),
+        | Error::PeerSentOversizedRecord => format!("the {who} violated the TLS protocol"),
         other => other.to_string(),
     }
 }
@@ -75,16 +77,18 @@ fn tls_fault(error: &Error, other: Side) -> String {
 fn alert_fault(alert: Alert, who: &str) -> String {
     let reason = match alert {
         Alert::BadCertificate | Alert::CertificateUnknown => None,
-        Alert::UnknownCA => Some("does not trust its authority"),
-        Alert::CertificateExpired => Some("says that it has expired"),
-        Alert::CertificateRevoked => Some("says that it is revoked"),
-        Alert::UnsupportedCertificate => Some("says that it is made for another use"),
+        Alert::UnknownCA => Some("does not trust its CA"),
+        Alert::CertificateExpired => Some("reports that it has expired"),
+        Alert::CertificateRevoked => Some("reports that it is revoked"),
+        Alert::UnsupportedCertificate => Some("reports that it was issued for another purpose"),
         Alert::DecryptError => {
-            Some("cannot verify a signature: has an authority of the same name another key?")
+            Some("cannot verify a signature; it may trust a CA with the same name but a different key")
         }
-        Alert::AccessDenied => Some("expects another certificate"),
+        Alert::AccessDenied => Some("expects a different certificate"),
         Alert::CertificateRequired | Alert::NoCertificate => {
-            return format!("remote error: tls: certificate required (the {who} wants a client certificate)");
+            return format!(
+                "remote error: tls: certificate required (the {who} requires a client certificate)"
+            );
         }
         Alert::NoApplicationProtocol => return other_protocol(who),
         Alert::UnrecognisedName => {
@@ -92,12 +96,12 @@ fn alert_fault(alert: Alert, who: &str) -> String {
         }
         Alert::HandshakeFailure | Alert::ProtocolVersion | Alert::InsufficientSecurity => {
             return format!(
-                "the {who} accepts no version or cipher of TLS that was offered, or wants a certificate"
+                "the {who} accepts none of the offered TLS versions or ciphers, or requires a certificate"
             );
         }
         other => {
             return format!(
-                "the {who} ended the connection with TLS alert {}",
+                "the {who} closed the connection with TLS alert {}",
                 u8::from(other)
             );
         }
@@ -107,30 +111,28 @@ fn alert_fault(alert: Alert, who: &str) -> String {
 }
 
 fn other_protocol(who: &str) -> String {
-    format!("the {who} speaks another protocol: gRPC (HTTP/2) and HTTP/1.1 have listeners of their own")
+    format!("the {who} uses another protocol: gRPC (HTTP/2) and HTTP/1.1 have separate listeners")
 }
 
-/// The predicate of a sentence about a certificate: `has expired on ...`.
+/// Returns the predicate of a sentence about a certificate, such as `expired on ...`.
 fn predicate(fault: &CertificateError) -> String {
     match fault {
         CertificateError::BadEncoding => "cannot be read as X.509".to_owned(),
         CertificateError::Expired => "has expired, or is not valid yet".to_owned(),
-        CertificateError::ExpiredContext { not_after, .. } => format!("has expired on {}", date(*not_after)),
+        CertificateError::ExpiredContext { not_after, .. } => format!("expired on {}", date(*not_after)),
         CertificateError::NotValidYet => "is not valid yet".to_owned(),
         CertificateError::NotValidYetContext { not_before, .. } => {
             format!("is not valid before {}: compare the clocks", date(*not_before))
         }
-        CertificateError::UnknownIssuer => "is signed by an authority that is not trusted here".to_owned(),
-        CertificateError::BadSignature => {
-            "belongs to another key than the one used on the connection".to_owned()
-        }
+        CertificateError::UnknownIssuer => "is signed by an untrusted CA".to_owned(),
+        CertificateError::BadSignature => "does not match the key used on the connection".to_owned(),
         CertificateError::NotValidForName => "is not valid for the name that was dialled".to_owned(),
         CertificateError::NotValidForNameContext { expected, presented } => {
             format!("is not valid for {}{}", expected.to_str(), instead(presented))
         }
-        CertificateError::InvalidPurpose => "is made for another use (extendedKeyUsage)".to_owned(),
+        CertificateError::InvalidPurpose => "was issued for another purpose (extendedKeyUsage)".to_owned(),
         CertificateError::InvalidPurposeContext { required, .. } => {
-            format!("is not made for {required} (extendedKeyUsage)")
+            format!("is not valid for {required} (extendedKeyUsage)")
         }
         CertificateError::ApplicationVerificationFailure => "is not the expected one".to_owned(),
         CertificateError::Other(reason) => match reason.0.downcast_ref() {
@@ -141,11 +143,11 @@ fn predicate(fault: &CertificateError) -> String {
     }
 }
 
-/// The hosts of a certificate that is not valid for the dialled one.
+/// Lists the hosts of a certificate that does not match the dialled host.
 fn instead(hosts: &[String]) -> String {
     if hosts.is_empty() {
-        return ": it has no subjectAltName, which X.509 version 1 does not know at all; have it issued again with the names \
-                that are dialled"
+        return ": it has no subjectAltName, which X.509 version 1 does not support; reissue it with the host names \
+             that are dialled"
             .to_owned();
     }
     let more = if hosts.len() > HOSTS_MAX { ", ..." } else { "" };

@@ -1,11 +1,11 @@
 //! TLS for clients, and the certificate checks that servers share with them.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`authorities`] | verification of certificates, for servers as well |
 //! | [`signature`] | verification of handshake signatures, for servers as well |
 //! | [`names`] | server names in certificates |
-//! | [`fault`] | errors in plain words |
+//! | [`fault`] | user-facing error messages |
 //! | [`stream`] | a TLS connection to a server |
 //! | [`session`] | keys derived from the session of a connection, for servers as well |
 
@@ -39,7 +39,7 @@ pub use stream::TlsConnection;
 
 use fault::certificate_fault;
 
-/// TLS settings of a client: trusted authorities, and an own certificate. Cheap to clone.
+/// A client's TLS settings: trusted CAs and an optional client certificate. Cheap to clone.
 ///
 /// Keys may be Ed25519, P-256, P-384 or RSA; the versions are TLS 1.2 and 1.3.
 #[derive(Clone, Debug)]
@@ -54,17 +54,17 @@ pub struct ClientTls {
 pub struct ClientCertificate<'a> {
     /// The certificate, which may be followed by its chain.
     pub certificate: &'a [u8],
-    /// Its private key.
+    /// The certificate's private key.
     pub key: &'a [u8],
 }
 
-/// Why PEM files are unusable for [`ClientTls`].
+/// An error in the PEM files for a [`ClientTls`].
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// The file of the authorities holds no certificate.
+    /// The CA file contains no certificate.
     #[error("certificate authority file holds no certificate: {0}")]
     Authority(pem::Error),
-    /// The certificate of an authority is invalid.
+    /// A CA certificate is invalid.
     #[error("certificate authority is unusable: {}", certificate_fault(.0))]
     AuthorityUnusable(rustls::Error),
     /// The file of the client certificate holds no certificate.
@@ -77,7 +77,7 @@ pub enum TlsError {
     #[error("client certificate and key are unusable: {}", pair_fault(.0))]
     Pair(rustls::Error),
     /// The name is neither a DNS name nor an IP address.
-    #[error("{name:?} is no server name")]
+    #[error("{name:?} is not a valid server name")]
     ServerName {
         /// The name.
         name: String,
@@ -94,7 +94,7 @@ impl ClientTls {
         Self::trusting(&trusted, client)
     }
 
-    /// Trusts only these certificates, in DER; invalid authorities are ignored.
+    /// Trusts only these DER certificates. Invalid ones are ignored.
     pub fn for_authorities<'a>(
         authorities: impl IntoIterator<Item = &'a [u8]>,
         client: Option<ClientCertificate<'_>>,
@@ -171,8 +171,8 @@ impl ClientTls {
     }
 }
 
-/// The cryptography for TLS. It prefers the hybrid post-quantum key exchange, and falls back to X25519 without another
-/// round trip.
+/// Returns the TLS crypto provider. It prefers the hybrid post-quantum key exchange, and falls back to X25519 without
+/// an extra round trip.
 pub fn provider() -> Arc<CryptoProvider> {
     use aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
     Arc::new(CryptoProvider {
@@ -206,7 +206,7 @@ fn trusting(authorities: Authorities) -> Result<ConfigBuilder<ClientConfig, Want
         .with_custom_certificate_verifier(Arc::new(authorities)))
 }
 
-/// A chain with the key of its first certificate, in any X.509 version: the library's function accepts version 3 only.
+/// Pairs a chain with the key of its first certificate. Unlike the library's function, this accepts any X.509 version.
 fn certified(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,

@@ -1,7 +1,7 @@
 //! Server names, and whether a certificate is valid for them.
 //!
-//! An IPv4 address has an IPv6 notation as well, `::ffff:10.0.0.1`. Go considers both equal, `webpki` compares bytes. So the IPv4
-//! notation is expected, and certificates with the other one are accepted too.
+//! An IPv4 address also has an IPv6 notation, such as `::ffff:10.0.0.1`. Go treats both as equal, whereas `webpki`
+//! compares bytes. This module expects the IPv4 notation, and also accepts certificates that use the other.
 
 use std::net::IpAddr;
 
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ipv4_address_is_the_same_in_both_forms() {
+    fn ipv4_mapped_address_is_canonicalized() {
         let short = server_name("10.0.0.1").unwrap();
         assert_eq!(server_name("::ffff:10.0.0.1").unwrap(), short);
         assert_ne!(server_name("::10.0.0.1").unwrap(), short);
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_may_have_an_ipv4_address_in_either_form() {
+    fn certificate_may_list_ipv4_in_either_form() {
         let key = rcgen::KeyPair::generate().unwrap();
         for ip in ["10.0.0.1", "::ffff:10.0.0.1"] {
             let mut params = rcgen::CertificateParams::default();

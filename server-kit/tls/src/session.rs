@@ -1,4 +1,4 @@
-//! A TLS connection that HTTP/2 reads and writes while others derive keys from its session (RFC 5705).
+//! A TLS connection that HTTP/2 reads and writes while other code derives keys from its session (RFC 5705).
 
 use std::io;
 use std::pin::Pin;
@@ -18,12 +18,12 @@ pub struct SharedStream(Arc<Mutex<TlsStream<TcpStream>>>);
 pub struct TlsSession(Weak<Mutex<TlsStream<TcpStream>>>);
 
 impl SharedStream {
-    /// Takes a connection after its handshake.
+    /// Wraps a connection after its handshake.
     pub fn new(stream: impl Into<TlsStream<TcpStream>>) -> Self {
         Self(Arc::new(Mutex::new(stream.into())))
     }
 
-    /// The session, for others.
+    /// Returns a handle to the session.
     pub fn session(&self) -> TlsSession {
         TlsSession(Arc::downgrade(&self.0))
     }

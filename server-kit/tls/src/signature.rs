@@ -31,8 +31,8 @@ impl SignatureVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        // A scheme of TLS 1.2 does not name the curve, so several may have to be tried, which only this function does. It
-        // refuses certificates below version 3.
+        // A TLS 1.2 scheme does not name the curve, so several may have to be tried. Only this function does that, but
+        // it rejects certificates older than version 3.
         verify_tls12_signature(message, certificate, signature, &self.0).or_else(|refusal| {
             self.verify_tls13(message, certificate, signature)
                 .map_err(|_| refusal)
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
     use crate::{Authorities, ServerInspector, server_name};
 
-    /// Takes every certificate.
+    /// Accepts every certificate.
     #[derive(Debug)]
     struct Lenient;
 
@@ -80,7 +80,7 @@ mod tests {
         }
     }
 
-    /// A handshake with a server that shows `certificate` and signs with `key`.
+    /// Performs a handshake with a server that presents `certificate` and signs with `key`.
     fn shake_hands(
         version: &'static SupportedProtocolVersion,
         certificate: &CertificateDer<'static>,
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_must_hold_the_key_of_its_certificate_whoever_judges_that() {
+    fn inspector_cannot_bypass_proof_of_key_possession() {
         let bad_signature = Err(Error::InvalidCertificate(CertificateError::BadSignature));
         for algorithm in [&PKCS_ED25519, &PKCS_ECDSA_P256_SHA256, &PKCS_RSA_SHA256] {
             let [own, other] = [(); 2].map(|()| KeyPair::generate_for(algorithm).unwrap());

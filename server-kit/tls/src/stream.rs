@@ -1,4 +1,4 @@
-//! A TLS connection to a server. Its errors have texts for users, since HTTP/2 passes on only the text.
+//! A TLS connection to a server. Its errors carry user-facing messages, because HTTP/2 propagates only the message.
 
 use std::io;
 use std::pin::Pin;
@@ -42,7 +42,7 @@ impl TlsConnection {
         self.certificate.as_ref()
     }
 
-    /// Its session, from which both ends can derive keys.
+    /// Returns the session, from which both ends can derive keys.
     pub fn session(&self) -> TlsSession {
         self.stream.session()
     }

@@ -1,9 +1,10 @@
-//! Finds characters that look like spaces but are none in YAML, as copies from web pages and documents have them.
+//! Finds characters that look like spaces but are not YAML whitespace. They are common in text copied from web pages
+//! and documents.
 
 use std::fmt;
 use std::ops::RangeInclusive;
 
-/// Such a character where YAML expects spaces.
+/// A space lookalike where YAML expects whitespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OddBlank {
     /// Counted from 1.
@@ -23,8 +24,8 @@ fn is_invisible(character: char) -> bool {
     matches!(character, '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}' | '\u{feff}')
 }
 
-/// The last one in `lines` (counted from 1) that changes the meaning: in the indentation, beside a colon, behind the dash of
-/// a list element, or at the end of the line.
+/// Returns the last lookalike in `lines` (1-based) that changes the meaning: in the indentation, next to a colon, after
+/// a list dash, or at the end of the line.
 pub fn find(text: &str, lines: RangeInclusive<usize>) -> Option<OddBlank> {
     // A file may begin with a byte-order mark.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
@@ -41,10 +42,10 @@ pub fn find(text: &str, lines: RangeInclusive<usize>) -> Option<OddBlank> {
     found.last()
 }
 
-/// The first one in a line, with its column.
+/// Returns the first significant lookalike in a line, with its column.
 fn in_line(line: &str) -> Option<(usize, char)> {
     let is_blank = |character: char| character.is_whitespace() || is_odd(character);
-    // The number of characters before the present blanks, and the last of them.
+    // The number of non-blank characters so far, and the last of them.
     let (mut count, mut last) = (0_usize, None);
     let mut odd = None;
     for (column, character) in (1..).zip(line.chars()) {
@@ -71,7 +72,7 @@ impl fmt::Display for OddBlank {
     }
 }
 
-/// Names the character, and says what to do.
+/// Describes the character and how to fix it.
 pub fn described(character: char) -> String {
     let name = match character {
         '\u{a0}' | '\u{202f}' => "a no-break space",
@@ -92,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn blanks_of_web_pages_are_found_where_they_change_the_meaning() {
+    fn significant_space_lookalikes_are_found() {
         for (text, place) in [
             ("A: 1\n\u{a0}\u{a0}B: 2", (2, 1)),
             ("  \u{a0}B: 2", (1, 3)),
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn blanks_within_texts_and_comments_are_left_alone() {
+    fn lookalikes_in_values_and_comments_are_ignored() {
         for text in [
             "A: Z\u{a0}B",
             "# A:\u{a0}1",
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_message_names_the_character_and_what_to_do() {
+    fn message_names_character_and_fix() {
         assert_eq!(
             find("A:\u{a0}1", 1..=1).unwrap().to_string(),
             "column 3 is a no-break space (U+00A0); replace it with an ordinary space, or delete it"

@@ -9,7 +9,7 @@ use crate::{
     BYTES_MAX, DEPTH_MAX, Document, Entry, Map, NODE_BYTES, Node, Scalar, Value, YamlError, YamlFault, blanks,
 };
 
-/// Reads the first document of `text`. With `checks_blanks`, refuses text without quotes that has odd blanks where they
+/// Parses the first document of `text`. With `checks_blanks`, rejects unquoted scalars with space lookalikes that
 /// change the meaning.
 pub(super) fn document(file: &Path, text: &str, checks_blanks: bool) -> Result<Document, YamlError> {
     let document = |root, second| Document {
@@ -35,7 +35,7 @@ pub(super) fn document(file: &Path, text: &str, checks_blanks: bool) -> Result<D
     }
     let (event, line) = builder.next()?;
     let root = builder.node(event, line)?;
-    // Another event than a second document or the end is a syntax error.
+    // Any event other than a second document or the end is a syntax error.
     builder.next()?;
     let second = match builder.next()? {
         (Event::DocumentStart(_), line) => Some(builder.next().map_or(line, |(_, line)| line)),
@@ -50,7 +50,7 @@ struct Builder<'a> {
     parser: Parser<'a, StrInput<'a>>,
     /// The values of anchors, by the parser's number.
     anchors: BTreeMap<usize, Node>,
-    /// Keys and list indexes that lead to the present node.
+    /// The keys and list indexes that lead to the current node.
     path: Vec<String>,
     bytes_left: usize,
     checks_blanks: bool,
@@ -75,10 +75,10 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Reports odd blanks, which are invisible to the user.
+    /// Reports space lookalikes, which the user cannot see.
     fn check_blanks(&self, first: usize, last: usize) -> Result<(), YamlError> {
         match blanks::find(self.text, first..=last) {
-            // The present path may be wrong because of the blank.
+            // The current path may be wrong because of the lookalike.
             Some(blank) => Err(YamlError {
                 path: String::new(),
                 ..self.wrong(blank.line, YamlFault::Syntax(blank.to_string()))
@@ -236,7 +236,7 @@ impl<'a> Builder<'a> {
     }
 }
 
-/// Whether a scalar is a text by its quotes or tag.
+/// Whether quotes or a tag mark a scalar as a string.
 fn is_quoted(style: ScalarStyle, tag: Option<&Tag>) -> bool {
     match tag {
         Some(tag) if tag.is_yaml_core_schema() => tag.suffix == "str",
@@ -244,7 +244,7 @@ fn is_quoted(style: ScalarStyle, tag: Option<&Tag>) -> bool {
     }
 }
 
-/// Whether a text without quotes has odd blanks.
+/// Whether an unquoted scalar contains space lookalikes.
 fn is_oddly_blank(event: &Event<'_>) -> bool {
     matches!(event, Event::Scalar(text, ScalarStyle::Plain, ..) if text.contains(blanks::is_odd))
 }

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
-/// Largest tree with aliases expanded: texts plus some bytes for each node. Real files stay far below a mebibyte.
+/// Maximum size of a tree with aliases expanded: its strings plus a fixed overhead per node. Real files are far below a
+/// mebibyte.
 pub const BYTES_MAX: usize = 16 << 20;
 /// Deepest nesting of maps and lists. Real files need about eight.
 pub const DEPTH_MAX: usize = 64;
@@ -11,9 +12,9 @@ pub const DEPTH_MAX: usize = 64;
 #[derive(Debug)]
 pub struct YamlError {
     pub file: PathBuf,
-    /// Counted from 1; none if the fault concerns the whole file.
+    /// The 1-based line, or `None` if the error concerns the whole file.
     pub line: Option<usize>,
-    /// The keys that lead to the fault, such as `PeerOrgs[0].Template.Count`; empty for the root.
+    /// The path to the error, such as `PeerOrgs[0].Template.Count`; empty for the root.
     pub path: String,
     pub fault: YamlFault,
 }
@@ -40,11 +41,11 @@ pub enum YamlFault {
     AliasOfItself,
     #[error("<< should be followed by a map, an alias of one, or a list of these")]
     Merge,
-    #[error("with its aliases written out the file is larger than {BYTES_MAX} bytes")]
+    #[error("the file exceeds {BYTES_MAX} bytes after expanding its aliases")]
     TooLarge,
     #[error("nested more than {DEPTH_MAX} deep")]
     TooDeep,
-    /// A fault that the reader of a key found.
+    /// An invalid value, reported by the caller.
     #[error("{0}")]
     Value(String),
 }

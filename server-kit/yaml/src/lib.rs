@@ -4,10 +4,10 @@
 //! read, parse ──> build (aliases, merge keys) ──> Document ──> Cursor: access with key path and line
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`blanks`] | characters that look like spaces |
-//! | [`pasted`] | text as editors save it and mail delivers it |
+//! | [`pasted`] | normalizes text altered by editors and mail clients |
 //! | [`typo`] | suggestions for unknown names |
 //!
 //! Types are not guessed: a scalar keeps its text and whether it was quoted, since the files that are read here
@@ -16,10 +16,10 @@
 //! * only the first document of a file is read;
 //! * duplicate keys are errors;
 //! * aliases are expanded, within [`BYTES_MAX`] and [`DEPTH_MAX`] for the whole tree;
-//! * merge keys (`<<`): a key given explicitly wins wherever it stands, also with null; of several merged maps the
-//!   first wins; maps inside are taken whole and not merged again.
+//! * merge keys (`<<`): an explicit key wins regardless of its position, even if null; among several merged maps the
+//!   first wins; nested maps are not merged recursively.
 //!
-//! Not here: the keys of a file.
+//! Out of scope: the keys of any particular file.
 
 pub mod blanks;
 mod build;
@@ -52,7 +52,7 @@ pub struct Node {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// A text, number, bool or null; its reader decides which.
+    /// A string, number, bool or null; the caller decides which.
     Scalar(Scalar),
     List(Vec<Node>),
     Map(Map),
@@ -62,7 +62,7 @@ pub enum Value {
 pub struct Scalar {
     /// The text, with escapes and folding resolved.
     pub text: String,
-    /// Whether it is certainly a text: quoted, a block, or tagged `!!str`.
+    /// Whether the scalar is definitely a string: quoted, a block, or tagged `!!str`.
     pub quoted: bool,
 }
 
@@ -139,7 +139,7 @@ pub fn parse(file: &Path, text: &str) -> Result<Document, YamlError> {
     build::document(file, text, true)
 }
 
-/// The same, but values may end with [odd blanks](blanks), which callers trim.
+/// Like [`parse`], but values may end with [space lookalikes](blanks), which the caller trims.
 pub fn parse_untrimmed(file: &Path, text: &str) -> Result<Document, YamlError> {
     build::document(file, text, false)
 }

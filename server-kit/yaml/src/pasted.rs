@@ -1,4 +1,4 @@
-//! Reads text as editors save it, and as it arrives through mail or a clipboard.
+//! Normalizes text that was altered by an editor, a mail client or a clipboard.
 
 use std::io;
 use std::path::Path;

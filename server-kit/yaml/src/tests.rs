@@ -8,7 +8,7 @@ fn parsed(text: &str) -> Document {
 
 fn refused(text: &str) -> String {
     match parse(Path::new("f.yaml"), text) {
-        Ok(document) => panic!("{text:?} was taken: {document:?}"),
+        Ok(document) => panic!("{text:?} was accepted: {document:?}"),
         Err(error) => error.to_string(),
     }
 }
@@ -48,7 +48,7 @@ fn scalars_keep_their_text_and_quotes() {
 }
 
 #[test]
-fn every_spelling_of_null_is_one_and_quotes_make_it_a_text() {
+fn all_null_spellings_are_null_unless_quoted() {
     assert_eq!(
         tree("{a: , b: ~, c: null, d: NULL, e: Null, f: 'null', g: \"\"}"),
         "{a: ~, b: ~, c: ~, d: ~, e: ~, f: 'null', g: ''}"
@@ -56,7 +56,7 @@ fn every_spelling_of_null_is_one_and_quotes_make_it_a_text() {
 }
 
 #[test]
-fn lines_are_those_of_the_file() {
+fn line_numbers_match_the_file() {
     let document = parsed("# head\na:\n  b:\n  c:\n    - 1\n    - 2\n");
     let root = document.root().unwrap();
     let a = root.get("a").unwrap().unwrap();
@@ -79,7 +79,7 @@ fn an_empty_file_differs_from_an_empty_document() {
 }
 
 #[test]
-fn only_the_first_document_counts() {
+fn only_first_document_is_read() {
     let text = "a: 1\n---\nb: [\n";
     assert_eq!(tree(text), "{a: 1}");
     assert_eq!(parsed(text).second_document(), Some(3));
@@ -87,7 +87,7 @@ fn only_the_first_document_counts() {
 }
 
 #[test]
-fn aliases_stand_for_a_copy_with_the_line_of_the_original() {
+fn alias_copies_value_and_keeps_anchor_line() {
     let text = "base: &B {x: 1}\nlist: [*B, &C two, *C]\n*C : three\n";
     assert_eq!(tree(text), "{base: {x: 1}, list: [{x: 1}, two, two], two: three}");
     let document = parsed("a: &A\n  x: 1\nb: *A\n");
@@ -96,7 +96,7 @@ fn aliases_stand_for_a_copy_with_the_line_of_the_original() {
 }
 
 #[test]
-fn an_alias_without_anchor_is_named() {
+fn unknown_alias_is_reported_by_name() {
     assert_eq!(
         refused("a: 1\nb: {c: [*Org9, 2]}\n"),
         "f.yaml:2: b.c: unknown alias *Org9: there is no &Org9 before it"
@@ -128,7 +128,7 @@ fn size_and_depth_are_accepted_up_to_their_limits() {
 }
 
 #[test]
-fn deep_nesting_is_refused_also_by_aliases() {
+fn deep_nesting_is_rejected_including_through_aliases() {
     assert!(refused(&"[".repeat(100)).contains("nested"));
     assert!(refused(&"- ".repeat(1000)).contains("nested"));
     let level = |level: usize| format!("a{level}: &a{level} [*a{}]\n", level - 1);
@@ -137,7 +137,7 @@ fn deep_nesting_is_refused_also_by_aliases() {
 }
 
 #[test]
-fn a_key_twice_is_refused_with_both_lines() {
+fn duplicate_key_error_names_both_lines() {
     assert_eq!(
         refused("a:\n  b: 1\n  c: 2\n  'b': 3\n"),
         "f.yaml:4: a.b: duplicate key, first used on line 2"
@@ -146,7 +146,7 @@ fn a_key_twice_is_refused_with_both_lines() {
 }
 
 #[test]
-fn explicit_keys_win_over_merged_ones_wherever_they_stand() {
+fn explicit_keys_override_merged_keys_in_any_position() {
     let base = "base: &B {x: 1, y: {p: 1, q: 2}, z: 3}\n";
     for (entry, shape) in [
         ("{<<: *B, x: 2}", "{x: 2, y: {p: 1, q: 2}, z: 3}"),
@@ -173,7 +173,7 @@ fn a_merged_null_is_not_filled_by_a_later_merge() {
 }
 
 #[test]
-fn merging_something_else_than_maps_is_refused() {
+fn merging_non_maps_is_rejected() {
     for text in [
         "a: {<<: 1}",
         "a: {<<: [{x: 1}, 2]}",
@@ -202,7 +202,7 @@ fn keys_are_found_exactly_or_in_any_letter_case() {
 }
 
 #[test]
-fn a_value_of_another_shape_is_an_error_with_its_place() {
+fn wrong_value_shape_is_reported_with_location() {
     let document = parsed("a: [1]\nb: text\n");
     let root = document.root().unwrap();
     let (a, b) = (root.get("a").unwrap().unwrap(), root.get("b").unwrap().unwrap());
@@ -243,7 +243,7 @@ fn broken_files_are_refused_with_their_line() {
 }
 
 #[test]
-fn what_only_looks_like_a_space_is_named_with_its_place() {
+fn space_lookalike_is_reported_with_location() {
     let blank = "is a no-break space (U+00A0); replace it with an ordinary space, or delete it";
     for (text, place) in [
         (
@@ -265,7 +265,7 @@ fn what_only_looks_like_a_space_is_named_with_its_place() {
 }
 
 #[test]
-fn what_is_no_text_or_not_there_is_named() {
+fn binary_or_missing_file_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("f.yaml");
     assert!(read(&file).unwrap_err().to_string().contains("cannot be read"));
@@ -284,12 +284,12 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_text_makes_it_panic(text in any::<String>()) {
+    fn arbitrary_text_does_not_panic(text in any::<String>()) {
         let _ = parse(Path::new("f"), &text);
     }
 
     #[test]
-    fn no_text_of_yaml_marks_makes_it_panic(text in "[-a1:?,{}\\[\\]&*!|>'\"%@`#<~. \\n\\t]{0,60}") {
+    fn arbitrary_yaml_punctuation_does_not_panic(text in "[-a1:?,{}\\[\\]&*!|>'\"%@`#<~. \\n\\t]{0,60}") {
         let _ = parse(Path::new("f"), &text);
     }
 }

@@ -14,7 +14,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_name_that_is_few_letters_off_was_probably_meant() {
+    fn only_similar_names_are_suggested() {
         let known = ["Listen.Address", "Listen.Port"];
         assert_eq!(nearest("listen.adress", known), Some("Listen.Address"));
         assert_eq!(nearest("Listen.Prot", known), Some("Listen.Port"));

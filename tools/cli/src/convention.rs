@@ -39,7 +39,7 @@ pub fn command<P: CommandFactory>() -> Command {
 /// Parses the arguments of this process and selects the output format.
 ///
 /// # Errors
-/// Returns the exit status after printing help, the version, or a usage error. That of a usage error is `usage_status`.
+/// Returns the exit status after printing help, the version, or a usage error. A usage error returns `usage_status`.
 pub fn parse<P: Parser>(usage_status: u8) -> Result<P, ExitCode> {
     crate::pasted::warn_about_arguments();
     let arguments: Vec<_> = std::env::args_os().collect();
@@ -63,7 +63,7 @@ fn wants_json(matches: &clap::ArgMatches) -> bool {
     matches.get_flag(JSON)
 }
 
-/// For a command line that does not parse.
+/// Detects `--json` in a command line that failed to parse.
 fn mentions_json(arguments: &[OsString]) -> bool {
     let mut flags = arguments.iter().take_while(|argument| *argument != "--");
     flags.any(|flag| flag == "--json")

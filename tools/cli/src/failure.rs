@@ -1,7 +1,7 @@
-//! Why a command failed, what to do next, and the status to exit with.
+//! Command failures, with a cause, a next step and an exit status.
 //!
-//! `?` turns every error into a [`Failure`]. What users can do about an error depends on the program, which says so in one
-//! function: [`explain_with`].
+//! `?` converts any error into a [`Failure`]. The advice for an error depends on the binary, which registers it with
+//! [`explain_with`].
 
 use std::error::Error;
 use std::fmt::{self, Display};
@@ -16,20 +16,20 @@ const FAILED: u8 = 1;
 pub const USAGE: u8 = 2;
 /// Exit status of a command that has found problems.
 const PROBLEMS: u8 = 3;
-/// What shells show for a program that SIGINT ended.
+/// The exit status that shells report after SIGINT.
 const INTERRUPTED: u8 = 130;
 
-/// Makes a failure with a hint of an error that the program knows. Others speak for themselves.
+/// Converts a known error into a failure with a hint. Returns `None` for errors that need no hint.
 pub type Explain = fn(&(dyn Error + 'static)) -> Option<Failure>;
 
 static EXPLAIN: OnceLock<Explain> = OnceLock::new();
 
-/// Sets how this program explains errors. The first call counts.
+/// Sets the function that explains errors. Only the first call has an effect.
 pub fn explain_with(explain: Explain) {
     let _ = EXPLAIN.set(explain);
 }
 
-/// Why a command failed. An empty message means that everything was said already.
+/// A command failure. An empty message means that the error was already printed.
 #[derive(Debug)]
 pub struct Failure {
     message: String,
@@ -52,7 +52,7 @@ impl Failure {
         Self::new(message).with_status(USAGE)
     }
 
-    /// A signal ended the command before everything was done: exit status 130.
+    /// A signal interrupted the command: exit status 130.
     pub fn interrupted(message: impl Display) -> Self {
         Self::new(message).with_status(INTERRUPTED)
     }
@@ -62,14 +62,14 @@ impl Failure {
         Self::silent().with_status(PROBLEMS)
     }
 
-    /// What went wrong was printed already: exit status 1.
+    /// The error was already printed: exit status 1.
     pub fn silent() -> Self {
         Self::new("")
     }
 
     /// A file or folder cannot be read or written.
     pub fn file(path: &Path, error: &io::Error) -> Self {
-        Self::new(format!("{}: {error}", path.display())).hint("check the path, and who may use it")
+        Self::new(format!("{}: {error}", path.display())).hint("check the path and its permissions")
     }
 
     /// A file cannot be read.
@@ -77,9 +77,9 @@ impl Failure {
         let failure = Self::new(format!("cannot read {}: {error}", path.display()));
         match error.kind() {
             io::ErrorKind::NotFound => {
-                failure.hint("check the path; relative ones start from the working folder")
+                failure.hint("check the path; relative paths are resolved from the working directory")
             }
-            io::ErrorKind::PermissionDenied => failure.hint("check who may read it"),
+            io::ErrorKind::PermissionDenied => failure.hint("check the file's permissions"),
             _ => failure,
         }
     }
@@ -89,7 +89,7 @@ impl Failure {
         Self { status, ..self }
     }
 
-    /// Says what to do next.
+    /// Sets the suggested next step.
     #[must_use]
     pub fn hint(self, hint: impl Display) -> Self {
         let hint = Some(hint.to_string());
@@ -103,7 +103,7 @@ impl Failure {
         self
     }
 
-    /// Says this in place of the message.
+    /// Replaces the message.
     #[must_use]
     pub fn with_message(self, message: String) -> Self {
         Self { message, ..self }
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_become_failures_as_the_program_explains_them() {
+    fn errors_convert_using_registered_explanation() {
         explain_with(explain);
         let failure = Failure::from(io::Error::other("no disk"));
         assert_eq!(

@@ -1,12 +1,12 @@
-//! What the command lines of `orderer`, `ordain` and `ordain-agent` share.
+//! Command-line support shared by `orderer`, `ordain` and `ordain-agent`.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`convention`] | the shared flags, and parsing |
-//! | [`failure`] | why a command failed, what to do next, and the exit status |
+//! | [`failure`] | failures with a cause, a next step and an exit status |
 //! | [`output`] | results on standard output: text, JSON |
 //! | [`table`] | rows in columns, colours |
-//! | [`prompt`] | asking before something that cannot be undone |
+//! | [`prompt`] | confirmation of irreversible actions |
 //! | [`pasted`] | warnings about invisible and typographic characters in arguments |
 //! | [`progress`] | progress bars |
 //! | [`manual`] | completions and man pages, and the rules for help texts |

@@ -1,4 +1,4 @@
-//! Completions and man pages, made from the definition that parses the command line; and the rules for help texts.
+//! Generates completions and man pages from the command-line definition, and checks help texts.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -52,8 +52,8 @@ fn write_tree(command: &Command, source: &str, folder: &Path) -> io::Result<()> 
     fs::write(folder.join(page.get_filename()), text)
 }
 
-/// For tests: panics unless every command has a description and an example with its full name, and every argument is
-/// explained and has a flag of its own.
+/// Test helper: panics unless every command has a description and an example with its full name, and every argument has
+/// help text and a unique flag.
 pub fn check_help(program: &Command) {
     for command in program.get_subcommands() {
         check_command(command, program.get_name());
@@ -80,7 +80,7 @@ fn check_command(command: &Command, parent: &str) {
     assert!(help.contains(&name), "{name} is not in its example:\n{help}");
     for argument in command.get_arguments() {
         let id = argument.get_id();
-        assert!(argument.get_help().is_some(), "{name}: {id} is not explained");
+        assert!(argument.get_help().is_some(), "{name}: {id} has no help text");
     }
     check_flags(command.clone(), &name);
     for inner in command.get_subcommands() {
@@ -97,7 +97,7 @@ fn check_flags(mut command: Command, name: &str) {
         let long = argument.get_long_and_visible_aliases().unwrap_or_default();
         let short = short.into_iter().map(String::from);
         for flag in short.chain(long.into_iter().map(str::to_owned)) {
-            assert!(!flags.contains(&flag), "{name}: {flag} is two arguments");
+            assert!(!flags.contains(&flag), "{name}: {flag} is used by two arguments");
             flags.insert(flag);
         }
     }
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn each_command_that_is_shown_has_a_page() {
+    fn each_visible_command_has_man_page() {
         let folder = tempfile::tempdir().unwrap();
         let pages = folder.path().join("not/yet");
         write_pages(program(), &pages).unwrap();
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn completions_know_the_flags_of_inner_commands() {
+    fn completions_include_subcommand_flags() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let script = completions(program(), shell);
             assert!(script.contains("fetch") && script.contains("from"), "{script}");

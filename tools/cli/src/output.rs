@@ -1,4 +1,4 @@
-//! Results on standard output. A reader that has seen enough, such as `head`, ends a command with status 0.
+//! Prints results to standard output. If the reader closes the pipe, as `head` does, the command exits with status 0.
 
 use std::fmt::Display;
 use std::io::{self, Write as _};

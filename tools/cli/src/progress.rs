@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// A bar on standard error; a hidden one if that is not a terminal. `template` is one of `indicatif`.
+/// Creates a progress bar on standard error, hidden if that is not a terminal. `template` uses `indicatif` syntax.
 pub fn bar(length: u64, template: &str) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();

@@ -1,4 +1,4 @@
-//! Asking before something that cannot be undone.
+//! Confirmation prompts for irreversible actions.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
@@ -7,7 +7,7 @@ use crate::Failure;
 /// Asks on the terminal "`question`? \[y/N\]". Any answer but yes is a failure with the message `refused`.
 pub fn confirm(question: &str, refused: &str) -> Result<(), Failure> {
     eprint!("{question}? [y/N] ");
-    let failed = |error| Failure::new(format!("cannot ask: {error}"));
+    let failed = |error| Failure::new(format!("cannot prompt for confirmation: {error}"));
     io::stderr().flush().map_err(failed)?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).map_err(failed)?;

@@ -7,9 +7,9 @@ use std::io::{self, IsTerminal as _};
 pub enum Color {
     #[default]
     None,
-    /// For headings.
+    /// Used for headings.
     Faint,
-    /// Good.
+    /// Indicates success.
     Green,
     /// A warning.
     Yellow,
@@ -18,7 +18,7 @@ pub enum Color {
 }
 
 impl Color {
-    /// `text` in this colour; as it is unless `colors` are wanted.
+    /// Returns `text` in this colour, or unchanged if `colors` is false.
     pub fn paint(self, text: &str, colors: bool) -> String {
         if !colors {
             return text.to_owned();

@@ -1,7 +1,7 @@
-//! The program `orderer` as a child process.
+//! Runs `orderer` as a child process.
 //!
-//! It never outlives this process: dropping a [`Node`] kills it, and if this process is killed, the node's standard
-//! input ends, upon which it stops by itself ([`stop_with_parent`]).
+//! The child never outlives this process. Dropping a [`Node`] kills it, and if this process is killed, the node's
+//! standard input closes and the node stops ([`stop_with_parent`]).
 
 use std::io;
 use std::os::unix::process::ExitStatusExt as _;
@@ -15,11 +15,11 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::log::Log;
 use crate::process::{POLL_INTERVAL, Process, READY, node_command};
 
-/// In the node's folder.
+/// The name of the log file in the node's folder.
 pub const LOG_FILE: &str = "orderer.log";
-/// Longer than a node allows itself: one that takes longer hangs.
+/// Longer than the node's own shutdown timeout, so a node that exceeds it has hung.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(13);
-/// Recovery of a large data folder after a crash takes longest.
+/// Long enough to recover a large data directory after a crash.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// Log lines shown with an error.
 const LOG_TAIL_LINES: usize = 12;
@@ -34,9 +34,9 @@ pub enum NodeError {
     },
     #[error(transparent)]
     Exited(#[from] UnexpectedExit),
-    #[error("{name} does not serve after {} s", START_TIMEOUT.as_secs())]
+    #[error("{name} is not ready after {} s", START_TIMEOUT.as_secs())]
     NotReady { name: String, log: LogTail },
-    #[error("{name} did not stop in order: {status}")]
+    #[error("{name} did not shut down cleanly: {status}")]
     Stop {
         name: String,
         status: String,
@@ -89,8 +89,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts `program`, an `orderer`, with the `orderer.yaml` in `folder`, and waits until it serves. `name` is for
-    /// messages.
+    /// Starts the `orderer` binary `program` with the `orderer.yaml` in `folder`, and waits until it is ready. `name`
+    /// is used in messages.
     pub async fn start(program: &Path, name: &str, folder: &Path) -> Result<Self, NodeError> {
         let node = Self::spawn(program, name, folder)?;
         tokio::select! {
@@ -100,7 +100,7 @@ impl Node {
         Ok(node)
     }
 
-    /// Does not wait.
+    /// Starts the node without waiting for it to be ready.
     pub fn spawn(program: &Path, name: &str, folder: &Path) -> Result<Self, NodeError> {
         let error = |path: &Path| {
             let path = path.to_owned();
@@ -117,12 +117,12 @@ impl Node {
         })
     }
 
-    /// None if it has exited.
+    /// Returns `None` if the process has exited.
     pub fn process_id(&self) -> Option<u32> {
         matches!(self.process.ended(), Ok(None)).then(|| self.process.id())
     }
 
-    /// Waits until it serves. Does not notice an exit; [`exited`](Self::exited) does.
+    /// Waits until the node is ready. Does not detect an exit; use [`exited`](Self::exited) for that.
     pub fn ready(&self) -> impl Future<Output = Result<(), NodeError>> + use<> {
         let (name, log) = (self.name.clone(), self.process.log().clone());
         async move {
@@ -138,7 +138,7 @@ impl Node {
         }
     }
 
-    /// Waits until the process exits by itself.
+    /// Waits until the process exits on its own.
     pub async fn exited(&self) -> UnexpectedExit {
         UnexpectedExit {
             name: self.name.clone(),
@@ -191,8 +191,8 @@ fn describe(ended: io::Result<ExitStatus>) -> String {
     }
 }
 
-/// Called by the child: sends itself SIGTERM when its standard input ends. That is a pipe from the parent, which
-/// closes however the parent ends.
+/// Called by the child: sends itself SIGTERM when its standard input closes. Standard input is a pipe from the parent,
+/// which closes however the parent exits.
 pub fn stop_with_parent() {
     std::thread::spawn(|| {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
@@ -207,18 +207,19 @@ mod tests {
 
     use super::*;
 
-    /// A shell script in place of the program.
+    /// Installs a shell script as a stand-in for the binary.
     fn program(folder: &Path, script: &str) -> PathBuf {
         let (text, path) = (folder.join("script"), folder.join("orderer"));
         fs::write(&text, format!("#!/bin/sh\n{script}\n")).unwrap();
-        // Another process writes it: the child of another test may inherit an open file, which then cannot be run.
+        // Write the file from another process: a child of a concurrent test could inherit the open file, which would
+        // make it unexecutable.
         let installed = Command::new("install").arg(&text).arg(&path).status();
         assert!(installed.unwrap().success());
         path
     }
 
     #[tokio::test]
-    async fn a_node_is_started_until_it_serves_and_stopped_in_order() {
+    async fn node_starts_and_stops_cleanly() {
         let folder = tempfile::tempdir().unwrap();
         let script = format!("trap 'exit 0' TERM; echo \"$@: {READY}\" >&2; while :; do sleep 0.01; done");
         let node = Node::start(&program(folder.path(), &script), "orderer1", folder.path()).await;
@@ -228,7 +229,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_ends_before_it_serves_is_an_error_with_its_log() {
+    async fn early_exit_error_includes_log() {
         let folder = tempfile::tempdir().unwrap();
         let program = program(folder.path(), "echo no settings >&2; exit 3");
         let error = Node::start(&program, "orderer1", folder.path())
@@ -239,7 +240,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_program_that_is_missing_is_named() {
+    async fn missing_binary_is_reported() {
         let folder = tempfile::tempdir().unwrap();
         let program = folder.path().join("orderer");
         let error = Node::spawn(&program, "orderer1", folder.path()).unwrap_err();

@@ -52,7 +52,7 @@ pub fn free() -> io::Result<u16> {
     static TRIED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     for _ in 0..TRIES_MAX {
         let port = rand::random_range(RANGE);
-        // Before the probe, which could keep a node that starts from listening there.
+        // Record the port before probing it, because a repeated probe could block a starting node from binding it.
         if !TRIED.lock().insert(port) {
             continue;
         }
@@ -64,7 +64,7 @@ pub fn free() -> io::Result<u16> {
     Err(io::ErrorKind::AddrInUse.into())
 }
 
-/// Whether `port` of 127.0.0.1 is free. Other errors than a port in use are left for the node to report.
+/// Whether `port` is free on 127.0.0.1. Errors other than "address in use" are left for the node to report.
 pub fn is_free(port: u16) -> bool {
     match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
         Ok(_) => true,

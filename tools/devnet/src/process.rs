@@ -13,14 +13,13 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::log::Log;
 
-/// Logged by a node when it serves.
+/// Logged by a node when it is ready.
 pub const READY: &str = "Beginning to serve requests";
 
 /// How often processes and their logs are polled.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Makes the command that runs `program` as a node with the `orderer.yaml` in `folder`. The caller adds the
-/// arguments.
+/// Builds the command that runs `program` as a node with the `orderer.yaml` in `folder`. The caller adds the arguments.
 ///
 /// The node's standard input is a pipe that closes when this process ends.
 pub fn node_command(program: &Path, folder: &Path) -> Command {
@@ -29,9 +28,9 @@ pub fn node_command(program: &Path, folder: &Path) -> Command {
         .current_dir(folder)
         .env("FABRIC_CFG_PATH", ".")
         .stdin(Stdio::piped())
-        // Its own process group, so that Ctrl-C reaches only this process.
+        // Use a separate process group, so that Ctrl-C reaches only this process.
         .process_group(0);
-    // Variables of the shell may be meant for another node.
+    // Inherited variables may be intended for another node.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|name| name.starts_with("ORDERER_")) {
             command.env_remove(name);
@@ -67,7 +66,7 @@ impl Process {
         &self.log
     }
 
-    /// None while it runs.
+    /// Returns the exit status, or `None` while the process is running.
     pub fn ended(&self) -> io::Result<Option<ExitStatus>> {
         self.child.lock().try_wait()
     }
@@ -95,7 +94,7 @@ impl Process {
         let mut watcher = self.log.watch(text);
         let deadline = Instant::now() + time_max;
         loop {
-            // Before the log is read, which then has everything that the process wrote.
+            // Check before reading the log, so that the read sees everything that the process wrote.
             let is_over = Instant::now() > deadline || !matches!(self.ended(), Ok(None));
             if watcher.is_found() {
                 return true;
@@ -122,7 +121,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Fails if it has exited by itself.
+        // Fails if the process has already exited.
         let _ = self.kill();
     }
 }
@@ -140,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_process_says_is_waited_for_until_it_ends() {
+    fn wait_for_finds_output_until_process_exits() {
         let folder = tempfile::tempdir().unwrap();
         let process = shell(&folder, "echo it serves >&2; read line; echo it ends >&2; exit 3");
         assert!(process.wait_for("it serves", LONG));
@@ -155,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_takes_signals_and_goes_with_its_owner() {
+    fn process_receives_signals_and_dies_on_drop() {
         let folder = tempfile::tempdir().unwrap();
         let process = shell(
             &folder,

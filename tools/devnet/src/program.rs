@@ -1,10 +1,10 @@
-//! The project's other programs, which are installed in the same folder.
+//! Locates the project's other binaries, which are installed in the same directory.
 
 use std::path::{Path, PathBuf};
 
 use crate::shell;
 
-/// The program `name` next to this one, or else its bare name, to be found on the PATH.
+/// Returns the path of the binary `name` next to this one, or else the bare name for a PATH lookup.
 pub fn find(name: &str) -> PathBuf {
     sibling(name).unwrap_or_else(|| name.into())
 }

@@ -25,7 +25,7 @@ use super::roots::{self, Roots};
 /// Turns TCP connections into [`Connection`]s, with or without TLS. Clones share the configuration.
 #[derive(Clone)]
 pub struct Acceptor {
-    /// None: plain text.
+    /// `None` for plaintext.
     tls: Option<Arc<Tls>>,
     handshake_time_max: Duration,
 }
@@ -36,9 +36,9 @@ struct Tls {
     /// The protocol for ALPN.
     protocol: &'static [u8],
     pair: Arc<OwnPair>,
-    /// The authorities for client certificates. Its lock also guards changes of the configuration.
+    /// The CAs for client certificates. This lock also serializes configuration changes.
     roots: Mutex<Roots>,
-    /// What all configurations have in common.
+    /// The part shared by all configurations.
     beginning: ConfigBuilder<ServerConfig, WantsVerifier>,
     /// The configuration for new connections.
     current: ArcSwap<ServerConfig>,
@@ -47,21 +47,21 @@ struct Tls {
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
     /// The client took longer than `General.ConnectionTimeout`.
-    #[error("no TLS handshake within {0:?}")]
+    #[error("TLS handshake timed out after {0:?}")]
     TooSlow(Duration),
     #[error("{}", connection_fault(.0, Side::Client))]
     Failed(std::io::Error),
 }
 
 impl Acceptor {
-    /// For gRPC listeners: verifies client certificates if they are required, and otherwise accepts any. Without `tls`:
-    /// plain text.
+    /// Creates an acceptor for a gRPC listener, which verifies client certificates if they are required and otherwise
+    /// accepts any. Uses plaintext without `tls`.
     pub fn for_grpc(tls: Option<&ServerTls>, handshake_time_max: Duration) -> Result<Self, TlsError> {
         let pair = tls.map(OwnPair::of_listener).transpose()?;
         Self::for_grpc_showing(tls.zip(pair.map(Arc::new)), handshake_time_max)
     }
 
-    /// The same with a certificate that may be used elsewhere as well.
+    /// Like [`for_grpc`](Self::for_grpc), with a certificate that may be shared with other users.
     pub fn for_grpc_showing(
         tls: Option<(&ServerTls, Arc<OwnPair>)>,
         handshake_time_max: Duration,
@@ -70,8 +70,8 @@ impl Acceptor {
         Self::new(tls, unverified, b"h2", handshake_time_max)
     }
 
-    /// For HTTP listeners (admin, operations): verifies client certificates, which may be missing unless they are required.
-    /// Without `tls`: plain text.
+    /// Creates an acceptor for an HTTP listener (admin, operations), which verifies client certificates. They are
+    /// optional unless required by the settings. Uses plaintext without `tls`.
     pub fn for_http(tls: Option<&ServerTls>, handshake_time_max: Duration) -> Result<Self, TlsError> {
         if tls.is_some_and(|tls| tls.client_auth_required && tls.client_root_cas.is_empty()) {
             return Err(TlsError::NoClientRoots);
@@ -108,7 +108,7 @@ impl Acceptor {
 
     /// Reads the files again, for new connections.
     ///
-    /// On an error nothing changes.
+    /// The configuration is unchanged on error.
     pub fn reload(&self) -> Result<(), TlsError> {
         match &self.tls {
             Some(tls) => tls.reload(),
@@ -116,7 +116,7 @@ impl Acceptor {
         }
     }
 
-    /// Replaces the authorities for client certificates that come from channel configs; those of the files stay.
+    /// Replaces the client CAs from channel configs. The CAs from files are kept.
     pub fn set_channel_roots(&self, roots: Vec<CertificateDer<'static>>) {
         if let Some(tls) = &self.tls {
             let mut held = tls.roots.lock();
@@ -129,7 +129,7 @@ impl Acceptor {
         self.tls.is_some()
     }
 
-    /// When the certificate for new connections expires; none without TLS.
+    /// Returns the expiry time of the certificate for new connections, or `None` without TLS.
     pub fn certificate_end(&self) -> Option<SystemTime> {
         end_of(&self.tls.as_ref()?.pair.certificate())
     }
@@ -197,7 +197,7 @@ impl Tls {
     }
 }
 
-/// Expired certificates are used all the same: clients with a time shift accept them.
+/// An expired certificate is still served, because clients with a time shift accept it.
 fn config(
     beginning: ConfigBuilder<ServerConfig, WantsVerifier>,
     pair: &Arc<OwnPair>,

@@ -8,12 +8,12 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use super::roots::Roots;
 
-/// What a listener demands of client certificates.
+/// A listener's policy for client certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientCertificates {
     /// Any certificate, or none. The client must still hold its key, which the handshake proves.
     Unverified,
-    /// None, or a valid one.
+    /// A certificate is optional, but verified if presented.
     VerifiedIfShown,
     Required,
 }
@@ -21,7 +21,7 @@ pub enum ClientCertificates {
 #[derive(Debug)]
 pub(super) struct Verifier {
     clients: ClientCertificates,
-    /// None: certificates are not verified.
+    /// `None` if certificates are not verified.
     authorities: Option<Authorities>,
     signatures: SignatureVerifier,
 }

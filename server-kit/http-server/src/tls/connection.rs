@@ -20,7 +20,7 @@ use crate::window::ReceiveWindow;
 pub struct Connection {
     stream: Stream,
     peer: Peer,
-    /// None: the listener has no limit.
+    /// `None` if the listener has no connection limit.
     slot: Option<ConnectionSlot>,
 }
 
@@ -28,7 +28,7 @@ pub struct Connection {
 #[derive(Debug)]
 pub enum ConnectionSlot {
     Served(OwnedSemaphorePermit),
-    /// Above the limit: the client only gets a refusal.
+    /// The connection exceeds the limit, and is kept only to send a rejection.
     Surplus(OwnedSemaphorePermit),
 }
 
@@ -42,7 +42,7 @@ enum Stream {
 #[derive(Clone, Debug)]
 pub struct Peer {
     pub remote_addr: SocketAddr,
-    /// The client's certificate chain in DER, empty if it showed none. Only some listeners verify it
+    /// The client's certificate chain in DER, empty if it presented none. Only some listeners verify it
     /// ([`ClientCertificates`](super::ClientCertificates)).
     pub certificates: Arc<[CertificateDer<'static>]>,
     /// The TLS session; none without TLS.

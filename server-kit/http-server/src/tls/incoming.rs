@@ -19,7 +19,7 @@ use tokio::task::AbortHandle;
 use super::acceptor::{Acceptor, HandshakeError};
 use super::connection::{Connection, ConnectionSlot, remote_addr};
 
-/// Connections above the limit that get a refusal at a time; others are closed at once.
+/// Maximum number of excess connections being rejected concurrently. Further ones are closed immediately.
 const SURPLUS_MAX: usize = 64;
 
 /// Accepted connections that may wait for the server.
@@ -28,22 +28,22 @@ const READY_MAX: usize = 64;
 /// Connections that the operating system queues until they are accepted.
 const BACKLOG: i32 = 1024;
 
-/// Pause after an accept that failed for lack of resources, such as file descriptors.
+/// Delay after an accept fails for lack of resources, such as file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long the system may keep the ports of a process that was killed just before this one started.
+/// How long the OS may keep the ports of a process that was killed just before this one started.
 const RELEASE_TIME_MAX: Duration = Duration::from_secs(3);
 pub(super) const RELEASE_POLL: Duration = Duration::from_millis(50);
-/// A lack of resources lasts, and fails twenty times a second.
+/// Resource exhaustion persists, and would otherwise be logged twenty times per second.
 const ACCEPT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub struct Bounds {
     pub connections: usize,
-    /// Concurrent handshakes; further connections wait in the system's backlog. Slow clients can delay others by one
-    /// handshake time at most.
+    /// Maximum number of concurrent handshakes; further connections wait in the OS backlog. Slow clients can delay
+    /// others by at most one handshake timeout.
     pub handshakes: usize,
-    /// Longest time for the headers of a request.
+    /// Timeout for receiving request headers.
     pub header_time: Duration,
     /// Counts connections above the limit.
     pub refused: Counter,
@@ -219,7 +219,7 @@ impl ConnectionSlots {
         }
     }
 
-    /// None: close the connection at once.
+    /// Returns `None` if the connection must be closed immediately.
     fn take(&self) -> Option<ConnectionSlot> {
         if let Ok(permit) = Arc::clone(&self.served).try_acquire_owned() {
             return Some(ConnectionSlot::Served(permit));
@@ -230,7 +230,7 @@ impl ConnectionSlots {
     }
 }
 
-/// Whether the client has gone before its connection was accepted, which is no fault of the listener.
+/// Whether the client disconnected before its connection was accepted, which is not a listener error.
 fn is_about_one_connection(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(
@@ -239,8 +239,9 @@ fn is_about_one_connection(error: &io::Error) -> bool {
     )
 }
 
-/// Performs the handshake. Logs repeated failures a few times only: clients with a wrong certificate retry for ever. Holds
-/// both permits until the connection is handed over, so that waiting ones count.
+/// Performs the handshake. Repeated failures are rate-limited in the log, because clients with a wrong certificate
+/// retry indefinitely. Holds both permits until the connection is handed over, so that queued connections count against
+/// the limits.
 async fn shake_hands(
     stream: TcpStream,
     acceptor: Acceptor,
@@ -253,7 +254,7 @@ async fn shake_hands(
         Some(address) => (address.ip().to_string(), address.to_string()),
         None => ("unknown".to_owned(), "unknown".to_owned()),
     };
-    // Without this, a client that waits for each answer would wait 40 ms longer.
+    // Without this, a client that waits for each response would see 40 ms of extra latency.
     let _ = stream.set_nodelay(true);
     match acceptor.accept(stream).await {
         Ok(mut connection) => {
@@ -272,7 +273,7 @@ async fn shake_hands(
     }
 }
 
-/// Port scans and load balancers connect and disconnect at once.
+/// Port scanners and load balancers disconnect immediately after connecting.
 fn is_hang_up(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, NotConnected, UnexpectedEof};
     matches!(

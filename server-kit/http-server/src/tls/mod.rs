@@ -8,11 +8,11 @@
 //!                                  └── Roots: authorities for clients ────┴─ `set_channel_roots()` from channel configs
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`acceptor`] | [`Acceptor`]: rustls configuration, reload, handshake |
 //! | [`own_pair`] | [`OwnPair`]: a certificate with its key |
-//! | [`roots`] | authorities from files and channel configs |
+//! | [`roots`] | CAs from files and channel configs |
 //! | [`files`] | reading of PEM files |
 //! | [`clients`] | verification of client certificates |
 //! | [`connection`] | [`Connection`] and [`Peer`] |
@@ -21,7 +21,7 @@
 //! TLS 1.2 and 1.3; keys are ECDSA, Ed25519 or RSA. Rules: `docs/spec/dropin.md` §1.2.
 //! Sessions are not resumed: that would skip the check of the client's certificate.
 //!
-//! Not here: outgoing connections, the rules for certificates (`ordain_tls::authorities`), and authorisation.
+//! Out of scope: outgoing connections, certificate validation rules (`ordain_tls::authorities`), and authorisation.
 
 pub mod acceptor;
 pub mod clients;
@@ -44,7 +44,7 @@ pub use connection::{Connection, Peer};
 pub use incoming::{Bounds, Incoming, bind};
 pub use own_pair::OwnPair;
 
-/// Why the TLS files of a listener are unusable.
+/// An error in a listener's TLS files.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error("cannot read {}: {source}", .file.display())]
@@ -58,15 +58,17 @@ pub enum TlsError {
     },
     #[error("{}: {what}", .file.display())]
     Broken { file: PathBuf, what: String },
-    /// Certificate and key do not match, or TLS does not know their type.
+    /// The certificate and key do not match, or their type is unsupported.
     #[error("certificate {} with key {}: {}", .certificate.display(), .private_key.display(), pair_fault(.source))]
     Pair {
         certificate: PathBuf,
         private_key: PathBuf,
         source: rustls::Error,
     },
-    /// Client certificates are required, but there are no authorities to verify them.
-    #[error("client certificates are required, but no client root CA is configured: nobody could connect")]
+    /// Client certificates are required, but there are no CAs to verify them.
+    #[error(
+        "client certificates are required, but no client root CA is configured, so no client could connect"
+    )]
     NoClientRoots,
     #[error("TLS: {0}")]
     Library(rustls::Error),

@@ -1,7 +1,7 @@
 //! The certificates of this program with their keys, in memory.
 //!
-//! Other nodes may know the program by its public key. Then a new key in the files waits for a restart or for
-//! [`OwnPair::switch_to`], so that there is time to announce it first.
+//! Other nodes may identify this process by its public key. In that case, a new key in the files takes effect only on
+//! restart or with [`OwnPair::switch_to`], so that it can be announced first.
 
 use std::sync::Arc;
 
@@ -17,16 +17,16 @@ use x509_parser::x509::X509Version;
 
 use super::{TlsError, files};
 
-/// Why servers cannot use a certificate of an older version.
-const OLDER_VERSION: &str = "it is of X.509 version 1, which has no subjectAltName, so no client and no other orderer accepts \
-                             it. Have it issued again for the same key with the names that they dial: openssl x509 -req \
-                             makes one of version 3 with -extfile FILE, where FILE has subjectAltName = DNS:HOST";
+/// Explains why servers cannot use an X.509 version 1 certificate.
+const OLDER_VERSION: &str = "the certificate is X.509 version 1, which has no subjectAltName, so clients and other orderers reject it. \
+     Reissue it for the same key with the host names that they dial: openssl x509 -req creates a version 3 \
+     certificate with -extfile FILE, where FILE has subjectAltName = DNS:HOST";
 
 /// A certificate with its key.
 #[derive(Debug)]
 pub struct OwnPair {
     files: CertificatePair,
-    /// Why a new key needs a restart; none: it does not.
+    /// The reason why a new key requires a restart, or `None` if it does not.
     known_by_key: Option<&'static str>,
     shown: ArcSwap<CertifiedKey>,
     /// The certificate in the files, if it needs a restart.
@@ -43,12 +43,12 @@ impl OwnPair {
         })
     }
 
-    /// For a listener: new files may bring a new key.
+    /// Loads a listener's pair, whose key may change on reload.
     pub fn of_listener(tls: &ServerTls) -> Result<Self, TlsError> {
         Self::read(tls.pair(), None)
     }
 
-    /// For a certificate whose key others know: a new key needs a restart, and the log gives `reason`.
+    /// Loads a pair whose key identifies this node to others. A new key requires a restart, and `reason` is logged.
     pub fn known_by_key(files: CertificatePair, reason: &'static str) -> Result<Self, TlsError> {
         Self::read(files, Some(reason))
     }
@@ -96,7 +96,7 @@ impl OwnPair {
 
     /// Reads the files again. If a new key needs a restart, keeps the old one and logs a warning once.
     ///
-    /// On an error nothing changes.
+    /// The pair in use is unchanged on error.
     pub fn renew(&self) -> Result<(), TlsError> {
         let found = certified(&self.files)?;
         let mut waiting = self.waiting.lock();
@@ -109,7 +109,7 @@ impl OwnPair {
         if *waiting != certificate {
             let file = self.files.certificate.display();
             tracing::warn!(
-                "{file} has a certificate with another key, which is used from the next start on: {reason}"
+                "{file} has a certificate with a different key, which takes effect on the next start: {reason}"
             );
             *waiting = certificate;
         }
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_key_waits_for_the_next_start_only_where_the_node_is_known_by_it() {
+    fn new_key_needs_restart_only_if_it_identifies_node() {
         let authority = Authority::new("ca");
         let (first, second) = (authority.issue("first"), authority.issue("second"));
         let renewed = authority.renew("renewed", &first);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_of_version_1_is_refused_with_what_it_lacks() {
+    fn version_1_certificate_is_rejected_with_explanation() {
         let files = Files::new(&Authority::new("ca").issue_version_1("server"));
         let refused = OwnPair::of_listener(&files.settings(false, &[])).unwrap_err();
         let told = refused.to_string();

@@ -1,4 +1,4 @@
-//! Authorities for client certificates, from files and from channel configs.
+//! CAs for client certificates, from files and from channel configs.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::{TlsError, files};
 
-/// The authorities for client certificates.
+/// The CAs for client certificates.
 #[derive(Debug, Default)]
 pub struct Roots {
     /// From the files in the settings.
@@ -31,7 +31,7 @@ impl Roots {
     }
 }
 
-/// The certificates of these files, each of which can be an authority.
+/// Reads the certificates in these files, and checks that each is usable as a CA.
 pub fn read(files: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let mut roots = Vec::new();
     for file in files {
@@ -39,10 +39,7 @@ pub fn read(files: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>, TlsError>
         for root in &found {
             check_authority(root).map_err(|error| TlsError::Broken {
                 file: file.clone(),
-                what: format!(
-                    "no authority to verify others with: {}",
-                    certificate_fault(&error)
-                ),
+                what: format!("not usable as a CA certificate: {}", certificate_fault(&error)),
             })?;
         }
         roots.extend(found);

@@ -18,7 +18,7 @@ use super::*;
 
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// A server that answers one byte and reports who came.
+/// A server that responds with one byte and reports each peer.
 struct Server {
     addr: SocketAddr,
     peers: mpsc::UnboundedReceiver<Peer>,
@@ -48,7 +48,7 @@ async fn serve(acceptor: Acceptor) -> Server {
 }
 
 #[tokio::test]
-async fn an_address_that_a_dying_process_still_holds_is_waited_for() {
+async fn bind_waits_for_address_held_by_exiting_process() {
     let held = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let listen = Listen {
         host: "127.0.0.1".to_owned(),
@@ -67,7 +67,7 @@ fn grpc(settings: &ServerTls) -> Acceptor {
 }
 
 #[tokio::test]
-async fn a_grpc_listener_takes_any_certificate_or_none_and_shows_it() {
+async fn grpc_listener_accepts_and_exposes_any_certificate() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let files = Files::new(&ours.issue("server"));
     let mut server = serve(grpc(&files.settings(false, &[]))).await;
@@ -110,7 +110,7 @@ async fn connected(
 }
 
 #[tokio::test]
-async fn the_two_ends_of_a_connection_derive_keys_that_no_other_connection_has() {
+async fn exported_keys_match_and_are_unique_per_connection() {
     let authority = Authority::new("ours");
     let files = Files::new(&authority.issue("server"));
     let acceptor = grpc(&files.settings(false, &[]));
@@ -138,7 +138,7 @@ async fn the_two_ends_of_a_connection_derive_keys_that_no_other_connection_has()
 }
 
 #[tokio::test]
-async fn a_listener_that_requires_certificates_takes_those_of_its_authorities_only() {
+async fn required_client_certificate_must_chain_to_configured_ca() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let files = Files::new(&ours.issue("server"));
     let server = serve(grpc(&files.settings(true, &[ours.pem()]))).await;
@@ -157,7 +157,7 @@ async fn a_listener_that_requires_certificates_takes_those_of_its_authorities_on
 }
 
 #[tokio::test]
-async fn the_authorities_of_channels_count_beside_those_of_the_files() {
+async fn channel_cas_are_trusted_alongside_file_cas() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let files = Files::new(&ours.issue("server"));
     let acceptor = grpc(&files.settings(true, &[]));
@@ -172,12 +172,12 @@ async fn the_authorities_of_channels_count_beside_those_of_the_files() {
         certificate: theirs.pem(),
         key: String::new(),
     };
-    // Somebody is about to exchange them: that is no matter of the channels.
+    // A file rotation in progress must not affect the channel CAs.
     files.write("server.crt", &ours.issue("next").certificate);
     acceptor.set_channel_roots(vec![root.der()]);
     greet(&member, server.addr)
         .await
-        .expect("its channel vouches for it");
+        .expect("trusted through the channel's CA");
     files.replace(&ours.issue("server"));
     acceptor.reload().expect("good files");
     greet(&member, server.addr)
@@ -186,7 +186,7 @@ async fn the_authorities_of_channels_count_beside_those_of_the_files() {
 }
 
 #[tokio::test]
-async fn an_http_listener_verifies_a_certificate_that_is_shown() {
+async fn http_listener_verifies_presented_certificate() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let files = Files::new(&ours.issue("server"));
     let settings = files.settings(false, &[ours.pem()]);
@@ -206,7 +206,7 @@ async fn an_http_listener_verifies_a_certificate_that_is_shown() {
 }
 
 #[test]
-fn an_http_listener_cannot_require_certificates_nobody_can_have() {
+fn requiring_certificates_without_client_cas_fails() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let refused = Acceptor::for_http(Some(&files.settings(true, &[])), LIMIT);
@@ -233,13 +233,13 @@ async fn a_certificate_that_is_itself_listed_as_root_verifies() {
     );
 }
 
-/// `openssl x509 -req` makes such certificates where it is given no extensions.
+/// `openssl x509 -req` creates such certificates when given no extensions.
 #[tokio::test]
-async fn client_certificates_may_be_of_version_1_and_vouch_for_nobody() {
+async fn version_1_client_certificate_is_accepted_but_cannot_issue() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let files = Files::new(&ours.issue("server"));
     let member = ours.issue_version_1("member");
-    // Whoever has a certificate tries to give out others.
+    // The holder of a leaf certificate tries to issue another one.
     let friend = Authority::of("member", &member.key).issue("friend");
     let friend = Pair {
         certificate: friend.certificate + &member.certificate,
@@ -259,9 +259,9 @@ async fn client_certificates_may_be_of_version_1_and_vouch_for_nobody() {
     }
 }
 
-/// None of the checks of other certificates is left out for these.
+/// Version 1 certificates undergo all the usual checks.
 #[tokio::test]
-async fn a_client_certificate_of_version_1_is_refused_for_a_wrong_issuer_key_date_or_holder() {
+async fn invalid_version_1_client_certificates_are_rejected() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let server = serve(grpc(&files.settings(true, &[ours.pem()]))).await;
@@ -281,9 +281,9 @@ async fn a_client_certificate_of_version_1_is_refused_for_a_wrong_issuer_key_dat
     }
 }
 
-/// Whoever holds the key of a listed certificate tries to let others in.
+/// The holder of a listed certificate tries to issue certificates to others.
 #[tokio::test]
-async fn a_listed_certificate_that_is_no_authority_vouches_for_itself_alone() {
+async fn listed_non_ca_certificate_cannot_issue_others() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let listed = Authority::new("theirs").issue("listed");
@@ -299,7 +299,7 @@ async fn a_listed_certificate_that_is_no_authority_vouches_for_itself_alone() {
 }
 
 #[tokio::test]
-async fn keys_may_be_ed25519_rsa_or_of_a_larger_curve() {
+async fn ed25519_rsa_and_larger_curve_keys_are_supported() {
     for algorithm in [
         &rcgen::PKCS_ED25519,
         &rcgen::PKCS_RSA_SHA256,
@@ -318,11 +318,11 @@ async fn keys_may_be_ed25519_rsa_or_of_a_larger_curve() {
 }
 
 #[tokio::test]
-async fn a_key_may_be_in_sec1_form() {
+async fn sec1_key_is_supported() {
     let ours = Authority::new("ours");
     let pair = ours.issue("server");
     let pkcs8 = pem_body(&pair.key);
-    // A P-256 key in PKCS#8 ends with its SEC1 form: SEQUENCE of 107 bytes, 109 with its head.
+    // A P-256 key in PKCS#8 ends with its SEC1 form: a SEQUENCE of 107 bytes, or 109 with its header.
     let sec1 = pem::encode(&pem::Pem::new("EC PRIVATE KEY", &pkcs8[pkcs8.len() - 109..]));
     let files = Files::new(&Pair { key: sec1, ..pair });
     let server = serve(grpc(&files.settings(false, &[]))).await;
@@ -336,7 +336,7 @@ fn pem_body(text: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_time_shift_revives_expired_client_certificates() {
+async fn time_shift_accepts_expired_client_certificates() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let expired = client(&ours, Some(&ours.issue_between("expired", 2020, 2022)));
@@ -348,7 +348,7 @@ async fn a_time_shift_revives_expired_client_certificates() {
         handshake_time_shift: shift,
         ..files.settings(true, &[ours.pem()])
     };
-    // The authority of this test is valid at both times.
+    // The test CA is valid at both times.
     let server = serve(grpc(&settings)).await;
     greet(&expired, server.addr)
         .await
@@ -356,7 +356,7 @@ async fn a_time_shift_revives_expired_client_certificates() {
 }
 
 #[tokio::test]
-async fn reload_serves_new_files_and_keeps_the_old_ones_on_an_error() {
+async fn reload_serves_new_files_and_keeps_old_on_error() {
     let ours = Authority::new("ours");
     let (first, second) = (ours.issue("first"), ours.issue("second"));
     let files = Files::new(&first);
@@ -383,7 +383,7 @@ async fn reload_serves_new_files_and_keeps_the_old_ones_on_an_error() {
 }
 
 #[test]
-fn bad_files_are_named() {
+fn errors_name_the_invalid_file() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let settings = files.settings(false, &[]);
@@ -404,7 +404,7 @@ fn bad_files_are_named() {
 }
 
 #[tokio::test]
-async fn a_client_that_refuses_our_certificate_is_told_apart() {
+async fn client_rejecting_server_certificate_is_reported() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue_between("expired", 2020, 2021));
     let acceptor = grpc(&files.settings(false, &[]));
@@ -422,7 +422,7 @@ async fn a_client_that_refuses_our_certificate_is_told_apart() {
 }
 
 #[tokio::test]
-async fn a_silent_client_delays_nobody_and_is_cut_off() {
+async fn silent_client_times_out_without_blocking_others() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let limit = Duration::from_millis(300);
@@ -460,5 +460,5 @@ async fn dropping_the_stream_frees_the_port() {
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("the port still answers");
+    panic!("the port still accepts connections");
 }

@@ -11,10 +11,10 @@ use super::Network;
 
 /// Largest UDP packet: an Ethernet frame, less some bytes for tunnels.
 const PACKET_BYTES_MAX: usize = 1400;
-/// Longest time to connect and send.
+/// Timeout for connecting and sending.
 const TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A connection to the server, made when needed and after each failure.
+/// A connection to the server, opened on demand and after each failure.
 #[derive(Debug)]
 pub(super) struct Connection {
     network: Network,
@@ -49,7 +49,7 @@ impl Connection {
             Ok(sent) => sent,
             Err(_) => Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("nothing was taken within {TIME_MAX:?}"),
+                format!("timed out after {TIME_MAX:?}"),
             )),
         };
         if sent.is_err() {
@@ -92,7 +92,10 @@ async fn connect(network: Network, address: &str) -> io::Result<Socket> {
     match network {
         Network::Tcp => TcpStream::connect(address).await.map(Socket::Tcp),
         Network::Udp => {
-            let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+            let mut last = io::Error::new(
+                io::ErrorKind::NotFound,
+                "the host name did not resolve to any address",
+            );
             for address in lookup_host(address).await? {
                 match connect_udp(address).await {
                     Ok(socket) => return Ok(Socket::Udp(socket)),

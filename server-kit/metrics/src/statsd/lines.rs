@@ -1,9 +1,9 @@
-//! Lines of statsd for the changes since the last ones.
+//! Builds the statsd lines for the changes since the last write.
 //!
-//! Names have dots where Prometheus has `_`, and end with the values of the labels. Times are in seconds although their type is
-//! `ms`, as in the reference: dashboards depend on it. Servers compute means and percentiles from single lines, so each value of
-//! a histogram is a line with the mean of its bucket. Of more than [`TIMES_MAX`] values only a part is sent, with a sampling
-//! rate.
+//! Names have dots where Prometheus has `_`, and end with the label values. Times are in seconds although their type is
+//! `ms`, as in Fabric, because dashboards depend on this. Servers compute means and percentiles from individual lines,
+//! so each histogram observation becomes a line with the mean of its bucket. More than [`TIMES_MAX`] observations are
+//! sampled, and sent with a sampling rate.
 
 use std::collections::HashMap;
 
@@ -11,7 +11,7 @@ use crate::family::Value;
 use crate::instrument::{Snapshot, to_f64};
 use crate::registry::FamilySnapshot;
 
-/// About the most lines of a histogram at a time.
+/// Approximate maximum number of lines per histogram and write.
 const TIMES_MAX: u64 = 500;
 
 /// The values that were sent, by name.
@@ -48,7 +48,7 @@ fn push_lines(lines: &mut Vec<String>, name: &str, value: &Value, before: Option
     match (value, before) {
         (Value::Counter(total), before) => {
             let before = match before {
-                // A smaller total is that of a new counter.
+                // A smaller total means that the counter was recreated.
                 Some(Value::Counter(before)) if before <= total => *before,
                 _ => 0.0,
             };
@@ -58,7 +58,7 @@ fn push_lines(lines: &mut Vec<String>, name: &str, value: &Value, before: Option
         }
         (Value::Gauge(value), _) => {
             if *value < 0.0 {
-                // With a sign the value would be a difference.
+                // statsd would interpret a signed value as a delta.
                 lines.push(format!("{name}:0.000000|g\n"));
             }
             lines.push(format!("{name}:{value:.6}|g\n"));
@@ -100,7 +100,7 @@ mod tests {
     use crate::registry::Registry;
 
     #[test]
-    fn counters_are_sent_as_what_came_since_and_gauges_as_they_are() {
+    fn counters_send_deltas_and_gauges_send_values() {
         let mut registry = Registry::default();
         let counters = registry.counters("b.count", "", &["host", "channel"]);
         let gauge = registry.gauge("a.level", "");
@@ -124,7 +124,7 @@ mod tests {
         assert_eq!(lines[1], "pre.b.count.h_x_1__.ch:1.000000|c\n");
     }
 
-    /// What a statsd server makes of the lines of a timer: how many there were, and their mean.
+    /// Returns the count and mean that a statsd server computes from a timer's lines.
     fn received(lines: &[String]) -> (f64, f64) {
         let (mut count, mut sum) = (0.0, 0.0);
         for line in lines {
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_histogram_is_a_line_for_each_time_with_the_mean_of_its_bucket() {
+    fn histogram_sends_bucket_mean_per_observation() {
         let mut registry = Registry::default();
         let times = registry.histogram("t", "", &[1.0, 2.0]);
         times.observe(0.5);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_times_a_part_is_sent_with_the_same_count_and_nearly_the_same_mean() {
+    fn sampling_preserves_count_and_approximate_mean() {
         let mut registry = Registry::default();
         let times = registry.histogram("t", "", &[0.01, 0.1, 1.0]);
         times.observe_many(0.002, 90_000);
@@ -162,7 +162,7 @@ mod tests {
         let (count, mean) = received(&lines);
         assert!((count - 100_000.0).abs() < 0.1, "{count}");
         assert!((mean - 0.0068).abs() < 0.0001, "{mean}");
-        // One slow block among many quick ones weighs no more than one.
+        // One slow block among many fast ones must not be overweighted.
         times.observe_many(0.002, 499);
         times.observe(2.0);
         let (lines, _) = written.since(&registry.collect(), "");

@@ -15,7 +15,7 @@ fn settings(network: Network, address: std::net::SocketAddr) -> Statsd {
     }
 }
 
-/// What is written, with two counters of it.
+/// Returns a collector and two of its counters.
 fn counted() -> (
     impl Fn() -> Vec<FamilySnapshot> + Send + Sync + 'static,
     [Counter; 2],
@@ -42,7 +42,7 @@ async fn line(stream: tokio::net::TcpStream, beginning: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_lost_tcp_connection_is_dialled_again_and_loses_nothing_counted() {
+async fn tcp_reconnects_without_losing_counts() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let ((collect, [opened, _]), stop) = (counted(), CancellationToken::new());
     let settings = settings(Network::Tcp, listener.local_addr().unwrap());
@@ -51,7 +51,7 @@ async fn a_lost_tcp_connection_is_dialled_again_and_loses_nothing_counted() {
     let (first, _) = listener.accept().await.unwrap();
     let name = "org_orderer.deliver.streams_opened:";
     assert_eq!(line(first, name).await, format!("{name}2.000000|c"));
-    // The connection is closed now. What comes after that may go into it and be lost, so it is awaited first.
+    // The connection is now closed. Data written to it could be lost, so wait for the reconnect first.
     let (second, _) = tokio::time::timeout(TIMEOUT, listener.accept())
         .await
         .unwrap()
@@ -63,7 +63,7 @@ async fn a_lost_tcp_connection_is_dialled_again_and_loses_nothing_counted() {
 }
 
 #[tokio::test]
-async fn a_server_that_comes_later_gets_what_was_counted_before() {
+async fn late_server_receives_earlier_counts() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     drop(listener);
@@ -83,7 +83,7 @@ async fn a_server_that_comes_later_gets_what_was_counted_before() {
 }
 
 #[tokio::test]
-async fn udp_packets_carry_whole_lines_and_the_last_ones_come_at_the_stop() {
+async fn udp_sends_whole_lines_and_flushes_on_stop() {
     let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let ((collect, [_, closed]), stop) = (counted(), CancellationToken::new());
     let mut settings = settings(Network::Udp, server.local_addr().unwrap());

@@ -35,7 +35,7 @@ fn spec(hosts: &[&str]) -> NetworkSpec {
 }
 
 #[test]
-fn a_node_needs_its_own_folder_alone_and_its_keys_are_in_the_tree_as_well() {
+fn node_folder_is_self_contained() {
     let folder = tempfile::tempdir().unwrap();
     make(
         folder.path(),
@@ -66,7 +66,7 @@ fn a_node_needs_its_own_folder_alone_and_its_keys_are_in_the_tree_as_well() {
 }
 
 #[test]
-fn nodes_with_ipv6_addresses_have_settings_that_yaml_reads_as_texts() {
+fn ipv6_addresses_are_written_as_yaml_strings() {
     let folder = tempfile::tempdir().unwrap();
     make(folder.path(), &spec(&["[::1]", "[fd00::2]"]), SystemTime::now()).unwrap();
     for (number, host) in [(1, "::1"), (2, "::")] {
@@ -82,7 +82,7 @@ fn nodes_with_ipv6_addresses_have_settings_that_yaml_reads_as_texts() {
 }
 
 #[test]
-fn a_channel_for_peers_of_fabric_2_asks_for_nothing_that_they_lack() {
+fn fabric_2_channel_requires_no_newer_features() {
     let folder = tempfile::tempdir().unwrap();
     let mut spec = spec(&["localhost"]);
     spec.capability = ChannelCapability::V2_0;
@@ -95,7 +95,7 @@ fn a_channel_for_peers_of_fabric_2_asks_for_nothing_that_they_lack() {
 }
 
 #[test]
-fn what_cannot_be_made_leaves_nothing_behind() {
+fn failed_creation_leaves_no_files() {
     let folder = tempfile::tempdir().unwrap();
     let mut twice = spec(&["localhost"]);
     twice.clients.push(twice.clients[0].clone());
@@ -104,7 +104,7 @@ fn what_cannot_be_made_leaves_nothing_behind() {
 }
 
 #[test]
-fn what_is_there_is_left_alone() {
+fn existing_files_are_not_overwritten() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("orderer1"), "mine").unwrap();
     let error = make(folder.path(), &spec(&["localhost"]), SystemTime::now()).unwrap_err();
@@ -120,7 +120,7 @@ fn what_is_there_is_left_alone() {
 }
 
 #[test]
-fn a_node_that_comes_later_has_keys_and_settings_like_the_others() {
+fn added_node_gets_keys_and_settings() {
     let folder = tempfile::tempdir().unwrap();
     let (root, now) = (folder.path(), SystemTime::now());
     make(root, &spec(&["localhost"]), now).unwrap();
@@ -157,7 +157,7 @@ fn a_node_that_comes_later_has_keys_and_settings_like_the_others() {
 }
 
 #[test]
-fn agents_know_each_other_and_their_account_keys_are_for_their_owner() {
+fn agents_list_each_other_and_keys_are_private() {
     use std::os::unix::fs::PermissionsExt as _;
     let folder = tempfile::tempdir().unwrap();
     let mut spec = spec(&["localhost"]);

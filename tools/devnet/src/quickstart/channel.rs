@@ -1,4 +1,4 @@
-//! The channel: joined, verified from its first block on, and compared between the nodes.
+//! Joins the channel, verifies it from the genesis block, and compares it across nodes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -70,7 +70,7 @@ impl Channel {
         }
     }
 
-    /// The largest height of the nodes that answer.
+    /// Returns the greatest height among the nodes that respond.
     pub(super) async fn height(&self) -> Result<u64, QuickstartError> {
         let (mut highest, mut failed) = (None, None);
         for info in join_all(self.admins.iter().map(|admin| admin.info(&self.id))).await {
@@ -86,7 +86,7 @@ impl Channel {
         }
     }
 
-    /// Verifies the whole chain up to `height`; the verifier goes on from there.
+    /// Verifies the whole chain up to `height`, and returns the verifier for subsequent blocks.
     pub(super) async fn verify(&self, height: u64) -> Result<ChainVerifier, QuickstartError> {
         let mut verifier = ChainVerifier::from_genesis(&self.genesis)?;
         if height <= verifier.next().0 {

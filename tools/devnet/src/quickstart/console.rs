@@ -1,4 +1,4 @@
-//! The page of `ordain console`, served by a process beside the nodes.
+//! Runs `ordain console` as a child process alongside the nodes.
 
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
@@ -6,14 +6,14 @@ use std::process::{Child, Command, Stdio};
 
 use crate::program;
 
-/// Dropping it ends the process.
+/// Dropping this kills the process.
 pub(super) struct ConsoleProcess {
     child: Child,
     pub(super) link: String,
 }
 
 impl ConsoleProcess {
-    /// Starts the program `ordain` that lies beside this one, and waits for its link.
+    /// Starts the `ordain` binary next to this one, and waits for it to print its link.
     pub(super) fn start(connection: &Path) -> io::Result<Self> {
         let mut child = Command::new(program::find("ordain"))
             .args(["console", "--connection"])
@@ -32,7 +32,7 @@ impl ConsoleProcess {
             BufReader::new(output).read_line(&mut printed)?;
         }
         let link = printed.split_whitespace().next_back();
-        link.ok_or_else(|| io::Error::other("it ended at once"))?
+        link.ok_or_else(|| io::Error::other("it exited immediately"))?
             .clone_into(&mut process.link);
         Ok(process)
     }
@@ -40,7 +40,7 @@ impl ConsoleProcess {
 
 impl Drop for ConsoleProcess {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have already exited.
         let _ = self.child.kill().and_then(|()| self.child.wait());
     }
 }

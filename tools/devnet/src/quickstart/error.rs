@@ -38,7 +38,7 @@ pub(super) enum QuickstartError {
     Connect(#[from] ConnectError),
     #[error("cannot fetch blocks: {0}")]
     Deliver(#[from] DeliverError),
-    #[error("the chain does not verify: {0}")]
+    #[error("chain verification failed: {0}")]
     Verify(#[from] VerifyError),
     #[error(transparent)]
     Load(#[from] LoadError),
@@ -46,9 +46,9 @@ pub(super) enum QuickstartError {
     Crashed(tokio::task::JoinError),
     #[error("{}", broken(.0))]
     Broken(Box<LoadReport>),
-    #[error("no node leads the channel after {} s", .0.as_secs())]
+    #[error("the channel has no leader after {} s", .0.as_secs())]
     NoLeader(Duration),
-    #[error("the nodes do not come to one height within {} s: {now}", time_max.as_secs())]
+    #[error("the nodes did not reach the same height within {} s: {now}", time_max.as_secs())]
     Apart { time_max: Duration, now: String },
     #[error(transparent)]
     Failover(#[from] FailoverError),
@@ -68,7 +68,7 @@ impl QuickstartError {
         }
     }
 
-    /// The end of the node's log, if it adds anything.
+    /// Returns the end of the node's log, if relevant.
     pub(super) fn log(&self) -> Option<&LogTail> {
         match self {
             Self::Node(error) | Self::Failover(FailoverError::Node(error)) => error.log(),
@@ -80,18 +80,18 @@ impl QuickstartError {
         match self {
             Self::Layout(error) => layout_advice(error),
             Self::Node(NodeError::Start { .. }) => {
-                Some("was this program moved or rebuilt a moment ago? The same command again should work")
+                Some("the binary may have just been moved or rebuilt; run the same command again")
             }
             Self::Node(NodeError::Exited(_) | NodeError::NotReady { .. }) => Some(
-                "the log above says why; the same command again goes on with the same chain, --dir ANOTHER-FOLDER \
-                 begins a new one",
+                "see the log above for the cause; run the same command again to resume the chain, or use \
+                 --dir ANOTHER-FOLDER to start a new one",
             ),
             Self::Verify(_) => Some(
-                "blocks or genesis block of this folder were changed or mixed with others; --dir ANOTHER-FOLDER \
-                 begins a new chain",
+                "the blocks or genesis block in this folder were modified or mixed with another chain's; use \
+                 --dir ANOTHER-FOLDER to start a new chain",
             ),
             Self::Connection(_) | Self::Read { .. } => {
-                Some("put the file right, or begin a new chain with --dir ANOTHER-FOLDER")
+                Some("fix the file, or start a new chain with --dir ANOTHER-FOLDER")
             }
             Self::Failover(FailoverError::TooShort) => Some("order more envelopes with --count NUMBER"),
             Self::Admin(_)
@@ -102,7 +102,7 @@ impl QuickstartError {
             | Self::NoLeader(_)
             | Self::Apart { .. }
             | Self::Failover(_)
-            | Self::Ledgers(_) => Some("orderer.log in the folder of each node says what it thinks of it"),
+            | Self::Ledgers(_) => Some("see orderer.log in each node's folder for details"),
             Self::Node(NodeError::Stop { .. })
             | Self::Runtime(_)
             | Self::Crashed(_)
@@ -114,31 +114,29 @@ impl QuickstartError {
 
 fn layout_advice(error: &LayoutError) -> Option<&'static str> {
     match error {
-        LayoutError::InUse { .. } => Some("stop that one, or give this one a folder of its own with --dir"),
+        LayoutError::InUse { .. } => Some("stop the other quickstart, or use --dir to choose another folder"),
         LayoutError::OtherSize { .. } => {
-            Some("leave out --nodes to go on with it, or name another folder with --dir")
+            Some("omit --nodes to resume this network, or choose another folder with --dir")
         }
         LayoutError::OtherConsensus { .. } => {
-            Some("leave out --consensus to go on with it, or name another folder with --dir")
+            Some("omit --consensus to resume this network, or choose another folder with --dir")
         }
         LayoutError::PortTaken { .. } => {
-            Some("end the other program, or begin a new chain with --dir ANOTHER-FOLDER")
+            Some("stop the other program, or start a new chain with --dir ANOTHER-FOLDER")
         }
-        LayoutError::Foreign { .. } => Some("name another folder with --dir, or remove this one"),
-        LayoutError::Settings(SettingsError::Ports { .. }) => {
-            Some("end the other program, or change the port by hand; the connection file follows by itself")
-        }
+        LayoutError::Foreign { .. } => Some("choose another folder with --dir, or remove this one"),
+        LayoutError::Settings(SettingsError::Ports { .. }) => Some(
+            "stop the other program, or change the port manually; the connection file is updated automatically",
+        ),
         LayoutError::Settings(_) | LayoutError::Connection(_) | LayoutError::Genesis { .. } => {
-            Some("put the file right, or begin a new chain with --dir ANOTHER-FOLDER")
+            Some("fix the file, or start a new chain with --dir ANOTHER-FOLDER")
         }
-        LayoutError::Io { .. } | LayoutError::Network(_) => {
-            Some("a folder elsewhere can be named with --dir")
-        }
+        LayoutError::Io { .. } | LayoutError::Network(_) => Some("choose another folder with --dir"),
         LayoutError::Ports(_) | LayoutError::Channel(_) | LayoutError::Address(_) => None,
     }
 }
 
-/// Lost and repeated envelopes come first.
+/// Describes a failed load, starting with lost and duplicated envelopes.
 fn broken(report: &LoadReport) -> String {
     let LoadReport {
         sent,

@@ -19,11 +19,11 @@ const ELECTION_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FailoverError {
-    #[error("the load was over before its leader could be killed")]
+    #[error("the load finished before the leader could be killed")]
     TooShort,
-    #[error("no node leads the channel in the middle of the load")]
+    #[error("the channel has no leader during the load")]
     NoLeader,
-    #[error("no other node leads the channel {} s after {name} was killed", ELECTION_TIMEOUT.as_secs())]
+    #[error("no new leader was elected within {} s after {name} was killed", ELECTION_TIMEOUT.as_secs())]
     NoSuccessor { name: String },
     #[error(transparent)]
     Node(#[from] NodeError),
@@ -38,7 +38,7 @@ pub(super) struct Failover<'a> {
     pub terminal: &'a Terminal,
 }
 
-/// How another node took over.
+/// The timeline of a leader failover.
 #[derive(Clone, Debug)]
 pub(super) struct FailoverReport {
     pub leader: Leader,
@@ -46,9 +46,9 @@ pub(super) struct FailoverReport {
     pub killed_at: Instant,
     pub successor: String,
     pub term: Term,
-    /// From the kill until the next leader was known.
+    /// Time from the kill until the next leader was known.
     pub elected_after: Duration,
-    /// From the kill until the killed node served again.
+    /// Time from the kill until the killed node was ready again.
     pub restarted_after: Duration,
 }
 
@@ -60,7 +60,7 @@ impl Failover<'_> {
         count: u32,
         is_over: impl Fn() -> bool,
     ) -> Result<Option<FailoverReport>, FailoverError> {
-        // Not half: a good part of the rest is in flight by then.
+        // Wait for a third rather than half, because many more envelopes are already in flight by then.
         while progress.delivered.load(Ordering::Relaxed) < u64::from(count / 3) {
             if is_over() {
                 return Ok(None);

@@ -24,7 +24,7 @@ pub(super) enum LedgersError {
         number: BlockNumber,
         source: VerifyError,
     },
-    #[error("block {number} of {name} differs from that of {first}: the channel has forked")]
+    #[error("block {number} differs between {name} and {first}: the channel has forked")]
     Fork {
         number: BlockNumber,
         name: String,
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_bytes_in_other_entries_are_a_fork() {
+    fn different_entry_boundaries_are_a_fork() {
         let (whole, same_again, cut) = (block(&["ab", "c"]), block(&["ab", "c"]), block(&["a", "bc"]));
         check_equal(BlockNumber(3), &[("one", &whole), ("two", &same_again)]).unwrap();
         let error = check_equal(

@@ -19,8 +19,8 @@ use super::status::StatusPoller;
 const PAYLOAD_BYTES: usize = 1024;
 /// Broadcast streams, each on its own connection. Larger clusters get one for each node.
 const STREAMS_MIN: usize = 2;
-/// Unanswered envelopes on all streams. An answer comes with the durable block, so this keeps a little more than two
-/// blocks of 500 in flight: with fewer the nodes wait for envelopes, with more the envelopes wait for the nodes.
+/// Maximum number of in-flight envelopes across all streams. A response arrives with the durable block, so this allows
+/// slightly more than two blocks of 500. Fewer would leave the nodes idle, and more would only add queueing delay.
 const IN_FLIGHT_MAX: usize = 1200;
 /// How long to wait for another block while acknowledged envelopes are missing.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,7 +31,7 @@ pub(super) struct LoadResult {
     pub report: LoadReport,
     /// Envelopes found in the ledgers of a cluster.
     pub ledgers: Option<LedgerCount>,
-    /// If the leader was killed.
+    /// Set if the leader was killed.
     pub failover: Option<FailoverReport>,
     /// Time from the kill until all nodes had the same blocks.
     pub recovered_after: Option<Duration>,
@@ -40,9 +40,9 @@ pub(super) struct LoadResult {
 pub(super) struct LoadTest<'a> {
     pub channel: &'a Channel,
     pub count: u32,
-    /// For clusters.
+    /// Set for clusters.
     pub poller: Option<&'a StatusPoller>,
-    /// If the leader is to be killed.
+    /// Set if the leader is to be killed.
     pub failover: Option<Failover<'a>>,
 }
 
@@ -54,7 +54,7 @@ impl LoadTest<'_> {
         progress: &Arc<Progress>,
     ) -> Result<LoadResult, QuickstartError> {
         let mut load = Load::prepare(&self.spec(), progress, Some(verifier)).await?;
-        // The load keeps its thread busy, and this one watches the nodes.
+        // The load keeps its thread busy, so it runs separately from the task that watches the nodes.
         let sending = tokio::spawn(async move {
             load.send().await;
             load
@@ -100,7 +100,7 @@ impl LoadTest<'_> {
         }
     }
 
-    /// Every envelope must be acknowledged, or unanswered because a node was killed.
+    /// Checks that every envelope was acknowledged, except those in flight when a node was killed.
     fn check(&self, report: &LoadReport, failover: Option<&FailoverReport>) -> Result<(), QuickstartError> {
         let may_be_unanswered = if report.losses.is_empty() {
             0
@@ -124,8 +124,8 @@ impl LoadTest<'_> {
         self.channel.compare(height, account).await.map(Some)
     }
 
-    /// The last block of all nodes once no other follows. By then every envelope that the killed node had forwarded
-    /// is in a block or lost.
+    /// Waits until all nodes have the same last block and no further block follows. By then, every envelope that the
+    /// killed node had forwarded is either in a block or lost.
     async fn settled_tip(&self, poller: &StatusPoller) -> Result<BlockNumber, QuickstartError> {
         loop {
             let height = common_height(self.channel, poller).await?;

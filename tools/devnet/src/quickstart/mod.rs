@@ -1,11 +1,11 @@
-//! `orderer quickstart`: a network to try things with, on this machine, without writing a file.
+//! `orderer quickstart`: a local test network that needs no configuration.
 //!
 //! ```text
 //! layout ──> supervisor: nodes ──> channel: join, verify ──> load, failover ──> ledgers ──> summary ──> serve
 //!                 └─────────────── status: polled for the table and the failover
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`layout`] | the folder: identities, genesis block, settings, connection file |
 //! | [`settings`] | the ports in a node's `orderer.yaml` |
@@ -16,11 +16,11 @@
 //! | `console` | the page that shows the channel |
 //! | `ledgers` | comparing the ledgers of all nodes |
 //! | `run` | the steps in their order |
-//! | `report`, `table`, `summary` | texts |
+//! | `report`, `table`, `summary` | output text |
 //! | `terminal` | output |
 //! | `error` | errors, and what to do about them |
 //!
-//! The nodes get no special treatment: everything is done with the client's library, as any program could.
+//! The quickstart has no special access to the nodes: it uses only the public client library.
 
 mod channel;
 mod console;
@@ -49,29 +49,29 @@ use crate::arguments::{ClusterConsensus, KeyArg};
 /// Envelopes are signed beforehand and kept in memory, about 1.4 KiB each.
 const COUNT_MAX: i64 = 500_000;
 const COUNT: u32 = 5000;
-/// The same with `--kill-leader`: enough that the load is not over before the leader is killed.
+/// Default count with `--kill-leader`: large enough that the load is still running when the leader is killed.
 const COUNT_WITH_FAILOVER: u32 = 20_000;
 
-/// Default number of nodes in a new network: a single one is ready soonest.
+/// Default number of nodes in a new network. A single node starts fastest.
 const NODES: usize = 1;
-/// The same with `--kill-leader`: the fewest that tolerate the loss of one.
+/// Default with `--kill-leader`: the smallest cluster that tolerates a crashed node.
 const NODES_WITH_FAILOVER: usize = 3;
-/// The same with BFT: the fewest of which one may lie.
+/// Default with BFT: the smallest cluster that tolerates a Byzantine node.
 const NODES_WITH_BFT: usize = 4;
 const NO_OTHER_NODE: &str =
-    "--kill-leader needs a network of 3 nodes or more: of one node nobody is left to lead";
+    "--kill-leader needs a network of 3 nodes or more, so that another node can take over";
 
 /// Default folder. The number of nodes is appended for clusters.
 const FOLDER: &str = "ordain-quickstart";
 
 const TEACHING: &str = "\
-What it does: makes identities, a genesis block and settings in a folder, starts the nodes as processes of
-their own, joins the channel `quickstart`, orders signed envelopes, verifies every block that comes back, says
-how fast it was, and goes on serving until Ctrl-C. The same command again goes on with the same chain.
+The quickstart creates identities, a genesis block and settings in a folder, starts the nodes as separate
+processes, and joins them to the channel `quickstart`. It then orders signed envelopes, verifies every block,
+reports the throughput, and keeps serving until Ctrl-C. Run the same command again to resume the chain.
 
-One node orders by itself. Several order together with Raft: while most of them run, the channel goes on. With
---consensus bft it goes on although one of four nodes is down or lies. A table shows who leads, in which term (BFT:
-view), and how many blocks each node has. Kill a node, and it starts again after some seconds.
+A single node orders on its own. Several nodes use Raft, and stay available while a majority is running. With
+--consensus bft, four nodes tolerate one crashed or Byzantine node. A table shows the leader, the term (BFT: view),
+and the height of each node. A killed node is restarted after a few seconds.
 
 Examples:
   orderer quickstart                       try it
@@ -84,42 +84,42 @@ Examples:
   orderer quickstart --count 0             no load, just the nodes
   orderer quickstart --dir my-network      keep everything somewhere else
 
-Exit status: 0 after Ctrl-C while serving, or with --exit if every acknowledged envelope came back exactly once
-in a verified block, and with several nodes stands exactly once in the ledger of each, headers and data of all
-blocks being equal; with --kill-leader another node must have led meanwhile, and the killed one caught up. 1 if
-anything failed; 130 when interrupted before the load was over.
+Exit status: 0 after Ctrl-C while serving, or with --exit if every acknowledged envelope was delivered exactly
+once in a verified block. With several nodes, each ledger must also contain each envelope exactly once, and all
+blocks must have identical headers and data. With --kill-leader, another node must have taken over, and the
+killed node must have caught up. 1 on any failure; 130 if interrupted before the load finished.
 
-To begin anew, remove the folder. Its keys are for trying things out only.";
+To start over, remove the folder. Its keys are for testing only.";
 
 /// Arguments of `orderer quickstart`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = TEACHING)]
 pub struct Arguments {
-    /// How many nodes, each a process of its own [default: 1, or those that the folder has; with --kill-leader 3,
-    /// with --consensus bft 4]
+    /// Set the number of nodes, each a separate process [default: 1, or the number in the folder; 3 with --kill-leader,
+    /// 4 with --consensus bft]
     #[arg(long, value_name = "1|3|4|5|7", value_parser = clap::builder::PossibleValuesParser::new(["1", "3", "4", "5", "7"]), hide_possible_values = true)]
     nodes: Option<String>,
-    /// How they order together [default: etcdraft, or that of the folder]
+    /// Select the consensus type [default: etcdraft, or the type in the folder]
     #[arg(long, value_enum, value_name = "TYPE")]
     consensus: Option<ClusterConsensus>,
-    /// Keys of new identities [default: p256 for the orderers; ed25519 for clients, with --consensus bft p256]. Nodes that
-    /// order with BFT have P-256 keys in any case
+    /// Select the key type of new identities [default: p256 for orderers; ed25519 for clients, or p256 with --consensus
+    /// bft]. BFT orderers always use P-256 keys
     #[arg(long, value_enum, value_name = "TYPE")]
     key: Option<KeyArg>,
-    /// Kill the leader in the middle of the load, and start it again
+    /// Kill the leader during the load, then restart it
     #[arg(long)]
     kill_leader: bool,
-    /// Folder for everything: made on the first run, resumed on later ones [default: ordain-quickstart, with
-    /// --nodes 3 ordain-quickstart-3, with --consensus bft ordain-quickstart-bft-4]
+    /// Store all files in this folder, which is created on the first run and resumed later [default: ordain-quickstart;
+    /// ordain-quickstart-3 with --nodes 3, ordain-quickstart-bft-4 with --consensus bft]
     #[arg(long, value_name = "FOLDER")]
     dir: Option<PathBuf>,
-    /// How many envelopes of 1 KiB to order; 0 for none [default: 5000, with --kill-leader 20000]
+    /// Order this many 1 KiB envelopes; 0 for none [default: 5000, or 20000 with --kill-leader]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(0..=COUNT_MAX))]
     count: Option<u32>,
-    /// Stop after the load in place of serving
+    /// Exit after the load instead of continuing to serve
     #[arg(long)]
     exit: bool,
-    /// Show the channel on a page in the browser, as `ordain console` does
+    /// Show the channel in the browser, like `ordain console`
     #[arg(long, conflicts_with = "exit")]
     console: bool,
 }
@@ -130,7 +130,7 @@ impl Arguments {
         match (self.kill_leader, self.node_count(), self.count()) {
             (true, NodeCount::Exactly(1), _) => Err(QuickstartError::Usage(NO_OTHER_NODE)),
             (true, _, 0) => Err(QuickstartError::Usage(
-                "--kill-leader needs a load: leave out --count 0",
+                "--kill-leader needs a load: omit --count 0",
             )),
             _ => Ok(()),
         }

@@ -14,11 +14,11 @@ use crate::supervisor::{Event, RESTART_DELAY, Supervisor};
 use crate::{program, shell};
 
 pub(super) const SERVING: &str = "\nServing until Ctrl-C.";
-pub(super) const STOPPING: &str = "\nStopping. The same command goes on with the same chain.";
+pub(super) const STOPPING: &str = "\nStopping. Run the same command to resume this chain.";
 
 pub(super) fn folder(layout: &Layout) -> String {
     let what = if layout.is_new() {
-        "made: identities, genesis block, settings"
+        "created: identities, genesis block, settings"
     } else {
         "found, and resumed"
     };
@@ -27,7 +27,7 @@ pub(super) fn folder(layout: &Layout) -> String {
 
 pub(super) fn port_change(PortChange { from, to }: PortChange) -> String {
     format!(
-        "port      {from} is in use by another program; took {to} in its place (orderer.yaml and connection.json say so)"
+        "port      {from} is in use by another program; using {to} instead (updated orderer.yaml and connection.json)"
     )
 }
 
@@ -50,7 +50,7 @@ pub(super) fn channel(joined: bool, height: u64) -> String {
 
 pub(super) fn no_console(layout: &Layout, error: &io::Error) -> String {
     let (ordain, file) = (program::command("ordain"), shell::word(&layout.connection_file()));
-    format!("console   does not start: {error}; see why with {ordain} console -c {file}")
+    format!("console   failed to start: {error}; for details, run {ordain} console -c {file}")
 }
 
 pub(super) fn blocks(count: u64) -> String {
@@ -87,13 +87,13 @@ fn process(id: Option<u32>) -> String {
 pub(super) fn node_event(event: &Event<'_>) -> String {
     match event {
         Event::Exited(UnexpectedExit { name, status, .. }) => format!(
-            "gone      {name} is gone ({status}); the others go on; it starts again in {} s",
+            "gone      {name} exited ({status}); the other nodes continue; restarting it in {} s",
             RESTART_DELAY.as_secs()
         ),
         Event::Recovered { name, process_id } => recovered(name, *process_id),
         Event::GivenUp { name, reason, log } => {
             let log = log.map(|log| format!("\n{}", log_tail(log))).unwrap_or_default();
-            format!("down      {name} is not started again: {reason}. The others go on.{log}")
+            format!("down      {name} will not be restarted: {reason}. The other nodes continue.{log}")
         }
     }
 }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_left_down_is_told_with_its_log() {
+    fn abandoned_node_is_reported_with_log() {
         let text = node_event(&Event::GivenUp {
             name: "orderer1",
             reason: "it ended".into(),
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_node_is_told_with_its_log_and_what_to_do() {
+    fn dead_node_is_reported_with_log_and_advice() {
         let error = NodeError::from(UnexpectedExit {
             name: "orderer1".into(),
             status: "exit status: 2".into(),

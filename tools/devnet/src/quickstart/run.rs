@@ -35,7 +35,7 @@ pub(super) fn start(arguments: &Arguments, read_ports: ReadPorts) -> Result<(), 
         .build()
         .map_err(QuickstartError::Runtime)?;
     let outcome = runtime.block_on(quickstart(arguments, read_ports));
-    // Does not wait for threads that still sign envelopes of an interrupted load.
+    // Do not wait for threads that are still signing envelopes for an interrupted load.
     runtime.shutdown_background();
     outcome
 }
@@ -64,7 +64,7 @@ async fn quickstart(arguments: &Arguments, read_ports: ReadPorts) -> Result<(), 
     outcome.and(stopped.map_err(Into::into))
 }
 
-/// The nodes run this same program.
+/// Starts the nodes, which run this same binary.
 fn start_nodes(layout: &Layout) -> Result<Supervisor, NodeError> {
     let program = std::env::current_exe().map_err(|source| NodeError::Start {
         path: "this program".into(),
@@ -86,7 +86,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// From the start of the nodes to their end.
+    /// Runs all steps between starting and stopping the nodes.
     async fn serve(&self, nodes: &mut Supervisor, signals: &mut Signals) -> Result<(), QuickstartError> {
         let (channel, joined) = supervised(self.join(nodes), nodes, None, signals).await?;
         let _console = self.open_console().await;
@@ -117,7 +117,7 @@ impl Run<'_> {
         }
     }
 
-    /// Starts the page if it is wanted, which then lasts as long as the result. The nodes go on without it.
+    /// Starts the console if requested. It runs until the result is dropped. The nodes continue if it fails to start.
     async fn open_console(&self) -> Option<ConsoleProcess> {
         if !self.arguments.console {
             return None;
@@ -137,7 +137,7 @@ impl Run<'_> {
         }
     }
 
-    /// Waits until the nodes serve and have joined the channel. Also returns whether any had to join.
+    /// Waits until the nodes are ready and have joined the channel. Also returns whether any had to join.
     fn join(
         &self,
         nodes: &Supervisor,
@@ -215,7 +215,7 @@ struct Network<'a> {
     control: Control,
 }
 
-/// Runs `work` until a signal comes or a node dies. With `restarts`, nodes of several are restarted meanwhile.
+/// Runs `work` until a signal arrives or a node dies. With `restarts`, the nodes of a cluster are restarted instead.
 async fn supervised<T>(
     work: impl Future<Output = Result<T, QuickstartError>>,
     nodes: &mut Supervisor,

@@ -8,9 +8,8 @@ use crate::ports::{Ports, address};
 
 /// The comment at the top of a new file.
 pub const HEAD: &str = "\
-# A node's settings, made by `orderer quickstart`. The keys are those of Hyperledger Fabric's orderer.yaml;
-# whatever is not here has its default. Later runs of quickstart change the ports if they are taken, and
-# nothing else.
+# A node's settings, created by `orderer quickstart`. The keys match Hyperledger Fabric's orderer.yaml;
+# omitted keys have their defaults. Later quickstart runs change only the ports, and only if they are in use.
 #
 # To run the node without quickstart, in this folder (paths of Admin and Operations start from the working directory):
 #   FABRIC_CFG_PATH=. orderer
@@ -25,7 +24,7 @@ pub type ReadPorts = fn(file: &Path, text: Option<&str>) -> Result<Ports, Box<dy
 pub enum SettingsError {
     #[error(transparent)]
     Invalid(Box<dyn Error + Send + Sync>),
-    #[error("a port of {} is in use by another program, and cannot be changed in the way it is written there", file.display())]
+    #[error("a port in {} is in use by another program, and is written in a form that cannot be changed automatically", file.display())]
     Ports { file: PathBuf },
     #[error("cannot change {}: {source}", file.display())]
     Io { file: PathBuf, source: std::io::Error },

@@ -9,9 +9,9 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-/// Pause between two requests to a node.
+/// Interval between requests to a node.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// A node that answers later counts as down.
+/// A node that does not respond within this time is considered down.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(super) struct NodeStatus {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// It does not answer, or has not joined yet.
+    /// The node does not respond, or has not joined yet.
     Down,
     Up {
         height: u64,
@@ -31,7 +31,7 @@ pub(super) enum State {
     },
 }
 
-/// What grows with each change of leader.
+/// A Raft term or BFT view, which increases with each change of leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Term {
     pub number: u64,
@@ -63,7 +63,7 @@ impl Role {
     }
 }
 
-/// In the order of the network.
+/// The status of all nodes, in network order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ClusterStatus(pub Vec<NodeStatus>);
 
@@ -74,7 +74,7 @@ pub(super) struct Leader {
 }
 
 impl ClusterStatus {
-    /// The leader with the highest term: a node that was cut off may still believe that it leads.
+    /// Returns the leader with the highest term, because a partitioned node may still report itself as leader.
     pub(super) fn leader(&self) -> Option<Leader> {
         let leads = |(node, status): (usize, &NodeStatus)| match status.state {
             State::Up {
@@ -88,7 +88,7 @@ impl ClusterStatus {
         leaders.max_by_key(|leader| leader.term)
     }
 
-    /// What the nodes call a term.
+    /// Returns `term` or `view`, depending on the consensus type.
     pub(super) fn term_name(&self) -> &'static str {
         let mut names = self.0.iter().filter_map(|node| match node.state {
             State::Up { term, .. } => Some(term.name),
@@ -150,7 +150,7 @@ impl StatusPoller {
         let (updates, latest) = watch::channel(ClusterStatus(nodes.iter().map(down).collect()));
         let tasks = nodes.into_iter().enumerate().map(|(number, (_, admin))| {
             let (updates, channel) = (updates.clone(), channel.clone());
-            // One task for each, so that a node that hangs does not delay the others.
+            // One task per node, so that a hung node does not delay the others.
             tokio::spawn(async move {
                 loop {
                     let state = poll(&admin, &channel).await;
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_that_say_they_lead_the_newer_term_counts() {
+    fn leader_with_newer_term_wins() {
         let two = members([up(5, 2, Role::Leader), State::Down, up(6, 3, Role::Leader)]);
         assert_eq!(
             two.leader(),
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_height_is_common_only_if_everybody_is_up_and_has_it() {
+    fn common_height_requires_all_nodes_up_and_equal() {
         let follower = |height| up(height, 1, Role::Follower);
         assert_eq!(
             members([follower(4), follower(4), follower(4)]).common_height(),
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nodes_json_tells_its_role() {
+    fn role_is_derived_from_node_json() {
         let told = |consensus: &str| {
             let text = format!(
                 r#"{{"name":"a","url":"/u","consensusRelation":"consenter","status":"active","height":7{consensus}}}"#

@@ -19,13 +19,13 @@ use crate::{program, shell};
 pub(super) struct Summary {
     load: Option<LoadResult>,
     height: u64,
-    /// For clusters.
+    /// The status table of a cluster.
     table: Vec<String>,
     folder: PathBuf,
     connection: PathBuf,
     endpoints: Vec<Endpoint>,
     ordain: String,
-    /// Starts the nodes again, if this run ends.
+    /// The command that restarts the nodes, if this run exits.
     serve: Option<String>,
 }
 
@@ -111,15 +111,16 @@ impl Summary {
             let sent = HumanCount(load.sent);
             writeln!(
                 f,
-                "All {sent} envelopes stand exactly once in the ledger of each of the {nodes} nodes, and headers and\n\
-                 data of all {all} are equal there.\n"
+                "All {sent} envelopes appear exactly once in the ledger of each of the {nodes} nodes, and \
+                 the headers and\ndata of all {all} are identical.\n"
             )
         } else {
             let (once, none) = (HumanCount(counted.once), HumanCount(load.sent - counted.once));
             writeln!(
                 f,
-                "The ledger of each of the {nodes} nodes holds {once} envelopes, each exactly once; {none} that were \
-                 never\nacknowledged are in none. Headers and data of all {all} are equal.\n"
+                "The ledger of each of the {nodes} nodes holds {once} envelopes, each exactly once; {none} \
+                 that were never\nacknowledged are in no ledger. The headers and data of all {all} are \
+                 identical.\n"
             )
         }
     }
@@ -154,7 +155,7 @@ impl Summary {
         )?;
         writeln!(
             f,
-            "  everything    {} (settings, identities, blocks; remove it to begin anew)",
+            "  everything    {} (settings, identities, blocks; remove it to start over)",
             self.folder.display()
         )
     }
@@ -165,9 +166,9 @@ impl Summary {
         match &self.serve {
             Some(serve) => write!(
                 f,
-                "\nTry next\n\n  # serve; the rest in another terminal meanwhile\n  {serve}\n"
+                "\nTry next\n\n  # start the nodes, then run the other commands in another terminal\n  {serve}\n"
             )?,
-            None => writeln!(f, "\nTry next, in another terminal while the node serves")?,
+            None => writeln!(f, "\nTry next, in another terminal while the node is running")?,
         }
         write!(
             f,
@@ -221,8 +222,8 @@ fn describe_failover(
     let (resent, open) = (HumanCount(load.report.resent), HumanCount(load.report.unanswered));
     writeln!(
         f,
-        "{name} served again after {back}, and had caught up when the load was over ({healed}). Of what\nwas \
-         unanswered when it died, {open} envelopes were in blocks, and {resent} in none: those were sent again.\n"
+        "{name} was ready again after {back}, and had caught up when the load finished ({healed}). Of the \
+         envelopes\nin flight when it died, {open} were in blocks, and {resent} were lost and sent again.\n"
     )
 }
 
@@ -312,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fall_of_the_leader_is_told_with_what_became_of_every_envelope() {
+    fn failover_summary_accounts_for_every_envelope() {
         let report = LoadReport {
             acknowledged: 4950,
             unanswered: 50,
@@ -353,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn the_summary_says_what_was_measured_and_where_things_are() {
+    fn summary_lists_measurements_and_locations() {
         let text = summary(Some(load_result(load_report())));
         for part in [
             "All 5,000 acknowledged envelopes came back exactly once, in 10 blocks",
@@ -370,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_load_nothing_is_said_to_be_measured() {
+    fn summary_without_load_has_no_measurements() {
         let text = summary(None);
         assert!(text.contains("No load was asked for"), "{text}");
         assert!(!text.contains("throughput"), "{text}");

@@ -56,7 +56,7 @@ pub(super) fn line(status: &ClusterStatus) -> String {
     text
 }
 
-/// The leader, and which nodes answer.
+/// Returns the leader, and which nodes respond.
 pub(super) fn leader_and_up(status: &ClusterStatus) -> (Option<Leader>, Vec<bool>) {
     let is_up = |node: &NodeStatus| node.state != State::Down;
     (status.leader(), status.0.iter().map(is_up).collect())
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_has_them_too() {
+    fn status_line_has_leader_term_height_and_lag() {
         assert_eq!(
             line(&members()),
             "cluster   term 2, orderer1 leads; blocks: orderer1 1,041, orderer2 1,038 (lags 3), orderer3 is down"

@@ -1,4 +1,4 @@
-//! What the log has where connections cannot be accepted.
+//! Tests logging when connections cannot be accepted.
 
 use std::net::UdpSocket;
 use std::os::fd::OwnedFd;
@@ -36,7 +36,7 @@ impl Subscriber for Warnings {
     fn exit(&self, _: &Id) {}
 }
 
-/// A socket that is ready, and from which nothing can be accepted.
+/// Returns a socket that is always ready but fails every accept.
 fn broken_listener() -> TcpListener {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
     let own = socket.local_addr().expect("an address");
@@ -47,7 +47,7 @@ fn broken_listener() -> TcpListener {
 }
 
 #[tokio::test]
-async fn a_listener_that_cannot_accept_says_so_once_and_not_at_each_attempt() {
+async fn repeated_accept_failures_are_logged_once() {
     let warnings = Warnings::default();
     let _logging = tracing::subscriber::set_default(warnings.clone());
     let plain = Acceptor::for_grpc(None, LIMIT).expect("plain");

@@ -1,4 +1,5 @@
-//! What both sides say of a connection that does not come about. A person has to mend it, so no text is the library's own.
+//! Tests the error messages on both sides of a failed handshake. Operators act on them, so none is the TLS library's
+//! raw text.
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use testca::self_signed;
 use super::*;
 use crate::tls::acceptor::HandshakeError;
 
-/// Calls `acceptor` as `host`, with HTTP/2; what the client and what the server says.
+/// Connects to `acceptor` as `host` with HTTP/2, and returns the client's and the server's error messages.
 async fn told(acceptor: &Acceptor, tls: &ClientTls, host: &str) -> (String, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -34,7 +35,7 @@ fn in_words<T, E: std::fmt::Display>(outcome: Result<T, E>) -> String {
     outcome.map_or_else(|error| error.to_string(), |_| "fine".to_owned())
 }
 
-/// A client that trusts `authority`, and shows `pair`.
+/// Creates a client that trusts `authority` and presents `pair`.
 fn caller(authority: &str, pair: Option<&Pair>) -> ClientTls {
     let shown = pair.map(|pair| ClientCertificate {
         certificate: pair.certificate.as_bytes(),
@@ -44,7 +45,7 @@ fn caller(authority: &str, pair: Option<&Pair>) -> ClientTls {
 }
 
 #[tokio::test]
-async fn a_client_says_what_is_wrong_with_the_servers_certificate_and_the_server_is_told() {
+async fn invalid_server_certificate_is_explained_on_both_sides() {
     let ours = Authority::new("ours");
     let good = ours.issue("server");
     let anew = [
@@ -87,7 +88,7 @@ async fn a_client_says_what_is_wrong_with_the_servers_certificate_and_the_server
 }
 
 #[tokio::test]
-async fn a_server_says_what_is_wrong_with_a_clients_certificate_and_the_client_is_told() {
+async fn invalid_client_certificate_is_explained_on_both_sides() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let acceptor = grpc(&files.settings(true, &[ours.pem()]));
@@ -122,7 +123,7 @@ async fn a_server_says_what_is_wrong_with_a_clients_certificate_and_the_client_i
 }
 
 #[tokio::test]
-async fn a_port_for_another_protocol_is_told() {
+async fn protocol_mismatch_is_reported() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let http = Acceptor::for_http(Some(&files.settings(false, &[])), LIMIT).expect("good files");
@@ -140,7 +141,7 @@ async fn a_port_for_another_protocol_is_told() {
 }
 
 #[tokio::test]
-async fn plain_text_on_either_side_is_told() {
+async fn plaintext_on_either_side_is_reported() {
     let ours = Authority::new("ours");
     let acceptor = grpc(&Files::new(&ours.issue("server")).settings(false, &[]));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -169,7 +170,7 @@ async fn plain_text_on_either_side_is_told() {
 }
 
 #[test]
-fn a_server_certificate_needs_names_and_one_of_version_1_has_none() {
+fn server_certificate_without_names_is_rejected() {
     let ours = Authority::new("ours");
     let listed = self_signed("listed");
     let authorities = Authorities::new(&[&ours.pem(), &listed.certificate].map(|pem| {

@@ -18,7 +18,7 @@ pub(super) const CLIENT_MSP: &str = "Org1MSP";
 #[derive(Clone, Debug)]
 pub struct NodeFiles {
     pub name: String,
-    /// Has the `orderer.yaml`, and is the working directory.
+    /// The node's working directory, which contains `orderer.yaml`.
     pub folder: PathBuf,
     pub log: PathBuf,
     pub ports: Ports,

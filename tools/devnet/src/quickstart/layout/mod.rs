@@ -1,7 +1,7 @@
-//! The folder of a quickstart: a network as [`crate::network`] makes it, a log in the folder of each node, and
-//! `quickstart.lock`, which is locked while a quickstart runs. A single node has the network's folder for itself.
+//! The quickstart folder: a network created by [`crate::network`], a log in each node's folder, and `quickstart.lock`,
+//! which is locked while a quickstart runs. A single node uses the network's folder directly.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `files` | paths |
 //! | `make` | the network in a new folder |
@@ -33,9 +33,9 @@ const LOCK: &str = "quickstart.lock";
 
 #[derive(Debug, thiserror::Error)]
 pub enum LayoutError {
-    #[error("another quickstart runs in {}", folder.display())]
+    #[error("another quickstart is running in {}", folder.display())]
     InUse { folder: PathBuf },
-    #[error("{} is not empty, and no quickstart has finished making it", folder.display())]
+    #[error("{} is not empty, and is not a complete quickstart folder", folder.display())]
     Foreign { folder: PathBuf },
     #[error("the network in {} has {has} node(s), not {asked}", folder.display())]
     OtherSize {
@@ -49,11 +49,11 @@ pub enum LayoutError {
         has: String,
         asked: &'static str,
     },
-    #[error("{} is no genesis block: {reason}", file.display())]
+    #[error("{} is not a valid genesis block: {reason}", file.display())]
     Genesis { file: PathBuf, reason: String },
     #[error(
-        "port {port} of {name} is in use by another program, and the channel's config tells the other nodes to reach \
-         it there"
+        "port {port} of {name} is in use by another program, and cannot be changed because it is part of the \
+         channel config"
     )]
     PortTaken { name: String, port: u16 },
     #[error("cannot access {}: {source}", path.display())]
@@ -85,13 +85,13 @@ pub enum NodeCount {
     IfNew(usize),
 }
 
-/// What a new network should be like, and what an existing one is expected to be.
+/// The requested properties of a new network, which an existing network must match.
 #[derive(Clone, Copy, Debug)]
 pub struct WantedNetwork {
     pub nodes: NodeCount,
-    /// None for any; a new network of several nodes uses Raft then.
+    /// `None` accepts any type; a new multi-node network then uses Raft.
     pub consensus: Option<ClusterConsensus>,
-    /// For a new network.
+    /// The key type for a new network.
     pub key: Option<KeyArg>,
 }
 
@@ -174,7 +174,7 @@ impl Layout {
         Ok(changes)
     }
 
-    /// Brings the connection file in line with the ports in the settings.
+    /// Updates the connection file to match the ports in the settings.
     fn update_connection(&self) -> Result<(), LayoutError> {
         let file = self.connection_file();
         let mut connection = ConnectionFile::read(&file)?;
