@@ -220,7 +220,7 @@ async fn a_hangup_takes_new_tls_files_into_use_and_keeps_the_old_where_they_are_
     // Other orderers call this listener, too, and know the node by its key.
     node.replace(&issue(&authority));
     node.signal("HUP");
-    node.wait_for("is used from the next start on", 1);
+    node.wait_for("takes effect on the next start", 1);
     node.wait_for("listener are read again", 4);
     assert_eq!(shown(&authority, node.general_port).await, der(&next));
 

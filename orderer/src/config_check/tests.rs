@@ -249,7 +249,7 @@ fn what_a_start_would_stumble_over_is_found_before_it() {
         (
             "ORDERER_GENERAL_TLS_PRIVATEKEY",
             format!("{other}/tls/server.key"),
-            "/tls/server.key: the key is not that of the certificate",
+            "/tls/server.key: the key does not match the certificate",
         ),
         (
             "FABRIC_LOGGING_FORMAT",

@@ -86,7 +86,7 @@ impl KeyRotation {
         if let Some(file) = manager.and_then(|manager| new_enrolment_key(&self.general, &manager)) {
             tracing::warn!(
                 target: LOGGER,
-                "{} has a certificate with another key, which is used from the next start on: BFT channels know this node by \
+                "{} has a certificate with a different key, which takes effect on the next start: BFT channels know this node by \
                  the old one; next: ordain config rotate",
                 file.display()
             );

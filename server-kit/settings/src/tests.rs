@@ -127,8 +127,8 @@ fn map_is_passed_through_without_printing_values() {
     assert_eq!(habits(file, &variable).unwrap().0, ["tea.times=6"]);
     assert_eq!(habits("", &[]), Ok((Vec::new(), "{}".to_owned())));
     for (file, told) in [
-        ("Follow: {Habits: tea}", "names with settings of their own"),
-        ("Follow: {Habits: [tea]}", "names with settings of their own"),
+        ("Follow: {Habits: tea}", "expected a map of names to settings"),
+        ("Follow: {Habits: [tea]}", "expected a map of names to settings"),
         ("Follow: {Habits: {Tea: 1, tea: 2}}", "tea is set twice"),
         ("Follow: {Habits: {tea: {times: [{at: 4}]}}}", "tea.times: a list"),
     ] {

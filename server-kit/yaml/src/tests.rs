@@ -112,16 +112,20 @@ fn an_alias_bomb_is_refused() {
         format!("a{level}: &a{level} [{aliases}]\n")
     };
     let text = "a0: &a0 [x, x]\n".to_owned() + &(1..12).map(level).collect::<String>();
-    assert!(refused(&text).contains("larger than"), "{}", refused(&text));
+    assert!(
+        refused(&text).contains("bytes after expanding its aliases"),
+        "{}",
+        refused(&text)
+    );
     let long = format!("a: &a {}\nb: [{}]\n", "x".repeat(1 << 16), "*a, ".repeat(1000));
-    assert!(refused(&long).contains("larger than"));
+    assert!(refused(&long).contains("bytes after expanding its aliases"));
 }
 
 #[test]
 fn size_and_depth_are_accepted_up_to_their_limits() {
     let largest = "x".repeat(BYTES_MAX - NODE_BYTES);
     parsed(&largest);
-    assert!(refused(&(largest + "x")).contains("larger than"));
+    assert!(refused(&(largest + "x")).contains("bytes after expanding its aliases"));
     let nested = |levels| "- ".repeat(levels) + "x";
     parsed(&nested(DEPTH_MAX));
     assert!(refused(&nested(DEPTH_MAX + 1)).contains("nested"));

@@ -18,7 +18,7 @@ use tests::oracle::Oracle;
 
 const ALL: [usize; 3] = [0, 1, 2];
 /// Of a node that has found a certificate with another key.
-const WAITS: &str = "is used from the next start on";
+const WAITS: &str = "takes effect on the next start";
 
 /// Three nodes that have the files of their next certificates in place, and have looked at them.
 async fn with_new_files() -> (Cluster, Arc<Oracle>) {

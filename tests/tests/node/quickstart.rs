@@ -177,7 +177,7 @@ fn a_second_run_goes_on_with_the_chain_of_the_first() {
     };
     let (first, second) = (run(), run());
     assert!(
-        first.contains("made: identities") && second.contains("found, and resumed"),
+        first.contains("created: identities") && second.contains("found, and resumed"),
         "{second}"
     );
     assert!(
@@ -210,7 +210,7 @@ fn three_nodes_have_equal_ledgers_with_every_envelope_once_and_go_on_with_their_
             "orderer3 serves on",
             "leads; blocks: orderer1",
             "All 3,000 acknowledged envelopes came back exactly once",
-            "All 3,000 envelopes stand exactly once in the ledger of each of the 3 nodes",
+            "All 3,000 envelopes appear exactly once in the ledger of each of the 3 nodes",
         ] {
             assert!(text.contains(part), "no {part:?} in:\n{text}");
         }
@@ -234,7 +234,7 @@ fn a_leader_that_is_killed_in_the_middle_costs_no_envelope() {
         "{text}"
     );
     assert!(
-        text.contains("All 20,000 envelopes stand exactly once in the ledger of each of the 3 nodes"),
+        text.contains("All 20,000 envelopes appear exactly once in the ledger of each of the 3 nodes"),
         "{text}"
     );
 }
@@ -252,7 +252,7 @@ fn a_killed_leader_of_a_bft_channel_is_replaced_within_ten_seconds() {
         .expect("a view and a time");
     assert!(seconds.parse::<f64>().expect("seconds") < 10.0, "{text}");
     assert!(
-        text.contains("All 20,000 envelopes stand exactly once in the ledger of each of the 4 nodes"),
+        text.contains("All 20,000 envelopes appear exactly once in the ledger of each of the 4 nodes"),
         "{text}"
     );
 }
@@ -262,7 +262,7 @@ fn there_is_no_leader_to_kill_of_one_node() {
     let folder = folder();
     let (code, text) = run_to_end(&folder, &["--nodes", "1", "--kill-leader", "--exit"]);
     assert_eq!(code, Some(1), "{text}");
-    assert!(text.contains("nobody is left to lead"), "{text}");
+    assert!(text.contains("another node can take over"), "{text}");
     assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0);
 }
 
@@ -309,7 +309,7 @@ fn one_of_several_nodes_that_is_killed_starts_again_while_the_others_go_on() {
     let (address, node) = run.node();
     run.wait_for("Serving until Ctrl-C");
     kill_process(node, Signal::KILL).expect("the node runs");
-    run.wait_for("orderer1 is gone (killed); the others go on; it starts again in 3 s");
+    run.wait_for("orderer1 exited (killed); the other nodes continue; restarting it in 3 s");
     run.wait_for("orderer1 serves again");
     TcpStream::connect(address).expect("it serves again");
     run.signal(Signal::INT);
@@ -325,7 +325,7 @@ fn a_node_that_cannot_run_any_more_is_left_down_with_its_reason() {
     let settings = folder.path().join("ordain-quickstart-3/orderer1/orderer.yaml");
     std::fs::write(settings, "General: {ListenPort: none}\n").expect("it is written");
     kill_process(node, Signal::KILL).expect("the node runs");
-    run.wait_for("orderer1 is not started again");
+    run.wait_for("orderer1 will not be restarted");
     run.wait_for("The end of ordain-quickstart-3/orderer1/orderer.log");
     run.wait_for("General.ListenPort");
     run.signal(Signal::INT);

@@ -444,7 +444,7 @@ async fn certificates_that_change_are_used_without_a_restart_and_bad_ones_are_no
     assert!(speaks_http2(&listeners.general, Some(new.clone())).await);
     assert!(!speaks_http2(&listeners.general, Some(old.clone())).await);
     // Other orderers know the node by its key, so there it shows the old certificate, and verifies with the new authority.
-    assert!(told("is used from the next start on"));
+    assert!(told("takes effect on the next start"));
     let read = |name: &str| fs::read(other.tls().join(name)).expect("a TLS file");
     let (certificate, key) = (read("server.crt"), read("server.key"));
     let shown = ClientCertificate {

@@ -263,7 +263,7 @@ fn a_certificate_with_the_key_of_another_is_named_with_what_to_do() {
     assert_eq!(output.status.code(), Some(1));
     let text = stderr(&output);
     let told = format!(
-        "error: {one}/client.crt: client certificate and key are unusable: the key is not that of the certificate\n  \
+        "error: {one}/client.crt: client certificate and key are unusable: the key does not match the certificate\n  \
          next: give certificate and key of one pair\n"
     );
     assert_eq!(text, told);

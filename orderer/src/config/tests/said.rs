@@ -147,7 +147,7 @@ fn relations_between_keys_are_checked() {
         ("General: {BCCSP: {SW: {Security: 512}}}", "must be 256 or 384"),
         (
             "General: {ListenAddress: '0.0.0.0:7050'}",
-            "the port belongs into General.ListenPort",
+            "the port must be set in General.ListenPort",
         ),
         ("Admin: {ListenAddress: localhost}", "HOST:PORT is expected"),
         (

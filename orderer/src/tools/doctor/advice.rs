@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn findings_of_the_check_come_with_what_to_do() {
-        let wrong = "TLS of the general listener: certificate a.crt with key a.key: the key is not that of the certificate";
+        let wrong = "TLS of the general listener: certificate a.crt with key a.key: the key does not match the certificate";
         let finding = of(&report::Finding::problem(wrong)).unwrap();
         assert!(
             finding

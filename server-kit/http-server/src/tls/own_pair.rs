@@ -183,7 +183,7 @@ mod tests {
         let refused = OwnPair::of_listener(&files.settings(false, &[])).unwrap_err();
         let told = refused.to_string();
         for part in [
-            "server.crt: it is of X.509 version 1",
+            "server.crt: the certificate is X.509 version 1",
             "no subjectAltName",
             "openssl",
         ] {

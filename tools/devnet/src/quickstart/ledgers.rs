@@ -162,7 +162,7 @@ mod tests {
         );
         assert_eq!(
             error.unwrap_err().to_string(),
-            "block 3 of three differs from that of one: the channel has forked"
+            "block 3 differs between three and one: the channel has forked"
         );
     }
 }

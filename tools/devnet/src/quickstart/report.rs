@@ -136,7 +136,7 @@ mod tests {
             reason: "it ended".into(),
             log: Some(&log()),
         });
-        let told = "down      orderer1 is not started again: it ended. The others go on.\nThe end of d/orderer.log:\n  \
+        let told = "down      orderer1 will not be restarted: it ended. The other nodes continue.\nThe end of d/orderer.log:\n  \
                     one\n  two\n";
         assert_eq!(text, told);
     }

@@ -343,10 +343,10 @@ mod tests {
             ..load_result(report)
         }));
         for part in [
-            "All 5,000 envelopes stand exactly once in the ledger of each",
-            "data of all 1,011 blocks are equal there",
+            "All 5,000 envelopes appear exactly once in the ledger of each",
+            "data of all 1,011 blocks are identical",
             "orderer2 was killed while it led in view 4. orderer3 led in view 5 after 1.31 s",
-            "50 envelopes were in blocks, and 7 in none: those were sent again",
+            "50 were in blocks, and 7 were lost and sent again",
         ] {
             assert!(text.contains(part), "{part} is not in:\n{text}");
         }

@@ -59,8 +59,8 @@ async fn invalid_server_certificate_is_explained_on_both_sides() {
             &good,
             &Authority::new("theirs").pem(),
             "localhost",
-            "the server's certificate is signed by an authority that is not trusted here",
-            "remote error: tls: bad certificate (the client does not trust its authority)",
+            "the server's certificate is signed by an untrusted CA",
+            "remote error: tls: bad certificate (the client does not trust its CA)",
         ),
         (&good, &anew[0], "localhost", did_not_issue, bad),
         (&good, &anew[1], "localhost", did_not_issue, bad),
@@ -68,8 +68,8 @@ async fn invalid_server_certificate_is_explained_on_both_sides() {
             &ours.issue_between("old", 2020, 2021),
             &ours.pem(),
             "localhost",
-            "the server's certificate has expired on Jan  1 00:00:00 2021",
-            "remote error: tls: bad certificate (the client says that it has expired)",
+            "the server's certificate expired on Jan  1 00:00:00 2021",
+            "remote error: tls: bad certificate (the client reports that it has expired)",
         ),
         (
             &good,
@@ -95,13 +95,13 @@ async fn invalid_client_certificate_is_explained_on_both_sides() {
     for (shown, client_says, server_says) in [
         (
             None,
-            "remote error: tls: certificate required (the server wants a client certificate)",
-            "the client showed no certificate, and one is required",
+            "remote error: tls: certificate required (the server requires a client certificate)",
+            "the client presented no certificate, but one is required",
         ),
         (
             Some(Authority::new("theirs").issue("stranger")),
-            "remote error: tls: bad certificate (the server does not trust its authority)",
-            "the client's certificate is signed by an authority that is not trusted here",
+            "remote error: tls: bad certificate (the server does not trust its CA)",
+            "the client's certificate is signed by an untrusted CA",
         ),
         (
             Some(Authority::new("ours").issue("stranger")),
@@ -111,8 +111,8 @@ async fn invalid_client_certificate_is_explained_on_both_sides() {
         ),
         (
             Some(ours.issue_between("old", 2020, 2021)),
-            "remote error: tls: bad certificate (the server says that it has expired)",
-            "the client's certificate has expired on ",
+            "remote error: tls: bad certificate (the server reports that it has expired)",
+            "the client's certificate expired on ",
         ),
         (Some(ours.issue("member")), "fine", "fine"),
     ] {
@@ -129,12 +129,12 @@ async fn protocol_mismatch_is_reported() {
     let http = Acceptor::for_http(Some(&files.settings(false, &[])), LIMIT).expect("good files");
     let said = told(&http, &caller(&ours.pem(), None), "localhost").await;
     assert!(
-        said.0.starts_with("the server speaks another protocol"),
+        said.0.starts_with("the server uses another protocol"),
         "{}",
         said.0
     );
     assert!(
-        said.1.starts_with("the client speaks another protocol"),
+        said.1.starts_with("the client uses another protocol"),
         "{}",
         said.1
     );
@@ -188,6 +188,6 @@ fn server_certificate_without_names_is_rejected() {
     let refused = check(&ours.issue_version_1("server")).expect_err("no names");
     let told = certificate_fault(&refused);
     let begin =
-        "it is not valid for localhost: it has no subjectAltName, which X.509 version 1 does not know";
+        "it is not valid for localhost: it has no subjectAltName, which X.509 version 1 does not support";
     assert!(told.starts_with(begin), "{told}");
 }
