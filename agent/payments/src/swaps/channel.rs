@@ -1,10 +1,11 @@
-//! What a member signs in a swap channel.
+//! The signing rules for a member of a swap channel.
 //!
-//! Offers are not signed. When both parts have the same one, the leader signs the next state and the follower completes it. A follower
-//! that no longer wants it signs a *void* instead: the old balances with a higher version, which the leader completes.
+//! Offers are not signed. When both parties have the same offer, the leader signs the next state and the follower
+//! completes it. A follower that has withdrawn its offer signs a *void* instead: the old balances with a higher
+//! version, which the leader completes.
 //!
-//! So a member has at most one state that only it has signed, and only the leader's moves money. With two of them the partner could
-//! complete both, and show one on each ledger.
+//! A member therefore has at most one half-signed state, and only the leader's moves funds. With two such states, the
+//! partner could complete both and register one on each ledger.
 
 use bytes::Bytes;
 
@@ -27,7 +28,7 @@ pub(super) struct Channel {
 }
 
 impl Channel {
-    /// None if the record has no good params with the account of `key`.
+    /// Returns `None` unless the record has valid params that include the account of `key`.
     pub(super) fn new(key: &AccountKey, record: Record) -> Option<Self> {
         let agreement = Agreement::read(&record.params.as_ref()?.body)?;
         let part = agreement.part_of(key.account())?;
@@ -47,12 +48,12 @@ impl Channel {
         self.agreement.account(other(self.part))
     }
 
-    /// The newest one that both have signed.
+    /// Returns the latest state signed by both members.
     pub(super) fn state(&self) -> State {
         self.agreement.state_or_first(self.record.newest.as_ref())
     }
 
-    /// The newest one that this member has signed.
+    /// Returns the latest state signed by this member.
     pub(super) fn last_signed(&self) -> State {
         let Record { pending, newest, .. } = &self.record;
         self.agreement
@@ -77,7 +78,7 @@ impl Channel {
         }
     }
 
-    /// What the partner is told, once a guard has [`watched`](Self::watched).
+    /// Returns the update to send to the partner once a guard has stored [`watched`](Self::watched).
     pub(super) fn update(&self) -> Update {
         let newest = Update {
             newest: self.record.newest.clone(),
@@ -95,7 +96,8 @@ impl Channel {
         }
     }
 
-    /// The state that an offer leads to. None if it is for another version, moves nothing, or more than a part has.
+    /// Returns the state that results from an offer, or `None` if the offer is for another version, moves nothing, or
+    /// exceeds a party's balance.
     pub(super) fn after(&self, offer: &Offer) -> Option<State> {
         let mut state = self.state();
         let pays = [offer.leader_pays, offer.follower_pays];
@@ -132,7 +134,8 @@ impl Channel {
         }
     }
 
-    /// Takes the steps that follow from the ledgers and the partner's last message. `can_sign`: the views can be relied on, and a guard is at hand.
+    /// Advances the swap channel based on the ledgers and the partner's last message. `can_sign` means that the views
+    /// are reliable and a guard is available.
     pub(super) fn advance(
         &mut self,
         key: &AccountKey,
@@ -169,7 +172,7 @@ impl Channel {
         }
     }
 
-    /// The partner or a guard has shown its newest state. A restored member has waited for that, and closes.
+    /// Handles the latest state from the partner or a guard. A restored member has been waiting for it and now closes.
     pub(super) fn take_newest(&mut self, newest: Option<&Signed>, is_open: bool) {
         self.record.is_closing |= self.record.is_restored;
         let is_newer = |signed: &&Signed| {
@@ -181,16 +184,16 @@ impl Channel {
         };
         let pending = self.record.pending.as_ref();
         if pending.is_none_or(|pending| pending.body != newest.body) {
-            // This member has signed it and does not know it, so its records are an old copy.
+            // This member signed the state but has no record of it, so its records are an old copy.
             (self.record.is_restored, self.record.is_closing) = (true, true);
         }
-        // A signature that comes during a dispute may be too late for one of the ledgers.
+        // A signature that arrives during a dispute may be too late for one of the ledgers.
         if is_open || self.record.is_restored {
             self.complete(newest.clone());
         }
     }
 
-    /// Another complete state of the same version proves that the records were an old copy.
+    /// Detects a different complete state with the same version, which proves that the records were an old copy.
     pub(super) fn note_conflict(&mut self, other: Option<&Signed>) {
         let (Some(own), Some(other)) = (&self.record.newest, other) else {
             return;

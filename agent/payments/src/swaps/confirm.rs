@@ -1,4 +1,4 @@
-//! Whether this agent can defend a state of a swap channel on both ledgers.
+//! Checks whether this agent can defend a swap channel state on both ledgers.
 
 use super::{SwapLedger, Swaps};
 use crate::watch::local::{beats_left, pass_gate};
@@ -11,7 +11,7 @@ use state::wire::settlement::Signed;
 /// Why a state is not signed or confirmed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Undefended {
-    #[error("this agent does not follow one of its ordering channels")]
+    #[error("this agent does not follow one of the swap channel's ordering channels")]
     NotFollowed,
     #[error("this agent cannot rely on channel {channel}: {source}")]
     Closed { channel: String, source: Closed },
@@ -36,7 +36,7 @@ impl SwapLedger {
         current.map_err(|source| self.closed(source))
     }
 
-    /// The beats within which this agent has to register `signed` in a dispute.
+    /// Returns the number of beats that this agent has to register `signed` in a dispute.
     fn beats_to_defend(
         &self,
         state: &StateTx<'_>,
@@ -67,7 +67,7 @@ impl Swaps {
         Ok([(first, terms[0].window), (second, terms[1].window)])
     }
 
-    /// Passes the gates of both ledgers.
+    /// Checks the gates of both ledgers.
     pub(super) fn check_gates(&self, agreement: &Agreement) -> Result<[Current; 2], Undefended> {
         let [first, second] = self
             .windows(agreement)?
@@ -75,7 +75,8 @@ impl Swaps {
         Ok([first?, second?])
     }
 
-    /// Whether the agent would see a dispute in time, and could still register `signed` on both ledgers. Version 0 needs no defence.
+    /// Checks that the agent would detect a dispute in time and could still register `signed` on both ledgers. Version
+    /// 0 needs no defence.
     pub(super) fn confirm(&self, agreement: &Agreement, signed: Option<&Signed>) -> Result<(), Undefended> {
         self.check_gates(agreement)?;
         let Some(signed) = signed else {

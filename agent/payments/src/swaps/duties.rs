@@ -1,4 +1,4 @@
-//! What has to be sent to the two ledgers of a swap channel, from their states alone.
+//! Derives the messages to submit to the two ledgers of a swap channel from their states alone.
 
 use bytes::Bytes;
 
@@ -11,10 +11,10 @@ use state::wire::settlement::{Closer, Part, Signed};
 use state::wire::swap_channel::swap_channel_message::Kind;
 use state::wire::swap_channel::{Dispute, Register, Waive};
 
-/// Messages, each with the place of its ledger.
+/// Messages, each with the index of its ledger.
 pub(super) type Duties = Vec<(usize, Kind)>;
 
-/// A watcher refutes old states and keeps both ledgers in sync. It has no key, so it closes nothing by itself.
+/// A watcher refutes old states and keeps both ledgers in sync. It has no key, so it never initiates a close.
 pub(super) fn of_watcher(agreement: &Agreement, watched: &Watched, views: &Views) -> Duties {
     let register = |place: usize| {
         let closer = views[1 - place]
@@ -25,7 +25,7 @@ pub(super) fn of_watcher(agreement: &Agreement, watched: &Watched, views: &Views
     (0..2).filter_map(register).collect()
 }
 
-/// A member watches its own swap channel, and opens it. Its arbitrators close it.
+/// A member opens and watches its own swap channel. Its arbitrators handle closing.
 pub(super) fn of_member(channel: &Channel, views: &Views) -> Duties {
     let mut duties = of_watcher(&channel.agreement, &channel.watched(), views);
     if let Some(params) = channel.signed_params().filter(|_| !channel.has_stopped()) {
@@ -41,7 +41,7 @@ pub(super) fn of_member(channel: &Channel, views: &Views) -> Duties {
 
 /// Whether the member has to start the dispute on the ledger at `place`, because the watcher cannot copy one from the other ledger.
 pub(super) fn must_close(channel: &Channel, views: &Views, place: usize) -> bool {
-    // A final state needs no request to close. After a rollback the member may have a newer state, which needs one.
+    // A final state needs no close request. After a rollback the member may have a newer state, which does need one.
     let is_copied = |dispute: &Dispute| {
         dispute.closer.is_some()
             || register(&channel.agreement, &channel.watched(), views, place, None).is_some()
@@ -81,7 +81,8 @@ pub(super) fn waiver(channel: &Channel, key: &AccountKey, views: &Views, place: 
     })
 }
 
-/// The leader needs no time after the window once both ledgers have the last state that it will ever sign.
+/// Returns whether the leader can waive its extra time after the window, which is safe once both ledgers have the last
+/// state that it will ever sign.
 fn can_waive(channel: &Channel, views: &Views) -> bool {
     let has_last = |view: &View| {
         channel.agreement.state_or_first(view.registered()).version == channel.last_signed().version
@@ -107,7 +108,8 @@ fn register(
     }
     let version = |state: Option<&Signed>| agreement.state_or_first(state).version;
     let is_late = here.dispute().is_some_and(|dispute| here.beat > dispute.end);
-    // After the window a state of one's own might reach this ledger alone. The permit stays secret unless a copy needs it.
+    // After the window, a locally held state might reach only this ledger. The permit stays secret unless it is needed
+    // to copy a state.
     let (signed, permit) = if is_late || version(copy) > version(watched.newest.as_ref()) {
         (copy, watched.permit.clone())
     } else {

@@ -68,7 +68,7 @@ impl SwapHalf for Half {
 
     async fn close(&self) -> Result<Option<Kind>, StoreError> {
         let agreement = self.channel().agreement;
-        // A pending write of another swap channel must not delay a close that is durable already.
+        // A pending write for another swap channel must not delay a close that is already durable.
         if !self.channel().record.is_closing {
             let stopping = self.swaps.change(agreement.id(), |entry| {
                 entry.channel.record.is_closing = true;

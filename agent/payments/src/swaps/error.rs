@@ -1,50 +1,55 @@
-//! Why something is not done in a swap channel.
+//! Swap channel errors.
 
 use state::store::StoreError;
 
 use super::Stage;
 use crate::PaymentError;
 
-/// Why something is not done in a swap channel.
+/// An error from an operation on a swap channel.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SwapError {
-    #[error("swap channels need at least one member, all with one account, and are started once for each")]
+    #[error(
+        "swap channels require at least one member; all members must share one account, and each can be started only once"
+    )]
     Members,
     #[error("there is no swap channel {id}")]
     Unknown { id: String },
-    #[error("there is no asset `{asset}` here; there are: {known}")]
+    #[error("unknown asset `{asset}`; available assets: {known}")]
     NoAsset { asset: String, known: String },
     #[error("several ordering channels have the asset `{asset}`; name the channel too")]
     AmbiguousAsset { asset: String },
     #[error(
-        "a swap channel is about two assets, one each of two ordering channels, and needs an amount above 0 of each"
+        "a swap channel needs two assets from two different ordering channels, with a deposit above 0 in each"
     )]
     NotTwoLedgers,
     #[error(
-        "channel {channel} has no swap channels; its setup needs the newest rules, and `swap_channel: 1` among its modules"
+        "swap channels are disabled on channel {channel}; its setup needs the newest rules and \
+         `swap_channel: 1` among its modules"
     )]
     NoModule { channel: String },
-    /// The partner, the window or the deposits.
+    /// The partner, the window or the deposits are not acceptable.
     #[error(transparent)]
     Terms(#[from] PaymentError),
-    #[error("the swap channel was not opened: {0}; what was put in comes back")]
+    #[error("the swap channel was not opened: {0}; any deposits will be refunded")]
     NotOpened(String),
     #[error("the swap channel is {0}, so nothing was exchanged")]
     NotOpen(Stage),
     #[error(
-        "an exchange gives one of the two assets for the other, and not more than the members have in the swap channel"
+        "an exchange must trade one of the two assets for the other and must not exceed the members' \
+         balances in the swap channel"
     )]
     Impossible,
-    #[error("the partner does not offer that at the moment")]
+    #[error("the partner is not currently offering this exchange")]
     NotOffered,
-    #[error("nothing was exchanged: the partner has withdrawn its offer, or has not answered in time")]
+    #[error("nothing was exchanged: the partner withdrew its offer or did not respond in time")]
     Withdrawn,
     #[error(
-        "this member has signed a state that the partner has not answered; wait for the partner, or close the swap channel"
+        "the partner has not responded to a state that this member signed; wait for the partner, or close \
+         the swap channel"
     )]
     Unanswered,
-    #[error("the swap channel is being closed; whether the exchange counts shows in what is paid out")]
+    #[error("the swap channel is being closed; the payout will show whether the exchange took effect")]
     Undecided,
     #[error(transparent)]
     Store(#[from] StoreError),

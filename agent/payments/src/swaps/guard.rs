@@ -9,20 +9,21 @@ use state::modules::swap_channel::{Agreement, STATE};
 use state::store::StoreError;
 use state::wire::settlement::Signed;
 
-/// Most swap channels of each organisation, and of all applications: each costs two reads at every block.
+/// Maximum number of swap channels per organisation, and for all applications together. Each costs two reads per block.
 const GUARDED_MAX: usize = 1000;
 
 /// Why a state is not stored or not confirmed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("it does not guard for the organisation `{0}`; name that in its Channel.GuardFor")]
+    #[error("the agent does not guard for the organisation `{0}`; add it to that agent's Channel.GuardFor")]
     Organisation(String),
-    #[error("it takes complete states of an agent's own account only")]
+    #[error("the guard accepts only complete states that belong to the requesting agent's account")]
     Invalid,
-    #[error("it does not follow both ordering channels; name them in its FurtherChannels")]
+    #[error("the guard does not follow both ordering channels; add them to its FurtherChannels")]
     NotFollowed,
     #[error(
-        "it watches {GUARDED_MAX} swap channels of this organisation, and takes no more; use another agent"
+        "the agent has reached its limit of {GUARDED_MAX} watched swap channels for this organisation; use \
+         another agent"
     )]
     Full,
     #[error(transparent)]
@@ -31,7 +32,7 @@ pub(crate) enum Refusal {
     Store(#[from] StoreError),
 }
 
-/// Whether it is a state of this swap channel with both signatures.
+/// Returns whether `signed` is a fully signed state of this swap channel.
 pub(super) fn is_complete(agreement: &Agreement, signed: &Signed) -> bool {
     agreement.read_state(signed).is_some() && agreement.is_complete(STATE, signed)
 }
@@ -50,13 +51,14 @@ impl Swaps {
         }
         let agreement = self.check_watched(from, &watched)?;
         let sent = watched.newest.clone();
-        // Stored in any case, so that the watcher can use it as soon as it sees a dispute.
+        // Store the state even if it cannot be confirmed, so that the watcher can use it as soon as it detects a
+        // dispute.
         let kept = {
             let _turn = self.0.turn.lock().await;
             self.store_newer(&agreement, organisation, Some(from), watched)
                 .await?
         };
-        // Another state is no confirmation, and tells the member that its records are an old copy.
+        // A different state is not a confirmation. It shows the member that its records are an old copy.
         if kept.newest == sent {
             self.confirm(&agreement, sent.as_ref())?;
         }
@@ -74,7 +76,8 @@ impl Swaps {
         Some((agreement, guarded.watched?))
     }
 
-    /// Stores a record unless its state is outdated, and returns the stored record. The caller has the turn.
+    /// Stores a record unless its state is outdated, and returns the stored record. The caller must hold the `turn`
+    /// lock.
     pub(super) async fn store_newer(
         &self,
         agreement: &Agreement,
@@ -104,7 +107,7 @@ impl Swaps {
         Ok(watched)
     }
 
-    /// Deletes a record. The caller has the turn.
+    /// Deletes a record. The caller must hold the `turn` lock.
     pub(super) async fn delete_watched(
         &self,
         agreement: &Agreement,
@@ -139,7 +142,7 @@ impl Swaps {
             .count()
     }
 
-    /// Deletes the guarded swap channels that both ledgers have closed. Applications stop watching by themselves.
+    /// Deletes guarded swap channels that both ledgers have closed. Applications must stop watching explicitly.
     pub(super) async fn forget_closed(&self) {
         let guarded = self.0.guarded.lock().clone();
         for ((_, account), (agreement, _)) in guarded {

@@ -1,4 +1,4 @@
-//! How swap channels stand, in the terms of their user: own and the partner's, channels and assets by name.
+//! The status of swap channels from the user's perspective: own and partner amounts, with channels and assets by name.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,47 +12,48 @@ use state::modules::settlement::states::{Id, other};
 use state::modules::setup;
 use state::wire::settlement::{Part, Signed};
 
-/// Money of one ordering channel.
+/// An amount of an asset on one ordering channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Amount {
-    /// Name of the ordering channel. In a request it may be empty where only one has the asset.
+    /// Name of the ordering channel. May be empty in a request if only one channel has the asset.
     pub channel: String,
     pub asset: String,
     pub amount: u64,
 }
 
-/// An exchange, as this member sees it.
+/// An exchange from this member's perspective.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exchange {
     pub give: Amount,
     pub get: Amount,
 }
 
-/// How the money of one ordering channel is divided.
+/// The balances of a swap channel on one ordering channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holding {
-    /// Its name, or its tag if this agent does not follow it.
+    /// Name of the ordering channel, or its tag if this agent does not follow it.
     pub channel: String,
     pub asset: String,
     pub own: u64,
     pub theirs: u64,
-    /// In a dispute: how long it takes until the money is paid out, if the channel's clock keeps its pace. Zero when that is done.
+    /// In a dispute, the time until the payout, assuming that the channel's clock keeps its pace. Zero after the
+    /// payout.
     pub paid_in: Option<Duration>,
 }
 
-/// How far a swap channel has come.
+/// The lifecycle stage of a swap channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stage {
-    /// One of the ordering channels does not hold its money yet.
+    /// One of the ordering channels does not hold its deposits yet.
     Opening,
     Open,
-    /// The members end it together.
+    /// The members are closing the swap channel cooperatively.
     Finishing,
-    /// It is in a dispute, or will be.
+    /// A dispute has started or is about to start.
     Closing,
-    /// From a backup: it is closed once the partner or a guard has shown the newest state.
+    /// Restored from a backup. The swap channel is closed once the partner or a guard has sent the latest state.
     Restored,
 }
 
@@ -68,22 +69,22 @@ impl fmt::Display for Stage {
     }
 }
 
-/// A swap channel that is not paid out on both ordering channels.
+/// A swap channel that has not been paid out on both ordering channels yet.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SwapChannelInfo {
     pub id: Id,
     pub partner: Account,
-    /// As the settings name it, or else its account.
+    /// The partner's name in the settings, or its account if it has none.
     pub partner_name: String,
     pub stage: Stage,
-    /// Of the newest state that both have signed.
+    /// Version of the latest state signed by both members.
     pub version: u64,
     pub holdings: [Holding; 2],
     pub own_offer: Option<Exchange>,
-    /// What this member would give and get by accepting.
+    /// The amounts that this member would give and receive by accepting the partner's offer.
     pub partners_offer: Option<Exchange>,
-    /// What keeps it from going on.
+    /// The problem that blocks progress, if any.
     pub trouble: Option<String>,
 }
 
@@ -105,7 +106,7 @@ impl Entry {
         }
     }
 
-    /// One that can be accepted.
+    /// Returns the partner's offer if it can be accepted.
     pub(super) fn partners_offer(&self) -> Option<Offer> {
         let offer = self.heard.as_ref()?.offer;
         offer.filter(|offer| self.stage() == Stage::Open && self.channel.after(offer).is_some())
@@ -113,7 +114,7 @@ impl Entry {
 }
 
 impl Amount {
-    /// Which of these assets, each with the name of its channel, it means.
+    /// Returns the index of this amount's asset in `assets`, a list of channel and asset names.
     pub(super) fn place_among(&self, assets: &[(String, String)]) -> Result<usize, SwapError> {
         let is_meant = |place: &usize| {
             let (channel, asset) = &assets[*place];
@@ -156,7 +157,8 @@ impl Swaps {
         self.entries().iter().map(|entry| self.describe(entry)).collect()
     }
 
-    /// The params, and the newest state with both signatures unless that is version 0: what a program of one's own shows to the ledgers.
+    /// Returns the params and the latest fully signed state (`None` for version 0), for applications that submit them
+    /// to the ledgers directly.
     pub fn newest(&self, id: &Id) -> Result<(bytes::Bytes, Option<Signed>), SwapError> {
         let watched = self.follow(id)?.borrow().channel.watched();
         Ok((watched.params, watched.newest))
@@ -200,7 +202,7 @@ impl Swaps {
         })
     }
 
-    /// By the state that the ledger has, where that is newer or paid out.
+    /// Returns the balances on one ledger, using the ledger's state if that is newer or paid out.
     fn holding(&self, channel: &Channel, place: usize) -> Holding {
         let ledger = self.ledgers_of(&channel.agreement)[place];
         let view = ledger.and_then(|ledger| ledger.view(channel.agreement.id()));
@@ -252,7 +254,7 @@ impl Swaps {
         }
         if !self.is_guarded(entry) {
             return Some(match &entry.guard_refusal {
-                Some(reason) => format!("a guard refuses: {reason}"),
+                Some(reason) => format!("a guard rejected the state: {reason}"),
                 None => "no guard other than the partner is connected and has the newest state".to_owned(),
             });
         }
@@ -260,6 +262,6 @@ impl Swaps {
             return Some("the partner is not connected".to_owned());
         }
         let is_unanswered = channel.record.pending.is_some() || channel.signed_params().is_none();
-        is_unanswered.then(|| "the partner has not answered what this member has signed".to_owned())
+        is_unanswered.then(|| "the partner has not responded to this member's signature".to_owned())
     }
 }

@@ -6,19 +6,19 @@
 //! blocks of both ledgers ──> duties: what one ledger lacks ──> its submitter
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `channel` | what a member signs; no I/O |
+//! | `channel` | a member's signing rules; no I/O |
 //! | `view` | the state of a swap channel on its ledgers |
-//! | `duties` | what members and guards send to the ledgers; no I/O |
-//! | `calls`, `opening`, `info`, `error` | what users ask for, and are told |
+//! | `duties` | the messages that members and guards submit to the ledgers; no I/O |
+//! | `calls`, `opening`, `info`, `error` | user requests, status and errors |
 //! | `peers` | messages to and from partners and guards |
 //! | `watcher` | the loop that refutes old states and keeps both ledgers in sync |
 //! | `ending` | swap channels for the [arbitrator](crate::arbitrator), which closes them and records how they ended |
-//! | `guard` | swap channels that are kept for others |
+//! | `guard` | swap channels guarded for others |
 //! | `applications` | multi-ledger channels of applications, behind the [`Watcher`](crate::watch::Watcher) trait |
 //! | `confirm` | whether a state can be defended on both ledgers |
-//! | `records` | what is on disk |
+//! | `records` | persistence |
 //!
 //! Source: `docs/spec/services.md` §2.9.
 
@@ -72,9 +72,10 @@ pub(crate) use {confirm::Undefended, guard::Refusal};
 
 /// Longest time between two checks of all swap channels, and between two repetitions of a message.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Shortest time between two looks, so that many blocks cost few.
+/// Minimum interval between checks, so that a burst of blocks triggers only a few.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Messages of partners and guards that wait. More are dropped: they are repeated.
+/// Capacity of the queue of messages from partners and guards. Excess messages are dropped, because they will be
+/// resent.
 const INBOX_MAX: usize = 4096;
 
 /// An ordering channel on which this member can have swap channels, and guard them.
@@ -82,12 +83,12 @@ pub struct SwapLedger {
     name: String,
     payments: Payments,
     guard_for: Vec<String>,
-    /// Accounts of the member's guards. They are connected with the first swap channel.
+    /// Accounts of the member's guards. Connections are established when the first swap channel needs them.
     guards: OnceLock<Vec<watch::Receiver<Option<Account>>>>,
 }
 
 impl SwapLedger {
-    /// `guard_for`: MSP ids of the organisations whose swap channels this member guards.
+    /// `guard_for` lists the MSP IDs of the organisations whose swap channels this member guards.
     pub fn new(name: &str, payments: &Payments, guard_for: &[String]) -> Self {
         Self {
             name: name.to_owned(),
@@ -118,7 +119,7 @@ impl SwapLedger {
 #[derive(Clone)]
 pub struct Swaps(Arc<Shared>);
 
-/// A swap channel, and the account for which it is guarded. None: an application has it watched.
+/// A swap channel ID and the account for which it is guarded, or `None` if it is watched for an application.
 type GuardedId = (Id, Option<Account>);
 
 struct Shared {
@@ -129,7 +130,8 @@ struct Shared {
     guarded: Mutex<BTreeMap<GuardedId, (Agreement, Guarded)>>,
     /// Cancelled to close the handles of an application.
     handles: Mutex<BTreeMap<Id, Ct>>,
-    /// Held while a record is changed and written. The watcher never waits for it, so a full disk holds up no answer to an old state.
+    /// Held while a record is changed and written. The watcher never takes it, so a full disk cannot delay refuting an
+    /// old state.
     turn: tokio::sync::Mutex<()>,
     /// The swap channel whose new state is being written.
     signing: Mutex<Option<Id>>,
@@ -138,7 +140,7 @@ struct Shared {
     changed: watch::Sender<()>,
 }
 
-/// A swap channel of this member, with what is not kept on disk.
+/// One of this member's swap channels, with its in-memory state.
 #[derive(Clone, PartialEq)]
 struct Entry {
     channel: Channel,
@@ -147,19 +149,19 @@ struct Entry {
     /// The version that each guard has confirmed.
     kept_by: BTreeMap<Account, u64>,
     guard_refusal: Option<String>,
-    /// Both ledgers hold its money.
+    /// Both ledgers hold the deposits.
     is_funded: bool,
     /// The arbitrator of each ledger has finished.
     is_resolved: [bool; 2],
-    /// Both have paid out, and the record is deleted.
+    /// Both ledgers have paid out, and the record is deleted.
     is_closed: bool,
-    /// Why it could not be opened.
+    /// The reason why opening failed.
     failure: Option<String>,
 }
 
 impl Swaps {
-    /// Goes on with the swap channels in the records of these members, which have one account. Its work ends with that of the first
-    /// one. To be called on a runtime, once for a member.
+    /// Resumes the swap channels in the records of these members, which must share one account. The background tasks
+    /// stop with those of the first member. Must be called within a runtime, once per member.
     pub fn start(ledgers: Vec<SwapLedger>) -> Result<Self, SwapError> {
         let first = &ledgers.first().ok_or(SwapError::Members)?.payments.0;
         let (life, key) = (first.life.clone(), first.key.clone());
@@ -194,7 +196,7 @@ impl Swaps {
         self.0.ledgers.iter().find(|ledger| ledger.tag() == tag)
     }
 
-    /// None for one that this agent does not follow.
+    /// Returns both ledgers, with `None` for any that this agent does not follow.
     fn ledgers_of(&self, agreement: &Agreement) -> [Option<&SwapLedger>; 2] {
         agreement.tags().each_ref().map(|tag| self.ledger(tag))
     }
@@ -240,7 +242,7 @@ impl Entry {
     }
 }
 
-/// What makes a loop look again.
+/// The events that wake a loop.
 struct Wakeups {
     positions: Vec<watch::Receiver<Position>>,
     changed: watch::Receiver<()>,
@@ -254,7 +256,7 @@ impl Wakeups {
             .iter_mut()
             .map(|position| position.changed().boxed());
         let any = select_all(blocks.chain([self.changed.changed().boxed()]));
-        let _ = timeout(POLL_INTERVAL, any).await; // each outcome is a reason to look
+        let _ = timeout(POLL_INTERVAL, any).await; // every outcome triggers a check
         sleep(PAUSE).await;
     }
 }

@@ -1,4 +1,5 @@
-//! How a member comes to have a swap channel: it opens one, another member does, or a ledger has one that the records lack.
+//! Adds swap channels that this member opens, that another member offers, or that exist on a ledger but not in the
+//! records.
 
 use std::time::Duration;
 
@@ -20,12 +21,13 @@ use state::wire::settlement::{Balances, Part, Signed};
 use state::wire::setup::Setup;
 use state::wire::swap_channel::{Ledger, Params};
 
-/// Most swap channels that one organisation has opened with this member, and most of all: each costs two reads at every block.
+/// Maximum number of swap channels opened with this member by one organisation, and in total. Each costs two reads per
+/// block.
 const CHANNELS_MAX: [usize; 2] = [100, 500];
-/// Most swap channels of this account that are looked for on a ledger.
+/// Maximum number of this account's swap channels to list from a ledger.
 const LISTED_MAX: usize = 10_000;
 
-/// Terms of a new swap channel. The deposits name two assets, one each of two ordering channels.
+/// Terms of a new swap channel. The deposits must name two assets from two different ordering channels.
 #[derive(Clone, Debug)]
 pub struct SwapOpening {
     /// The other member, by its name in the settings of either ordering channel, or its account.
@@ -39,14 +41,15 @@ pub struct SwapOpening {
 }
 
 impl SwapLedger {
-    /// By which the next block goes.
+    /// Returns the setup that applies to the next block.
     fn setup(&self) -> Result<Setup, SwapError> {
         let replica = &self.payments.0.replica;
         let height = replica.position().borrow().height;
         Ok(replica.read(|state| setup::for_block(state, height))?)
     }
 
-    /// Checks its half of a swap channel as it would a payment channel: the window, and whether both have their deposits.
+    /// Checks this ledger's half like a payment channel: the window must be valid, and both members must be able to
+    /// cover their deposits.
     fn check(&self, agreement: &Agreement, place: usize) -> Result<(), SwapError> {
         if !swap_channel::is_in_force(&self.setup()?) {
             let channel = self.name.clone();
@@ -60,7 +63,8 @@ impl SwapLedger {
 }
 
 impl Swaps {
-    /// Opens a swap channel. Returns its id when both ordering channels hold its money. Goes on without a caller that stops waiting.
+    /// Opens a swap channel and returns its ID once both ordering channels hold the deposits. The opening continues
+    /// even if the caller stops waiting.
     pub async fn open(&self, opening: &SwapOpening) -> Result<Id, SwapError> {
         let agreement = self.agreement(opening)?;
         for (place, ledger) in self.ledgers_of(&agreement).into_iter().flatten().enumerate() {
@@ -160,7 +164,7 @@ impl Swaps {
         let [Some(first), Some(second)] = self.ledgers_of(&agreement) else {
             return Err("its agent does not follow both ordering channels".to_owned());
         };
-        // One that a ledger has is not new, and this member may have signed states of it.
+        // A swap channel that already exists on a ledger is not new, and this member may have signed states of it.
         let is_new = |ledger: &&SwapLedger| {
             ledger.is_current()
                 && ledger
@@ -183,11 +187,11 @@ impl Swaps {
             organisation,
             ..Record::default()
         };
-        let channel = Channel::new(&self.0.key, record).ok_or("these are no terms for a swap channel")?;
+        let channel = Channel::new(&self.0.key, record).ok_or("the terms are invalid for a swap channel")?;
         self.add(channel).await.map_err(|error| error.to_string())
     }
 
-    /// What others can have of one ledger's money without asking, as for payment channels.
+    /// Checks the limits on automatically accepted deposits for one ledger, as for payment channels.
     fn judge_limits(
         &self,
         ledger: &SwapLedger,
@@ -203,7 +207,7 @@ impl Swaps {
         let allowed = terms.accept.get(asset).copied().unwrap_or(0);
         if amount > allowed {
             return Err(format!(
-                "it puts in {allowed} {asset} at most by itself, not {amount} (Channel.Accept)"
+                "it deposits at most {allowed} {asset} automatically, but {amount} was requested (Channel.Accept)"
             ));
         }
         let deposit = |channel: &Channel| {
@@ -226,21 +230,22 @@ impl Swaps {
             let (count_max, limit) = (CHANNELS_MAX[at], terms.deposits_max(asset)[at]);
             if channels.len() >= count_max {
                 return Err(format!(
-                    "it has {count_max} swap channels that {who} opened, and takes no more; finish some"
+                    "it has reached its limit of {count_max} swap channels that {who} opened; finish some of them"
                 ));
             }
             let has = channels.iter().map(deposit).fold(0, u64::saturating_add);
             if amount > 0 && has.saturating_add(amount) > limit {
                 return Err(format!(
-                    "it has put {has} {asset} into swap channels that {who} opened, and puts in {limit} at most; finish one of those, \
-                     or ask for less"
+                    "it has deposited {has} {asset} into swap channels that {who} opened, and its limit is \
+                     {limit}; finish one of them, or request a smaller deposit"
                 ));
             }
         }
         Ok(())
     }
 
-    /// Adds swap channels that hold money of this account and are not in the records, as those that are newer than a backup.
+    /// Adds swap channels that hold this account's funds but have no record, such as those opened after a backup was
+    /// taken.
     pub(super) async fn take_up_unknown(&self) {
         for params in self
             .0
@@ -263,7 +268,7 @@ impl Swaps {
             let id = hex::encode(channel.agreement.id());
             match self.add(channel).await {
                 Ok(()) => {
-                    tracing::warn!("swap channel {id}: the agent has no record of it, and will close it");
+                    tracing::warn!("swap channel {id}: the agent has no record of it and will close it");
                 }
                 Err(error) => tracing::error!("{error}"),
             }

@@ -1,7 +1,7 @@
 //! Messages to and from partners and guards, over the connections of either ordering channel.
 //!
-//! Each says all that holds at the moment, and is sent when that changes and once a second. So nothing is acknowledged, and a lost
-//! message, a new connection and a restart are all the same.
+//! Each message carries the full current state, and is sent on every change and once per second. No acknowledgements
+//! are needed, and message loss, reconnects and restarts need no special handling.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
@@ -27,40 +27,41 @@ use state::modules::swap_channel::Agreement;
 
 /// The id of a [`PairMessage`] that carries a [`SwapMessage`].
 const CARRIER: &[u8] = b"swap";
-/// The largest one has params and two states.
+/// Maximum message size. The largest message holds the params and two states.
 const MESSAGE_BYTES_MAX: usize = 2048;
 
 /// An encoded [`SwapMessage`], with the ordering channel and the account of its connection.
 type RoutedMessage = (ChannelTag, Account, Bytes);
 
-/// What the payments of one ordering channel know of swap channels.
+/// Connects the `Payments` of one ordering channel to the swap channels.
 #[derive(Default)]
 pub(crate) struct Hook {
     inbox: OnceLock<mpsc::Sender<RoutedMessage>>,
     /// Set once the member's arbitrator runs.
     pub(crate) arbitrator: watch::Sender<WeakArbitrator>,
-    /// In beats; 0 without swap channels.
+    /// The shortest dispute window in beats, or 0 if there are no swap channels.
     shortest_window: AtomicU64,
 }
 
 impl Hook {
-    /// False if it is connected already.
+    /// Returns false if the hook is already connected.
     pub(super) fn connect(&self, inbox: mpsc::Sender<RoutedMessage>) -> bool {
         self.inbox.set(inbox).is_ok()
     }
 
-    /// Passes on a message that is about swap channels.
+    /// Forwards a message if it concerns swap channels.
     pub(crate) fn take(&self, ledger: &ChannelTag, from: Account, message: &PairMessage) {
         if let Some(inbox) = self.inbox.get()
             && message.id == CARRIER
             && message.sub.len() <= MESSAGE_BYTES_MAX
         {
-            // A copy, so that the frame around it is not kept. Without room it is taken when it is repeated.
+            // Copy the bytes so that the enclosing frame can be freed. If the queue is full, the message is handled
+            // when it is resent.
             let _ = inbox.try_send((*ledger, from, Bytes::copy_from_slice(&message.sub)));
         }
     }
 
-    /// The replica has to be kept fresh for it.
+    /// Returns the shortest dispute window, which determines how fresh the replica must be.
     pub(crate) fn shortest_window(&self) -> Option<u64> {
         Some(self.shortest_window.load(Ordering::Relaxed)).filter(|window| *window > 0)
     }
@@ -87,7 +88,8 @@ impl SwapLedger {
             .say(to, messages.into_iter().map(carry).collect());
     }
 
-    /// The guards that have been reached. A partner that is one too must get neither the permit nor a state before the others.
+    /// Returns the guards that have been reached, excluding the partner, which must not get the permit or receive a
+    /// state before the other guards.
     fn guards_against(&self, partner: Account) -> Vec<Account> {
         let member = &self.payments.0;
         let guards = self.guards.get_or_init(|| {
@@ -118,7 +120,7 @@ impl Swaps {
         }
     }
 
-    /// Returns the answer, if there is one.
+    /// Handles a message and returns the response, if any.
     async fn take(&self, ledger: &SwapLedger, from: Account, id: &Id, kind: Kind) -> Option<Kind> {
         match kind {
             Kind::Watch(watched) => Some(match self.guard(ledger, from, watched).await {
@@ -140,7 +142,7 @@ impl Swaps {
         }
     }
 
-    /// Signs what is due in this member's swap channels, and tells partners and guards.
+    /// Signs pending states in this member's swap channels and sends updates to partners and guards.
     pub(super) async fn negotiate(self) {
         let mut wakeups = self.wakeups();
         let mut sent = BTreeSet::new();
@@ -163,7 +165,7 @@ impl Swaps {
     }
 
     fn advance(&self, entry: &mut Entry) {
-        // What is signed while no guard can get it would be known to this agent alone for long.
+        // A state signed while no guard is reachable could stay known only to this agent for a long time.
         let is_current = self.check_gates(&entry.channel.agreement).is_ok();
         let can_sign = is_current && self.is_guarded(entry) && self.has_heard_guards(entry);
         let channel = &mut entry.channel;
@@ -192,7 +194,7 @@ impl Swaps {
         }
     }
 
-    /// Whether a guard is connected that has the newest state, where the settings ask for one.
+    /// Returns whether a connected guard has the latest state, or the settings require none.
     pub(super) fn is_guarded(&self, entry: &Entry) -> bool {
         let (agreement, version) = (&entry.channel.agreement, entry.channel.state().version);
         let has_it =
@@ -210,13 +212,13 @@ impl Swaps {
         entry.kept_by.len() >= guards || self.0.started.elapsed() >= COMPARISON_TIMEOUT
     }
 
-    /// One over which an account is connected.
+    /// Returns a ledger over which `account` is connected.
     pub(super) fn link_to(&self, agreement: &Agreement, account: Account) -> Option<&SwapLedger> {
         let mut ledgers = self.ledgers_of(agreement).into_iter().flatten();
         ledgers.find(|ledger| ledger.payments.0.links.is_connected(account))
     }
 
-    /// Sends what is not among `sent`, and returns all that there is to say.
+    /// Sends the messages that are not in `sent`, and returns all current messages.
     fn send_all(&self, sent: &BTreeSet<RoutedMessage>) -> BTreeSet<RoutedMessage> {
         let entries = self.entries();
         let all: BTreeSet<_> = entries.iter().flat_map(|entry| self.messages(entry)).collect();
@@ -243,7 +245,7 @@ impl Swaps {
                 }
             }
         }
-        // A signature that the partner gets before a guard has the state could be shown on one ledger alone.
+        // If the partner got a signature before a guard had the state, it could register that state on only one ledger.
         if let Some(ledger) = self.link_to(&channel.agreement, channel.partner())
             && self.is_guarded(entry)
         {
@@ -255,7 +257,7 @@ impl Swaps {
 }
 
 impl Entry {
-    /// Notes a message if it comes from whom it may.
+    /// Records a message if its sender is authorized to send it.
     fn take(&mut self, ledger: &SwapLedger, from: Account, kind: Kind) {
         let is_partner = from == self.channel.partner();
         let is_guard = ledger.guards_against(self.channel.partner()).contains(&from);

@@ -1,5 +1,5 @@
-//! Swap channels on disk. Each lies in the records of both its ordering channels, so an agent that follows only one of them for a
-//! while still defends that one.
+//! Persists swap channels. Each is stored in the records of both its ordering channels, so an agent that temporarily
+//! follows only one of them can still defend that ledger.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -17,10 +17,10 @@ use state::modules::settlement::states::Id;
 use state::modules::swap_channel::Agreement;
 use state::store::{Store, StoreError};
 
-/// Before the id, and the account for which it is kept.
+/// Key prefix, followed by the ID and the account that the record belongs to.
 const PREFIX: &[u8] = b"swap/";
 
-/// The key of a swap channel's record for one of its parts, or without an account for applications.
+/// Returns the record key for one party of a swap channel. Records of applications have no account.
 fn key(id: &Id, account: Option<Account>) -> Vec<u8> {
     [PREFIX, id, &account.map(Account::to_bytes).unwrap_or_default()].concat()
 }
@@ -36,7 +36,7 @@ fn read_all(store: &Store) -> Result<Vec<(Vec<u8>, Stored)>, StoreError> {
     records.into_iter().map(decode).collect()
 }
 
-/// Marks the member's own swap channels as coming from a backup.
+/// Marks the member's own swap channels as restored from a backup.
 pub(crate) async fn mark_restored(store: &Store) -> Result<(), StoreError> {
     let mut writes = Writes::new();
     for (key, mut stored) in read_all(store)? {
@@ -63,7 +63,7 @@ impl Swaps {
             }
         }
         for (key, (store, stored)) in newest {
-            let unreadable = || store.unreadable(&key, &"it is no swap channel of this account");
+            let unreadable = || store.unreadable(&key, &"not a swap channel of this account");
             self.resume(stored).ok_or_else(unreadable)?;
         }
         Ok(())
@@ -92,7 +92,7 @@ impl Swaps {
         self.0.changed.send_replace(());
     }
 
-    /// Writes or deletes what is kept for a part. The caller has the turn.
+    /// Writes or deletes one party's record. The caller must hold the `turn` lock.
     pub(super) async fn write(
         &self,
         agreement: &Agreement,
@@ -117,7 +117,7 @@ impl Swaps {
         self.write(agreement, Some(self.0.key.account()), stored).await
     }
 
-    /// Adds a swap channel of this member, unless it is there.
+    /// Adds a swap channel of this member unless it already exists.
     pub(super) async fn add(&self, channel: Channel) -> Result<(), StoreError> {
         let _turn = self.0.turn.lock().await;
         if self.follow(channel.agreement.id()).is_err() {
@@ -128,7 +128,8 @@ impl Swaps {
         Ok(())
     }
 
-    /// Changes a swap channel of this member. Nobody sees the change before it is durable. One that is closed is forgotten.
+    /// Modifies one of this member's swap channels. The change becomes visible only once it is durable. A closed swap
+    /// channel is removed.
     pub(super) async fn change<T>(
         &self,
         id: &Id,
@@ -165,7 +166,7 @@ impl Swaps {
         Ok(result)
     }
 
-    /// The same for a change that is made again if it fails.
+    /// Like `change`, but only logs a failure, for changes that will be retried.
     pub(super) async fn change_or_log(&self, id: &Id, change: impl FnOnce(&mut Entry)) {
         let changed = self.change(id, |entry| {
             change(entry);

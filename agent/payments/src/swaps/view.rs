@@ -10,11 +10,11 @@ pub(super) struct View {
     pub(super) channel: Option<SwapChannel>,
 }
 
-/// None for a ledger that cannot be read.
+/// The views of both ledgers, with `None` for a ledger that cannot be read.
 pub(super) type Views = [Option<View>; 2];
 
 impl View {
-    /// Stays when the money is paid out.
+    /// Returns the dispute, which is retained after the payout.
     pub(super) fn dispute(&self) -> Option<&Dispute> {
         self.channel.as_ref()?.dispute.as_ref()
     }

@@ -1,7 +1,7 @@
 //! The loop that keeps the ledgers of all swap channels in sync: this member's own, guarded ones, and those of applications.
 //!
-//! It depends on the states of the ledgers and not on their events, so a restart needs nothing special. It waits for neither ledger:
-//! one that stalls holds up nothing on the other.
+//! The loop uses the ledgers' states instead of their events, so a restart needs no special handling. It never blocks
+//! on a ledger, so a stalled ledger does not delay the other.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -21,7 +21,7 @@ use state::modules::swap_channel::{self, Agreement};
 use state::wire::swap_channel::SwapChannelMessage;
 use state::wire::swap_channel::swap_channel_message::Kind;
 
-/// Before a message that a ledger has refused is sent again. One with other content does not wait.
+/// Delay before resending a message that a ledger rejected. A message with different content is sent immediately.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(30);
 
 impl Swaps {
@@ -31,7 +31,7 @@ impl Swaps {
         let mut submissions = JoinSet::new();
         loop {
             while let Some(done) = submissions.try_join_next() {
-                under_way.remove(&done.expect("a submission does not panic"));
+                under_way.remove(&done.expect("a submission should not panic"));
             }
             for (agreement, duties) in self.duties() {
                 for (place, kind) in duties {
@@ -68,11 +68,12 @@ impl Swaps {
         own.chain(guarded).collect()
     }
 
-    /// Starts the dispute while a close waits for the disk. That is as safe as a close by the partner, so a restart may forget it.
+    /// Starts the dispute while a close is blocked on the disk. This is as safe as a close by the partner, so it need
+    /// not survive a restart.
     pub(super) async fn close_unrecorded(&self, id: &Id) -> Infallible {
         loop {
             sleep(POLL_INTERVAL).await;
-            // A state that becomes durable between the ends of the two disputes would count on one ledger alone.
+            // A state that becomes durable between the ends of the two disputes would take effect on only one ledger.
             if self.0.signing.lock().as_ref() == Some(id) {
                 continue;
             }
@@ -100,7 +101,7 @@ impl Swaps {
             .await
         {
             Ok(Code::Ok | Code::Same) => return,
-            Ok(code) => format!("channel {} has answered {code}", ledger.name),
+            Ok(code) => format!("channel {} rejected the message with code {code}", ledger.name),
             Err(error) => error.to_string(),
         };
         tracing::warn!("swap channel {}: {reason}", hex::encode(id));

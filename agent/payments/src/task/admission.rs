@@ -1,4 +1,4 @@
-//! The only way for a payment channel's task to sign a state, report a payment or delete its record.
+//! Admission checks that a payment channel's task must pass to sign a state, report a payment or delete its record.
 
 use std::future::pending;
 
@@ -10,8 +10,8 @@ use state::fold::StateTx;
 use state::modules::settlement::payment_channel;
 use state::replica::gate::Current;
 
-/// Proof that states may be signed: the gate is open, the record was compared with the guards, and the payment channel has
-/// neither a dispute nor ended.
+/// Proof that states may be signed: the gate is open, the record has been compared with the guards, and the payment
+/// channel is neither disputed nor closed.
 pub(super) struct Admitted(Current);
 
 /// The condition that the task waits for besides commands.
@@ -20,9 +20,9 @@ pub(super) enum Blocked {
     #[default]
     No,
     Admission,
-    /// A guard's confirmation, to report or forward payments.
+    /// Waiting for a guard's confirmation in order to report or forward payments.
     Confirmation,
-    /// The gate, to delete the record.
+    /// Waiting for the gate in order to delete the record.
     Removal,
 }
 
@@ -36,7 +36,7 @@ impl ChannelTask {
             self.blocked = Blocked::Admission;
             return None;
         };
-        // Read from the state: the event of a dispute may be behind the partner's message in the queue.
+        // Read the state directly, because a dispute event may be queued after the partner's message.
         let is_live = self.read(|state, task| match payment_channel(state, &task.id) {
             Some(channel) => channel.dispute.is_none(),
             None => !task.has_ended(state),
@@ -63,7 +63,7 @@ impl ChannelTask {
         is_worthless.then_some(current)
     }
 
-    /// Returns when the reason for which the last step was blocked is gone.
+    /// Waits until the condition that blocked the last step has cleared.
     pub(super) async fn unblocked(&self) {
         let (gate, guarded) = (self.payments.gate(), &self.handle.guarded);
         match self.blocked {
@@ -84,7 +84,7 @@ impl ChannelTask {
         params.is_some_and(|params| has_ended(state, &self.id, params))
     }
 
-    /// None if the state cannot be read. The task then tries again after a pause.
+    /// Returns `None` if the state cannot be read, in which case the task retries after a delay.
     pub(super) fn read<T>(&mut self, read: impl FnOnce(&StateTx<'_>, &Self) -> T) -> Option<T> {
         let result = self.payments.0.replica.read(|state| read(state, self));
         if result.is_err() {

@@ -1,5 +1,4 @@
-//! What a payment channel's task has to look up before it agrees to anything about hash locks. Direct payments skip
-//! this.
+//! Lookups that a payment channel's task needs before it agrees to a change of hash locks. Direct payments skip them.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -31,7 +30,7 @@ pub(super) enum Verification {
 }
 
 impl ChannelTask {
-    /// Hashes of the locks that the commands are about. Direct payments have none.
+    /// Returns the hashes of the locks that the commands refer to. Direct payments have none.
     pub(super) fn hashes(&self, commands: &[Command]) -> BTreeSet<Hash> {
         let mut hashes: BTreeSet<_> = self.pair.hashes().into_iter().collect();
         for command in commands {
@@ -49,7 +48,8 @@ impl ChannelTask {
         hashes
     }
 
-    /// Stores preimages and waits for a current replica. False if that failed, so nothing about locks may be agreed to.
+    /// Stores preimages and waits for an up-to-date replica. Returns false on failure, in which case no lock change may
+    /// be signed.
     pub(super) async fn prepare(&self, commands: &[Command]) -> bool {
         let heard = commands.iter().filter_map(|command| match command {
             Command::PeerMessage(message) => Some(requests(&message.kind)),
@@ -57,19 +57,19 @@ impl ChannelTask {
         });
         let shown = heard.flatten().filter_map(|request| self.shown(request));
         let keeping = join_all(shown.map(|preimage| self.payments.keep_preimage(preimage)));
-        // The guards of the incoming payment channels may be offline for long.
+        // The guards of the incoming payment channels may be offline for a long time.
         let Some(kept) = self.handle.closing.run_until_cancelled(keeping).await else {
             return false;
         };
         for error in kept.into_iter().filter_map(Result::err) {
-            tracing::error!("a preimage is not kept, and its lock not settled: {error}");
+            tracing::error!("cannot store a preimage, so its lock is not settled: {error}");
         }
         // Expiries need the current beat. The preimages come first, since revealing never waits for the gate.
         let current = self.handle.closing.run_until_cancelled(self.payments.current());
         matches!(current.await, Some(Ok(_)))
     }
 
-    /// The preimage that the partner shows to settle an outgoing lock.
+    /// Returns the preimage with which the partner settles an outgoing lock.
     fn shown(&self, request: &Request) -> Option<Preimage> {
         let Some(Change::SettleLock(settle)) = &request.change else {
             return None;
@@ -83,8 +83,8 @@ impl ChannelTask {
             .filter(|_| stands && !is_known)
     }
 
-    /// Handles the commands. If they are about locks, no other payment channel can agree to anything about the same
-    /// hashes meanwhile.
+    /// Handles the commands. If they involve locks, no other payment channel can agree to changes for the same hashes
+    /// in the meantime.
     pub(super) fn act(&mut self, commands: &mut Vec<Command>, hashes: &BTreeSet<Hash>) -> Effects {
         if hashes.is_empty() {
             return self.take(commands, &PairContext::default());
@@ -93,7 +93,7 @@ impl ChannelTask {
         let mut registry = payments.0.locks.hold();
         let mut context = self.context(hashes).unwrap_or_else(|error| {
             let id = hex::encode(&self.id);
-            tracing::warn!("payment channel {id}: nothing about hash locks is agreed to now: {error}");
+            tracing::warn!("payment channel {id}: refusing hash lock changes for now: {error}");
             PairContext::default()
         });
         for (hash, about) in &mut context.hashes {
@@ -112,7 +112,7 @@ impl ChannelTask {
         effects
     }
 
-    /// Reads what the ordering channel knows about these hashes.
+    /// Reads the ordering channel's facts about these hashes.
     fn context(&self, hashes: &BTreeSet<Hash>) -> Result<PairContext, StoreError> {
         self.payments.0.replica.read(|state| {
             let about = |hash: &Hash| HashFacts {

@@ -146,7 +146,7 @@ impl Market {
         .await;
         let north = account(&self.channels[0], "north");
         let other = format!("accept {north} --give rome/eur=299 --get paris/eur=100");
-        assert!(south.fail(&words(&other)).contains("does not offer that"));
+        assert!(south.fail(&words(&other)).contains("is not currently offering"));
         south.succeed(&words(&other.replace("299", "300")));
     }
 }
@@ -164,11 +164,11 @@ fn exchanges_outlast_killed_agents_a_restored_backup_and_a_declined_opening() {
             ),
             (
                 "offer south --give paris/eur=1001 --get rome/eur=1",
-                "not more than",
+                "must not exceed",
             ),
             (
                 "open south --own paris/eur=1 --theirs paris/eur=1",
-                "two ordering channels",
+                "two different ordering channels",
             ),
             ("withdraw south", "has no offer"),
         ] {

@@ -1,4 +1,5 @@
-//! The dishonest partner. It completes whatever the member signs, answers or not, and likes the last beat of each window.
+//! A Byzantine partner. It completes every state that the member signs, responds at random, and prefers to act in the
+//! last beat of each window.
 
 use bytes::Bytes;
 use rand::RngExt as _;
@@ -18,13 +19,13 @@ pub(super) struct Adversary {
     agreement: Agreement,
     part: Part,
     key: AccountKey,
-    /// All that the member has signed, completed, in the order in which they came.
+    /// Every state that the member has signed, countersigned, in order of arrival.
     pub(super) states: Vec<Signed>,
-    /// Its own as the leader, or the member's once that is known.
+    /// The adversary's own permit if it leads, otherwise the member's permit once that is known.
     pub(super) permit: Bytes,
-    /// How often it answers a signature.
+    /// The probability of responding to a signature.
     answers: f64,
-    /// The step from which on it goes to each ledger. It may leave one alone until the other has paid out.
+    /// The first step at which it attacks each ledger. It may ignore one ledger until the other has paid out.
     attacks_at: [u64; 2],
 }
 
@@ -52,7 +53,7 @@ impl Adversary {
         }
     }
 
-    /// It knows all of the member but its key.
+    /// Builds the adversary's update. The adversary knows everything about the member except its key.
     pub(super) fn say(&self, member: &Channel, random: &mut StdRng) -> Update {
         let state = member.state();
         let wanted = member.record.offer.and_then(|offer| member.after(&offer));
@@ -96,7 +97,7 @@ impl Adversary {
         balances
     }
 
-    /// What it sends to a ledger in this step, where it is ordered at once.
+    /// Returns the message that the adversary submits to a ledger in this step. It is ordered immediately.
     pub(super) fn act(&self, step: u64, place: usize, view: &View, random: &mut StdRng) -> Option<Kind> {
         let chance = match view.dispute() {
             _ if step < self.attacks_at[place] || view.is_closed() => 0.0,

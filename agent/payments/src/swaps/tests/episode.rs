@@ -1,4 +1,4 @@
-//! One life of a swap channel, and what the honest member is promised at its end.
+//! One lifetime of a swap channel, and the guarantees that must hold for the honest member at its end.
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -17,24 +17,26 @@ use state::wire::settlement::{Balances, Part};
 use state::wire::swap_channel::Waive;
 use state::wire::swap_channel::swap_channel_message::Kind;
 
-/// The member closes then, if nobody has.
+/// The step at which the member closes, unless the swap channel is already closed.
 const CLOSES_AT: u64 = 40;
 const STEPS_MAX: u64 = 400;
 
-/// What goes wrong beside the partner, and what is promised then.
+/// Failures other than the Byzantine partner, and the guarantee that holds for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum World {
-    /// One clock may have half the speed. Both ledgers end with the same balances.
+    /// One clock may run at half speed. Both ledgers end with the same balances.
     Timely,
-    /// One clock has a fifth of the speed. The member has no less than one of its last states gives it on both.
+    /// One clock runs at a fifth of the speed. The member gets at least what one of its last states gives it on both
+    /// ledgers.
     Slow,
-    /// A dishonest guard has given the permit to the partner. The same.
+    /// A Byzantine guard has leaked the permit to the partner. The guarantee is that of `Slow`.
     LeakedPermit,
-    /// One ledger orders nothing for long. The same for a follower; a leader has the worse of its last states on each ledger.
+    /// One ledger stalls for a long time. A follower has the guarantee of `Slow`; a leader gets the worse of its last
+    /// states on each ledger.
     Stalled,
 }
 
-/// What a member or its guard does wrong.
+/// A bug injected into the member or its guard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     DisputeNotCopied,
@@ -52,9 +54,9 @@ struct Ledger {
     chain: Chain,
     steps_per_beat: u64,
     stalled: std::ops::Range<u64>,
-    /// The partner has no money there.
+    /// The partner has no funds on this ledger.
     refuses_to_open: bool,
-    /// Of the member and its guard, with the step in which they are ordered.
+    /// In-flight messages of the member and its guard, with the step at which each is ordered.
     under_way: Vec<(u64, Kind)>,
 }
 
@@ -64,7 +66,7 @@ pub(super) struct Episode {
     random: StdRng,
     ledgers: [Ledger; 2],
     member: Channel,
-    /// From then until [`CLOSES_AT`], or for good once a dispute has begun.
+    /// The member is offline from this step until [`CLOSES_AT`], or permanently once a dispute has begun.
     off_at: u64,
     guard: Watched,
     adversary: Adversary,
@@ -112,7 +114,7 @@ impl Episode {
 
     pub(super) fn play(mut self) -> Result<(), String> {
         let guard_looks = self.random.random_range(0..2);
-        // The member signs by what it has seen a step ago.
+        // The member signs based on its view from the previous step.
         let mut seen = self.views();
         for step in 0..STEPS_MAX {
             for ledger in &mut self.ledgers {
@@ -133,7 +135,7 @@ impl Episode {
             self.adversary_acts(step);
             seen = views;
         }
-        Err("the money is never paid out".to_owned())
+        Err("the funds were never paid out".to_owned())
     }
 
     fn views(&self) -> Views {
@@ -150,7 +152,7 @@ impl Episode {
         self.fault == Some(fault)
     }
 
-    /// What a faulty watcher makes of the ledgers.
+    /// Returns the ledgers as a faulty watcher sees them.
     fn blurred(&self, views: &Views) -> Views {
         let mut views = views.clone();
         let channels = views.iter_mut().flatten().flat_map(|view| &mut view.channel);
@@ -187,7 +189,7 @@ impl Episode {
         self.adversary.hear(&self.member.update());
         let (member, views) = (&self.member, self.blurred(views));
         let mut duties = duties::of_member(member, &views);
-        // The messages of its two arbitrators.
+        // The messages of the member's two arbitrators.
         for place in 0..2 {
             let close = duties::close_request(member, &key, &views, place);
             let close = close.filter(|_| duties::must_close(member, &views, place));
@@ -248,7 +250,7 @@ impl Episode {
         }
     }
 
-    /// It comes last in a step, so that nobody sees it before the next one.
+    /// The adversary acts last in each step, so its messages are not visible until the next one.
     fn adversary_acts(&mut self, step: u64) {
         for ledger in &mut self.ledgers {
             ledger.order(step);

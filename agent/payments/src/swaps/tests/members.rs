@@ -1,4 +1,4 @@
-//! Two honest members: they always come to one state, and go on from it.
+//! Tests that two honest members always converge on one state and can continue from it.
 
 use crate::swaps::channel::Channel;
 use crate::swaps::view::{View, Views};
@@ -25,7 +25,7 @@ fn tell(from: &Channel, to: &mut Channel) {
     to.advance(&key_of(to.part), Some(&from.update()), &funded(), true);
 }
 
-/// Returns the version on which they agree, and what the leader has by it.
+/// Returns the agreed version and the leader's balances in it.
 fn settle([leader, follower]: &mut [Channel; 2]) -> (u64, Vec<u64>) {
     for _ in 0..3 {
         tell(follower, leader);
@@ -55,7 +55,7 @@ fn agree(members: &mut [Channel; 2], offer: Offer) {
 }
 
 #[test]
-fn only_the_same_offer_of_both_is_an_exchange_and_only_once() {
+fn matching_offers_execute_exactly_once() {
     let mut members = members();
     members[0].record.offer = Some(offer(0, 20));
     members[1].record.offer = Some(offer(0, 19));
@@ -73,7 +73,7 @@ fn only_the_same_offer_of_both_is_an_exchange_and_only_once() {
 }
 
 #[test]
-fn an_offer_that_is_withdrawn_after_the_leader_has_signed_is_voided_and_both_go_on() {
+fn offer_withdrawn_after_leader_signs_is_voided() {
     let mut members = members();
     agree(&mut members, offer(0, 20));
     let [leader, follower] = &mut members;
@@ -90,7 +90,7 @@ fn an_offer_that_is_withdrawn_after_the_leader_has_signed_is_voided_and_both_go_
 }
 
 #[test]
-fn a_member_that_is_shown_a_state_that_it_has_forgotten_takes_it_and_closes() {
+fn member_adopts_lost_state_and_closes() {
     let mut members = members();
     let mut copy = members[0].clone();
     agree(&mut members, offer(0, 20));

@@ -1,7 +1,8 @@
-//! An honest member and its guard against a partner that tries everything, on two ledgers with the real rules.
+//! Tests an honest member and its guard against a Byzantine partner, on two ledgers with the real rules.
 //!
-//! Time goes in steps of the shortest beat. A guard looks at every second step and a message takes up to one, so both fit into the
-//! window of four beats. Each seed decides who leads, what is exchanged, when the member is off, and what the partner does.
+//! Time advances in steps of the shortest beat. A guard checks every second step and a message takes up to one step, so
+//! both fit into the four-beat window. The seed determines the leader, the exchanges, the member's downtime and the
+//! partner's actions.
 
 mod adversary;
 mod episode;
@@ -14,7 +15,7 @@ use state::modules::swap_channel::testing::ledger;
 
 const WORLDS: [World; 4] = [World::Timely, World::Slow, World::LeakedPermit, World::Stalled];
 
-/// The first episode that breaks the promise of its world.
+/// Returns the first episode that violates the guarantee of its world.
 fn broken(world: World, fault: Option<Fault>, seeds: Range<u64>) -> Option<String> {
     let ledgers = [ledger(0), ledger(1)];
     seeds.into_iter().find_map(|seed| {
@@ -24,12 +25,12 @@ fn broken(world: World, fault: Option<Fault>, seeds: Range<u64>) -> Option<Strin
 }
 
 #[test]
-fn both_ledgers_end_with_the_same_balances_whatever_the_partner_does() {
+fn ledgers_agree_on_balances_despite_byzantine_partner() {
     assert_eq!(broken(World::Timely, None, 0..200), None);
 }
 
 #[test]
-fn a_slow_clock_or_a_leaked_permit_costs_nothing_and_a_stall_one_unanswered_exchange_at_most() {
+fn losses_are_bounded_with_slow_clock_leak_or_stall() {
     for world in &WORLDS[1..] {
         assert_eq!(broken(*world, None, 0..60), None);
     }
@@ -44,7 +45,7 @@ fn many_more_episodes() {
 }
 
 #[test]
-fn each_planted_fault_is_caught() {
+fn each_injected_fault_is_detected() {
     for (world, fault) in [
         (World::Timely, Fault::DisputeNotCopied),
         (World::Timely, Fault::StateNotCopied),
