@@ -1,6 +1,6 @@
-//! Receipts: the transaction id and the block of a message that took effect.
+//! Receipts: the transaction ID and block of a message that took effect.
 //!
-//! They are kept in memory only, for the response to a call, and are no part of the state.
+//! Receipts are kept only in memory, for API responses, and are not part of the state.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -30,12 +30,12 @@ pub async fn of_submission<T>(work: impl Future<Output = T>) -> (T, Option<Recei
     LAST_SUBMITTED.scope(Cell::new(None), work).await
 }
 
-/// Does nothing outside of [`of_submission`].
+/// Records a receipt. Does nothing outside [`of_submission`].
 pub(crate) fn note_submission(receipt: Receipt) {
     let _ = LAST_SUBMITTED.try_with(|last| last.set(Some(receipt)));
 }
 
-/// The newest messages of any member that changed payment channels or swap channels. Clones share their content.
+/// The most recent messages from any member that changed payment channels or swap channels. Clones share their content.
 #[derive(Clone, Default)]
 pub(crate) struct RecentChanges(Arc<Mutex<VecDeque<(Bytes, Receipt)>>>);
 

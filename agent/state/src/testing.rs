@@ -1,4 +1,4 @@
-//! A channel in memory for tests: identities and config as real ones, blocks as the test wants them.
+//! An in-memory channel for tests, with real identities and config, and blocks built by the test.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,16 +27,16 @@ use crate::wire::clock::{ClockMessage, Digest, Tick, clock_message};
 use crate::wire::setup::{Asset, Issuer, Setup, SetupMessage, SignedSetup};
 use crate::wire::setup::{Windows, setup_message};
 
-/// Names the folder in which tests keep their chains.
+/// Environment variable that names the directory in which tests save their chains.
 const KEPT_IN: &str = "ORDAIN_CHAINS";
-/// Organisations of the channel: the first one runs the orderers.
+/// The channel's organisations. The first one runs the orderers.
 pub const ORGS: [&str; 4] = ["orderers", "bank", "north", "south"];
 /// An asset that the bank issues.
 pub const EURO: &str = "eur";
-/// Before the domain in the common name of each administrator.
+/// The part of each administrator's common name before the domain.
 const ADMIN: &str = "Admin";
 
-/// Identities and first block, made once for all tests of the process.
+/// Identities and genesis block, created once per test process.
 pub struct Material {
     folder: TempDir,
     pub genesis: SealedBlock,
@@ -86,7 +86,7 @@ pub static MATERIAL: LazyLock<Material> = LazyLock::new(|| {
     }
 });
 
-/// The folder of one of an organisation's users.
+/// Returns the MSP directory of an organisation's user.
 fn msp(folder: &Path, name: &str, user: &str) -> PathBuf {
     let kind = if name == ORGS[0] {
         OrgKind::Orderer
@@ -103,25 +103,25 @@ fn msp(folder: &Path, name: &str, user: &str) -> PathBuf {
     paths.user_msp(&format!("{user}@{name}.example"))
 }
 
-/// An administrator of an organisation, who may sign everything.
+/// Returns the signer of an organisation's administrator, who may sign anything.
 pub fn signer(org: &str) -> EnvelopeSigner {
     let identity = Arc::clone(&MATERIAL.members[org]);
     EnvelopeSigner::new(identity, ChannelId::parse("test").unwrap())
 }
 
-/// Speaks as a user of the bank to orderers that the test has, without TLS. It takes blocks without signatures.
+/// Creates a client for the test's orderers that acts as a user of the bank, without TLS. It accepts unsigned blocks.
 pub fn client(orderers: &[SocketAddr]) -> Client {
     let file = network::connection_file(MATERIAL.folder.path());
     connect(ConnectionFile::read(&file).unwrap(), orderers)
 }
 
-/// A user of an organisation, who is no administrator.
+/// Returns the signer of an organisation's non-admin user.
 pub fn user(org: &str) -> EnvelopeSigner {
     let identity = Arc::clone(&MATERIAL.users[org]);
     EnvelopeSigner::new(identity, ChannelId::parse("test").unwrap())
 }
 
-/// The same as an administrator of an organisation.
+/// Like [`client`], as an administrator of an organisation.
 pub fn client_of(org: &str, orderers: &[SocketAddr]) -> Client {
     let file = network::connection_file(MATERIAL.folder.path());
     let file = ConnectionFile {
@@ -152,18 +152,18 @@ fn connect(file: ConnectionFile, orderers: &[SocketAddr]) -> Client {
     Client::new(&file, options).unwrap()
 }
 
-/// The next block of a chain, without signatures.
+/// Builds the next block of a chain, without signatures.
 pub fn next_block(last: &SealedBlock, envelopes: Vec<Bytes>) -> SealedBlock {
     let next = protos::block::next(last.number().next(), last.hash(), envelopes);
     SealedBlock::seal(&next).unwrap()
 }
 
-/// An account with a fixed key.
+/// Returns a deterministic account key.
 pub fn key(number: u8) -> AccountKey {
     AccountKey::from_seed([number; 32])
 }
 
-/// Names the first version of a module, or of an app of one, in a setup.
+/// Lists version 1 of a module or app in a setup.
 pub fn list(setup: &mut Setup, module: &str) {
     setup.modules.push(crate::wire::setup::Module {
         name: module.to_owned(),
@@ -171,7 +171,7 @@ pub fn list(setup: &mut Setup, module: &str) {
     });
 }
 
-/// A channel whose blocks the test makes.
+/// A channel whose blocks are built by the test.
 #[derive(Clone)]
 pub struct Chain {
     pub fold: Fold,
@@ -179,21 +179,22 @@ pub struct Chain {
     pub state: BTreeMap<Vec<u8>, Vec<u8>>,
     pub height: u64,
     pub events: Vec<Event>,
-    /// The envelopes of each block, from block 1 on.
+    /// The envelopes of each block, starting with block 1.
     pub blocks: Vec<Vec<Bytes>>,
-    /// Whether the newest block has changed the state.
+    /// Whether the latest block changed the state.
     pub has_changed: bool,
-    /// The same for accounts and stakes: only then there is something new to add up, which takes as long as a block.
+    /// Whether the latest block changed accounts or stakes. The sums are checked only then, since that takes as long as
+    /// a block.
     pub has_moved_money: bool,
-    /// Whether money that is not there ends the test. Not where the rules are wrong on purpose.
+    /// Whether mismatched sums fail the test. Disabled where the rules are deliberately wrong.
     pub asserts_money: bool,
-    /// Codes of each block.
+    /// The result codes of each block.
     codes: Vec<Vec<Code>>,
     digests: Vec<Digest>,
 }
 
 impl Chain {
-    /// Without a setup.
+    /// Creates a chain without a setup.
     pub fn bare(rules: Rules) -> Self {
         let genesis = &MATERIAL.genesis;
         let config = Bundle::from_block(&genesis.decode().unwrap()).unwrap();
@@ -212,12 +213,12 @@ impl Chain {
         }
     }
 
-    /// With a setup in force: the bank issues euros, payment channels have a window from one beat on.
+    /// Creates a chain with an active setup in which the bank issues euros and the minimum payment window is one beat.
     pub fn new(rules: Rules) -> Self {
         Self::with(rules, |_| ())
     }
 
-    /// The same with a setup that `edit` has changed.
+    /// Like [`new`](Self::new), with the setup modified by `edit`.
     pub fn with(rules: Rules, edit: impl FnOnce(&mut Setup)) -> Self {
         let mut chain = Self::bare(rules);
         let mut setup = chain.setup();
@@ -227,7 +228,7 @@ impl Chain {
         chain
     }
 
-    /// One for the next block but one.
+    /// Builds a setup that is effective from the block after next.
     pub fn setup(&self) -> Setup {
         let issuer = Issuer {
             organisation: "bank".to_owned(),
@@ -254,7 +255,7 @@ impl Chain {
         self.signed_body(setup.encode_to_vec().into())
     }
 
-    /// The same for bytes that may be no setup.
+    /// Signs arbitrary bytes as a setup, whether or not they are valid.
     pub fn signed_body(&self, body: Bytes) -> Bytes {
         let sign = |org| setup::sign(&MATERIAL.members[org], self.fold.channel(), &body);
         let signatures = ["bank", "north", "south"].map(sign);
@@ -270,7 +271,7 @@ impl Chain {
             .bytes
     }
 
-    /// Folds a block with these envelopes, and checks that no money was made or lost.
+    /// Applies a block with these envelopes, and checks that no funds were created or lost.
     pub fn send(&mut self, envelopes: Vec<Bytes>) -> Vec<Code> {
         self.blocks.push(envelopes.clone());
         let block = Fold::read(self.height, envelopes);
@@ -301,7 +302,7 @@ impl Chain {
         codes
     }
 
-    /// Leaves the chain of a test for later versions: `tests/vectors/README.md`.
+    /// Saves the test's chain for later versions. See `tests/vectors/README.md`.
     fn keep(&self, folder: &Path) {
         let thread = std::thread::current();
         let name = thread.name().unwrap_or_default().replace("::", "-");
@@ -334,7 +335,7 @@ impl Chain {
         codes[0]
     }
 
-    /// All blocks from the first one on, as an orderer has them.
+    /// Returns all blocks from the genesis block, as an orderer stores them.
     pub fn sealed(&self) -> Vec<SealedBlock> {
         let mut blocks = vec![MATERIAL.genesis.clone()];
         for envelopes in &self.blocks {
@@ -344,21 +345,21 @@ impl Chain {
         blocks
     }
 
-    /// A message of an administrator, as the rules in force have it.
+    /// Builds an administrator's message under the current rules.
     pub fn envelope(&self, org: &str, module: &str, message: &impl prost::Message) -> Bytes {
         self.sign(&signer(org), self.rules(), module, message)
     }
 
-    /// A message that is written for the newest rules, as those in force read it. Only for what accounts have signed.
+    /// Re-encodes a message from the latest rules for the current ones. Only for messages signed by accounts.
     pub fn rewrite(&self, message: Bytes) -> Bytes {
         if self.rules() > RulesVersion::V1 {
             return message;
         }
-        let read = Message::read(message).expect("a message for a module");
+        let read = Message::read(message).expect("the envelope is a module message");
         signer("north").message(&read.module, read.data).bytes
     }
 
-    /// By which the next block is folded.
+    /// Returns the rules version of the next block.
     pub fn rules(&self) -> RulesVersion {
         self.read(|state| RulesVersion::of(&setup::for_block(state, self.height)))
     }
@@ -380,7 +381,7 @@ impl Chain {
         .bytes
     }
 
-    /// A message that any member may send.
+    /// Sends a message as an ordinary member.
     pub fn say(&mut self, module: &str, message: &impl prost::Message) -> Code {
         self.send(vec![self.envelope("north", module, message)])[0]
     }
@@ -394,7 +395,7 @@ impl Chain {
         self.read(clock::beat)
     }
 
-    /// Lets time pass until `beat`.
+    /// Advances the clock to `beat`.
     pub fn wait_until(&mut self, beat: u64) {
         while self.beat() < beat {
             let tick = self.envelope("orderers", clock::NAME, &tick_for(self.beat() + 1));
@@ -407,7 +408,7 @@ impl Chain {
         assert_eq!(self.send(vec![message]), [Code::Ok]);
     }
 
-    /// The bank's next one.
+    /// Builds the bank's next issue.
     pub fn issue_message(&self, account: Account, amount: u64) -> Bytes {
         let total: Option<crate::wire::asset::Total> =
             self.read(|state| state.read_of(asset::NAME, b"asset/eur"));
@@ -428,7 +429,7 @@ impl Chain {
     }
 }
 
-/// A message of an administrator to a [`Chain`] with the newest rules.
+/// Builds an administrator's message for a [`Chain`] with the latest rules.
 pub fn envelope(org: &str, module: &str, message: &impl prost::Message) -> Bytes {
     let (channel, data) = (ChannelTag(*MATERIAL.genesis.hash()), message.encode_to_vec());
     sign(&signer(org), &channel, RulesVersion::NEWEST, module, data.into()).bytes
@@ -438,7 +439,7 @@ pub fn tick(org: &str, beat: u64) -> Bytes {
     envelope(org, clock::NAME, &tick_for(beat))
 }
 
-/// The message with which organisations tick.
+/// Builds a tick message.
 pub fn tick_for(beat: u64) -> ClockMessage {
     let tick = Tick {
         beat,

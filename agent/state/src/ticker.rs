@@ -1,7 +1,7 @@
-//! Says when an interval has passed, where this agent's organisation is one of those that tick.
+//! Sends clock ticks if this agent's organisation is a ticker.
 //!
-//! A tick is sent 1.01 intervals after the beat before was seen, since clocks drift, and again every two intervals until the
-//! next one is there. Where nothing is due nobody ticks.
+//! A tick is sent 1.01 intervals after the previous beat was seen, to allow for clock drift, and is repeated every two
+//! intervals until the next beat. No ticks are sent while nothing is due.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::modules::{clock, setup};
 use crate::replica::{Position, Replica};
 use crate::wire::clock::{ClockMessage, Tick, clock_message};
 
-/// Ticks for as long as the replica goes on.
+/// Ticks for as long as the replica runs.
 pub async fn run(client: Client, replica: Replica, organisation: &str) {
     let mut position = replica.position();
     let mut seen = position.borrow_and_update().clone();
@@ -52,7 +52,7 @@ pub async fn run(client: Client, replica: Replica, organisation: &str) {
     }
 }
 
-/// Length of a beat, if one is to come and this organisation has a say.
+/// Returns the beat interval if a beat is needed and this organisation is a ticker.
 fn wanted(replica: &Replica, position: &Position, organisation: &str) -> Option<Duration> {
     let read = replica.read(|state| (setup::current(state), clock::is_needed(state)));
     let (setup, is_needed) = read.ok()?;
@@ -73,6 +73,6 @@ async fn send(client: &Client, replica: &Replica, beat: u64) {
         Err(error) => Err(error.into()),
     };
     if let Err(error) = sent {
-        tracing::warn!("the tick for beat {beat} is not taken, and will be sent again: {error}");
+        tracing::warn!("the tick for beat {beat} was not accepted and will be resent: {error}");
     }
 }

@@ -1,4 +1,4 @@
-//! The generated messages, one module for each file of the crate's `proto` folder.
+//! The generated messages, with one module per file in the crate's `proto` directory.
 
 macro_rules! package {
     ($(#[$doc:meta])* $name:ident) => {
@@ -11,11 +11,11 @@ macro_rules! package {
 }
 
 package!(
-    /// Who ticks, votes and issues, with which rules.
+    /// Tickers, voters, issuers and rules versions.
     setup
 );
 package!(
-    /// Beats, and what keeps the clock going.
+    /// Beats and wake requests.
     clock
 );
 package!(
@@ -27,18 +27,18 @@ package!(
     settlement
 );
 package!(
-    /// Payment channels over two ordering channels.
+    /// Payment channels across two ordering channels.
     swap_channel
 );
 package!(
-    /// What an agent keeps of a channel beside its state.
+    /// The records that an agent stores for a channel in addition to its state.
     replica
 );
 package!(
-    /// Metered service between members.
+    /// Metered services between members.
     relay
 );
 package!(
-    /// What organisations vote on.
+    /// Voting by organisations.
     resolution
 );

@@ -480,7 +480,7 @@ mod tests {
             (
                 first_rules,
                 Severity::Warning,
-                "apps of payment channels come to different balances",
+                "payment channel apps compute different balances",
             ),
             (refused, Severity::Warning, "FORBIDDEN"),
             (restored, Severity::Warning, "with shop comes from a backup"),

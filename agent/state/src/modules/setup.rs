@@ -1,11 +1,11 @@
-//! Module `setup`: who ticks, votes and issues on a channel, with which rules from which block on.
+//! The `setup` module: a channel's tickers, voters and issuers, and which rules apply from which block.
 //!
 //! | key | record |
 //! |---|---|
-//! | `now` | the setup in force |
-//! | `next` | one that is not in force yet |
-//! | `held` | the beat until which that one waits for the [voter delay](super::voter_delay) |
-//! | `untagged/{asset}` | its contract was made for no channel, as by version 1 of the rules |
+//! | `now` | the active setup |
+//! | `next` | the pending setup |
+//! | `held` | the beat until which the pending setup waits for the [voter delay](super::voter_delay) |
+//! | `untagged/{asset}` | marks a contract that is not bound to a channel, as under rules version 1 |
 //!
 //! Source: `docs/spec/services.md` §1.3.
 
@@ -28,17 +28,17 @@ use crate::wire::setup::setup_message::Kind;
 use crate::wire::setup::{Asset, IdentitySignature, Setup, SetupMessage, SignedSetup, Voter, Windows};
 
 pub const NAME: &str = "setup";
-/// What the signatures are for.
+/// The signature purpose of a setup.
 pub const SETUP: Purpose = Purpose {
     module: NAME,
     kind: "setup",
 };
 /// The policy that a setup must satisfy.
 pub const POLICY: &str = "/Channel/Application/Admins";
-/// Shortest length of a beat where the first setup names none.
+/// Default minimum length of a beat, if the first setup specifies none.
 pub const INTERVAL: Duration = Duration::from_secs(10);
 
-/// What a setup says nothing of: how long sessions of `relay` and their windows are, and pauses of `resolution`.
+/// Default windows, including those of `relay` sessions and the delay between `resolution` attempts.
 const WINDOWS: Windows = Windows {
     payment_min_ms: 60 * MINUTE,
     payment_max_ms: 30 * 24 * 60 * MINUTE,
@@ -50,7 +50,7 @@ const WINDOWS: Windows = Windows {
     resolution_pause_ms: 10 * MINUTE,
 };
 const MINUTE: u64 = 60_000;
-/// Longest window that can be allowed.
+/// Maximum length of any window.
 const WINDOW_MAX: Duration = Duration::from_hours(366 * 24);
 pub(crate) const NOW: &[u8] = b"now";
 const NEXT: &[u8] = b"next";
@@ -58,7 +58,7 @@ const HELD: &[u8] = b"held";
 const ASSETS_MAX: usize = 1000;
 const NAME_MAX: usize = 32;
 const ADDRESS_BYTES: usize = 20;
-/// Stands before the name of an asset among the modules, where the version is the amount.
+/// Prefix of a `modules` entry that names an asset, and whose version is the minimum redemption.
 const SMALLEST: &str = "smallest redemption of ";
 
 #[derive(Clone, Copy, Debug)]
@@ -112,7 +112,7 @@ impl Module for Setups {
         if !is_allowed(&signed, &block.channel, block.config) {
             return Code::Denied;
         }
-        // Last, since it may read much: only administrators can have it do so.
+        // Checked last, since it may read many records. Only administrators can trigger it.
         if custody::left_behind(state, block.setup, &setup).is_some() {
             return Code::Early;
         }
@@ -124,13 +124,13 @@ impl Module for Setups {
     }
 }
 
-/// The setup by which this block is folded. It takes effect here, where it is time.
+/// Returns the setup for this block, activating the pending setup if it is due.
 pub fn in_force(state: &mut StateTx<'_>, block: u64) -> Setup {
     if let Some(next) = state.read::<Setup>(NEXT)
         && next.from_block <= block
     {
         if is_held(state, &next) {
-            // The voters may have changed since it was ordered, so that it changes them only now.
+            // The voters may have changed since the setup was submitted, so it may only now require the delay.
             if held_until(state).is_none() {
                 begin_hold(state, &next);
             }
@@ -147,7 +147,7 @@ pub fn in_force(state: &mut StateTx<'_>, block: u64) -> Setup {
     current(state)
 }
 
-/// The beat until which the next setup waits for the voter delay.
+/// Returns the beat until which the pending setup waits for the voter delay.
 pub fn held_until(state: &StateTx<'_>) -> Option<u64> {
     state.read_of(NAME, HELD)
 }
@@ -174,7 +174,8 @@ fn end_hold(state: &mut StateTx<'_>) {
     }
 }
 
-/// Notes whose contracts were made before there were channel tags in them: also those that come with the setup that brings the tags.
+/// Marks the contracts that were deployed without a channel tag, including those added by the setup that introduces
+/// tags.
 fn note_untagged(state: &mut StateTx<'_>, next: &Setup) {
     let is_outside = |asset: &&Asset| matches!(asset.source, Some(Source::Outside(_)));
     if has_no_tags(&current(state)) {
@@ -184,7 +185,7 @@ fn note_untagged(state: &mut StateTx<'_>, next: &Setup) {
     }
 }
 
-/// Whether contracts that are made while this setup is in force name no channel.
+/// Whether contracts deployed under this setup have no channel tag.
 fn has_no_tags(setup: &Setup) -> bool {
     setup.sequence > 0 && RulesVersion::of(setup) == RulesVersion::V1
 }
@@ -193,56 +194,56 @@ fn untagged_key(asset: &str) -> Vec<u8> {
     key(&[b"untagged/", asset.as_bytes()])
 }
 
-/// Whether signatures for the contract of an asset name no channel. `setup` may come next.
+/// Whether signatures for an asset's contract omit the channel tag. `setup` may be the pending setup.
 pub(super) fn is_older_than_tags(state: &StateTx<'_>, setup: &Setup, asset: &str) -> bool {
     RulesVersion::of(setup) == RulesVersion::V1
         || state.read_of::<()>(NAME, &untagged_key(asset)).is_some()
         || has_no_tags(&current(state))
 }
 
-/// The setup in force; before the first one only defaults.
+/// Returns the active setup, which has default values before the first one.
 pub fn current(state: &StateTx<'_>) -> Setup {
     state.read_of(NAME, NOW).unwrap_or_default()
 }
 
-/// The setup by which a block that comes next will be folded. A new one takes effect in that block, so an idle channel has not seen
-/// it yet.
+/// Returns the setup that will apply to an upcoming block. A new setup takes effect in that block, so an idle channel
+/// has not activated it yet.
 pub fn for_block(state: &StateTx<'_>, number: u64) -> Setup {
     let next = next(state).filter(|next| next.from_block <= number && !is_held(state, next));
     next.unwrap_or_else(|| current(state))
 }
 
-/// One that is ordered and not in force yet.
+/// Returns the pending setup, which is ordered but not active yet.
 pub fn next(state: &StateTx<'_>) -> Option<Setup> {
     state.read_of(NAME, NEXT)
 }
 
-/// Whether a setup has a module, of whatever version.
+/// Whether a setup has any version of a module.
 pub(crate) fn has_module(setup: &Setup, name: &str) -> bool {
     version_of(setup, name).is_some()
 }
 
-/// The version that a setup names of something.
+/// Returns the version of the named entry in a setup.
 pub(crate) fn version_of(setup: &Setup, name: &str) -> Option<u32> {
     let mut modules = setup.modules.iter();
     let named = modules.find(|module| module.name == name);
     named.map(|module| module.version)
 }
 
-/// Whether an entry of `modules` is no module but a number that the setup's rules know: the smallest redemption of an asset, or the
-/// voter delay.
+/// Whether an entry of `modules` is a parameter that the setup's rules support, rather than a module: an asset's
+/// minimum redemption or the voter delay.
 pub(crate) fn is_amount(setup: &Setup, entry: &ModuleEntry) -> bool {
     let rules = RulesVersion::of(setup);
     (smallest_redemption_in(entry).is_some() && rules >= RulesVersion::V2)
         || (entry.name == voter_delay::ENTRY && rules >= RulesVersion::V3)
 }
 
-/// The asset whose smallest redemption an entry of `modules` names, and its amount.
+/// Parses a `modules` entry as an asset name and its minimum redemption.
 pub fn smallest_redemption_in(entry: &ModuleEntry) -> Option<(&str, u64)> {
     Some((entry.name.strip_prefix(SMALLEST)?, u64::from(entry.version)))
 }
 
-/// The entry of `modules` for that.
+/// Builds the `modules` entry for an asset's minimum redemption.
 pub fn smallest_redemption(asset: &str, amount: u32) -> ModuleEntry {
     ModuleEntry {
         name: format!("{SMALLEST}{asset}"),
@@ -250,8 +251,8 @@ pub fn smallest_redemption(asset: &str, amount: u32) -> ModuleEntry {
     }
 }
 
-/// What a new channel begins with: no ticker is named, all modules of this program by the newest rules, payment windows from an
-/// hour to 30 days.
+/// Returns the initial setup of a new channel: no named tickers, the built-in modules under the latest rules, and
+/// payment windows from one hour to 30 days.
 pub fn defaults() -> Setup {
     let module = |name: &str| ModuleEntry {
         name: name.to_owned(),
@@ -276,7 +277,7 @@ pub fn defaults() -> Setup {
     setup
 }
 
-/// The windows of a setup, with defaults for those that it does not name.
+/// Returns the windows of a setup, with defaults for unspecified ones.
 pub fn windows(setup: &Setup) -> Windows {
     let named = setup.windows.unwrap_or_default();
     let or = |named: u64, default: u64| if named == 0 { default } else { named };
@@ -296,7 +297,7 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The signature of an administrator on an encoded setup.
+/// Signs an encoded setup as an administrator.
 pub fn sign(identity: &SigningIdentity, channel: &ChannelTag, body: &[u8]) -> IdentitySignature {
     let header = SignatureHeader {
         creator: identity.serialized().clone(),
@@ -310,7 +311,7 @@ pub fn sign(identity: &SigningIdentity, channel: &ChannelTag, body: &[u8]) -> Id
     }
 }
 
-/// What each administrator signs, beside its signature header.
+/// Returns the bytes that an administrator signs, including its signature header.
 fn signed_bytes(channel: &ChannelTag, signature_header: &[u8], body: &[u8]) -> Vec<u8> {
     [signature_header, &SETUP.signed_bytes(channel, body)].concat()
 }
@@ -395,8 +396,8 @@ fn is_asset(asset: &Asset) -> bool {
         && asset.unit.len() <= NAME_MAX
 }
 
-/// The first name of an organisation that the channel does not have. Who was named before may have left since. By newer rules the
-/// same name can be that of another organisation.
+/// Returns the first name whose organisation is not in the channel. Previously named organisations are exempt, since
+/// they may have left. Under newer rules the same name can refer to a different organisation.
 pub fn unknown_name<'a>(setup: &'a Setup, last: &Setup, config: &Bundle) -> Option<&'a str> {
     let [rules, last_rules] = [setup, last].map(RulesVersion::of);
     let before: Vec<_> = names(last)
@@ -408,7 +409,7 @@ pub fn unknown_name<'a>(setup: &'a Setup, last: &Setup, config: &Bundle) -> Opti
     })
 }
 
-/// The ticker or voter that stands for `organisation` with a role that its agent's identity `creator` lacks.
+/// Returns the ticker or voter entry of `organisation` that requires a role which its agent's identity `creator` lacks.
 pub fn missing_role<'a>(
     setup: &'a Setup,
     organisation: &str,
@@ -423,7 +424,7 @@ pub fn missing_role<'a>(
     })
 }
 
-/// Those of organisations.
+/// Returns all organisation names in a setup.
 fn names(setup: &Setup) -> impl Iterator<Item = &str> {
     let issuers = setup.assets.iter().filter_map(|asset| match &asset.source {
         Some(Source::Issuer(issuer)) => Some(&issuer.organisation),
@@ -438,7 +439,8 @@ fn names(setup: &Setup) -> impl Iterator<Item = &str> {
         .map(String::as_str)
 }
 
-/// Open windows count in beats, and balances in units: neither changes. An issuer's limit may, and its role.
+/// Whether `setup` may follow `last`. The beat interval and asset units cannot change, since open windows and balances
+/// depend on them. An issuer's limit and role can.
 fn follows(setup: &Setup, last: &Setup, rules: RulesVersion) -> bool {
     let is_kept = |old: &Asset| {
         let new = setup.assets.iter().find(|new| new.name == old.name);
@@ -456,13 +458,14 @@ fn follows(setup: &Setup, last: &Setup, rules: RulesVersion) -> bool {
     setup.interval_ms == last.interval_ms && last.assets.iter().all(is_kept)
 }
 
-/// The organisations that tick: those of the setup that are still in the config, or else those of the orderers.
+/// Returns the ticking organisations: those of the setup that are still in the config, or else the orderer
+/// organisations.
 pub fn tickers(setup: &Setup, config: &Bundle) -> BTreeSet<String> {
     let rules = RulesVersion::of(setup);
     let named = setup.tickers.iter().map(|name| OrgPrincipal::of(name, rules));
     let present = named.filter(|ticker| ticker.is_in(config));
     let present: BTreeSet<_> = present.map(|ticker| ticker.organisation.to_owned()).collect();
-    // By the first rules time stands still for ever once all that were named have left.
+    // Under rules version 1 the clock halts permanently once all named tickers have left.
     if !present.is_empty() || (rules == RulesVersion::V1 && !setup.tickers.is_empty()) {
         return present;
     }
@@ -483,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn signature_of_an_idemix_admin_does_not_count() {
+    fn idemix_admin_signature_does_not_count() {
         let config = Bundle::from_block(&Block::decode(idemix_vector("genesis.block")).unwrap()).unwrap();
         let update = ConfigUpdateEnvelope::decode(idemix_vector("update-admin.pb")).unwrap();
         let admin = &update.signatures[0];

@@ -1,14 +1,14 @@
-//! Whether the sums of money are right.
+//! Consistency checks on the sums of funds.
 //!
-//! | what adds up | to |
+//! | sum | must equal |
 //! |---|---|
-//! | accounts, and what modules hold | what is in circulation |
-//! | what is left in payment channels | what `settlement` holds |
-//! | what is in swap channels | what `swap_channel` holds |
-//! | stakes | what `relay` holds |
-//! | what is reserved of a stake | no more than the stake |
+//! | account balances and module holdings | the amount in circulation |
+//! | funds remaining in payment channels | the holdings of `settlement` |
+//! | funds in swap channels | the holdings of `swap_channel` |
+//! | stakes | the holdings of `relay` |
+//! | the reserved part of a stake | at most the stake |
 //!
-//! The rules keep them equal, so a difference comes from a fault of the program or of the disk.
+//! The rules preserve these invariants, so a mismatch indicates a bug or disk corruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,18 +24,18 @@ use crate::wire::swap_channel::SwapChannel;
 /// Amounts by asset.
 type Amounts = BTreeMap<String, u64>;
 
-/// A sum that is not what it must be.
+/// A sum that does not match its expected value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what} have {found} {asset}, and should have {expected}")]
 pub struct WrongSum {
     pub asset: String,
-    /// Whose money was added up.
+    /// A description of the funds that were summed.
     pub what: &'static str,
     pub expected: u64,
     pub found: u64,
 }
 
-/// Adds up all money. Takes a while where there are many accounts.
+/// Checks all sums. Slow if there are many accounts.
 pub fn check(source: &dyn Source) -> Result<Vec<WrongSum>, SourceError> {
     let (mut total, mut owned) = (Amounts::new(), Amounts::new());
     for (asset, (in_circulation, found)) in asset::sums(source)? {
@@ -103,13 +103,13 @@ fn compare(what: &'static str, expected: &Amounts, found: &Amounts) -> Vec<Wrong
     sums.filter(|sum| sum.expected != sum.found).collect()
 }
 
-/// What stands behind the last slash of a key: the name of an asset.
+/// Returns the asset name after the last slash of a key.
 pub(super) fn last_part(key: &[u8]) -> String {
     let name = key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
     String::from_utf8_lossy(name).into_owned()
 }
 
-/// Reads the records of a module whose keys begin with `prefix`. The keys lack it.
+/// Reads the records of a module whose keys start with `prefix`. The prefix is stripped from the keys.
 pub(super) fn each_record(
     source: &dyn Source,
     module: &str,
@@ -130,7 +130,7 @@ mod tests {
     use crate::modules::Rules;
     use crate::testing::{Chain, EURO};
 
-    /// Sets an amount as no rule does.
+    /// Overwrites a record, bypassing the rules.
     fn damage(chain: &mut Chain, module: &str, record: &[u8], value: &impl prost::Message) {
         chain
             .state
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn money_that_comes_from_nowhere_is_found_among_thousands_of_accounts() {
+    fn unbacked_balance_is_detected_among_thousands_of_accounts() {
         let mut chain = Chain::new(Rules::default());
         let account = |number: u64| key(&[b"acct/", &[7; 24], &number.to_be_bytes(), b"/", EURO.as_bytes()]);
         let count = 2 * state::PAGE as u64 + 1;
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn stakes_and_payment_channels_have_what_their_modules_hold() {
+    fn stakes_and_payment_channels_must_match_module_holdings() {
         let mut chain = Chain::new(Rules::default());
         for (module, what) in [(settlement::NAME, "payment channels"), (relay::NAME, "stakes")] {
             let held = key(&[b"held/", module.as_bytes(), b"/", EURO.as_bytes()]);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_reserved_than_is_staked() {
+    fn reservation_above_the_stake_is_detected() {
         let mut chain = Chain::new(Rules::default());
         let held = key(&[b"held/", relay::NAME.as_bytes(), b"/", EURO.as_bytes()]);
         damage(&mut chain, asset::NAME, &held, &5u64);

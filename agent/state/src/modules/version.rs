@@ -1,8 +1,8 @@
-//! The version of all rules that come with the program: of the fold itself, and of every module.
+//! The rules version, which covers the fold itself and every built-in module.
 //!
-//! A setup names it among its modules. An agent that lacks it stops before the setup's first block, so no two agents come to
-//! different states. Rules that differ ask [`BlockCtx::rules`](crate::BlockCtx), and the older ones stay for the blocks of their
-//! time. A field that comes with a version is refused by the versions before it.
+//! A setup lists the version among its modules. An agent that lacks it stops before the setup's first block, so agents
+//! never diverge. Version-dependent rules check [`BlockCtx::rules`](crate::BlockCtx), and older behaviour remains for
+//! older blocks. A field added in one version is rejected by earlier versions.
 
 use bytes::Bytes;
 use prost::Message;
@@ -10,20 +10,20 @@ use prost::Message;
 use super::{setup, voter_delay};
 use crate::wire::setup::{Module, Setup};
 
-/// Stands for the version among the modules of a setup. No module that gets messages has a space in its name.
+/// Name of the rules version entry among a setup's modules. Real module names contain no spaces.
 pub const ALL_MODULES: &str = "all modules";
 
-/// A version of all rules.
+/// A rules version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum RulesVersion {
-    /// That of a setup which names none.
+    /// The version of a setup that specifies none.
     #[default]
     V1 = 1,
-    /// Messages have no unknown fields and hold for one channel. The setup names the apps of payment channels, who speaks for an
-    /// organisation, and the smallest redemptions. Contracts on other chains belong to one asset of one channel. Metered services:
-    /// bonds fit what is claimed, sessions can leave some of a stake, and offers need one. A `Wake` lasts an hour. Signatures for
-    /// paid redemptions are deleted.
+    /// Messages must have no unknown fields and are bound to one channel. The setup specifies the apps of payment
+    /// channels, the roles that act for an organisation, and the minimum redemptions. External contracts belong to one
+    /// asset of one channel. Metered services: bonds scale with the claim, sessions can reserve part of a stake, and
+    /// offers require a stake. A `Wake` lasts an hour. Signatures for paid redemptions are deleted.
     V2 = 2,
     /// Rejected orders and issues are final. Ticks carry a hash of the whole state. Changes of an escrow's voters are delayed.
     /// Records that cost nothing to create are limited. Metered services: sessions can be sampled, a bond exceeds its claim, and an
@@ -31,37 +31,38 @@ pub enum RulesVersion {
     V3 = 3,
 }
 
-/// What older rules leave open, by the version that no longer does.
+/// Weaknesses of older rules, each with the version that fixes it.
 const CLOSED: [(RulesVersion, &str); 12] = [
     (
         RulesVersion::V2,
-        "agents with different apps of payment channels come to different balances, and fields of a setup that an agent does not \
-         know are dropped",
+        "agents with different payment channel apps compute different balances, and setup fields that an \
+         agent does not recognise are dropped",
     ),
     (
         RulesVersion::V2,
-        "what organisations have said on another channel of this name, such as an older one, can be sent again here",
+        "messages that organisations sent on another channel with this name, such as an older one, can be replayed here",
     ),
     (
         RulesVersion::V2,
-        "every certificate of an organisation can issue its money, tick, and silence its votes for good",
+        "any certificate of an organisation can issue its assets, tick, and permanently block its votes",
     ),
     (
         RulesVersion::V2,
-        "voters who have left the channel cannot hand its contract on Ethereum over to others, and redemptions can be too small to \
-         be worth their gas",
+        "voters that have left the channel cannot hand over its Ethereum contract, and redemptions can be \
+         too small to be worth their gas",
     ),
     (
         RulesVersion::V2,
-        "the channel's clock stops for good, and no payment channel can be closed, once all tickers of the setup have left",
+        "once all tickers of the setup have left, the channel's clock stops permanently and no payment \
+         channel can be closed",
     ),
     (
         RulesVersion::V2,
-        "sessions of one request each block the whole stake of who sells a service, and so do those in which it buys one",
+        "a supplier's whole stake can be locked by single-request sessions, or by sessions in which it buys a service",
     ),
     (
         RulesVersion::V2,
-        "one message of a member has all tickers speak for a month",
+        "a single message from a member keeps all tickers sending for a month",
     ),
     (
         RulesVersion::V3,
@@ -83,15 +84,17 @@ const CLOSED: [(RulesVersion, &str); 12] = [
     ),
     (
         RulesVersion::V3,
-        "a supplier of a metered service can claim requests that it never got, ignore the challenge and keep its bond",
+        "a supplier of a metered service can claim requests that it never received, ignore the challenge and \
+         keep its bond",
     ),
 ];
 
 impl RulesVersion {
-    /// The newest one that this program has.
+    /// The latest version that this program supports.
     pub const NEWEST: Self = Self::V3;
 
-    /// The one by which a channel with this setup goes. One that this program lacks counts as its newest: no block is folded by it.
+    /// Returns the version that a setup selects. An unsupported version maps to the latest one, but no block is applied
+    /// under it.
     pub fn of(setup: &Setup) -> Self {
         match setup::version_of(setup, ALL_MODULES) {
             None | Some(0 | 1) => Self::V1,
@@ -100,7 +103,7 @@ impl RulesVersion {
         }
     }
 
-    /// Has a channel go by this version from the setup's first block on.
+    /// Makes the setup select this version, effective from its first block.
     pub fn name_in(self, setup: &mut Setup) {
         setup.modules.retain(|module| module.name != ALL_MODULES);
         if self < Self::V3 {
@@ -113,13 +116,13 @@ impl RulesVersion {
         setup.modules.insert(0, named);
     }
 
-    /// What these rules leave open and newer ones do not, in words for those who operate agents.
+    /// Describes, for operators, the weaknesses of this version that newer versions fix.
     pub fn leaves_open(self) -> impl Iterator<Item = &'static str> {
         let closed = CLOSED.iter().filter(move |(version, _)| *version > self);
         closed.map(|(_, what)| *what)
     }
 
-    /// Decodes a message, or what somebody has signed in one. The first version passes over fields that it does not know.
+    /// Decodes a message or a signed body. Version 1 ignores unknown fields, while later versions reject them.
     pub(crate) fn read<M: Message + Default>(self, bytes: &Bytes) -> Option<M> {
         let message = M::decode(bytes.clone()).ok()?;
         (self == Self::V1 || message.encode_to_vec() == *bytes).then_some(message)
@@ -142,7 +145,7 @@ mod tests {
         setup.modules.retain(|module| module.name != ALL_MODULES);
     }
 
-    /// The next setup of a channel, from the next block but one on.
+    /// Builds the next setup of a channel, effective from the block after next.
     fn next(chain: &Chain) -> Setup {
         let last = chain.read(setup::current);
         Setup {
@@ -153,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_stops_before_the_first_block_of_rules_that_it_lacks() {
+    fn agent_stops_before_the_first_block_of_unsupported_rules() {
         let mut chain = Chain::new(Rules::default());
         let mut next = next(&chain);
         next.modules[0].version = 99;
@@ -168,13 +171,13 @@ mod tests {
         assert_eq!(stopped.unwrap_err(), missing);
     }
 
-    /// With a field that no version has.
+    /// Encodes the message with an additional unknown field.
     fn extended(message: &impl Message) -> Bytes {
         [&message.encode_to_vec()[..], &[0xa0, 0x06, 1]].concat().into()
     }
 
     #[test]
-    fn unknown_fields_are_dropped_by_the_first_rules_and_refused_by_newer_ones() {
+    fn unknown_fields_are_ignored_only_under_version_1() {
         let mut chain = Chain::with(Rules::default(), first_rules);
         let wake = |until_beat| {
             let kind = Some(clock_message::Kind::Wake(Wake { until_beat }));
@@ -195,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn newer_rules_can_be_taken_back_until_they_are_in_force() {
+    fn rules_upgrade_can_be_revoked_until_it_is_active() {
         let mut chain = Chain::with(Rules::default(), first_rules);
         let mut raised = next(&chain);
         RulesVersion::NEWEST.name_in(&mut raised);
@@ -212,7 +215,7 @@ mod tests {
         assert_eq!(chain.send(vec![chain.signed_setup(&back)]), [Code::Bad]);
     }
 
-    /// Nobody can move.
+    /// An app that accepts no moves.
     struct Chess(u32);
 
     impl App for Chess {
@@ -237,7 +240,7 @@ mod tests {
         list(setup, "settlement/chess");
     }
 
-    /// Two members want to play.
+    /// Opens a payment channel with the app for two members.
     fn open(mut chain: Chain) -> Code {
         for key in [alice(), bob()] {
             chain.issue(key.account(), 50);
@@ -255,10 +258,10 @@ mod tests {
     }
 
     #[test]
-    fn the_setup_says_which_apps_there_are_and_who_lacks_one_stops() {
+    fn setup_selects_the_apps_and_a_missing_app_stops_the_agent() {
         assert_eq!(open(Chain::with(with_chess(1), list_chess)), Code::Ok);
         assert_eq!(open(Chain::new(with_chess(1))), Code::Bad, "no setup lists it");
-        // By the first rules each agent went by its own program, and so they could differ.
+        // Under rules version 1 each agent used its own program's apps, so agents could diverge.
         assert_eq!(open(Chain::with(with_chess(1), first_rules)), Code::Ok);
         let mut setup = setup::defaults();
         list_chess(&mut setup);

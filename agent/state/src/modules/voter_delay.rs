@@ -1,12 +1,12 @@
-//! Delays changes of the voters while they control an escrow contract, from version 3 of the rules on.
+//! Delays changes to the voters while they control an escrow contract, starting with rules version 3.
 //!
-//! New voters can credit deposits that never happened and redeem them, so their votes wait as well as their release keys. Members
-//! who distrust them can redeem meanwhile, with the signatures of the old voters.
+//! New voters could credit fake deposits and redeem them, so the delay applies to their votes as well as their release
+//! keys. Members that distrust them can redeem in the meantime, with the old voters' signatures.
 //!
-//! | change | while it waits |
+//! | change | status during the delay |
 //! |---|---|
-//! | a setup that changes the voters, shortens the delay, or raises a smallest redemption | it stays the next setup |
-//! | `validator_join`, `validator_remove` | it is done and counted, and has no effect yet |
+//! | a setup that changes the voters, shortens the delay, or raises a minimum redemption | remains the pending setup |
+//! | `validator_join`, `validator_remove` | done and counted, but not yet effective |
 //!
 //! Source: `docs/spec/services.md` §3.6.
 
@@ -20,10 +20,10 @@ use crate::wire::setup::{Asset, Module, Setup};
 
 /// Name of the entry among a setup's modules whose version is the delay in seconds.
 pub const ENTRY: &str = "voter delay";
-/// The delay of a setup that names none.
+/// The delay of a setup that specifies none.
 pub const DEFAULT: Duration = Duration::from_hours(7 * 24);
 
-/// The entry of `modules` that sets the delay.
+/// Builds the `modules` entry that sets the delay.
 pub fn entry(seconds: u32) -> Module {
     Module {
         name: ENTRY.to_owned(),
@@ -31,12 +31,12 @@ pub fn entry(seconds: u32) -> Module {
     }
 }
 
-/// The delay of a setup.
+/// Returns the delay of a setup.
 pub fn of(setup: &Setup) -> Duration {
     setup::version_of(setup, ENTRY).map_or(DEFAULT, |seconds| Duration::from_secs(seconds.into()))
 }
 
-/// The beat at which the earliest waiting change takes effect.
+/// Returns the beat at which the earliest delayed change takes effect.
 pub fn pending_until(state: &StateTx<'_>) -> Option<u64> {
     let beats = [setup::held_until(state), resolution::delayed_until(state)];
     beats.into_iter().flatten().min()
@@ -47,7 +47,7 @@ pub fn has_escrow(state: &StateTx<'_>, setup: &Setup) -> bool {
     outside_assets(setup).any(|asset| release::first_list(state, &asset.name).is_some())
 }
 
-/// How many beats a change of the voters waits under the current setup. None: it takes effect immediately.
+/// Returns the delay of a voter change under the current setup, in beats, or `None` if it takes effect immediately.
 pub(super) fn in_beats(state: &StateTx<'_>, current: &Setup) -> Option<u64> {
     let applies =
         RulesVersion::of(current) >= RulesVersion::V3 && !of(current).is_zero() && has_escrow(state, current);
@@ -55,13 +55,13 @@ pub(super) fn in_beats(state: &StateTx<'_>, current: &Setup) -> Option<u64> {
     applies.then(|| beats(current, of(current)) + 1)
 }
 
-/// The delay for which `next` would wait if it were submitted now. None: it would not wait.
+/// Returns the delay that `next` would get if it were submitted now, if any.
 pub fn of_submission(state: &StateTx<'_>, next: &Setup) -> Option<Duration> {
     let current = setup::current(state);
     of_setup(state, &current, next).map(|_| of(&current))
 }
 
-/// How many beats `next` waits before it replaces `current`.
+/// Returns how many beats `next` waits before it replaces `current`.
 pub(super) fn of_setup(state: &StateTx<'_>, current: &Setup, next: &Setup) -> Option<u64> {
     let beats = in_beats(state, current)?;
     let hinders_redemptions = |asset: &Asset| {
@@ -73,7 +73,7 @@ pub(super) fn of_setup(state: &StateTx<'_>, current: &Setup, next: &Setup) -> Op
     waits.then_some(beats)
 }
 
-/// Keeps the clock running until a block has begun at beat `until`: a change takes effect in that block.
+/// Keeps the clock running until a block starts at beat `until`, which is the block in which a change takes effect.
 pub(super) fn keep_clock_running(state: &mut StateTx<'_>, until: u64) {
     state.set_due(until + 1, ENTRY.as_bytes());
 }
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_of_a_setup_have_no_power_during_the_delay() {
+    fn new_voters_have_no_power_during_the_delay() {
         let mut chain = channel();
         let credit = |number| vec![full(CREDIT_ACCOUNT, &deposit(number, 10), 1, 1)];
         chain.send(OLD.map(|(by, _)| vote(by, 1, credit(1))).into());

@@ -1,4 +1,4 @@
-//! Whether other agents have come to the same state: each tick carries the digests of who sends it.
+//! Detects divergence from other agents, using the state digests that each tick carries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,10 +10,10 @@ use crate::modules::clock;
 use crate::wire::clock::Ticked;
 use crate::wire::replica::{self as wire, Differing, Tip};
 
-/// Digests of a tick that are looked at: more than there are modules.
+/// Maximum number of digests compared per tick, which exceeds the number of modules.
 const MODULES_MAX: usize = 100;
 
-/// Compares the ticks of a block with what this agent had when the beat began.
+/// Compares the ticks of a block with this agent's digests from the start of the beat.
 pub(super) fn note(tip: &mut Tip, events: &[(Option<usize>, Event)]) {
     let ticks = events
         .iter()
@@ -27,7 +27,7 @@ pub(super) fn note(tip: &mut Tip, events: &[(Option<usize>, Event)]) {
         let digests = digests
             .take(MODULES_MAX)
             .map(|theirs| (theirs.module, theirs.digest));
-        // Each module once, whatever the tick says.
+        // Count each module once, even if the tick repeats it.
         for (module, digest) in digests.collect::<BTreeMap<_, _>>() {
             let own = tip.beat_digests.iter().find(|own| own.module == module);
             if own.is_none_or(|own| own.digest != digest) {
@@ -40,7 +40,7 @@ pub(super) fn note(tip: &mut Tip, events: &[(Option<usize>, Event)]) {
     }
 }
 
-/// A block has made a beat: all that tick for it have said what they have.
+/// Evaluates the collected digests when a block produces a new beat.
 pub(super) fn begin_beat(tip: &mut Tip, beat: u64, block: u64) {
     let own = tip.beat_digests.iter().map(|digest| &digest.module);
     let theirs = tip.differing.iter().map(|differing| &differing.module);
@@ -72,7 +72,7 @@ fn is_different(tip: &Tip, module: &str) -> bool {
     tip.majority > 0 && differing.count() as u64 >= tip.majority
 }
 
-/// The module in which this agent stands against the majority, if there is one.
+/// Returns a module in which this agent's state differs from the majority, if any.
 pub(super) fn difference(tip: &Tip) -> Option<Difference> {
     let first = tip.differences.first()?;
     Some(Difference {

@@ -1,4 +1,4 @@
-//! Tries a message on a replica without sending it.
+//! Dry runs of a message on a replica.
 
 use bytes::Bytes;
 use sdk::envelope::EnvelopeSigner;
@@ -8,7 +8,8 @@ use crate::fold::{Code, Fold};
 use crate::store::StoreError;
 
 impl Replica {
-    /// The code that a message would get alone in the next block. None: it cannot be signed or folded at the moment.
+    /// Returns the code that a message would get alone in the next block, or `None` if it cannot currently be signed or
+    /// applied.
     pub fn dry_run(
         &self,
         fold: &Fold,

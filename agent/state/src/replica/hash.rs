@@ -1,10 +1,11 @@
-//! The hash of the whole state, which tickers publish from version 3 of the rules on.
+//! The hash of the whole state, which tickers publish starting with rules version 3.
 //!
-//! It is a lattice-based set hash (`LtHash` with 1,024 lanes of 16 bits): each record expands to a vector, and the vectors are
-//! added. So a write costs the same however large the state is, and an import can recompute the sum from the records alone.
+//! This is a lattice-based set hash (`LtHash` with 1,024 lanes of 16 bits): each record expands to a vector, and the
+//! vectors are added. The cost of a write is therefore independent of the state size, and an import can recompute the
+//! sum from the records alone.
 //!
-//! It covers the modules' records, the deadline index, and the indexed events: those about payment channels and revealed
-//! preimages, which an agent needs to defend its money. Source: `docs/spec/services.md` §1.2.
+//! The hash covers the modules' records, the deadline index, and the indexed events. Those are the events about payment
+//! channels and revealed preimages, which an agent needs to defend its funds. Source: `docs/spec/services.md` §1.2.
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
@@ -16,12 +17,12 @@ use crate::modules::settlement;
 use crate::wire::clock::Digest;
 use crate::wire::replica::Tip;
 
-/// Name of the hash among the digests of a tick. No module that gets messages has a space in its name.
+/// Name of the hash among the digests of a tick. Real module names contain no spaces.
 pub const WHOLE_STATE: &str = "whole state";
 /// Key of the stored sum.
 pub(super) const SUM: &[u8] = b"h";
 const LANES: usize = 1024;
-/// Lanes that one SHA-256 output fills.
+/// Number of lanes filled by one SHA-256 output.
 const LANES_PER_HASH: usize = 16;
 
 /// The sum of the vectors of all records.
@@ -29,7 +30,7 @@ const LANES_PER_HASH: usize = 16;
 pub(super) struct StateSum(Box<[u16; LANES]>);
 
 impl StateSum {
-    /// Reads every record, which takes time in proportion to the state.
+    /// Computes the sum from every record, in time proportional to the state size.
     pub(super) fn compute(source: &dyn Source) -> Result<Self, SourceError> {
         let mut sum = Self(Box::new([0; LANES]));
         for area in STATE_AREAS {
@@ -47,7 +48,7 @@ impl StateSum {
         Ok(sum)
     }
 
-    /// The stored sum. None before version 3 of the rules.
+    /// Reads the stored sum. Returns `None` before rules version 3.
     pub(super) fn read(source: &dyn Source) -> Result<Option<Self>, SourceError> {
         let Some(bytes) = source.get(SUM)? else {
             return Ok(None);
@@ -87,7 +88,7 @@ impl StateSum {
         }
     }
 
-    /// Accounts for the writes of a block, which `before` does not have yet.
+    /// Updates the sum with a block's writes, which `before` does not contain yet.
     pub(super) fn apply(&mut self, before: &dyn Source, writes: &Writes) -> Result<(), SourceError> {
         for (key, value) in writes {
             if let Some(old) = before.get(key)? {
@@ -117,7 +118,8 @@ impl StateSum {
         Ok(deleted)
     }
 
-    /// The hash at the end of `block`. It also commits to the event count and the modules' digests, which a snapshot brings.
+    /// Returns the hash at the end of `block`. It also commits to the event count and the module digests, which a
+    /// snapshot contains.
     pub(super) fn digest(&self, block: u64, tip: &Tip) -> Digest {
         let mut hash = Sha256::new()
             .chain_update(b"ordain/state")
@@ -134,7 +136,7 @@ impl StateSum {
     }
 }
 
-/// Key and value of the event that an index entry refers to.
+/// Returns the key and value of the event that an index entry refers to.
 fn indexed_event(source: &dyn Source, index: &[u8]) -> Result<(Vec<u8>, Vec<u8>), SourceError> {
     let missing = || {
         SourceError(format!(

@@ -1,7 +1,7 @@
 //! Prunes the history of a replica: events, and the outcomes of the agent's own messages.
 //!
-//! Events about payment channels and reveals are part of the state hash, so only the rules remove them. Bookings have a limit of their own, so that
-//! statements can stay complete while the clock's events go.
+//! Events about payment channels and reveals are part of the state hash, so only the rules remove them. Bookings have a
+//! separate limit, so that statements can stay complete while clock events are pruned.
 
 use std::time::Duration;
 
@@ -14,28 +14,28 @@ use crate::modules::asset;
 use crate::store::StoreError;
 use crate::wire::replica::{Event, Outcome};
 
-/// Key of the first block from which on all bookings are there.
+/// Key of the first block from which all bookings are retained.
 pub(super) const BOOKINGS_FROM: &[u8] = b"f";
-/// Key of the first event that is not pruned yet, bookings aside.
+/// Key of the first unpruned event, excluding bookings.
 pub(super) const EVENTS_CURSOR: &[u8] = b"t";
-/// The same including bookings.
+/// Key of the first unpruned event, including bookings.
 pub(super) const BOOKINGS_CURSOR: &[u8] = b"u";
-/// Records that are read, and deleted in one write.
+/// Number of records that are read and deleted per write.
 const PAGE: usize = 10_000;
-/// Each run reads all outcomes.
+/// Pruning interval. Each run reads all outcomes.
 const INTERVAL: Duration = Duration::from_mins(10);
 
-/// For how many of the newest blocks history is kept. None: for all.
+/// The number of most recent blocks for which history is kept. `None` keeps all history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// Events other than bookings, and outcomes.
     pub events: Option<u64>,
-    /// Bookings, which statements consist of.
+    /// Bookings, which make up account statements.
     pub bookings: Option<u64>,
 }
 
 impl Default for Retention {
-    /// A million blocks are more than a month of a clock with three tickers and the default interval.
+    /// A million blocks cover more than a month of a clock with three tickers and the default interval.
     fn default() -> Self {
         Self {
             events: Some(1_000_000),
@@ -44,7 +44,7 @@ impl Default for Retention {
     }
 }
 
-/// Prunes for as long as it is polled.
+/// Prunes periodically until the future is dropped.
 pub async fn run(replica: Replica, retention: Retention) {
     loop {
         sleep(INTERVAL).await;
@@ -55,8 +55,8 @@ pub async fn run(replica: Replica, retention: Retention) {
 }
 
 impl Replica {
-    /// The first block from which on statements are complete. Above 0 after the import of a snapshot without history, or after
-    /// bookings were pruned.
+    /// Returns the first block from which statements are complete. Above 0 after importing a snapshot without history,
+    /// or after pruning bookings.
     pub fn bookings_from(&self) -> Result<u64, StoreError> {
         self.number(BOOKINGS_FROM)
     }
@@ -78,7 +78,7 @@ impl Replica {
                 .await?;
             self.prune_outcomes(first, page_size).await?;
         }
-        // Other events never go earlier than their own limit says.
+        // Other events are never pruned before their own limit.
         let both = retention.bookings.zip(retention.events);
         if let Some(first) = first_kept(both.map(|(bookings, events)| bookings.max(events))) {
             let from = first.max(self.bookings_from()?);
@@ -91,8 +91,8 @@ impl Replica {
         Ok(())
     }
 
-    /// A booking at the end of a block has the date of the last dated event before it. So each dated event is deleted only once
-    /// the next one is found.
+    /// A booking at the end of a block takes the timestamp of the last dated event before it, so each dated event is
+    /// deleted only once the next one is found.
     async fn prune_events(
         &self,
         cursor: &[u8],
@@ -156,7 +156,7 @@ pub(super) fn number_record(key: &[u8], number: u64) -> (Vec<u8>, Option<Vec<u8>
     (key.to_vec(), Some(prost::Message::encode_to_vec(&number)))
 }
 
-/// Includes redemptions: their events tell an issuer what it owes, and the state does not.
+/// Includes redemptions, whose events record what an issuer owes. The state does not.
 fn is_booking(event: &Event) -> bool {
     event.module == asset::NAME && ["Booked", "Redeemed"].contains(&event.kind.as_str())
 }

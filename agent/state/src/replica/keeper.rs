@@ -1,4 +1,4 @@
-//! Takes blocks, folds them, and writes what comes of it.
+//! Applies blocks to the state and stores the result.
 //!
 //! ```text
 //! blocks ──> part: signatures together, then each block ──> one write ─────┐
@@ -7,16 +7,16 @@
 //!
 //! | key | record |
 //! |---|---|
-//! | `r` | [`Tip`]: how far the fold has come |
-//! | `c` | the newest config block |
-//! | `a{id}{number}` | that this event is about this payment channel, sub-channel, or hash of locks |
-//! | `f`, `t`, `u` | how far the [history](super::history) is pruned |
-//! | `h` | the sum behind the [state hash](super::hash) |
-//! | `p{sequence}` | a setup with its administrators' signatures, by which snapshots are verified |
+//! | `r` | [`Tip`]: the progress of the fold |
+//! | `c` | the latest config block |
+//! | `a{id}{number}` | index from a payment channel, sub-channel or lock hash to an event |
+//! | `f`, `t`, `u` | the pruning progress of the [history](super::history) |
+//! | `h` | the sum from which the [state hash](super::hash) is derived |
+//! | `p{sequence}` | a setup with its administrators' signatures, used to verify snapshots |
 //! | `o{tx id}` | [`Outcome`] of a message of this agent |
 //! | `s...`, `d...` | the state (`fold::state`) |
-//! | `w{id}` | [`Event`] with which the dispute of a swap channel began; not part of the state |
-//! | `z{number}` | [`Event`]: behind all others, since what is added at the end fills the pages of the file |
+//! | `w{id}` | the [`Event`] that started a swap channel's dispute; not part of the state |
+//! | `z{number}` | [`Event`]; sorts last, since appending at the end fills the file's pages completely |
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -45,18 +45,18 @@ use crate::wire::swap_channel::{SwapChannel, SwapChannelMessage, swap_channel_me
 
 const PART_BYTES: usize = 2 << 20;
 
-/// How far the fold has come.
+/// Key of the fold's progress record.
 pub(super) const TIP: &[u8] = b"r";
 pub(super) const CONFIG: &[u8] = b"c";
-/// Area of the events.
+/// Key prefix of the events.
 pub(super) const EVENTS: u8 = b'z';
-/// Area of the index from payment channels to events.
+/// Key prefix of the index from payment channels to events.
 pub(super) const ABOUT: u8 = b'a';
-/// Area of the outcomes.
+/// Key prefix of the outcomes.
 pub(super) const OUTCOMES: u8 = b'o';
-/// Area of the signed setups.
+/// Key prefix of the signed setups.
 pub(super) const SIGNED_SETUPS: u8 = b'p';
-/// Area of the first events of swap channels' disputes.
+/// Key prefix of the events that started swap channel disputes.
 pub(super) const SWAP_CLOSINGS: u8 = b'w';
 
 pub(super) fn signed_setup_key(sequence: u64) -> Vec<u8> {
@@ -71,12 +71,12 @@ pub(super) fn event_key(number: u64) -> Vec<u8> {
     [&[EVENTS], &number.to_be_bytes()[..]].concat()
 }
 
-/// Where it stands that an event is about a payment channel or sub-channel.
+/// Returns the index key that links an event to a payment channel or sub-channel.
 pub(super) fn about_key(id: &[u8], number: u64) -> Vec<u8> {
     [&[ABOUT], id, &number.to_be_bytes()].concat()
 }
 
-/// What an event is about, if that is a payment channel, a sub-channel, or the hash of locks.
+/// Returns the payment channel, sub-channel or lock hash that an event concerns, if any.
 pub(super) fn subject(event: &Event) -> Option<Bytes> {
     if event.module != settlement::NAME {
         return None;
@@ -91,51 +91,52 @@ pub(super) fn subject(event: &Event) -> Option<Bytes> {
     }
 }
 
-/// The beginning of an `AdjudicatorEvent`: the rest is not looked at here.
+/// The first field of an `AdjudicatorEvent`. The other fields are not needed here.
 #[derive(Clone, PartialEq, prost::Message)]
 struct EventPrefix {
     #[prost(bytes = "bytes", tag = "1")]
     id: Bytes,
 }
 
-/// The fold of a channel with its file: what a [`Replica`](super::Replica) hands its blocks to. Cheap to clone.
+/// Applies the blocks of a [`Replica`](super::Replica) and stores the result in its file. Cheap to clone.
 #[derive(Clone)]
 pub struct BlockApplier {
     store: Store,
     rules: Arc<Fold>,
     at: FoldPosition,
-    /// Who this agent is: it keeps the outcome of its own messages.
+    /// This agent's identity. The outcomes of its own messages are stored.
     own: Bytes,
     pub(super) changes: RecentChanges,
-    /// A part of the blocks, which is folded and written together, ends with the block that reaches this size.
+    /// Size limit of a part, which is a group of blocks that are applied and written together. The block that reaches
+    /// the limit ends the part.
     pub(super) part_bytes: usize,
 }
 
-/// How far blocks were folded.
+/// The progress of the fold.
 #[derive(Clone)]
 struct FoldPosition {
     tip: Tip,
     config: Arc<Bundle>,
-    /// By which the next block goes.
+    /// The rules version of the next block.
     rules: RulesVersion,
-    /// What this program lacks from a later block on.
+    /// Rules that a later block needs and this program lacks.
     lacks: Option<FoldError>,
-    /// None before version 3 of the rules.
+    /// `None` before rules version 3.
     sum: Option<StateSum>,
 }
 
-/// What some blocks come to.
+/// The result of applying some blocks.
 struct Step {
     writes: Arc<Writes>,
     at: FoldPosition,
-    /// Why not all of them were folded.
+    /// The error that stopped the fold before the last block.
     stopped: Option<ReplicaError>,
 }
 
-/// Blocks that are folded, and not written yet.
+/// Blocks that are applied but not written yet.
 struct Batch<'a> {
     view: &'a View,
-    /// Of the blocks before these, which are on their way to the disk.
+    /// The writes of the preceding blocks, which are still in flight.
     before: &'a Writes,
     writes: Writes,
     /// Events and their index. No rule reads them.
@@ -161,7 +162,7 @@ impl Batch<'_> {
         self.writes.extend(self.told.drain(..));
     }
 
-    /// All that is to be written.
+    /// Returns all pending writes.
     fn into_writes(self) -> Writes {
         let mut told: Writes = self.told.into_iter().collect();
         let mut writes = self.writes;
@@ -172,7 +173,7 @@ impl Batch<'_> {
 
 struct DecodedBlock {
     content: BlockIn,
-    /// The config that it brings.
+    /// The new config, if this is a config block.
     config: Option<Arc<Bundle>>,
 }
 
@@ -190,7 +191,7 @@ impl DecodedBlock {
     }
 }
 
-/// Blocks that are folded in one go, so that those before them can be written meanwhile.
+/// Splits blocks into parts, so that one part can be applied while the previous one is written.
 fn parts(blocks: Vec<SealedBlock>, part_bytes: usize) -> Vec<Vec<SealedBlock>> {
     let mut parts: Vec<Vec<SealedBlock>> = Vec::new();
     let mut bytes = 0;
@@ -208,7 +209,8 @@ fn parts(blocks: Vec<SealedBlock>, part_bytes: usize) -> Vec<Vec<SealedBlock>> {
 }
 
 impl BlockApplier {
-    /// Goes on with the copy in `store`, or begins a new one. `own` is the creator whose messages have their outcome kept.
+    /// Resumes from the state in `store`, or starts a new one. The outcomes of messages from the creator `own` are
+    /// stored.
     pub fn open(store: Store, genesis: &SealedBlock, rules: Rules, own: Bytes) -> Result<Self, ReplicaError> {
         let view = store.view()?;
         let tip = read_tip(&store, &view)?;
@@ -259,8 +261,8 @@ impl BlockApplier {
         }
     }
 
-    /// Folds the next blocks, which somebody has verified, and writes what they come to. After an error it stands behind the last
-    /// one that was written.
+    /// Applies the next blocks, which the caller has verified, and stores the result. After an error, the position is
+    /// just after the last written block.
     pub async fn take(&mut self, blocks: Vec<SealedBlock>) -> Result<(), ReplicaError> {
         let mut last = Step {
             writes: Arc::default(),
@@ -288,21 +290,21 @@ impl BlockApplier {
         self.store.write_shared(Arc::clone(&step.writes)).await
     }
 
-    /// Folds blocks behind others that may not be written yet.
+    /// Applies blocks on top of a step that may not be written yet.
     async fn fold_behind(&self, last: &Step, blocks: Vec<SealedBlock>) -> Result<Step, ReplicaError> {
         let keeper = Self {
             at: last.at.clone(),
             ..self.clone()
         };
         let before = Arc::clone(&last.writes);
-        // Checking signatures takes a processor for a while.
+        // Signature verification is CPU-intensive.
         let folding = tokio::task::spawn_blocking(move || keeper.fold(&blocks, &before));
         folding
             .await
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
     }
 
-    /// Folds as many of these blocks as it can.
+    /// Applies as many of these blocks as possible.
     fn fold(&self, blocks: &[SealedBlock], before: &Writes) -> Result<Step, ReplicaError> {
         let view = self.store.view()?;
         let mut batch = Batch {
@@ -328,7 +330,7 @@ impl BlockApplier {
         let mut folded = blocks.iter().zip(read);
         let stopped = folded.find_map(|(block, read)| self.fold_one(block, read, &mut batch, &mut at).err());
         if let Some(error @ ReplicaError::Store(_)) = stopped {
-            return Err(error); // the batch has part of a block
+            return Err(error); // the batch contains a partial block
         }
         if at.tip.height > self.at.tip.height {
             if let Some(sum) = &at.sum {
@@ -400,7 +402,7 @@ impl BlockApplier {
         Ok(())
     }
 
-    /// Notes the messages that changed payment channels and swap channels.
+    /// Records the messages that changed payment channels and swap channels.
     fn note_changes(
         &self,
         block: &BlockIn,
@@ -448,7 +450,7 @@ impl BlockApplier {
                 block: block.number,
                 code: code as u32,
             };
-            // The first copy counts.
+            // Keep the outcome of the first copy.
             if !matches!(batch.get(&key), Ok(Some(_))) {
                 batch.writes.insert(key, Some(outcome.encode_to_vec()));
             }
@@ -514,7 +516,7 @@ fn disputed_swap_channel(event: &Event) -> Option<Bytes> {
     channel.dispute.is_some().then_some(channel.id)
 }
 
-/// `batch` does not have the block's `writes` yet.
+/// `batch` must not contain the block's `writes` yet.
 fn update_sum(sum: &mut StateSum, writes: &Writes, batch: &mut Batch<'_>) -> Result<(), SourceError> {
     sum.apply(batch, writes)?;
     if !settlement::expired_subjects(writes).is_empty() {
@@ -533,7 +535,7 @@ fn activates_version_3(writes: &Writes) -> bool {
     setup.is_some_and(|setup| RulesVersion::of(&setup) >= RulesVersion::V3)
 }
 
-/// The record for an accepted setup, if its rules have a state hash.
+/// Returns the record for an accepted setup, if its rules have a state hash.
 fn signed_setup(message: &Message) -> Option<Record> {
     if message.module != setup::NAME {
         return None;
@@ -545,9 +547,9 @@ fn signed_setup(message: &Message) -> Option<Record> {
 }
 
 impl FoldPosition {
-    /// Finds out what the setups in `state` say of the next blocks.
+    /// Determines the rules of the next blocks from the setups in `state`.
     fn read_setup(&mut self, rules: &Fold, state: &dyn Source) {
-        // A disk that fails here fails the fold too, which tells.
+        // A disk error is ignored here, because the fold will encounter and report it too.
         let (none, fault) = (Writes::new(), RefCell::default());
         let state = StateTx::new(state, &none, &fault, "");
         self.lacks = setup::next(&state).and_then(|next| rules.missing(&next));
@@ -574,6 +576,6 @@ impl From<SourceError> for ReplicaError {
     }
 }
 
-/// The earlier name of [`BlockApplier`].
+/// The former name of [`BlockApplier`].
 #[deprecated(note = "renamed to `BlockApplier`")]
 pub type Keeper = BlockApplier;

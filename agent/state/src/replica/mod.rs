@@ -1,10 +1,10 @@
-//! A copy of a channel's state that follows the blocks.
+//! A replica of a channel's state, kept up to date with its blocks.
 //!
 //! ```text
 //! orderers ──> sdk: verified blocks ──> fold ──> one write ──> Position ──> whoever waits for it
 //! ```
 //!
-//! The copy can be deleted: it is made again from the first block. A crash means that a few blocks are folded once more.
+//! The replica can be deleted and rebuilt from the first block. After a crash, a few blocks are applied again.
 
 mod compare;
 mod dry_run;
@@ -43,35 +43,35 @@ use gate::Gate;
 use keeper::{EVENTS, OUTCOMES, about_key, event_key, swap_closing_key};
 use source::{Source, Switched};
 
-#[allow(deprecated, reason = "earlier names stay")]
+#[allow(deprecated, reason = "former names are kept for compatibility")]
 pub use keeper::{BlockApplier, Keeper};
 
-/// Blocks that are folded before the state is written, while there are more.
+/// Maximum number of blocks applied per write while there is a backlog.
 const TOGETHER_MAX: usize = 64;
 const PAUSE: Duration = Duration::from_secs(1);
-/// After so long a time in which there were always more blocks, the fold counts as behind.
+/// The fold counts as behind after a continuous backlog of this duration.
 const BUSY_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Why a replica does not go on.
+/// Why a replica cannot make progress.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReplicaError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
     Fold(#[from] FoldError),
-    /// The blocks are not those of the chain that was folded so far.
+    /// The blocks do not extend the chain that has been applied so far.
     #[error(
         "block {number} does not follow the one that was folded before it: the orderers have another chain; ask their \
          operators which one is right, and then run `ordain-agent state rebuild`"
     )]
     OtherChain { number: u64 },
-    /// A block that its orderers have signed, and that holds no block.
+    /// A block that the orderers signed cannot be decoded.
     #[error("block {number} cannot be read: {reason}")]
     Unreadable { number: u64, reason: String },
 }
 
 impl ReplicaError {
-    /// Whether the same block will be refused again.
+    /// Whether the same block will fail again.
     fn is_lasting(&self) -> bool {
         matches!(
             self,
@@ -80,34 +80,35 @@ impl ReplicaError {
     }
 }
 
-/// The majority of the tickers has another state of a module than this agent.
+/// A module whose state differs between this agent and the majority of the tickers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
     pub module: String,
-    /// The first block that may have made it, and the last one.
+    /// The first and last block that may have caused the difference.
     pub blocks: (u64, u64),
 }
 
-/// How far a replica has come.
+/// The progress of a replica.
 #[derive(Clone, Debug)]
 pub struct Position {
-    /// Blocks that were folded.
+    /// Number of applied blocks.
     pub height: u64,
     pub beat: u64,
     /// Number of the next event.
     pub next_event: u64,
     pub config: Arc<Bundle>,
-    /// The version of all rules by which the next block goes.
+    /// The rules version of the next block.
     pub rules: RulesVersion,
-    /// Other agents have come to another state by the same blocks.
+    /// Set if other agents derived a different state from the same blocks.
     pub difference: Option<Difference>,
-    /// The fold is working through a backlog, or stuck. False does not mean that the replica is current: the [`gate`] decides that.
+    /// Whether the fold is working through a backlog or is stuck. `false` does not mean that the replica is current:
+    /// the [`gate`] decides that.
     pub is_behind: bool,
-    /// What this program lacks to fold on from a later block on, and from which.
+    /// Describes the rules that this program lacks, and the future block from which they are needed.
     pub lacks: Option<String>,
-    /// Why it does not go on at the moment.
+    /// The error that currently blocks progress.
     pub trouble: Option<String>,
-    /// The next block cannot be folded by this program.
+    /// Whether this program is unable to apply the next block.
     pub is_stuck: bool,
 }
 
@@ -121,7 +122,7 @@ fn read_state<T>(store: &Store, read: impl FnOnce(&StateTx<'_>) -> T) -> Result<
     }
 }
 
-/// The copy of one channel. Cheap to clone.
+/// The replica of one channel. Cheap to clone.
 #[derive(Clone)]
 pub struct Replica {
     store: Store,
@@ -132,7 +133,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Goes on with the copy in `store`, or begins a new one with `genesis`, and follows the channel as long as `life` lasts.
+    /// Resumes from the state in `store`, or starts from `genesis`, and follows the channel until `life` stops.
     pub fn start(
         client: Client,
         genesis: &SealedBlock,
@@ -168,7 +169,7 @@ impl Replica {
         })
     }
 
-    /// Others get it from the submitter, which sends its probes.
+    /// Other code gets the gate from the submitter, which sends its probes.
     pub(crate) fn gate(&self) -> &Gate {
         &self.gate
     }
@@ -177,7 +178,7 @@ impl Replica {
         &self.channel
     }
 
-    /// Signs a message for a module, as the next block takes it.
+    /// Signs a message for a module under the rules of the next block.
     pub(crate) fn sign(
         &self,
         signer: &EnvelopeSigner,
@@ -188,53 +189,53 @@ impl Replica {
         try_sign(signer, &self.channel, rules, module, data)
     }
 
-    /// How far it has come; changes with each block.
+    /// Returns the replica's position, which is updated with each block.
     pub fn position(&self) -> watch::Receiver<Position> {
         self.position.clone()
     }
 
-    /// Returns when it has all blocks that exist now. Waits while too few of its orderers respond. It asks the orderers of the
-    /// client that it was started with.
+    /// Returns once the replica has all blocks that exist now. Waits while too few orderers respond. Queries the
+    /// orderers of the client that the replica was started with.
     pub async fn catch_up(&self, _client: &Client) {
         self.gate.catch_up().await;
     }
 
-    /// Why its file is not written at the moment, if that is so.
+    /// Returns the error that currently prevents writing the replica's file, if any.
     pub fn disk_trouble(&self) -> Option<String> {
         self.store.trouble()
     }
 
-    /// Reads the state as it is now, with the position that it belongs to.
+    /// Reads a consistent view of the current state.
     pub fn read<T>(&self, read: impl FnOnce(&StateTx<'_>) -> T) -> Result<T, StoreError> {
         read_state(&self.store, read)
     }
 
-    /// Adds up all money, and returns the sums that are wrong. Takes a while where there are many accounts.
+    /// Checks all sums of funds and returns the mismatches. Slow if there are many accounts.
     pub fn wrong_sums(&self) -> Result<Vec<WrongSum>, StoreError> {
         let wrong = sums::check(&self.store.view()?);
         wrong.map_err(|error| self.store.error(error.to_string()))
     }
 
-    /// The digests of all modules as they were when the beat in force began.
+    /// Returns the digests of all modules at the start of the current beat.
     pub fn beat_digests(&self) -> Vec<Digest> {
-        // One that cannot be read has stopped the fold.
+        // An unreadable tip has already stopped the fold.
         let tip = self.store.view().and_then(|view| read_tip(&self.store, &view));
         tip.unwrap_or_default().beat_digests
     }
 
-    /// Events from `first` on, at most `max`.
+    /// Returns up to `max` events, starting at number `first`.
     pub fn events(&self, first: u64, max: usize) -> Result<Vec<(u64, Event)>, StoreError> {
         let records = self.store.scan(&event_key(first), &[EVENTS + 1], max)?;
         let read = |(key, value): (Vec<u8>, Vec<u8>)| {
             let number = key.get(1..).and_then(|number| number.try_into().ok());
-            let number = number.ok_or_else(|| self.store.unreadable(&key, &"its key is none"))?;
+            let number = number.ok_or_else(|| self.store.unreadable(&key, &"its key is malformed"))?;
             Ok((u64::from_be_bytes(number), self.store.decode(&key, &value)?))
         };
         records.into_iter().map(read).collect()
     }
 
-    /// Events about one payment channel, sub-channel or hash of locks, from number `first` on, at most `max`. What else the
-    /// channel tells costs nothing here.
+    /// Returns up to `max` events about one payment channel, sub-channel or lock hash, starting at number `first`. Uses
+    /// an index, so other events add no cost.
     pub fn events_about(&self, id: &[u8], first: u64, max: usize) -> Result<Vec<(u64, Event)>, StoreError> {
         let mut events = Vec::new();
         for (key, _) in self
@@ -248,31 +249,32 @@ impl Replica {
         Ok(events)
     }
 
-    /// The newest message that changed the payment channel or swap channel `id`, if it was applied recently.
+    /// Returns the latest message that changed the payment channel or swap channel `id`, if it was applied recently.
     pub fn newest_change(&self, id: &[u8]) -> Option<Receipt> {
         self.changes.newest(id)
     }
 
-    /// What became of a message of this agent, once it is in a block.
+    /// Returns the outcome of a message from this agent, once it is in a block.
     pub fn outcome(&self, tx_id: &TxId) -> Result<Option<Outcome>, StoreError> {
         self.store.read(&[&[OUTCOMES], &tx_id.as_bytes()[..]].concat())
     }
 
-    /// The event with which the dispute of a swap channel began. None also if this replica has not folded that block itself.
+    /// Returns the event that started a swap channel's dispute. Also `None` if this replica did not apply that block
+    /// itself.
     pub fn swap_closing(&self, id: &[u8]) -> Result<Option<Event>, StoreError> {
         self.store.read(&swap_closing_key(id))
     }
 }
 
-/// Folds the blocks of a channel for as long as somebody has the replica.
+/// Applies the blocks of a channel for the lifetime of the replica.
 struct Follower {
     client: Client,
     source: Source,
     keeper: BlockApplier,
     position: watch::Sender<Position>,
-    /// Since when there have always been more blocks.
+    /// Start of the current continuous backlog.
     busy: Option<Instant>,
-    /// The next block cannot be folded by this program.
+    /// Whether this program is unable to apply the next block.
     is_stuck: bool,
 }
 
@@ -280,10 +282,10 @@ impl Follower {
     async fn run(mut self) {
         loop {
             let Ok(trouble) = self.read().await else {
-                continue; // with a faster orderer
+                continue; // retry with a faster orderer
             };
             warn(&self.client, &trouble);
-            // Some blocks may have been folded before it.
+            // Some blocks may have been applied before the error.
             self.tell(Some(trouble));
             sleep(PAUSE).await;
             if self.is_stuck {
@@ -292,7 +294,7 @@ impl Follower {
         }
     }
 
-    /// Opens a stream and folds its blocks. Returns why it has ended.
+    /// Opens a stream and applies its blocks. Returns the reason why the stream ended.
     async fn read(&mut self) -> Result<String, Switched> {
         let next = self.keeper.position().height;
         match self.source.wait(self.client.blocks(next)).await? {
@@ -315,7 +317,7 @@ impl Follower {
             };
             let mut together = match next {
                 Ok(Some(block)) => vec![block],
-                Ok(None) => return Ok("the program is ending".to_owned()),
+                Ok(None) => return Ok("the program is shutting down".to_owned()),
                 Err(error) => return Ok(error.to_string()),
             };
             self.source.delivered();
@@ -330,7 +332,8 @@ impl Follower {
                 if let Ok(taken) = timeout(BUSY_TIME_MAX, &mut taking).await {
                     taken
                 } else {
-                    // A full disk holds it up for any time, and others answer old states meanwhile.
+                    // A full disk can block the write indefinitely, and other components must refute old states in the
+                    // meantime.
                     self.position.send_modify(|position| position.is_behind = true);
                     taking.await
                 }
@@ -343,7 +346,7 @@ impl Follower {
         }
     }
 
-    /// There is no further block at the moment.
+    /// Records that there is currently no backlog.
     fn rest(&mut self) {
         self.busy = None;
         let is_behind = self.is_stuck;
@@ -351,7 +354,7 @@ impl Follower {
             .send_if_modified(|position| std::mem::replace(&mut position.is_behind, is_behind) != is_behind);
     }
 
-    /// Says how far the fold has come.
+    /// Publishes the current position.
     fn tell(&self, trouble: Option<String>) {
         let is_busy = self.busy.is_some_and(|since| since.elapsed() > BUSY_TIME_MAX);
         let is_behind = is_busy || self.is_stuck;
@@ -367,7 +370,7 @@ impl Follower {
             warn(&self.client, &lacks);
         }
         if is_behind && !before.is_behind {
-            let what = "this agent is far behind the orderers; it answers old states of payment channels, and all else waits";
+            let what = "this agent is far behind the orderers; it refutes old payment channel states, and all other work waits";
             warn(&self.client, what);
         }
     }
@@ -377,7 +380,7 @@ fn warn(client: &Client, what: &str) {
     tracing::warn!("channel {}: {what}", client.signer().channel());
 }
 
-/// How far the fold has come; nowhere in a new file.
+/// Reads the progress of the fold. A new file has the default tip.
 fn read_tip(store: &Store, view: &View) -> Result<Tip, StoreError> {
     let value = view
         .get(keeper::TIP)

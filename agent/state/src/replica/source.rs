@@ -1,4 +1,4 @@
-//! Chooses the orderer that the replica reads from, and leaves a slow one.
+//! Chooses the orderer that the replica reads from, and switches away from a slow one.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -9,19 +9,20 @@ use super::gate::Gate;
 
 /// Period over which an orderer's speed is measured.
 const PERIOD: Duration = Duration::from_secs(2);
-/// The period doubles with each change of orderer, up to this. Otherwise a large block on a slow link would never arrive.
+/// The period doubles with each orderer switch, up to this limit. Otherwise a large block on a slow link would never
+/// arrive.
 const PERIOD_MAX: Duration = Duration::from_secs(16);
 
-/// The replica has to open a new stream, which starts with another orderer.
+/// The replica must open a new stream, starting with another orderer.
 pub(super) struct Switched;
 
 pub(super) struct Source {
     gate: Gate,
-    /// Index of the orderer that was chosen last.
+    /// Index of the most recently chosen orderer.
     orderer: usize,
     period: Duration,
     period_start: Instant,
-    /// Time of this period that was spent waiting for the orderer, and not folding.
+    /// Time in this period that was spent waiting for the orderer rather than applying blocks.
     waited: Duration,
 }
 
@@ -36,7 +37,7 @@ impl Source {
         }
     }
 
-    /// Waits for a response of the orderer, unless another orderer is faster.
+    /// Waits for the orderer's response, unless another orderer is faster.
     pub(super) async fn wait<T>(&mut self, response: impl Future<Output = T>) -> Result<T, Switched> {
         let mut response = pin!(response);
         loop {
@@ -52,12 +53,12 @@ impl Source {
         }
     }
 
-    /// The orderer has delivered a block.
+    /// Records that the orderer delivered a block.
     pub(super) fn delivered(&mut self) {
         self.period = PERIOD;
     }
 
-    /// The orderer's next block cannot be folded, and another orderer may have a different one.
+    /// Switches orderers because the next block cannot be applied. Another orderer may have a different block.
     pub(super) fn failed(&mut self) {
         self.choose((self.orderer + 1) % self.gate.orderers().len());
     }

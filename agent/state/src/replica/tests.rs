@@ -1,4 +1,4 @@
-//! Blocks come to the same records however they come: in any batches, over restarts and power cuts, from any orderer.
+//! The same blocks produce the same records regardless of batching, restarts, power cuts and the source orderer.
 
 use bytes::Bytes;
 use fakeorderer::{CHANNEL, FakeOrderer, Faults};
@@ -22,7 +22,8 @@ use crate::wire::setup::Setup;
 const CUTS_MAX: u64 = 60;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Two members are given money, and one of them closes a payment channel alone. Once a signature was not good.
+/// Builds a chain in which two members are funded and one closes a payment channel unilaterally. One message has an
+/// invalid signature.
 fn chain() -> Chain {
     let mut chain = Chain::new(Rules::default());
     for key in [alice(), bob()] {
@@ -42,7 +43,7 @@ fn chain() -> Chain {
     chain
 }
 
-/// Folds in small parts, so that one call writes several.
+/// Creates an applier with small parts, so that one call writes several.
 fn keeper(store: &Store, rules: Rules) -> BlockApplier {
     let own = signer("bank").creator().clone();
     let mut applier = BlockApplier::open(store.clone(), &MATERIAL.genesis, rules, own).unwrap();
@@ -50,7 +51,7 @@ fn keeper(store: &Store, rules: Rules) -> BlockApplier {
     applier
 }
 
-/// Folds the blocks that are missing, so many at a time.
+/// Applies the missing blocks, `together` at a time.
 async fn fold_on(store: &Store, blocks: &[SealedBlock], together: usize) -> Result<(), ReplicaError> {
     let mut keeper = keeper(store, Rules::default());
     let folded = usize::try_from(keeper.position().height).unwrap();
@@ -68,7 +69,7 @@ fn tip(store: &Store) -> Tip {
     read_tip(store, &store.view().unwrap()).unwrap()
 }
 
-/// A replica that follows no orderer.
+/// Creates a replica that follows no orderer.
 fn idle_replica(store: &Store, position: watch::Receiver<Position>) -> Replica {
     Replica {
         changes: RecentChanges::default(),
@@ -84,7 +85,7 @@ fn idle_replica(store: &Store, position: watch::Receiver<Position>) -> Replica {
 }
 
 #[tokio::test]
-async fn a_damaged_record_stops_the_agent_and_is_not_passed_over() {
+async fn corrupt_record_stops_the_agent() {
     let blocks = chain().sealed();
     let store = open(&Disk::default());
     fold_on(&store, &blocks, 5).await.unwrap();
@@ -95,7 +96,7 @@ async fn a_damaged_record_stops_the_agent_and_is_not_passed_over() {
         watch::channel(keeper(&store, Rules::default()).position()).1,
     );
     let told = replica.events(0, 9).unwrap_err().to_string();
-    assert!(told.contains("state rebuild makes state.redb anew"), "{told}");
+    assert!(told.contains("state rebuild recreates state.redb"), "{told}");
     assert!(!replica.events(1, 9).unwrap().is_empty());
     damage(keeper::TIP.to_vec()).await.unwrap();
     let own = signer("bank").creator().clone();
@@ -103,9 +104,9 @@ async fn a_damaged_record_stops_the_agent_and_is_not_passed_over() {
     assert!(matches!(opened, Err(ReplicaError::Store(_))));
 }
 
-/// The code of a message is written a moment before the position tells of the newer rules by which it was judged.
+/// A message's result code is written shortly before the position reports the newer rules under which it was applied.
 #[tokio::test]
-async fn a_message_for_older_rules_is_signed_anew_while_the_position_is_still_old() {
+async fn outdated_message_is_resigned_before_the_position_updates() {
     let kind = Some(clock_message::Kind::Wake(Wake { until_beat: 20 }));
     let data = Bytes::from(ClockMessage { kind }.encode_to_vec());
     let signed = signer("bank").message(clock::NAME, data.clone());
@@ -137,14 +138,14 @@ async fn a_message_for_older_rules_is_signed_anew_while_the_position_is_still_ol
             sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(TIMEOUT, is_sent).await.expect("it is sent again");
+    timeout(TIMEOUT, is_sent).await.expect("the message is resent");
     assert_eq!(submitter.open().len(), 1);
     life.end().await;
     drop(position);
 }
 
 #[tokio::test]
-async fn blocks_come_to_the_same_records_in_any_batches_and_over_restarts() {
+async fn records_are_independent_of_batching_and_restarts() {
     let chain = chain();
     let blocks = chain.sealed();
     let mut found = Vec::new();
@@ -165,7 +166,7 @@ async fn blocks_come_to_the_same_records_in_any_batches_and_over_restarts() {
 }
 
 #[tokio::test]
-async fn blocks_that_a_power_cut_has_undone_are_folded_again_to_the_same_records() {
+async fn blocks_lost_in_a_power_cut_are_reapplied_identically() {
     let blocks = chain().sealed();
     let disk = Disk::default();
     let store = open(&disk);
@@ -176,7 +177,7 @@ async fn blocks_that_a_power_cut_has_undone_are_folded_again_to_the_same_records
         let disk = Disk::default();
         let store = open(&disk);
         disk.cut_after(cut);
-        drop(fold_on(&store, &blocks, 3).await); // until the power goes
+        drop(fold_on(&store, &blocks, 3).await); // runs until the power cut
         let store = open(&disk.survivor(cut));
         fold_on(&store, &blocks, 2).await.unwrap();
         assert!(records(&store) == expected, "cut {cut}: other records");
@@ -184,7 +185,7 @@ async fn blocks_that_a_power_cut_has_undone_are_folded_again_to_the_same_records
 }
 
 #[tokio::test]
-async fn another_orderer_stands_in_for_one_that_breaks_off_or_withholds_blocks() {
+async fn reader_fails_over_when_an_orderer_disconnects_or_withholds() {
     let blocks = chain().sealed();
     let expected = open(&Disk::default());
     fold_on(&expected, &blocks, blocks.len()).await.unwrap();
@@ -206,7 +207,7 @@ async fn another_orderer_stands_in_for_one_that_breaks_off_or_withholds_blocks()
         let is_there = position.wait_for(|position| position.height == blocks.len() as u64);
         let is_there = timeout(TIMEOUT, is_there)
             .await
-            .expect("it goes on elsewhere")
+            .expect("the replica continues with another orderer")
             .is_ok();
         assert!(is_there, "the replica has ended");
         assert_eq!(tip(&store), tip(&expected));
@@ -232,7 +233,7 @@ async fn reader_leaves_an_orderer_whose_blocks_only_trickle() {
     let replica = Replica::start(client, &MATERIAL.genesis, Rules::default(), store, &life).unwrap();
     let mut position = replica.position();
     let caught_up = timeout(TIMEOUT, position.wait_for(|position| position.height > BACKLOG));
-    drop(caught_up.await.expect("it changes the orderer").unwrap());
+    drop(caught_up.await.expect("the reader switches orderers").unwrap());
     life.end().await;
 }
 
@@ -251,7 +252,7 @@ async fn gate_opens_although_one_orderer_drops_messages_and_hides_blocks() {
     let replica = Replica::start(client.clone(), &MATERIAL.genesis, Rules::default(), state, &life).unwrap();
     timeout(TIMEOUT, replica.catch_up(&client))
         .await
-        .expect("it catches up");
+        .expect("the replica catches up");
     let submitter = Submitter::start(client, replica, own, life.clone()).unwrap();
     timeout(TIMEOUT, submitter.gate().opened())
         .await
@@ -260,7 +261,7 @@ async fn gate_opens_although_one_orderer_drops_messages_and_hides_blocks() {
 }
 
 #[tokio::test]
-async fn a_second_block_for_a_number_is_named_and_changes_nothing() {
+async fn conflicting_block_is_reported_and_changes_nothing() {
     let blocks = chain().sealed();
     let store = open(&Disk::default());
     let mut keeper = keeper(&store, Rules::default());
@@ -279,7 +280,7 @@ async fn a_second_block_for_a_number_is_named_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn an_agent_without_a_module_of_the_setup_names_it_and_stops_before_its_first_block() {
+async fn missing_module_is_reported_and_stops_the_agent() {
     let blocks = chain().sealed();
     let store = open(&Disk::default());
     let rules = Rules::none().with(Setups).with(Clock).with(Assets);
@@ -292,11 +293,11 @@ async fn an_agent_without_a_module_of_the_setup_names_it_and_stops_before_its_fi
     assert_eq!(tip(&store).height, 2);
     fold_on(&store, &blocks, 5)
         .await
-        .expect("a newer program goes on");
+        .expect("a newer program resumes");
 }
 
 #[tokio::test]
-async fn an_agent_says_what_it_lacks_from_the_moment_it_reads_the_setup() {
+async fn missing_rules_are_reported_when_the_setup_is_read() {
     let mut chain = Chain::new(Rules::default());
     let mut next = chain.setup();
     (next.sequence, next.from_block) = (2, chain.height + 3);
@@ -315,7 +316,7 @@ async fn an_agent_says_what_it_lacks_from_the_moment_it_reads_the_setup() {
     assert_eq!(lacks(&keeper(&store, Rules::default())), lacks(&agent));
 }
 
-/// Rules for money that keep one record more than everybody else's, from this block on.
+/// A faulty `asset` module that writes one extra record, starting at this block.
 struct OtherAssets(u64);
 
 impl Module for OtherAssets {
@@ -332,14 +333,14 @@ impl Module for OtherAssets {
     }
 }
 
-/// Agents who follow one chain. The first one ticks for all honest organisations.
+/// Agents that follow one chain. The first one ticks for all honest organisations.
 struct Agents {
     newest: SealedBlock,
     all: Vec<(Store, BlockApplier)>,
 }
 
 impl Agents {
-    /// With a setup in force from block 2 on.
+    /// Creates agents with a setup that is active from block 2.
     async fn new(setup: impl FnOnce(&mut Setup), rules: Vec<Rules>) -> Self {
         let agent = |rules| {
             let store = open(&Disk::default());
@@ -380,7 +381,7 @@ impl Agents {
         self.fold(vec![message]).await;
     }
 
-    /// These organisations tick in one block, each with these digests; none: those that are right.
+    /// Ticks for these organisations in one block, with the given digests, or the correct ones if `None`.
     async fn tick(&mut self, organisations: &[&str], digests: Option<Vec<Digest>>) {
         let tip = tip(&self.all[0].0);
         let tick = Tick {
@@ -400,17 +401,17 @@ impl Agents {
 }
 
 #[tokio::test]
-async fn an_agent_with_another_state_names_the_module_and_the_blocks() {
+async fn diverged_agent_reports_the_module_and_blocks() {
     let rules = vec![Rules::default(), Rules::default().with(OtherAssets(7))];
     let mut agents = Agents::new(|_| {}, rules).await;
     agents.issue(0).await; // block 3
     agents.tick(&["orderers"], None).await;
-    agents.tick(&["orderers"], None).await; // block 5: the state of block 4 is the same
+    agents.tick(&["orderers"], None).await; // block 5: the state of block 4 matches
     agents.fold(Vec::new()).await;
-    agents.issue(1).await; // block 7: here it begins
-    agents.tick(&["orderers"], None).await; // block 8: that of block 5 was the same
+    agents.issue(1).await; // block 7: the divergence starts
+    agents.tick(&["orderers"], None).await; // block 8: the state of block 5 matches
     assert_eq!(agents.difference(1), None);
-    agents.tick(&["orderers"], None).await; // that of block 8 is not
+    agents.tick(&["orderers"], None).await; // the state of block 8 differs
     let expected = Difference {
         module: asset::NAME.to_owned(),
         blocks: (6, 8),
@@ -420,7 +421,7 @@ async fn an_agent_with_another_state_names_the_module_and_the_blocks() {
 }
 
 #[tokio::test]
-async fn one_dishonest_ticker_of_three_finds_no_agent_wrong() {
+async fn one_dishonest_ticker_of_three_causes_no_false_divergence() {
     let three = |setup: &mut Setup| setup.tickers = ["bank", "north", "south"].map(str::to_owned).into();
     let mut agents = Agents::new(three, vec![Rules::default()]).await;
     agents.issue(0).await;

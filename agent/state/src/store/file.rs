@@ -1,4 +1,4 @@
-//! Files of records: made whole or not at all, and opened again after an error of the disk.
+//! Record files, which are created atomically and reopened after a disk error.
 
 use std::fs::{self, File};
 use std::io;
@@ -7,19 +7,19 @@ use std::path::{Path, PathBuf};
 use redb::{Builder, Database, DatabaseError};
 use rustix::fs::{Advice, fadvise};
 
-/// Pages kept in memory.
+/// Size of the page cache.
 const CACHE_BYTES: usize = 64 << 20;
 
-/// Opens a file, or makes a new one.
+/// Opens a file, creating it if necessary.
 pub(super) fn open(path: &Path) -> Result<Database, DatabaseError> {
     open_whole(path, create)
 }
 
-/// Opens a file that could not be written. What the last sync has promised is there, and each later transaction as a whole or
-/// not at all: redb finds that out by checksums.
+/// Reopens a file after a write error. Everything up to the last sync is intact, and each later transaction is either
+/// complete or absent, which redb determines from checksums.
 pub(super) fn open_again(path: &Path) -> Result<Database, DatabaseError> {
-    // After a sync that has failed, the system may show pages that the disk does not have. They are dropped, so that the
-    // checksums are those of the disk.
+    // After a failed sync, the page cache may hold data that is not on disk. Drop it, so that the checksums reflect the
+    // disk.
     fadvise(File::open(path)?, 0, None, Advice::DontNeed).map_err(io::Error::from)?;
     create(path)
 }
@@ -28,7 +28,7 @@ fn create(path: &Path) -> Result<Database, DatabaseError> {
     Builder::new().set_cache_size(CACHE_BYTES).create(path)
 }
 
-/// A new file gets its name once it is whole, since one whose making was cut off can never be opened.
+/// A new file is renamed into place once it is complete, since a partially created file can never be opened.
 fn open_whole(
     path: &Path,
     open: impl Fn(&Path) -> Result<Database, DatabaseError>,
@@ -50,14 +50,14 @@ fn open_whole(
 mod tests {
     use super::*;
 
-    /// What a kill leaves in the middle of the first start: a file with a length and without its first bytes.
+    /// Simulates a kill during the first start, which leaves a file with a length but no header.
     fn cut_off(path: &Path) -> Result<Database, DatabaseError> {
         File::create(path)?.set_len(1 << 20)?;
         Err(DatabaseError::RepairAborted)
     }
 
     #[test]
-    fn a_file_whose_making_was_cut_off_is_made_again() {
+    fn partially_created_file_is_recreated() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("records.redb");
         assert!(open_whole(&path, cut_off).is_err());
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_can_be_opened_again() {
+    fn file_can_be_reopened() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("records.redb");
         drop(open(&path).unwrap());

@@ -1,23 +1,23 @@
-//! The number of a file's format. A program refuses a number that it does not know: it would drop what is new in the records.
+//! The file format version. A program refuses an unknown version, since it would drop the new fields of the records.
 //!
 //! | format | |
 //! |---|---|
-//! | 1 | that of the first release, which has no number |
-//! | 2 | records may have what came with version 2 of [all rules](crate::modules::version) |
-//! | 3 | the same for version 3, and the state has a hash that must be updated with each write |
+//! | 1 | the first release, which stores no version |
+//! | 2 | records may contain fields added in [rules version](crate::modules::version) 2 |
+//! | 3 | records may contain fields added in version 3, and the state has a hash that must be updated with each write |
 
 use super::{Store, StoreError};
 use crate::fold::{Source as _, Writes};
 use crate::modules::RulesVersion;
 
-/// The newest one that this program reads.
+/// The latest format that this program reads.
 const NEWEST: u64 = RulesVersion::NEWEST as u64;
-/// Where the number lies. The first release takes it for the record of a sub-channel that it cannot read, and does not start.
+/// Key of the format version. The first release treats it as an unreadable sub-channel record and refuses to start.
 const KEY: &[u8] = b"sub/";
-/// No protobuf message begins with it.
+/// No protobuf message starts with this byte.
 const NO_MESSAGE: u8 = 0;
 
-/// Refuses a file that a newer program has written.
+/// Refuses a file written by a newer program.
 pub(super) fn check(store: &Store) -> Result<(), StoreError> {
     let format = of(store)?;
     if format > NEWEST {
@@ -38,15 +38,15 @@ fn of(store: &Store) -> Result<u64, StoreError> {
         .and_then(|number| number.try_into().ok());
     number
         .map(u64::from_be_bytes)
-        .ok_or_else(|| store.unreadable(KEY, &"it is no number"))
+        .ok_or_else(|| store.unreadable(KEY, &"it is not a number"))
 }
 
-/// Gives a file the newest format, which keeps older programs out.
+/// Raises a file to the latest format, which locks out older programs.
 pub async fn raise(store: &Store) -> Result<(), StoreError> {
     raise_for(store, RulesVersion::NEWEST).await
 }
 
-/// Keeps out only the programs that lack these rules.
+/// Locks out only the programs that lack these rules.
 pub async fn raise_for(store: &Store, rules: RulesVersion) -> Result<(), StoreError> {
     if of(store)? >= rules as u64 {
         return Ok(());
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_of_a_newer_format_is_refused() {
+    async fn file_with_a_newer_format_is_refused() {
         let store = store();
         set(&store, NEWEST + 1).await.unwrap();
         let told = check(&store).unwrap_err().to_string();
@@ -86,13 +86,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_release_does_not_start_on_a_newer_format() {
+    async fn first_release_does_not_start_on_a_newer_format() {
         let store = store();
         assert_eq!(of(&store).unwrap(), 1);
         raise(&store).await.unwrap();
         assert_eq!(of(&store).unwrap(), NEWEST);
         check(&store).unwrap();
-        // It decodes all records that begin with this key, and stops where it cannot: no message begins like this.
+        // The first release decodes every record with this key prefix and stops on a failure. This value is not a valid
+        // message.
         let record = store.view().unwrap().get(KEY).unwrap().unwrap();
         assert!(Params::decode(&record[..]).is_err());
     }

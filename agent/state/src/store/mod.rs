@@ -1,4 +1,4 @@
-//! What must last: records by key, in one file, with one sync for all who wait.
+//! A durable key-value store in one file. Concurrent writers share one sync.
 //!
 //! ```text
 //! write() ──┐
@@ -6,13 +6,13 @@
 //! write() ──┘                    └── the disk is full: the file is opened again, and the same is written once there is room
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `file` | opening a file of records, for the first time and after an error |
-//! | `format` | which program can read a file |
-//! | `writer` | the thread that writes |
+//! | `file` | opening the file, initially and after an error |
+//! | `format` | the format version, which determines the programs that can read a file |
+//! | `writer` | the writer thread |
 //!
-//! Why redb and not sled: `docs/adr/025-agents-keep-their-state-in-redb.md`.
+//! See `docs/adr/025-agents-keep-their-state-in-redb.md` for why this uses redb rather than sled.
 
 mod file;
 pub mod format;
@@ -36,8 +36,9 @@ use writer::{Job, Writer};
 
 const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
 const IN_USE: &str = "is in use; another agent runs on this folder, stop that one first";
-const REPAIR: &str = "ordain-agent state rebuild makes state.redb anew, and ordain-agent restore puts back a backup of own.redb once its folder is moved away";
-/// Writes that may wait; more callers wait before they are in the queue.
+const REPAIR: &str = "ordain-agent state rebuild recreates state.redb, and ordain-agent restore restores a backup of own.redb \
+     once its folder is moved away";
+/// Capacity of the write queue. Further callers wait for a free slot.
 const WAITING_MAX: usize = 1024;
 
 /// A file of records. Cheap to clone.
@@ -47,45 +48,45 @@ pub struct Store {
     jobs: mpsc::Sender<Job>,
 }
 
-/// Why a store does not open, read or write.
+/// An error in opening, reading or writing a store.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{}: {reason}", path.display())]
 pub struct StoreError {
     pub path: PathBuf,
-    /// What is wrong, and what to do.
+    /// The cause and the suggested fix.
     pub reason: String,
 }
 
 impl StoreError {
-    /// Whether somebody else has it open.
+    /// Whether the store is already open elsewhere.
     pub fn is_in_use(&self) -> bool {
         self.reason == IN_USE
     }
 }
 
-/// What readers and the writer have in common.
+/// State shared by the readers and the writer.
 struct Shared {
     path: PathBuf,
-    /// None after an error of the disk, until it can be opened again.
+    /// `None` after a disk error, until the file can be reopened.
     database: RwLock<Option<Database>>,
-    /// Why writes wait.
+    /// The error that is blocking writes.
     trouble: Mutex<Option<String>>,
 }
 
 /// Opens the file of a store.
 type Open = Box<dyn Fn() -> Result<Database, DatabaseError> + Send>;
 
-/// A record as the database shows it.
+/// A record as the database returns it.
 type Entry<'a> = (AccessGuard<'a, &'static [u8]>, AccessGuard<'a, &'static [u8]>);
 
-/// The records as they were at one moment, whatever is written meanwhile.
+/// A snapshot of the records, unaffected by later writes.
 pub struct View {
-    /// None: nothing was ever written.
+    /// `None` if nothing has ever been written.
     records: Option<ReadOnlyTable<&'static [u8], &'static [u8]>>,
 }
 
 impl Store {
-    /// Opens a store, or makes a new one. Nobody else may have it open. While the disk takes no writes, they wait.
+    /// Opens or creates a store for exclusive use. Writes wait while the disk is failing.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         let again = {
             let path = path.to_owned();
@@ -94,18 +95,18 @@ impl Store {
         Self::new(file::open(path), Some(Box::new(again)), path)
     }
 
-    /// Makes a store that is a copy, such as a backup: an error of the disk is told at once, and nothing waits.
+    /// Creates a store for a copy, such as a backup. Disk errors are returned immediately instead of being retried.
     pub fn create(path: &Path) -> Result<Self, StoreError> {
         Self::new(file::open(path), None, path)
     }
 
-    /// On a disk of the caller's own, such as one that forgets what was not synced. After its first error it takes no more
-    /// writes.
+    /// Opens a store on a custom backend, such as one that loses unsynced data. It accepts no more writes after its
+    /// first error.
     pub fn on(disk: impl StorageBackend, name: &Path) -> Result<Self, StoreError> {
         Self::new(Builder::new().create_with_backend(disk), None, name)
     }
 
-    /// On a disk of a test that fails for a while; `open` opens it again.
+    /// Opens a store on a test disk that fails temporarily. `open` reopens it.
     #[cfg(any(test, feature = "testing"))]
     pub fn reopening(
         open: impl Fn() -> Result<Database, DatabaseError> + Send + 'static,
@@ -143,27 +144,28 @@ impl Store {
         };
         writer
             .spawn()
-            .map_err(|error: io::Error| failed(format!("no thread can be started to write it: {error}")))?;
+            .map_err(|error: io::Error| failed(format!("cannot start the writer thread: {error}")))?;
         let store = Self { shared, jobs };
         format::check(&store)?;
         Ok(store)
     }
 
-    /// Writes records as one. They survive a power cut when this returns. A caller that stops waiting takes nothing back.
+    /// Writes records atomically. They are durable when this returns. Dropping the future does not cancel a queued
+    /// write.
     pub async fn write(&self, writes: Writes) -> Result<(), StoreError> {
         self.write_shared(Arc::new(writes)).await
     }
 
-    /// The same for records that somebody else still reads.
+    /// Like [`write`](Self::write), for records that are shared with a reader.
     pub(crate) async fn write_shared(&self, writes: Arc<Writes>) -> Result<(), StoreError> {
         let (done, answer) = oneshot::channel();
-        let gone = || self.error("the thread that writes it has ended".to_owned());
+        let gone = || self.error("the writer thread has stopped".to_owned());
         self.jobs.send(Job { writes, done }).await.map_err(|_| gone())?;
         let written = answer.await.map_err(|_| gone())?;
         written.map_err(|reason| self.error(reason))
     }
 
-    /// The records as they are now.
+    /// Returns a snapshot of the current records.
     pub fn view(&self) -> Result<View, StoreError> {
         let error = |error: &dyn std::fmt::Display| self.error(error.to_string());
         let database = self.shared.database.read();
@@ -180,36 +182,38 @@ impl Store {
         }
     }
 
-    /// The current value of a record. Reads that must be consistent with each other use one [`view`](Self::view).
+    /// Returns the current value of a record. Use one [`view`](Self::view) for reads that must be consistent with each
+    /// other.
     pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         self.view()?
             .get(key)
             .map_err(|error| self.error(error.to_string()))
     }
 
-    /// The current value of a record, decoded.
+    /// Returns the decoded current value of a record.
     pub fn read<M: Message + Default>(&self, key: &[u8]) -> Result<Option<M>, StoreError> {
         self.get(key)?.map(|value| self.decode(key, &value)).transpose()
     }
 
-    /// At most `max` records with keys in `from..to`.
+    /// Returns up to `max` records with keys in `from..to`.
     pub fn scan(&self, from: &[u8], to: &[u8], max: usize) -> Result<Vec<Record>, StoreError> {
         self.view()?
             .scan(from, to, max)
             .map_err(|error| self.error(error.to_string()))
     }
 
-    /// All records whose keys start with `prefix`.
+    /// Returns all records whose keys start with `prefix`.
     pub fn scan_prefix(&self, prefix: &[u8]) -> Result<Vec<Record>, StoreError> {
         self.scan(prefix, &crate::fold::state::after_prefix(prefix), usize::MAX)
     }
 
-    /// Why writes wait, if they do.
+    /// Returns the error that is blocking writes, if any.
     pub fn trouble(&self) -> Option<String> {
         self.shared.trouble.lock().clone()
     }
 
-    /// Reads a record's value. To go on without a record that cannot be read could lose money, so this is an error to stop at.
+    /// Decodes a record's value. Continuing without an unreadable record could lose funds, so callers must stop on this
+    /// error.
     pub fn decode<M: Message + Default>(&self, key: &[u8], value: &[u8]) -> Result<M, StoreError> {
         M::decode(value).map_err(|error| self.unreadable(key, &error))
     }
@@ -276,7 +280,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_written_is_there_after_a_restart() {
+    async fn written_records_survive_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("records.redb");
         let store = Store::open(&path).unwrap();
@@ -288,12 +292,12 @@ mod tests {
         store.write(Writes::from([(b"a".to_vec(), None)])).await.unwrap();
         assert!(before.get(b"a").unwrap().is_some(), "a view stays as it is");
         let Err(error) = Store::open(&path) else {
-            panic!("it is in use");
+            panic!("the store should be in use");
         };
         assert!(error.to_string().contains("records.redb: is in use"), "{error}");
         drop((before, store));
         let store = loop {
-            // The writer's thread ends a moment later.
+            // The writer thread exits shortly afterwards.
             if let Ok(store) = Store::open(&path) {
                 break store;
             }

@@ -1,4 +1,4 @@
-//! The thread that writes a store: all that waits goes to the disk together.
+//! The writer thread of a store, which commits all queued writes together.
 
 use std::io;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use tokio::sync::{mpsc, oneshot};
 use super::{Open, RECORDS, Shared};
 use crate::fold::Writes;
 
-/// Bytes of writes that share a sync.
+/// Maximum size of the writes that share a sync, in bytes.
 const SHARED_BYTES_MAX: usize = 16 << 20;
-/// Pauses until the disk is tried again after an error.
+/// Backoff between retries after a disk error.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 
-/// Records that somebody waits for.
+/// A queued write and its completion channel.
 pub(super) struct Job {
     pub(super) writes: Arc<Writes>,
     pub(super) done: oneshot::Sender<Result<(), String>>,
@@ -27,12 +27,12 @@ pub(super) struct Job {
 pub(super) struct Writer {
     pub(super) shared: Arc<Shared>,
     pub(super) queue: mpsc::Receiver<Job>,
-    /// Opens the file again after an error of the disk. None: callers are told of it.
+    /// Reopens the file after a disk error. If `None`, the error is returned to callers.
     pub(super) open: Option<Open>,
 }
 
 impl Writer {
-    /// Starts a thread that writes until the last handle of the store is gone.
+    /// Starts a thread that writes until the last handle of the store is dropped.
     pub(super) fn spawn(mut self) -> io::Result<()> {
         #[cfg(feature = "simulation")]
         if sdk::connection::simulation::host().is_some() {
@@ -56,7 +56,7 @@ impl Writer {
         }
     }
 
-    /// Writes `first` and the jobs that wait behind it in one transaction.
+    /// Writes `first` and the jobs queued after it in one transaction.
     fn write_waiting(&mut self, first: Job) {
         let mut bytes = size(&first.writes);
         let mut jobs = vec![first];
@@ -68,11 +68,11 @@ impl Writer {
         }
         let written = self.write(&jobs);
         for job in jobs {
-            let _ = job.done.send(written.clone()); // who does not wait any more does not care
+            let _ = job.done.send(written.clone()); // the caller may have stopped waiting
         }
     }
 
-    /// Returns when all of it is durable. An error: it cannot be, or nobody waits for it any more.
+    /// Returns once all jobs are durable. Fails if the error cannot be retried or the store has been dropped.
     fn write(&self, jobs: &[Job]) -> Result<(), String> {
         let mut backoff = BACKOFF;
         while let Err(error) = self.try_to_write(jobs) {
@@ -91,12 +91,13 @@ impl Writer {
 
     fn try_to_write(&self, jobs: &[Job]) -> Result<(), Error> {
         let database = self.shared.database.read();
-        // None: it could not be opened again the last time.
+        // `None` if the last attempt to reopen the file failed.
         let database = database.as_ref().ok_or(Error::PreviousIo)?;
         write(database, jobs)
     }
 
-    /// After an error redb refuses the file until it is opened again. Readers have it meanwhile, if it can be opened.
+    /// Reopens the file, which redb requires after an error, and then sleeps. Readers can use the file in the meantime
+    /// if it opens.
     fn wait_for_disk(
         &self,
         reason: &str,
@@ -106,10 +107,10 @@ impl Writer {
         let shared = &self.shared;
         if shared.trouble.lock().replace(reason.to_owned()).is_none() {
             let path = shared.path.display();
-            tracing::error!("{path} cannot be written, and what waits is written when it can: {reason}");
+            tracing::error!("{path} cannot be written; pending writes are retried until it can: {reason}");
         }
         let failed = shared.database.write().take();
-        drop(failed); // or it would be in use
+        drop(failed); // otherwise the file would still be in use
         match open() {
             Ok(database) => *shared.database.write() = Some(database),
             Err(error) => *shared.trouble.lock() = Some(error.to_string()),
@@ -118,7 +119,7 @@ impl Writer {
     }
 }
 
-/// Whether another try may succeed.
+/// Whether a retry may succeed.
 fn is_of_disk(error: &Error) -> bool {
     matches!(error, Error::Io(_) | Error::Backend(_) | Error::PreviousIo)
 }

@@ -1,4 +1,4 @@
-//! Messages that must come to be in a block, whatever happens to this agent or to an orderer.
+//! Reliable submission: a message reaches a block despite crashes of this agent or an orderer.
 //!
 //! ```text
 //! submit ──> on disk ──> an orderer ──> seen in a block by the replica ──> its code
@@ -6,7 +6,7 @@
 //!                └── a restart goes on here
 //! ```
 //!
-//! An orderer's SUCCESS is no commitment. Every message is harmless when it comes twice, so it is sent again freely.
+//! An orderer's SUCCESS does not guarantee inclusion. All messages are idempotent, so they can be resent freely.
 
 mod sending;
 #[cfg(test)]
@@ -33,7 +33,7 @@ use crate::store::{Store, StoreError};
 use crate::wire::replica::Submission;
 
 const BEGINNING: &[u8] = b"out/";
-/// How long it may take until a message that was taken back is off the disk.
+/// Timeout for deleting a withdrawn message from disk.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Submits the messages of an agent to one channel. Cheap to clone.
@@ -45,23 +45,23 @@ struct Shared {
     life: TaskGroup,
     replica: Replica,
     store: Store,
-    /// Those under way, by key.
+    /// Pending messages, by key.
     open: Mutex<BTreeMap<Vec<u8>, PendingMessage>>,
     orderer_changed_at: Mutex<Instant>,
     /// Starts the gate's probes.
     probes: Once,
 }
 
-/// A message under way.
+/// A pending message.
 #[derive(Clone)]
 struct PendingMessage {
     progress: Arc<Progress>,
     end: watch::Receiver<Option<End>>,
-    /// Asks its task to take it back.
+    /// Asks the message's task to withdraw it.
     take_back: mpsc::Sender<oneshot::Sender<bool>>,
 }
 
-/// How a submission has ended.
+/// The result of a submission.
 #[derive(Clone, Debug)]
 enum End {
     InBlock((Code, Receipt)),
@@ -69,17 +69,17 @@ enum End {
     NotWritten(StoreError),
 }
 
-/// What its task has found out.
+/// The progress of a message, as recorded by its task.
 struct Progress {
     module: String,
     data: Bytes,
-    /// It is on disk. Others are made again after a restart.
+    /// Whether the message is stored on disk. Other messages are recreated after a restart.
     is_recorded: bool,
-    /// Of the attempt that runs now.
+    /// Whether the current attempt has sent the message.
     is_sent: Arc<AtomicBool>,
-    /// An orderer may have a copy from before.
+    /// Whether an orderer may have a copy from an earlier attempt.
     was_sent: AtomicBool,
-    /// What orderers say against it.
+    /// The reason why an orderer rejected the message.
     refusal: Mutex<Option<String>>,
 }
 
@@ -92,20 +92,20 @@ impl Progress {
 /// A message that is not in a block yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenMessage {
-    /// Under which it was submitted.
+    /// The key under which the message was submitted.
     pub key: Vec<u8>,
-    /// The module that it is for.
+    /// The target module.
     pub module: String,
-    /// As that module reads it.
+    /// The encoded message for that module.
     pub data: Bytes,
-    /// An orderer may have it, so it cannot be taken back.
+    /// Whether an orderer may have the message, in which case it cannot be withdrawn.
     pub may_be_ordered: bool,
-    /// What orderers say against it.
+    /// The reason why an orderer rejected the message.
     pub refusal: Option<String>,
 }
 
 impl Submitter {
-    /// Goes on with what an earlier run has left open in `store`. To be called on a runtime.
+    /// Resumes the messages that a previous run left pending in `store`. Must be called within a Tokio runtime.
     pub fn start(
         client: Client,
         replica: Replica,
@@ -129,8 +129,8 @@ impl Submitter {
         Ok(submitter)
     }
 
-    /// Has a message ordered, and returns its code. Another call with the same key joins the first one while that is open.
-    /// Who stops waiting takes nothing back.
+    /// Submits a message and returns its result code. A call with the key of a pending message joins that submission.
+    /// Dropping the future does not withdraw the message.
     pub async fn submit(
         &self,
         key: &[u8],
@@ -140,8 +140,8 @@ impl Submitter {
         self.wait(self.join_or_start(key, module, message, true)).await
     }
 
-    /// The same for a message that follows from other records and the state, so that its sender makes it again after a restart. It is
-    /// not written, and so it gets through while the disk is full.
+    /// Like [`submit`](Self::submit), for a message that its sender derives from other records and the state, and so
+    /// recreates after a restart. It is not stored, so it can be sent while the disk is full.
     pub async fn submit_unrecorded(
         &self,
         key: &[u8],
@@ -151,7 +151,7 @@ impl Submitter {
         self.wait(self.join_or_start(key, module, message, false)).await
     }
 
-    /// The replica's freshness gate. From the first call on, this submitter sends the gate's probes.
+    /// Returns the replica's freshness gate. After the first call, this submitter sends the gate's probes.
     pub fn gate(&self) -> &Gate {
         let gate = self.0.replica.gate();
         let start = || self.0.life.spawn(gate.clone().probe(self.clone()));
@@ -159,17 +159,18 @@ impl Submitter {
         gate
     }
 
-    /// Why orderers have refused the pending message with this key.
+    /// Returns the reason why orderers rejected the pending message with this key.
     pub(crate) fn refusal(&self, key: &[u8]) -> Option<String> {
         self.0.open.lock().get(key)?.progress.refusal.lock().clone()
     }
 
-    /// Why messages wait for their signature: the HSM with the organisation's key fails.
+    /// Returns the HSM failure that prevents messages from being signed, if any.
     pub fn signing_fault(&self) -> Option<SignError> {
         self.0.client.signer().fault()
     }
 
-    /// Ends a submission that no orderer has got. False: it is or may come to be in a block, there is none, or a full disk holds that up.
+    /// Withdraws a submission that no orderer has received. Returns `false` if the message is or may be ordered, does
+    /// not exist, or cannot be deleted because the disk is full.
     pub async fn take_back(&self, key: &[u8]) -> bool {
         let open = self.0.open.lock().get(key).cloned();
         let Some(open) = open else {
@@ -180,7 +181,7 @@ impl Submitter {
         timeout(WITHDRAW_TIMEOUT, taking).await.unwrap_or(false)
     }
 
-    /// Waits until nothing is open whose key begins with `prefix`.
+    /// Waits until no message whose key starts with `prefix` is pending.
     pub async fn wait_for_all(&self, prefix: &[u8]) {
         loop {
             let first = {
@@ -202,13 +203,13 @@ impl Submitter {
         &self.0.client
     }
 
-    /// What is not in a block yet, with what orderers say against it.
+    /// Returns the keys of the pending messages, each with the orderers' rejection reason, if any.
     pub fn open(&self) -> Vec<(Vec<u8>, Option<String>)> {
         let open = self.open_messages().into_iter();
         open.map(|message| (message.key, message.refusal)).collect()
     }
 
-    /// The same with the messages.
+    /// Like [`open`](Self::open), with the full messages.
     pub fn open_messages(&self) -> Vec<OpenMessage> {
         let open = self.0.open.lock();
         let messages = open.iter().map(|(key, open)| OpenMessage {
@@ -265,7 +266,8 @@ impl Submitter {
             .await
     }
 
-    /// While the HSM fails, envelope and id stay empty. The message is kept like any other, and signed before it is sent.
+    /// While the HSM is failing, the envelope and ID stay empty. The message is stored as usual, and signed before it
+    /// is sent.
     fn sign(&self, module: String, data: Bytes) -> Submission {
         let signed = self.0.replica.sign(self.0.client.signer(), &module, data.clone());
         let parts = |signed: SignedEnvelope| (signed.bytes, Bytes::copy_from_slice(signed.tx_id.as_bytes()));
@@ -279,7 +281,8 @@ impl Submitter {
         }
     }
 
-    /// Starts the task of a message, which writes it first if it has to be on disk. `was_sent`: an earlier run may have sent it.
+    /// Starts the task for a message, which first stores it if required. `was_sent` is set if a previous run may have
+    /// sent it.
     fn drive(
         &self,
         key: Vec<u8>,
@@ -319,20 +322,21 @@ impl Submitter {
             if is_recorded {
                 let write = Writes::from([(submitter.record(&key), None)]);
                 if let Err(error) = submitter.0.store.write(write).await {
-                    tracing::warn!("{error}; a message that has ended will be sent once more");
+                    tracing::warn!("{error}; a completed message will be sent again");
                 }
             }
             submitter.0.open.lock().remove(&key);
             done.send_replace(Some(ended));
             if let Some(confirm) = confirm {
-                let _ = confirm.send(true); // who does not wait any more does not care
+                let _ = confirm.send(true); // the caller may have stopped waiting
             }
         });
         end
     }
 }
 
-/// Returns the end, and who has taken the message back before an orderer could have it.
+/// Returns the result, and the requester's response channel if the message was withdrawn before an orderer could have
+/// it.
 async fn or_take_back(
     sending: impl Future<Output = Result<(Code, Receipt), StoreError>>,
     progress: &Progress,

@@ -14,13 +14,15 @@ use crate::modules::{RulesVersion, setup};
 use crate::receipt::Receipt;
 use crate::wire::replica::Submission;
 
-/// Delay after an orderer has refused a message. It is then signed again, since the certificate or the config may have changed.
+/// Delay after an orderer has rejected a message. The message is then signed again, since the certificate or the config
+/// may have changed.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Until a message is sent again while the replica is behind, and could not see it if it were in a block.
+/// Resend delay while the replica is behind and would not see the message in a block.
 const RESEND_PAUSE_WHILE_BEHIND: Duration = Duration::from_mins(1);
-/// Between two looks at an HSM that fails.
+/// Polling interval while the HSM is failing.
 const HSM_PAUSE: Duration = Duration::from_millis(250);
-/// Most copies with other signatures that are looked for. After that the last one is sent again as long as it can count.
+/// Maximum number of differently signed copies that are tracked. Beyond that, the last copy is resent for as long as it
+/// is valid.
 pub(super) const EARLIER_MAX: usize = 64;
 
 impl Submitter {
@@ -67,7 +69,10 @@ impl Submitter {
                 }
                 Err(sdk::Error::Unavailable { .. }) => sleep(RETRY_DELAY).await,
                 Err(error) => {
-                    tracing::warn!("a message for module {} is not taken: {error}", submission.module);
+                    tracing::warn!(
+                        "a message for module {} was not accepted: {error}",
+                        submission.module
+                    );
                     *progress.refusal.lock() = Some(error.to_string());
                     self.change_orderer(sent_at);
                     sleep(RETRY_DELAY).await;
@@ -82,7 +87,8 @@ impl Submitter {
         }
     }
 
-    /// Leaves the orderer that has not ordered a message sent at `sent_at`, once for all messages that it had.
+    /// Switches away from the orderer that failed to order a message sent at `sent_at`, once for all messages sent to
+    /// it.
     fn change_orderer(&self, sent_at: Instant) {
         let mut changed_at = self.0.orderer_changed_at.lock();
         if *changed_at <= sent_at {
@@ -91,7 +97,7 @@ impl Submitter {
         }
     }
 
-    /// Signs it again. A copy that an orderer may have got before is looked for as well.
+    /// Signs the message again, and keeps tracking any earlier copy that an orderer may have.
     pub(super) async fn sign_anew(
         &self,
         key: &[u8],
@@ -116,20 +122,20 @@ impl Submitter {
         if progress.is_recorded
             && let Err(error) = self.write(key, &submission).await
         {
-            tracing::warn!("{error}; after a restart a message is signed once more");
+            tracing::warn!("{error}; the message will be signed again after a restart");
         }
         submission
     }
 
-    /// Whether it was signed with the certificate in use. The replica does not keep what becomes of other messages.
+    /// Whether the envelope was signed with the current certificate. The replica stores no outcomes for other messages.
     pub(super) fn is_own(&self, envelope: &Bytes) -> bool {
         let own = self.0.client.signer().creator();
         Message::read(envelope.clone()).is_none_or(|message| message.signature_header().creator == *own)
     }
 
-    /// Whether it was signed by rules that have ended on its way: it names no channel.
+    /// Whether the envelope was signed under rules that were replaced while it was in flight, and so names no channel.
     fn is_outdated(&self, envelope: &Bytes) -> bool {
-        // From the state, which has been written with the code. The position changes later.
+        // Read from the state, which is written together with the result code. The position is updated later.
         let rules = self
             .0
             .replica
@@ -138,7 +144,7 @@ impl Submitter {
         has_ended && Message::read(envelope.clone()).is_some_and(|message| message.channel.is_none())
     }
 
-    /// Returns when a copy is in a block, or the time is over.
+    /// Returns when a copy is in a block or the deadline has passed.
     async fn wait_for_block_with(&self, submission: &Submission, until: Instant) {
         let mut position = self.0.replica.position();
         loop {
@@ -154,7 +160,7 @@ impl Submitter {
         }
     }
 
-    /// The outcome of the first copy that took effect, or else of the first copy in a block.
+    /// Returns the outcome of the first copy that took effect, or else of the first copy in a block.
     fn outcome(&self, submission: &Submission) -> Option<(Code, Receipt)> {
         let outcome = |tx_id: &Bytes| {
             let tx_id = TxId::from_bytes(tx_id.as_ref().try_into().ok()?);
@@ -170,13 +176,13 @@ impl Submitter {
         };
         let newest = outcome(&submission.tx_id);
         let earlier = submission.earlier_tx_ids.iter().filter_map(outcome);
-        // What has become of a signature says nothing of the next one.
+        // A rejected signature does not determine the outcome of a later copy.
         let earlier = earlier.filter(|(code, _)| *code != Code::BadSignature);
         let all = newest.into_iter().chain(earlier);
         all.min_by_key(|(code, receipt)| (*code != Code::Ok, receipt.block))
     }
 
-    /// How long a message may take into a block before it is sent again.
+    /// Returns how long to wait for a block before resending a message.
     fn resend_timeout(&self) -> Duration {
         let setup = self.0.replica.read(setup::current).unwrap_or_default();
         let interval = match setup.interval_ms {

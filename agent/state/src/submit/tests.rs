@@ -1,4 +1,4 @@
-//! A message that was sent may come into a block at any time, whatever orderers have answered.
+//! A sent message may reach a block at any time, regardless of the orderers' responses.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const KEY: &[u8] = b"issue";
 
-/// A second copy is `OLD_NUMBER`.
+/// Builds an issue. A second copy gets `OLD_NUMBER`.
 fn issue() -> AssetMessage {
     let issue = Issue {
         asset: EURO.to_owned(),
@@ -33,7 +33,7 @@ fn issue() -> AssetMessage {
     }
 }
 
-/// Waits while the disk is full.
+/// Opens a store whose writes wait while the disk is full.
 fn waiting_store(disk: &Disk) -> Store {
     let disk = disk.clone();
     let open = move || -> Result<_, DatabaseError> { Builder::new().create_with_backend(disk.clone()) };
@@ -58,7 +58,12 @@ impl Bank {
     async fn follows(&self, chain: &Chain) {
         let mut position = self.submitter.0.replica.position();
         let seen = position.wait_for(|position| position.height >= chain.height);
-        drop(timeout(TIMEOUT, seen).await.expect("it follows").unwrap());
+        drop(
+            timeout(TIMEOUT, seen)
+                .await
+                .expect("the replica follows the chain")
+                .unwrap(),
+        );
     }
 
     fn submit(&self) -> tokio::task::JoinHandle<Result<Code, StoreError>> {
@@ -72,7 +77,9 @@ impl Bank {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        timeout(TIMEOUT, waiting).await.expect("it comes to that");
+        timeout(TIMEOUT, waiting)
+            .await
+            .expect("the condition holds in time");
     }
 
     fn record(&self) -> Option<Submission> {
@@ -81,9 +88,9 @@ impl Bank {
     }
 }
 
-/// Its caller would issue again.
+/// Otherwise the caller would issue again.
 #[tokio::test]
-async fn a_copy_that_comes_into_a_block_after_another_one_was_refused_counts() {
+async fn earlier_copy_counts_if_ordered_after_a_later_refusal() {
     let chain = Chain::new(Rules::default());
     let faults = Faults {
         lose: Some(0),
@@ -95,17 +102,21 @@ async fn a_copy_that_comes_into_a_block_after_another_one_was_refused_counts() {
     bank.follows(&chain).await;
     let issued = bank.submit();
     bank.until(|open| open.may_be_ordered).await;
-    let first = bank.record().expect("it is on disk").envelope;
+    let first = bank.record().expect("the message is stored").envelope;
     bank.until(|open| open.refusal.is_some()).await;
     orderer.append(vec![first]);
-    let code = timeout(TIMEOUT, issued).await.expect("it ends").unwrap();
+    let code = timeout(TIMEOUT, issued)
+        .await
+        .expect("the submission completes")
+        .unwrap();
     assert_eq!(code.unwrap(), Code::Ok);
     bank.life.end().await;
 }
 
-/// Orderers refuse an expired certificate until somebody replaces it. The message and all behind it would wait for ever.
+/// Orderers reject an expired certificate until it is replaced. Otherwise the message and all later ones would wait
+/// forever.
 #[tokio::test]
-async fn a_message_that_was_refused_many_times_is_signed_with_a_new_certificate() {
+async fn repeatedly_refused_message_is_signed_with_a_new_certificate() {
     let address = SocketAddr::from(([127, 0, 0, 1], devnet::ports::free().unwrap()));
     let bank = Bank::start(address, open(&Disk::default()));
     let data = Bytes::from(issue().encode_to_vec());
@@ -143,7 +154,7 @@ async fn a_message_that_was_refused_many_times_is_signed_with_a_new_certificate(
 }
 
 #[tokio::test]
-async fn what_no_orderer_has_got_can_be_taken_back() {
+async fn unsent_message_can_be_withdrawn() {
     let chain = Chain::new(Rules::default());
     let address = SocketAddr::from(([127, 0, 0, 1], devnet::ports::free().unwrap()));
     let bank = Bank::start(address, open(&Disk::default()));
@@ -167,9 +178,9 @@ async fn what_no_orderer_has_got_can_be_taken_back() {
     bank.life.end().await;
 }
 
-/// What a guard answers to an old state must not wait for room.
+/// A guard's response to an old state must not wait for free disk space.
 #[tokio::test]
-async fn a_message_that_needs_no_record_is_sent_while_the_disk_is_full() {
+async fn unrecorded_message_is_sent_while_the_disk_is_full() {
     let chain = Chain::new(Rules::default());
     let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
     let disk = Disk::default();
@@ -179,7 +190,9 @@ async fn a_message_that_needs_no_record_is_sent_while_the_disk_is_full() {
     let recorded = bank.submit();
     let message = issue();
     let submitted = bank.submitter.submit_unrecorded(b"other", asset::NAME, &message);
-    let code = timeout(TIMEOUT, submitted).await.expect("it gets through");
+    let code = timeout(TIMEOUT, submitted)
+        .await
+        .expect("the message is delivered");
     assert_eq!(code.unwrap(), Code::Ok);
     assert_eq!(
         orderer.blocks().len() as u64,
@@ -190,9 +203,9 @@ async fn a_message_that_needs_no_record_is_sent_while_the_disk_is_full() {
     bank.life.end().await;
 }
 
-/// Its sender would see nothing of it, and the next start would carry it out.
+/// Otherwise the message would be invisible to its sender, and the next start would execute it.
 #[tokio::test]
-async fn a_message_that_waits_for_the_disk_is_listed_and_can_be_taken_back() {
+async fn message_waiting_for_the_disk_is_listed_and_withdrawable() {
     let chain = Chain::new(Rules::default());
     let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
     let disk = Disk::default();
@@ -205,7 +218,9 @@ async fn a_message_that_waits_for_the_disk_is_listed_and_can_be_taken_back() {
     assert!(!is_taken, "the disk does not take that either");
     disk.fail(None);
     let ended = bank.submitter.wait_for_all(KEY);
-    timeout(TIMEOUT, ended).await.expect("the disk has room again");
+    timeout(TIMEOUT, ended)
+        .await
+        .expect("the disk has free space again");
     assert_eq!(bank.record(), None);
     assert_eq!(orderer.blocks().len() as u64, chain.height);
     bank.life.end().await;

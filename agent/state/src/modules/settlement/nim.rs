@@ -1,15 +1,16 @@
-//! Nim, an example of an [`App`]. Two players take turns to remove one to three stones from a heap. The last player to move wins
-//! all money of the payment channel.
+//! Nim, an example [`App`]. Two players take turns removing one to three stones from a heap. The last player to move
+//! wins all funds of the payment channel.
 //!
-//! Each move gives the money to the mover, so a player who stops moving loses. The app's data is one byte: the number of stones.
+//! Each move assigns the funds to the mover, so a player who stops moving loses. The app's data is one byte: the number
+//! of stones.
 
 use super::App;
 use super::states::other;
 use crate::wire::settlement::{self as wire, AppState, Balances, LedgerState, Part};
 
-/// A setup enables the app with `settlement/example-nim` among its modules.
+/// A setup enables the app by listing `settlement/example-nim` among its modules.
 pub const NAME: &str = "example-nim";
-/// Most stones of one move.
+/// Maximum number of stones per move.
 pub const TAKE_MAX: u8 = 3;
 
 pub(super) struct Nim;
@@ -25,7 +26,7 @@ impl App for Nim {
     }
 }
 
-/// The `app` in the params of a new game. The leader moves first.
+/// Returns the `app` for the params of a new game. The leader moves first.
 pub fn game(stones: u8) -> wire::App {
     let first = AppState {
         turn: Part::Leader.into(),
@@ -39,7 +40,7 @@ pub fn game(stones: u8) -> wire::App {
     }
 }
 
-/// The number of stones that are left.
+/// Returns the number of remaining stones.
 pub fn stones(state: &LedgerState) -> Option<u8> {
     match state.app.as_ref()?.data[..] {
         [stones] => Some(stones),
@@ -47,7 +48,7 @@ pub fn stones(state: &LedgerState) -> Option<u8> {
     }
 }
 
-/// The state after the player whose turn it is has taken `count` stones. None if that is not a valid move.
+/// Returns the state after the current player takes `count` stones, or `None` if the move is invalid.
 pub fn take(from: &LedgerState, count: u8) -> Option<LedgerState> {
     let app = from.app.as_ref().filter(|_| (1..=TAKE_MAX).contains(&count))?;
     let next = AppState {

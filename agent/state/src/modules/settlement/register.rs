@@ -1,4 +1,5 @@
-//! Showing states to the channel: the first one that asks starts a dispute, and the newest of each counts.
+//! Registering states on the channel. The first request to close starts a dispute, and the latest version of each state
+//! wins.
 
 use super::states::{CLOSE, LEDGER_STATE, SUB_STATE, canonical, sub_id};
 use super::{dispute, expire_events, payment_channel, tell};
@@ -11,14 +12,14 @@ use crate::wire::settlement::{
 
 use prost::Message as _;
 
-/// What a Register shows, decoded.
+/// The decoded states of a `Register`.
 struct SubmittedStates {
     ledger: Option<LedgerState>,
     subs: Vec<SubState>,
 }
 
 impl SubmittedStates {
-    /// None if anything of it cannot be a state of this payment channel.
+    /// Returns `None` if any of the states is invalid for this payment channel.
     fn read(register: &Register, channel: &PaymentChannel, params: &Params) -> Option<Self> {
         let ledger = match &register.ledger {
             Some(signed) => {
@@ -89,7 +90,7 @@ pub(super) fn register(
         };
         let id = sub_id(&register.id, shown.sub.as_ref().ok_or(Code::Bad)?);
         let version = dispute_version(&channel, &id);
-        // A sub-channel has no event of its end. The retention outlasts the dispute window.
+        // A sub-channel has no closing event. The retention period outlasts the dispute window.
         expire_events(state, &id, block);
         tell(
             state,
@@ -110,15 +111,15 @@ fn dispute_version(channel: &PaymentChannel, id: &[u8]) -> u64 {
         .unwrap_or(0)
 }
 
-/// What a Register has brought.
+/// The changes that a `Register` made.
 struct StateChanges {
     ledger: bool,
-    /// Places in the message.
+    /// Positions of the updated sub-channels in the message.
     subs: Vec<usize>,
 }
 
-/// Takes what is newer, and passes over the rest. A sub-channel that the newest ledger state does not lock is settled, and
-/// is never locked again.
+/// Stores the newer states and ignores the rest. A sub-channel that the latest ledger state does not lock is settled
+/// and is never locked again.
 fn take_newer(dispute: &mut Dispute, shown: SubmittedStates, id: &[u8]) -> StateChanges {
     let kept = dispute.ledger.as_ref().map_or(0, |ledger| ledger.version);
     let newer = shown.ledger.filter(|ledger| ledger.version > kept);
@@ -166,7 +167,7 @@ fn close_claim(params: &Params, register: &Register) -> Option<Claim> {
     )
 }
 
-/// Both signatures of each state.
+/// Returns both signatures of each state.
 fn state_claims(params: &Params, register: &Register) -> Option<Vec<Claim>> {
     let mut claims = Vec::new();
     if let Some(ledger) = &register.ledger {

@@ -1,4 +1,4 @@
-//! What states of a payment channel must look like, for the channel and for the members who sign them.
+//! Validity rules for payment channel states, used by both the channel and the signing members.
 
 use std::iter::zip;
 
@@ -16,44 +16,44 @@ const fn purpose(kind: &'static str) -> Purpose {
     }
 }
 
-/// What both parts sign to open a payment channel.
+/// The signature purpose with which both parties open a payment channel.
 pub const OPEN: Purpose = purpose("open");
-/// What a part signs to close it alone.
+/// The signature purpose with which one party closes a payment channel unilaterally.
 pub const CLOSE: Purpose = purpose("close");
-/// What both parts sign for each state.
+/// The signature purpose with which both parties sign each state.
 pub const LEDGER_STATE: Purpose = purpose("ledger_state");
-/// What both parts sign for each state of a sub-channel.
+/// The signature purpose with which both parties sign each sub-channel state.
 pub const SUB_STATE: Purpose = purpose("sub_state");
-/// What a part signs in a dispute to go on alone.
+/// The signature purpose of a party's forced move in a dispute.
 pub const MOVE: Purpose = purpose("move");
 
-/// Most assets of a payment channel.
+/// Maximum number of assets per payment channel.
 pub const ASSETS_MAX: usize = 4;
-/// Most sub-channels at a time.
+/// Maximum number of concurrent sub-channels.
 pub const SUBS_MAX: usize = 16;
-/// Most hash locks at a time.
+/// Maximum number of concurrent hash locks.
 pub const LOCKS_MAX: usize = 256;
-/// Most moves of an app.
+/// Maximum number of moves in an app.
 pub const MOVES_MAX: u32 = 1000;
 const NONCE_MAX: usize = 32;
-/// Length of the hash of a lock.
+/// Length of a lock's hash.
 pub const HASH_BYTES: usize = 32;
 
-/// Id of a payment channel, or of a sub-channel.
+/// The ID of a payment channel or sub-channel.
 pub type Id = Bytes;
 
-/// Decodes what is signed. None if there is another way to write the same.
+/// Decodes a signed body. Returns `None` if its encoding is not canonical.
 pub fn canonical<M: Message + Default + PartialEq>(body: &Bytes) -> Option<M> {
     let decoded = M::decode(body.clone()).ok()?;
     (decoded.encode_to_vec() == *body).then_some(decoded)
 }
 
-/// The id of a payment channel with these params.
+/// Computes the ID of the payment channel with these params.
 pub fn channel_id(params: &Params) -> Id {
     id_of(b"ordain/payment-channel", &[], &params.encode_to_vec())
 }
 
-/// The id of a sub-channel.
+/// Computes the ID of a sub-channel.
 pub fn sub_id(channel: &[u8], sub: &Sub) -> Id {
     id_of(b"ordain/sub-channel", channel, &sub.encode_to_vec())
 }
@@ -74,7 +74,7 @@ pub fn other(part: Part) -> Part {
 }
 
 impl Params {
-    /// The account of a part, if it is one.
+    /// Returns a party's account, or `None` if it is malformed.
     pub fn account(&self, part: Part) -> Option<Account> {
         let account = match part {
             Part::Leader => &self.leader,
@@ -83,13 +83,13 @@ impl Params {
         Account::from_bytes(account).ok()
     }
 
-    /// Which part an account is.
+    /// Returns the role of an account in this payment channel.
     pub fn part_of(&self, account: Account) -> Option<Part> {
         let is_it = |part: &Part| self.account(*part) == Some(account);
         [Part::Leader, Part::Follower].into_iter().find(is_it)
     }
 
-    /// Whether such a payment channel can exist at all.
+    /// Whether the params are structurally valid for this ordering channel.
     pub fn is_well_formed(&self, channel: &ChannelTag) -> bool {
         let accounts = (self.account(Part::Leader), self.account(Part::Follower));
         let are_two = matches!(accounts, (Some(leader), Some(follower)) if leader != follower);
@@ -107,7 +107,7 @@ impl Params {
             })
     }
 
-    /// Version 0: nobody signs it, and it counts until another one is shown.
+    /// Returns version 0, which is unsigned and applies until a newer state is registered.
     pub fn first_state(&self) -> LedgerState {
         LedgerState {
             id: channel_id(self),
@@ -117,7 +117,7 @@ impl Params {
         }
     }
 
-    /// Both signatures over a body.
+    /// Returns both parties' signatures over a body.
     pub fn claims(&self, purpose: Purpose, signed: &Signed) -> Option<[Claim; 2]> {
         let channel = ChannelTag(self.channel.as_ref().try_into().ok()?);
         let claim =
@@ -128,7 +128,7 @@ impl Params {
         ])
     }
 
-    /// Whether both parts have signed it.
+    /// Whether both parties have signed the body.
     pub fn is_signed(&self, purpose: Purpose, signed: &Signed) -> bool {
         let claims = self.claims(purpose, signed);
         claims.is_some_and(|claims| Claim::verify_all(&claims))
@@ -136,12 +136,12 @@ impl Params {
 }
 
 impl Balances {
-    /// Whether it has an amount of each of so many assets for each part.
+    /// Whether each party has exactly `assets` amounts.
     pub fn is_for(&self, assets: usize) -> bool {
         self.leader.len() == assets && self.follower.len() == assets
     }
 
-    /// What both have of each asset together. None if that is more than there can be.
+    /// Returns the sum of both parties' amounts for each asset, or `None` on overflow.
     pub fn sums(&self) -> Option<Vec<u64>> {
         let pairs = zip(&self.leader, &self.follower);
         pairs
@@ -149,7 +149,7 @@ impl Balances {
             .collect()
     }
 
-    /// The amounts of a part.
+    /// Returns the amounts of a party.
     pub fn of(&self, part: Part) -> &Vec<u64> {
         match part {
             Part::Leader => &self.leader,
@@ -157,7 +157,7 @@ impl Balances {
         }
     }
 
-    /// The same, to be changed.
+    /// Returns the amounts of a party mutably.
     pub fn of_mut(&mut self, part: Part) -> &mut Vec<u64> {
         match part {
             Part::Leader => &mut self.leader,
@@ -167,17 +167,17 @@ impl Balances {
 }
 
 impl LedgerState {
-    /// Whether nothing is locked: neither in sub-channels nor by hashes.
+    /// Whether no funds are locked in sub-channels or hash locks.
     pub fn is_free(&self) -> bool {
         self.subs.is_empty() && self.locks.is_empty()
     }
 
-    /// Whether the payment channel is over with it.
+    /// Whether this state closes the payment channel.
     pub fn ends(&self) -> bool {
         self.r#final && self.is_free()
     }
 
-    /// Whether it is a state of this payment channel, and shares out exactly `held`.
+    /// Whether this is a valid state of the payment channel that distributes exactly `held`.
     pub fn is_well_formed(&self, params: &Params, held: &[u64]) -> bool {
         let assets = params.assets.len();
         self.version > 0
@@ -190,7 +190,7 @@ impl LedgerState {
             && self.total(assets).as_deref() == Some(held)
     }
 
-    /// Balances and all that is locked, of each asset.
+    /// Returns the sum of the balances and locked funds for each asset.
     fn total(&self, assets: usize) -> Option<Vec<u64>> {
         let shares = std::iter::once(self.balances.as_ref());
         let shares = shares.chain(self.subs.iter().map(|sub| sub.first.as_ref()));
@@ -219,7 +219,7 @@ impl Lock {
 }
 
 impl SubState {
-    /// Whether it is a state of this sub-channel.
+    /// Whether this is a valid state of the sub-channel.
     pub fn is_well_formed(&self, channel: &[u8], sub: &Sub, assets: usize) -> bool {
         let sums = |balances: &Option<Balances>| {
             let balances = balances.as_ref().filter(|balances| balances.is_for(assets));

@@ -1,4 +1,4 @@
-//! Payment channels for tests: states with the signatures of both parts, and what a part sends to the channel.
+//! Payment channel fixtures: states signed by both parties, and the messages that a party submits.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -30,7 +30,7 @@ pub fn carol() -> AccountKey {
     account_key(3)
 }
 
-/// Alice and Bob have 50 each, and have signed a payment channel with 10 each in which she leads.
+/// Alice and Bob have 50 each, and have signed a payment channel with deposits of 10 each. Alice is the leader.
 pub fn signed() -> (Chain, Pair) {
     let mut chain = Chain::new(crate::modules::Rules::default());
     for key in [alice(), bob()] {
@@ -40,7 +40,7 @@ pub fn signed() -> (Chain, Pair) {
     (chain, pair)
 }
 
-/// The same after the payment channel was opened.
+/// Like [`signed`], with the payment channel opened.
 pub fn opened() -> (Chain, Pair) {
     let (mut chain, pair) = signed();
     assert_eq!(pair.open(&mut chain), Code::Ok);
@@ -54,7 +54,7 @@ pub fn each(leader: u64, follower: u64) -> Option<Balances> {
     })
 }
 
-/// A payment channel of two keys, with what they can sign.
+/// A payment channel with both parties' keys, for signing states.
 pub struct Pair {
     pub tag: ChannelTag,
     pub keys: [AccountKey; 2],
@@ -66,7 +66,7 @@ impl Pair {
         Self::on(*chain.fold.channel(), keys)
     }
 
-    /// On the ordering channel with this tag.
+    /// Creates a pair on the ordering channel with this tag.
     pub fn on(tag: ChannelTag, keys: [AccountKey; 2]) -> Self {
         let [leader, follower] = keys.each_ref().map(|key| key.account().to_bytes());
         let params = Params {
@@ -122,7 +122,7 @@ impl Pair {
         })
     }
 
-    /// A Register without a request to close.
+    /// Sends a `Register` without a request to close.
     pub fn show(&self, chain: &mut Chain, ledger: Option<&LedgerState>, subs: Vec<ShownSub>) -> Code {
         self.register(chain, None, ledger, subs)
     }

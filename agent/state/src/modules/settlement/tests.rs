@@ -1,4 +1,5 @@
-//! Disputes by example, beat by beat, and other rules of `docs/spec/services.md` §2.5. Alice leads, Bob follows; both put in 10.
+//! The dispute examples and other rules of `docs/spec/services.md` §2.5. Alice is the leader and Bob the follower. Each
+//! deposits 10.
 
 use prost::Message as _;
 
@@ -10,7 +11,7 @@ use crate::modules::Rules;
 use crate::testing::{Chain, list};
 use crate::wire::settlement::{App as AppParams, AppState, LedgerState, Move, Sub};
 
-/// Whose turn it is takes 1 from the other.
+/// An app in which the mover takes 1 from the other party.
 struct Take;
 
 impl App for Take {
@@ -27,7 +28,7 @@ impl App for Take {
     }
 }
 
-/// Everybody has 50, and the payment channels of these are open.
+/// Gives each account 50, and opens a payment channel for each pair.
 fn channel<const N: usize>(pairs: [[AccountKey; 2]; N]) -> (Chain, [Pair; N]) {
     let mut chain = Chain::with(
         Rules::default().with(Settlement::default().with_app(Take)),
@@ -50,7 +51,7 @@ fn balances(chain: &Chain) -> [u64; 3] {
 }
 
 #[test]
-fn example_1_an_honest_close_pays_at_once() {
+fn example_1_honest_close_pays_immediately() {
     let (mut chain, [pair]) = channel([[alice(), bob()]]);
     assert_eq!(balances(&chain), [40, 40, 50]);
     chain.wait_until(20);
@@ -64,7 +65,7 @@ fn example_1_an_honest_close_pays_at_once() {
         .keys()
         .filter(|key| key.windows(7).any(|part| part == b"closed/"));
     assert_eq!(closed.count(), 1);
-    // The clock does not go on for it, so another one does.
+    // A closed payment channel does not keep the clock running, so open another one.
     let other = Pair::new(&chain, [alice(), carol()]);
     assert_eq!(other.open(&mut chain), Code::Ok);
     chain.wait_until(31);
@@ -78,7 +79,7 @@ fn example_1_an_honest_close_pays_at_once() {
 }
 
 #[test]
-fn example_2_a_stale_close_is_refuted_at_the_last_beat() {
+fn example_2_stale_close_is_refuted_at_the_last_beat() {
     let (mut chain, [pair]) = channel([[alice(), bob()]]);
     chain.wait_until(20);
     let old = pair.state(3, 12, 8);
@@ -104,7 +105,7 @@ fn example_2_a_stale_close_is_refuted_at_the_last_beat() {
 }
 
 #[test]
-fn example_3_a_stale_sub_channel_is_refuted_with_the_same_ledger_state() {
+fn example_3_stale_sub_channel_is_refuted_under_same_ledger_state() {
     let (mut chain, [pair]) = channel([[alice(), bob()]]);
     chain.wait_until(20);
     let sub = Sub {
@@ -127,7 +128,7 @@ fn example_3_a_stale_sub_channel_is_refuted_with_the_same_ledger_state() {
 }
 
 #[test]
-fn example_4_the_one_who_holds_a_half_signed_state_may_show_it_or_not() {
+fn example_4_holder_may_register_a_half_signed_state() {
     for (shows, expected) in [(true, [45, 55, 50]), (false, [50, 50, 50])] {
         let (mut chain, [pair]) = channel([[alice(), bob()]]);
         chain.wait_until(20);
@@ -150,7 +151,7 @@ fn example_4_the_one_who_holds_a_half_signed_state_may_show_it_or_not() {
 }
 
 #[test]
-fn example_5_a_lock_is_won_by_a_reveal_before_its_expiry() {
+fn example_5_reveal_before_expiry_wins_the_lock() {
     for (beat, expected) in [(39, [46, 54, 50]), (40, [50, 50, 50])] {
         let (mut chain, [pair]) = channel([[alice(), bob()]]);
         chain.wait_until(20);
@@ -203,7 +204,7 @@ fn example_6_one_reveal_settles_a_route() {
 }
 
 #[test]
-fn example_7_a_final_state_ends_the_window() {
+fn example_7_final_state_ends_the_window() {
     let (mut chain, [pair]) = channel([[alice(), bob()]]);
     chain.wait_until(20);
     let old = pair.state(4, 15, 5);
@@ -220,7 +221,7 @@ fn example_7_a_final_state_ends_the_window() {
 }
 
 #[test]
-fn example_9_a_move_is_forced_and_answered_or_not() {
+fn example_9_forced_move_with_and_without_a_response() {
     for (answers, expected) in [(true, [50, 50, 50]), (false, [51, 49, 50])] {
         let (mut chain, []) = channel([]);
         let mut pair = Pair::new(&chain, [alice(), bob()]);
@@ -234,7 +235,7 @@ fn example_9_a_move_is_forced_and_answered_or_not() {
             forced_moves: true,
         });
         assert_eq!(pair.open(&mut chain), Code::Ok);
-        // Something else keeps the clock going until the beat of the example.
+        // Advance the clock to the beat at which the example starts.
         chain.wait_until(20);
         assert_eq!(
             pair.register(&mut chain, Some(Part::Leader), None, vec![]),
@@ -278,7 +279,7 @@ fn example_9_a_move_is_forced_and_answered_or_not() {
     }
 }
 
-/// Nobody can move.
+/// An app that accepts no moves.
 struct NewerTake;
 
 impl App for NewerTake {
@@ -295,9 +296,9 @@ impl App for NewerTake {
     }
 }
 
-/// Or agents that have older versions beside it would come to other balances.
+/// Otherwise agents that also have older versions of the app would compute different balances.
 #[test]
-fn an_app_has_the_version_that_the_setup_lists_by_older_rules_too() {
+fn setup_selects_the_app_version_under_older_rules_too() {
     let chain = Chain::new(Rules::default());
     let settlement = Settlement::default().with_app(Take).with_app(NewerTake);
     let mut setup = chain.read(setup::current);
@@ -321,9 +322,9 @@ fn an_app_has_the_version_that_the_setup_lists_by_older_rules_too() {
     }
 }
 
-/// A window that is open keeps the clock going, and an idle channel is silent.
+/// An open window keeps the clock running, while an idle channel sends nothing.
 #[test]
-fn the_clock_is_needed_for_what_is_open_alone() {
+fn only_open_windows_keep_the_clock_running() {
     let due = |chain: &Chain| chain.state.keys().filter(|key| key[0] == b'd').count();
     let (mut chain, [pair]) = channel([[alice(), bob()]]);
     assert_eq!(due(&chain), 0);
@@ -344,7 +345,7 @@ fn the_clock_is_needed_for_what_is_open_alone() {
 }
 
 #[test]
-fn who_has_not_signed_or_cannot_pay_opens_nothing() {
+fn open_requires_both_signatures_and_sufficient_funds() {
     let (mut chain, []) = channel([]);
     let mut pair = Pair::new(&chain, [alice(), bob()]);
     pair.keys[1] = carol();
@@ -363,7 +364,7 @@ fn who_has_not_signed_or_cannot_pay_opens_nothing() {
 }
 
 #[test]
-fn whoever_follows_the_channel_learns_a_preimage_once() {
+fn revealed_preimage_is_emitted_once() {
     let (mut chain, []) = channel([]);
     assert_eq!(reveal(&mut chain, [7; 32]), Code::Ok);
     assert_eq!(reveal(&mut chain, [7; 32]), Code::Same);

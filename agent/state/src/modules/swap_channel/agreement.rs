@@ -1,4 +1,4 @@
-//! The params of a swap channel, checked: what ledgers, members and guards judge its states by.
+//! The validated params of a swap channel, against which ledgers, members and guards verify its states.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -16,21 +16,21 @@ const fn purpose(kind: &'static str) -> Purpose {
     }
 }
 
-/// Both parts sign the params.
+/// Both parties sign the params.
 pub const OPEN: Purpose = purpose("open");
-/// Both parts sign each state.
+/// Both parties sign each state.
 pub const STATE: Purpose = purpose("state");
-/// A part signs the id to close alone.
+/// A party signs the ID to close unilaterally.
 pub const CLOSE: Purpose = purpose("close");
-/// The leader signs the id for its watchers, so that they can copy a state after the window.
+/// The leader signs the ID for its watchers, so that they can copy a state after the window.
 pub const PERMIT: Purpose = purpose("permit");
-/// The leader signs the id to do without that time.
+/// The leader signs the ID to waive that extra time.
 pub const WAIVE: Purpose = purpose("waive");
 
-/// Limit of the encoded params, which a ledger keeps for ever.
+/// Maximum size of the encoded params, which a ledger stores permanently.
 const PARAMS_BYTES_MAX: usize = 384;
 
-/// Params that are well formed.
+/// Validated params.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Agreement {
     id: Id,
@@ -42,7 +42,7 @@ pub struct Agreement {
 }
 
 impl Agreement {
-    /// None unless they name two accounts, and two ledgers with money on each.
+    /// Parses params. Returns `None` unless they name two accounts and two ledgers with funds on each.
     pub fn read(body: &Bytes) -> Option<Self> {
         if body.len() > PARAMS_BYTES_MAX {
             return None;
@@ -72,7 +72,7 @@ impl Agreement {
         &self.id
     }
 
-    /// The encoded params.
+    /// Returns the encoded params.
     pub fn body(&self) -> &Bytes {
         &self.body
     }
@@ -94,12 +94,13 @@ impl Agreement {
         &self.ledgers
     }
 
-    /// The deposits: an amount for each ledger.
+    /// Returns the deposits, one amount per ledger.
     pub fn first(&self) -> &Balances {
         &self.first
     }
 
-    /// Decodes a state, whoever has signed it. None unless it shares out exactly what each ledger holds.
+    /// Decodes a state without verifying its signatures. Returns `None` unless it distributes exactly the funds of each
+    /// ledger.
     pub fn read_state(&self, signed: &Signed) -> Option<State> {
         let state: State = canonical(&signed.body)?;
         let balances = state.balances.as_ref().filter(|balances| balances.is_for(2))?;
@@ -110,7 +111,7 @@ impl Agreement {
         is_good.then_some(state)
     }
 
-    /// A state that was checked before, or version 0 where there is none.
+    /// Decodes a previously verified state, or returns version 0 if there is none.
     pub fn state_or_first(&self, signed: Option<&Signed>) -> State {
         let state = signed.and_then(|signed| self.read_state(signed));
         state.unwrap_or_else(|| State {
@@ -120,12 +121,12 @@ impl Agreement {
         })
     }
 
-    /// A signature that holds on both ledgers: it is made with the tag of the first one, and each body names both.
+    /// Creates a signature that is valid on both ledgers. It uses the first ledger's tag, and each body names both.
     pub fn sign(&self, key: &AccountKey, purpose: Purpose, body: &[u8]) -> Bytes {
         key.sign(purpose, &self.tags[0], body)
     }
 
-    /// A state with the signature of the part that has `key`.
+    /// Signs a state as the party that owns `key`.
     pub fn sign_state(&self, key: &AccountKey, state: &State) -> Signed {
         let body = Bytes::from(state.encode_to_vec());
         let unsigned = Signed {
@@ -135,7 +136,7 @@ impl Agreement {
         self.countersign(key, STATE, unsigned)
     }
 
-    /// Adds the signature of the part that has `key`.
+    /// Adds the signature of the party that owns `key`.
     pub fn countersign(&self, key: &AccountKey, purpose: Purpose, mut signed: Signed) -> Signed {
         let signature = self.sign(key, purpose, &signed.body);
         match self.part_of(key.account()) {
@@ -151,7 +152,7 @@ impl Agreement {
         claim.is_some_and(|claim| claim.verify())
     }
 
-    /// Whether both parts have signed it.
+    /// Whether both parties have signed.
     pub fn is_complete(&self, purpose: Purpose, signed: &Signed) -> bool {
         self.is_signed_by(Part::Leader, purpose, &signed.body, &signed.leader)
             && self.is_signed_by(Part::Follower, purpose, &signed.body, &signed.follower)

@@ -1,7 +1,8 @@
-//! Module `swap_channel`: one ledger's half of a payment channel that holds money of two ordering channels.
+//! The `swap_channel` module: one ledger's half of a payment channel that holds funds on two ordering channels.
 //!
-//! A ledger cannot see the other one, so watchers carry states between them. A state that comes in the last beat of one window needs
-//! time on the other ledger, and that time must be of no use to whoever has held the state back.
+//! A ledger cannot see the other one, so watchers copy states between them. A state that is registered in the last beat
+//! of one window needs extra time on the other ledger, and that time must not benefit the party that withheld the
+//! state.
 //!
 //! ```text
 //! Register      W                      4 W                              8 W
@@ -11,8 +12,8 @@
 //!
 //! | key | record |
 //! |---|---|
-//! | `chan/{id}` | [`SwapChannel`], for ever: watchers read in it what the other ledger must have, and it cannot be opened again |
-//! | `of/{account}{id}` | nothing; while it holds money of that account |
+//! | `chan/{id}` | [`SwapChannel`], kept permanently so that watchers can see what the other ledger needs, and so that it cannot be reopened |
+//! | `of/{account}{id}` | an empty index entry, while the swap channel holds funds of that account |
 //!
 //! Source: `docs/spec/services.md` §2.9.
 
@@ -39,13 +40,13 @@ use crate::wire::swap_channel::{Dispute, Register, State, SwapChannel, SwapChann
 pub use agreement::{Agreement, CLOSE, OPEN, PERMIT, STATE, WAIVE};
 
 pub const NAME: &str = "swap_channel";
-/// Windows until a state cannot be copied any more: one for a watcher to start the dispute on the other ledger, two for the window
-/// there on a clock of half the speed, and one to bring the state back.
+/// Number of windows during which a state can be copied: one for a watcher to start the dispute on the other ledger,
+/// two for that ledger's window on a clock at half speed, and one to copy the state back.
 const LATE_WINDOWS: u64 = 4;
-/// Windows until the money is paid out. The ledger on which the leader gains outlasts all that the other one accepts, so a permit in
-/// the wrong hands costs the leader nothing.
+/// Number of windows until the payout. The ledger on which the leader gains outlasts every deadline of the other
+/// ledger, so a leaked permit costs the leader nothing.
 const LAST_WINDOWS: u64 = 8;
-/// A cancellation is kept permanently. An honest member needs one for each opening that fails.
+/// Cancellations are stored permanently. An honest member needs one per failed opening.
 const CANCELLATIONS: Quota = Quota {
     kind: "cancelled",
     max: 100_000,
@@ -82,24 +83,24 @@ impl Module for SwapChannels {
     }
 }
 
-/// Whether a channel with this setup has swap channels.
+/// Whether this setup enables swap channels.
 pub fn is_in_force(setup: &Setup) -> bool {
     setup::has_module(setup, NAME) && RulesVersion::of(setup) > RulesVersion::V1
 }
 
-/// What this ledger has of a swap channel.
+/// Returns this ledger's record of a swap channel.
 pub fn find(state: &StateTx<'_>, id: &[u8]) -> Option<SwapChannel> {
     state.read_of(NAME, &key(&[b"chan/", id]))
 }
 
-/// The first `max` swap channels of an account that hold money here.
+/// Returns the first `max` swap channels of an account that hold funds on this ledger.
 pub fn ids_of(state: &StateTx<'_>, account: Account, max: usize) -> Vec<Id> {
     let listed = state.list_of::<()>(NAME, &key(&[b"of/", &account.0]), max);
     listed.into_iter().map(|(id, ())| id.into()).collect()
 }
 
 impl SwapChannel {
-    /// The asset and how much of it is held here.
+    /// Returns the asset and amount held on this ledger.
     pub(super) fn held(&self) -> Option<(String, u64)> {
         let agreement = Agreement::read(&self.params).filter(|_| !self.is_closed)?;
         let place = self.place as usize;
@@ -107,18 +108,18 @@ impl SwapChannel {
         Some((agreement.ledgers().get(place)?.asset.clone(), amount))
     }
 
-    /// Whether it was closed here before it was opened.
+    /// Whether the swap channel was closed on this ledger before it was opened.
     pub fn is_cancelled(&self) -> bool {
         self.is_closed && self.dispute.as_ref().is_some_and(|dispute| dispute.end == 0)
     }
 
-    /// The newest state that was shown here.
+    /// Returns the latest state registered on this ledger.
     pub fn registered(&self) -> Option<&Signed> {
         self.dispute.as_ref()?.state.as_ref()
     }
 }
 
-/// Reads params that name this ledger, and makes its first record of them.
+/// Parses params that name this ledger, and builds the initial record.
 fn read(params: &Bytes, block: &BlockCtx<'_>) -> Result<(Agreement, SwapChannel), Code> {
     let agreement = Agreement::read(params).ok_or(Code::Bad)?;
     let mut places = (0..).zip(agreement.tags());
@@ -207,7 +208,7 @@ fn register(
     Ok(())
 }
 
-/// Closes a swap channel that was never opened here, so that the signatures for it are worth nothing.
+/// Closes a swap channel that was never opened on this ledger, which invalidates its signatures.
 fn cancel(
     state: &mut StateTx<'_>,
     agreement: &Agreement,
@@ -234,7 +235,7 @@ fn begin(beat: u64, window: u64, closer: Option<Closer>) -> Dispute {
 }
 
 impl Dispute {
-    /// Until when a state can be shown with the permit, on the ledger at `place`.
+    /// Returns the last beat at which a state can be registered with the permit on the ledger at index `place`.
     pub fn last_beat(&self, state: &State, place: u32) -> u64 {
         if state.leader_gains_on == place {
             self.last
@@ -273,7 +274,7 @@ fn waive(state: &mut StateTx<'_>, waive: &Waive, block: &BlockCtx<'_>) -> Result
     Ok(())
 }
 
-/// Gives each part what the registered state says for this ledger.
+/// Pays each party its balance on this ledger according to the registered state.
 fn pay(state: &mut StateTx<'_>, mut channel: SwapChannel) -> Result<(), Code> {
     let agreement = Agreement::read(&channel.params).ok_or(Code::Bad)?;
     let place = channel.place as usize;

@@ -1,4 +1,4 @@
-//! Two ledgers in memory for tests of swap channels.
+//! Two in-memory ledgers for swap channel tests.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -15,7 +15,7 @@ use crate::wire::swap_channel::{Ledger, Params, State, SwapChannelMessage};
 
 /// Dispute window on both ledgers, in beats.
 pub const W: u64 = 4;
-/// What each part has on each ledger, and puts in.
+/// Each party's balance and deposit on each ledger.
 pub const DEPOSIT: u64 = 100;
 
 pub fn key_of(part: Part) -> AccountKey {
@@ -26,7 +26,7 @@ fn tag(place: u8) -> ChannelTag {
     ChannelTag([place + 1; 32])
 }
 
-/// One on which both parts have their deposit.
+/// Creates a ledger on which both parties can pay their deposit.
 pub fn ledger(place: u8) -> Chain {
     let mut chain = Chain::bare(Rules::default());
     chain.fold = Fold::new(tag(place), Rules::default());
@@ -61,7 +61,7 @@ pub fn agreement() -> Agreement {
     Agreement::read(&params().encode_to_vec().into()).unwrap()
 }
 
-/// The params with both signatures.
+/// Returns the params with both signatures.
 pub fn signed_params(agreement: &Agreement) -> Signed {
     let sign = |part| agreement.sign(&key_of(part), OPEN, agreement.body());
     Signed {
@@ -87,7 +87,7 @@ pub fn say(chain: &mut Chain, kind: Kind) -> Code {
     chain.say(NAME, &SwapChannelMessage { kind: Some(kind) })
 }
 
-/// Sets the clock without the signatures of tickers, which would take most of the time, and runs what is due.
+/// Sets the clock directly and runs the due entries. This avoids ticker signatures, which would dominate the test time.
 pub fn skip_to(chain: &mut Chain, beat: u64) {
     let tick = Tick {
         beat,

@@ -1,4 +1,4 @@
-//! The rules of one ledger. What both do together is played against an adversary in the crate `payments`.
+//! The rules of one ledger. The `payments` crate tests both ledgers together against an adversary.
 
 use prost::Message as _;
 
@@ -18,7 +18,7 @@ fn opened(place: u8) -> Chain {
     chain
 }
 
-/// The leader has given 10 on ledger 0 for 20 on ledger 1.
+/// Returns a state in which the leader has traded 10 on ledger 0 for 20 on ledger 1.
 fn exchanged(version: u64) -> State {
     State {
         id: agreement().id().clone(),
@@ -71,7 +71,7 @@ fn balances(chain: &Chain) -> [u64; 2] {
 }
 
 #[test]
-fn each_ledger_pays_its_own_part_of_the_newest_state_after_eight_windows() {
+fn each_ledger_pays_the_latest_state_after_eight_windows() {
     for (place, paid) in [(0, [90, 110]), (1, [120, 80])] {
         let mut chain = opened(place);
         let leader = key_of(Part::Leader).account();
@@ -94,7 +94,7 @@ fn each_ledger_pays_its_own_part_of_the_newest_state_after_eight_windows() {
 }
 
 #[test]
-fn after_the_window_a_state_needs_the_permit_and_counts_longest_where_the_leader_gains() {
+fn late_state_needs_the_permit_and_a_ledger_specific_deadline() {
     for (place, beat, permit, code) in [
         (0, W, None, Code::Ok),
         (0, W + 1, None, Code::Late),
@@ -116,7 +116,7 @@ fn after_the_window_a_state_needs_the_permit_and_counts_longest_where_the_leader
 }
 
 #[test]
-fn only_the_leader_waives_and_never_the_window_itself() {
+fn only_the_leader_can_waive_and_only_the_extra_time() {
     let mut chain = opened(0);
     assert_eq!(say(&mut chain, waiving(Part::Leader)), Code::Early);
     assert_eq!(show(&mut chain, closing()), Code::Ok);
@@ -136,7 +136,7 @@ fn only_the_leader_waives_and_never_the_window_itself() {
 }
 
 #[test]
-fn a_final_state_is_paid_at_once() {
+fn final_state_is_paid_immediately() {
     let mut chain = opened(1);
     let last = State {
         r#final: true,
@@ -149,7 +149,7 @@ fn a_final_state_is_paid_at_once() {
 }
 
 #[test]
-fn one_that_was_closed_before_it_was_opened_never_takes_money() {
+fn cancelled_swap_channel_never_takes_funds() {
     let mut chain = ledger(0);
     assert_eq!(show(&mut chain, showing(&exchanged(1))), Code::NoRequest);
     assert_eq!(show(&mut chain, closing()), Code::Ok);
@@ -161,7 +161,7 @@ fn one_that_was_closed_before_it_was_opened_never_takes_money() {
 }
 
 #[test]
-fn params_that_cannot_be_open_nothing() {
+fn invalid_params_open_nothing() {
     type Edit = fn(&mut Params);
     let edits: [(Edit, Code); 7] = [
         (|params| params.follower = params.leader.clone(), Code::Bad),
@@ -189,7 +189,7 @@ fn params_that_cannot_be_open_nothing() {
 }
 
 #[test]
-fn states_and_requests_that_are_not_good_count_for_nothing() {
+fn invalid_states_and_requests_are_rejected() {
     let mut chain = opened(0);
     let mut forged = closing();
     forged.closer.as_mut().unwrap().part = Part::Leader.into();
@@ -209,7 +209,7 @@ fn states_and_requests_that_are_not_good_count_for_nothing() {
 }
 
 #[test]
-fn the_first_rules_have_no_swap_channels() {
+fn rules_version_1_has_no_swap_channels() {
     let mut chain = Chain::with(Rules::default(), |setup| {
         setup.modules.retain(|module| module.name != ALL_MODULES);
         list(setup, NAME);

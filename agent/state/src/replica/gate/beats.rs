@@ -1,4 +1,4 @@
-//! Compares the channel's clock, by which dispute windows end, with the agent's own.
+//! Compares the channel's clock, which governs dispute windows, with the agent's own clock.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ pub(super) struct Beats {
     beat_at: Duration,
     /// How far the channel's clock was ahead of the agent's at `beat_at`.
     ahead: Duration,
-    /// How far it was behind. Offsets the beats that arrive soon after `late_at`, since a backlog arrives in several steps.
+    /// How far the channel's clock was behind. Offsets the beats that arrive soon after `late_at`, since a backlog
+    /// arrives in several steps.
     late: Duration,
     late_at: Duration,
 }
@@ -26,7 +27,7 @@ impl Beats {
         }
     }
 
-    /// `is_behind`: the replica is reading a backlog.
+    /// Records a beat. `is_behind` is set while the replica is reading a backlog.
     pub(super) fn note(&mut self, beat: u64, interval: Duration, is_behind: bool, now: Duration) {
         if beat <= self.beat {
             return;

@@ -5,9 +5,9 @@
 //! | source | proves |
 //! |---|---|
 //! | a quorum of orderers reports heights that the replica has reached | the time of the requests |
-//! | a *probe*, a message of this agent, is in a folded block | the time at which it was signed |
+//! | a *probe* (a message from this agent) is in an applied block | the time at which it was signed |
 //!
-//! Evidence older than [`AGE_MAX`] is an outage. After an outage, and after the start, heights count again only once a probe has
+//! Evidence older than [`AGE_MAX`] is an outage. After an outage or a restart, heights count only once a probe has
 //! returned.
 
 use std::time::Duration;
@@ -16,26 +16,26 @@ use super::beats::Beats;
 use super::heights::Heights;
 use super::{Closed, delay};
 
-/// Oldest evidence with which the replica counts as current: several polls, and far less than D.
+/// Maximum age of the evidence for the replica to count as current: several polls, and far less than D.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(10);
-/// Age of the evidence at which the reader changes its orderer, early enough to keep the gate open.
+/// Evidence age at which the reader switches orderers, early enough to keep the gate open.
 const SWITCH_AGE: Duration = Duration::from_secs(4);
-/// Age of the evidence at which a probe stands in for the heights.
+/// Evidence age at which a probe is sent in place of the heights.
 const PROBE_AGE: Duration = Duration::from_secs(5);
 /// How long probes are scheduled for a window after its last check.
 const WINDOW_TTL: Duration = Duration::from_mins(1);
 
-/// The part of the replica's position that matters here.
+/// The part of the replica's position that the gate needs.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ReplicaView {
     pub(super) height: u64,
     pub(super) beat: u64,
-    /// How many consenters may be Byzantine. None unless the channel is of type BFT.
+    /// How many consenters may be Byzantine. `None` unless the channel uses BFT.
     pub(super) byzantine_max: Option<usize>,
     /// The fold is working through a backlog.
     pub(super) is_busy: bool,
     pub(super) is_stuck: bool,
-    /// Most tickers have another state.
+    /// Whether a majority of the tickers has a different state.
     pub(super) differs: bool,
 }
 
@@ -46,17 +46,18 @@ pub(super) struct Freshness {
     interval: Duration,
     heights: Heights,
     vouched_at: Option<Duration>,
-    /// When the last probe that has returned was signed.
+    /// When the last returned probe was signed.
     probed_at: Option<Duration>,
     /// The evidence as of the last moment at which the replica was confirmed.
     current_at: Option<Duration>,
-    /// When the present outage was noticed. None: a probe has confirmed the replica, and there was no outage since.
+    /// When the current outage was detected. `None` if a probe has confirmed the replica and there has been no outage
+    /// since.
     unconfirmed_since: Option<Duration>,
     /// The last time at which the evidence was too old.
     outage_at: Duration,
     beats: Beats,
     is_clock_fast: bool,
-    /// Why the orderers refuse the probe.
+    /// Why the orderers reject the probe.
     refusal: Option<String>,
     /// The shortest window that was checked recently, and when.
     window: Option<(u64, Duration)>,
@@ -84,9 +85,9 @@ impl Freshness {
         }
     }
 
-    /// Takes the time and the replica's position. Must precede every other call with a later time.
+    /// Records the time and the replica's position. Must precede every other call with a later time.
     pub(super) fn observe(&mut self, replica: ReplicaView, now: Duration) {
-        // First, so that new blocks cannot hide an outage.
+        // Evaluate first, so that new blocks cannot hide an outage.
         self.evaluate(now);
         let has_grown = replica.height != self.replica.height;
         self.replica = replica;
@@ -119,7 +120,7 @@ impl Freshness {
         self.count_heights(now);
     }
 
-    /// The probe that was signed at `sent_at` is in a folded block.
+    /// Records that the probe signed at `sent_at` is in an applied block.
     pub(super) fn probe_returned(&mut self, sent_at: Duration, now: Duration) {
         (self.probed_at, self.refusal) = (Some(sent_at), None);
         // A probe from before the outage may be in an old block of the backlog.
@@ -138,7 +139,7 @@ impl Freshness {
         }
     }
 
-    /// `window`: in beats.
+    /// Checks freshness for a window of `window` beats.
     pub(super) fn check_within(&mut self, window: u64, now: Duration) -> Result<(), Closed> {
         if self.recent_window(now).is_none_or(|shortest| window <= shortest) {
             self.window = Some((window, now));
@@ -154,7 +155,7 @@ impl Freshness {
         Ok(())
     }
 
-    /// Probes also show regularly that the agent could still refute an old state.
+    /// Whether to send a probe. Regular probes also confirm that the agent could still refute an old state.
     pub(super) fn wants_probe(&self, now: Duration) -> bool {
         let is_due = |window| age(self.probed_at, now) > self.probe_age_max(window) / 2;
         let is_wanted = (!self.is_confirmed() && !self.interval.is_zero())
@@ -215,7 +216,7 @@ impl Freshness {
         }
     }
 
-    /// Why the replica is not confirmed.
+    /// Returns the reason why the replica is not confirmed.
     fn outage(&self) -> Closed {
         let blocks = self.heights.height().saturating_sub(self.replica.height);
         let has_evidence = age(self.evidence(), self.outage_at) <= AGE_MAX;
@@ -244,8 +245,8 @@ impl Freshness {
         (age(Some(checked_at), now) <= WINDOW_TTL).then_some(window)
     }
 
-    /// How long the orderers may be silent: with four delays of the window left, a guard can still respond. A window that is too
-    /// short for that gets half its length, and at most one delay.
+    /// Returns how long the orderers may be silent. A guard can still respond with four delays of the window left. A
+    /// window that is too short for that allows half its length, up to one delay.
     fn silence_max(&self, window: u64) -> Duration {
         let beats = u32::try_from(window).unwrap_or(u32::MAX);
         let (window, delay) = (self.interval.saturating_mul(beats), delay(self.interval));
@@ -253,7 +254,7 @@ impl Freshness {
         window.saturating_sub(delay.saturating_mul(4)).max(at_least)
     }
 
-    /// At least one delay, since a probe may need that long.
+    /// Returns the maximum probe age, which is at least one delay, since a probe may take that long.
     fn probe_age_max(&self, window: u64) -> Duration {
         self.silence_max(window).max(delay(self.interval))
     }

@@ -1,14 +1,15 @@
 //! The heights that orderers report, and what they prove.
 //!
-//! An orderer *vouches* for the time of a request once the replica has reached the height of its response. A quorum has to
-//! vouch, so a height that is too low proves nothing by itself, and one that is too high only withholds a single vote.
+//! An orderer *vouches* for the time of a request once the replica has reached the height in its response. A quorum
+//! must vouch, so a height that is too low proves nothing on its own, and one that is too high only withholds a single
+//! vote.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use configtx::bft;
 
-/// Unreached heights kept per orderer: more than arrive while the replica counts as current.
+/// Maximum number of unreached heights kept per orderer, which is more than arrive while the replica counts as current.
 const PENDING_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default)]
@@ -40,7 +41,7 @@ impl Heights {
         reports.pending.push_back((height, asked_at));
     }
 
-    /// The replica has `height` blocks.
+    /// Records that the replica has `height` blocks.
     pub(super) fn reach(&mut self, height: u64) {
         for reports in &mut self.0 {
             while let Some((_, asked_at)) = reports.pending.pop_front_if(|(reported, _)| *reported <= height)
@@ -50,20 +51,21 @@ impl Heights {
         }
     }
 
-    /// A majority of the listed orderers; on a BFT channel two thirds.
+    /// Returns the quorum size: a majority of the listed orderers, or two thirds on a BFT channel.
     pub(super) fn quorum(&self, is_bft: bool) -> usize {
         let two_thirds = if is_bft { (2 * self.len()).div_ceil(3) } else { 0 };
         two_thirds.max(self.len() / 2 + 1)
     }
 
-    /// The latest time for which `quorum` orderers vouch.
+    /// Returns the latest time for which `quorum` orderers vouch.
     pub(super) fn vouched_at(&self, quorum: usize) -> Option<Duration> {
         let mut times: Vec<_> = self.0.iter().map(|reports| reports.vouched_at).collect();
         times.sort_unstable();
         times[times.len().checked_sub(quorum)?]
     }
 
-    /// The highest height that more orderers report than may be Byzantine; the lowest one while fewer have responded.
+    /// Returns the highest height reported by more orderers than may be Byzantine, or the lowest height while fewer
+    /// have responded.
     pub(super) fn height(&self) -> u64 {
         let mut heights: Vec<_> = self.0.iter().filter_map(|reports| reports.last).collect();
         heights.sort_unstable();
@@ -76,7 +78,8 @@ impl Heights {
         (0..self.len()).filter(|orderer| self.is_ahead(*orderer)).count() >= self.witnesses()
     }
 
-    /// The next orderer after `source` that has such blocks. Taking turns keeps a Byzantine orderer from being chosen each time.
+    /// Returns the next orderer after `source` that is ahead of the replica. Round-robin order keeps a Byzantine
+    /// orderer from being chosen every time.
     pub(super) fn next_ahead(&self, source: usize) -> Option<usize> {
         let mut orderers = (1..=self.len()).map(|step| (source + step) % self.len());
         orderers.find(|orderer| self.is_ahead(*orderer))

@@ -6,9 +6,9 @@
 //! the replica's position ───────────┘                    └──> a faster orderer for the reader
 //! ```
 //!
-//! A partner may close a payment channel in blocks that this agent has not read, and payments after that are worthless. Code
-//! that accepts money, signs a state, confirms as a guard or deletes a record therefore takes a [`Current`], which only the gate
-//! creates. Refuting, revealing and closing never ask the gate.
+//! A partner may close a payment channel in blocks that this agent has not read, which makes later payments worthless.
+//! Code that accepts funds, signs a state, confirms as a guard or deletes a record therefore requires a [`Current`],
+//! which only the gate creates. Refuting, revealing and closing never consult the gate.
 //!
 //! Source: `docs/spec/services.md` §7.1.
 
@@ -36,16 +36,17 @@ use crate::submit::Submitter;
 use crate::wire::clock::{ClockMessage, Wake, clock_message};
 use freshness::{Freshness, ReplicaView};
 
-/// Longest delay from submitting a message to its block, including retries with other orderers: D in the specification.
+/// Maximum delay from submitting a message until it is in a block, including retries with other orderers. This is D in
+/// the specification.
 pub const DELAY: Duration = Duration::from_mins(1);
-/// Shortest such delay in beats.
+/// Lower bound on that delay, in beats.
 pub const DELAY_BEATS_MIN: u32 = 2;
 
 /// Interval between two height requests to one orderer.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Interval at which verdicts that depend on time are evaluated again.
+/// Interval at which time-dependent verdicts are re-evaluated.
 const TICK: Duration = Duration::from_secs(1);
-/// How long [`Gate::check_soon`] waits after the gate has closed: several blocks, with the usual settings.
+/// How long [`Gate::check_soon`] waits after the gate has closed: several blocks with typical settings.
 const REOPEN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Submitter key of the probe.
 const PROBE: &[u8] = b"probe";
@@ -64,15 +65,15 @@ pub enum Closed {
     Stuck,
     #[error("the ordering channel's clock runs faster than its own")]
     FastClock,
-    /// It could neither refute an old state nor reveal a preimage.
+    /// The agent could neither refute an old state nor reveal a preimage.
     #[error("it cannot send messages to the ordering channel: {0}")]
     CannotSubmit(String),
     #[error("it is {blocks} {} behind the orderers", if *.blocks == 1 { "block" } else { "blocks" })]
     Behind { blocks: u64 },
-    /// After a start or an outage.
+    /// No probe has returned since the start or the last outage.
     #[error("it is waiting for its own test message to appear in a block")]
     Unconfirmed,
-    /// The replica has the height of the orderers, but there is no money yet, so the agent sends no probe.
+    /// The replica has the orderers' height, but the channel has no funds yet, so the agent sends no probe.
     #[error("the ordering channel has no setup")]
     NoSetup,
     #[error("too few orderers have confirmed its height for too long")]
@@ -141,7 +142,7 @@ impl Uptime {
     }
 }
 
-/// D for a channel with beats of this length.
+/// Returns D for a channel with beats of this length.
 fn delay(interval: Duration) -> Duration {
     DELAY.max(interval.saturating_mul(DELAY_BEATS_MIN))
 }
@@ -177,13 +178,14 @@ impl Gate {
         self.verdict(|core, _| core.check())
     }
 
-    /// The same for an action that stays safe if the agent responds within `window` beats, such as a payment in a channel with
-    /// this dispute window. It tolerates silent orderers for most of the window, but no known backlog.
+    /// Like [`check`](Self::check), for an action that stays safe if the agent responds within `window` beats, such as
+    /// a payment in a channel with this dispute window. Tolerates silent orderers for most of the window, but not a
+    /// known backlog.
     pub fn check_within(&self, window: u64) -> Result<Current, Closed> {
         self.verdict(|core, now| core.check_within(window, now))
     }
 
-    /// Like [`check`](Self::check), but waits for a gate that has only just closed, as after a start.
+    /// Like [`check`](Self::check), but waits if the gate has only just closed, for example after a start.
     pub async fn check_soon(&self) -> Result<Current, Closed> {
         let is_recent = || self.update(|core, now| core.unconfirmed_for(now) < REOPEN_TIMEOUT);
         self.until(|| match self.check() {
@@ -203,24 +205,24 @@ impl Gate {
         self.until(|| self.check_within(window).ok()).await
     }
 
-    /// Waits until the replica is known to have the newest blocks. The gate may still be closed for another reason.
+    /// Waits until the replica is known to have the latest blocks. The gate may still be closed for another reason.
     pub async fn synced(&self) {
         self.until(|| self.update(|core, _| core.is_confirmed()).then_some(()))
             .await;
     }
 
-    /// Changes at least once a second, and whenever a verdict may have changed.
+    /// Returns a receiver that is notified at least once a second, and whenever a verdict may have changed.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.0.changed.subscribe()
     }
 
-    /// The channel's height by the orderers' last responses, ignoring as many of the highest as may be Byzantine. 0 until one
-    /// has responded.
+    /// Returns the channel height from the orderers' last responses, ignoring as many of the highest as may be
+    /// Byzantine. 0 until an orderer has responded.
     pub fn orderer_height(&self) -> u64 {
         self.update(|core, _| core.orderer_height())
     }
 
-    /// The errors of all orderers, if none has responded to its last height request.
+    /// Returns the errors of all orderers, if none responded to its last height request.
     pub fn orderer_errors(&self) -> Option<String> {
         let errors = self.0.state.lock().errors.clone();
         let describe = |(orderer, error): (&Orderer, Option<String>)| {
@@ -244,7 +246,7 @@ impl Gate {
         &self.0.orderers
     }
 
-    /// The next orderer after `source` that has blocks for which the replica has waited too long.
+    /// Returns the next orderer after `source` that has blocks for which the replica has waited too long.
     pub(super) fn faster_orderer(&self, source: usize) -> Option<usize> {
         self.update(|core, now| core.faster_orderer(source, now))
     }
@@ -260,14 +262,14 @@ impl Gate {
         }
     }
 
-    /// Gives the core the time and the replica's position, and then calls it.
+    /// Updates the core with the time and the replica's position, and then runs `call`.
     fn update<T>(&self, call: impl FnOnce(&mut Freshness, Duration) -> T) -> T {
         let mut state = self.0.state.lock();
         let State { clock, core, .. } = &mut *state;
         let summary = |core: &Freshness| (core.evidence(), core.is_confirmed(), core.has_interval());
         let (now, before) = (clock.now(), summary(core));
         let replica = view(&self.0.position.borrow());
-        // Together with the position: in between, a channel whose setup has just been applied would seem to have none.
+        // Read together with the position. Otherwise a channel whose setup was just applied would appear to have none.
         if !core.has_interval() {
             let setup = super::read_state(&self.0.store, setup::current).unwrap_or_default();
             core.set_interval(Duration::from_millis(setup.interval_ms));
@@ -286,7 +288,7 @@ impl Gate {
             if let Some(result) = check() {
                 return result;
             }
-            let _ = changes.changed().await; // `self` keeps the sender
+            let _ = changes.changed().await; // cannot fail, since `self` owns the sender
         }
     }
 
@@ -303,7 +305,7 @@ impl Gate {
         }
     }
 
-    /// Shows the core each position when it arrives, since the time between beats matters.
+    /// Passes each position to the core as it arrives, since the time between beats matters.
     async fn follow(self) {
         let mut position = self.0.position.clone();
         loop {
@@ -314,7 +316,7 @@ impl Gate {
         }
     }
 
-    /// Sends a probe whenever the core asks for one, one at a time.
+    /// Sends a probe whenever the core requests one, with at most one in flight.
     pub(crate) async fn probe(self, submitter: Submitter) {
         // The message has no effect, and every version of the agent rejects it as late. Only its block matters.
         let message = ClockMessage {

@@ -1,4 +1,4 @@
-//! The gate's core, with the time in seconds.
+//! Tests of the gate's core, with times in seconds.
 
 use super::beats::Beats;
 use super::*;
@@ -52,7 +52,7 @@ impl Agent {
         self.wait(0);
     }
 
-    /// One round of requests, two seconds after the last one. A height of 0 stands for no response.
+    /// Runs one polling round, two seconds after the previous one. A height of 0 means no response.
     fn poll(&mut self, heights: &[u64]) {
         self.wait(2);
         for (orderer, height) in heights.iter().enumerate().filter(|(_, height)| **height > 0) {
@@ -243,7 +243,7 @@ fn faults_of_the_agent_close_the_gate_despite_evidence() {
 }
 
 #[test]
-fn byzantine_height_is_not_reported_as_the_channels() {
+fn byzantine_height_is_not_reported_as_the_channel_height() {
     let mut agent = Agent::current(4, Some(1));
     agent.poll(&[u64::MAX, 12, 11, 3]);
     assert_eq!(agent.core.orderer_height(), 12);

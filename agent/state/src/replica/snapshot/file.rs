@@ -41,7 +41,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Fails if the file exists.
+    /// Creates the file. Fails if it already exists.
     pub fn create(path: &Path, channel: ChannelTag, scope: Scope) -> Result<Self, SnapshotError> {
         let file = File::create_new(path).map_err(|error| SnapshotError::io(path, error))?;
         let mut writer = Self {
@@ -99,7 +99,7 @@ impl Writer {
     }
 }
 
-/// Reads a snapshot. Its records are unchecked until [`finish`](Self::finish) returns.
+/// Reads a snapshot. Its records are unverified until [`finish`](Self::finish) returns.
 pub(super) struct Reader {
     path: PathBuf,
     file: BufReader<File>,
@@ -132,7 +132,7 @@ impl Reader {
         Ok(reader)
     }
 
-    /// None after the last record.
+    /// Returns `None` after the last record.
     pub(super) fn next_record(&mut self) -> Result<Option<Record>, SnapshotError> {
         let (key_length, value_length) = (self.length()?, self.length()?);
         if key_length == 0 {
@@ -141,7 +141,7 @@ impl Reader {
         Ok(Some((self.read(key_length)?, self.read(value_length)?)))
     }
 
-    /// Checks the hash and the signature. Returns the account that exported it.
+    /// Verifies the hash and the signature. Returns the account that exported the snapshot.
     pub(super) fn finish(mut self) -> Result<Account, SnapshotError> {
         let hash = self.hash.clone().finalize();
         if self.read(32)? != hash[..] {
@@ -162,7 +162,7 @@ impl Reader {
             .fold(0, |length, byte| length << 8 | u64::from(byte)))
     }
 
-    /// Allocates only what the file really has, whatever `length` claims.
+    /// Allocates only as much as the file contains, regardless of `length`.
     fn read(&mut self, length: u64) -> Result<Vec<u8>, SnapshotError> {
         let mut bytes = Vec::new();
         let read = self.file.by_ref().take(length).read_to_end(&mut bytes);

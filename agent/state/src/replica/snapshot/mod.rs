@@ -4,7 +4,7 @@
 //! replica's file ──Writer──> snapshot ──Import::stage──> staged file ──(Import::verify)──> Import::install
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `file` | the format |
 //! | `verify` | the comparison with the hashes that the tickers publish |
@@ -36,20 +36,20 @@ pub use super::hash::WHOLE_STATE;
 pub use file::Writer;
 pub use verify::Confirmation;
 
-/// Bytes of records that an import writes at a time.
+/// Size of each write batch of an import, in bytes.
 const BATCH_BYTES: usize = 8 << 20;
 
-/// Which records a snapshot has.
+/// Which records a snapshot contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Those that an agent needs to continue, and that the tickers' hash covers.
+    /// The records that an agent needs to continue, which the tickers' hash covers.
     State = 0,
     /// Also all other events and the outcomes of the agent's messages, so that statements stay complete.
     WithHistory = 1,
 }
 
 impl Scope {
-    /// The index of events is never included: an import derives it.
+    /// The event index is never included, since an import derives it.
     fn includes(self, key: &[u8], value: &[u8]) -> bool {
         let is_history = match key {
             TIP | CONFIG | SUM | [SIGNED_SETUPS, ..] => false,
@@ -83,10 +83,10 @@ pub enum SnapshotError {
         "the blocks after the snapshot cannot be read; if the orderers have pruned them, ask for a newer snapshot: {0}"
     )]
     Blocks(#[from] sdk::Error),
-    /// It may be correct, but there is no evidence.
+    /// The snapshot may be correct, but there is no evidence for it.
     #[error("the snapshot cannot be verified: {0}")]
     Unverifiable(&'static str),
-    /// There is evidence that it is wrong.
+    /// There is evidence that the snapshot is wrong.
     #[error(
         "the snapshot is not the state of this channel: {0}; do not use it, and ask another member for one"
     )]
@@ -102,25 +102,25 @@ impl SnapshotError {
     }
 }
 
-/// Checks the checksum and the signature of a snapshot. Returns the account of the agent that exported it.
+/// Verifies the checksum and the signature of a snapshot. Returns the account of the agent that exported it.
 pub fn exporter(snapshot: &Path, channel: ChannelTag) -> Result<Account, SnapshotError> {
     let mut reader = Reader::open(snapshot, channel)?;
     while reader.next_record()?.is_some() {}
     reader.finish()
 }
 
-/// A snapshot that is unpacked beside a replica's file. Dropping it deletes the unpacked copy.
+/// A snapshot that is unpacked next to a replica's file. Dropping it deletes the unpacked copy.
 pub struct Import {
     target: PathBuf,
     staged: PathBuf,
     store: Store,
-    /// None until the signature is verified.
+    /// `None` until the signature is verified.
     exporter: Option<Account>,
 }
 
 impl Import {
-    /// Unpacks the records within `scope` for the replica's file `target`, and recomputes the state hash. Nobody can verify
-    /// history, so only a trusted snapshot should be read [`Scope::WithHistory`]. Performs blocking I/O.
+    /// Unpacks the records within `scope` for the replica's file `target`, and recomputes the state hash. History
+    /// cannot be verified, so use [`Scope::WithHistory`] only for a trusted snapshot. Performs blocking I/O.
     pub async fn stage(
         snapshot: &Path,
         channel: ChannelTag,
@@ -155,7 +155,7 @@ impl Import {
         Ok(import)
     }
 
-    /// Whether `account` signed the bytes that were unpacked. The file may have changed since a call of [`exporter`].
+    /// Whether `account` signed the bytes that were unpacked. The file may have changed since [`exporter`] was called.
     pub fn is_exported_by(&self, account: Account) -> bool {
         self.exporter == Some(account)
     }
@@ -187,13 +187,13 @@ impl Import {
         }
     }
 
-    /// How many blocks the state includes.
+    /// Returns the number of blocks that the state includes.
     pub fn height(&self) -> Result<u64, SnapshotError> {
         Ok(read_tip(&self.store, &self.store.view()?)?.height)
     }
 
-    /// Makes it the replica's file. Returns where the earlier file was moved to, if there was one: it may have bookings that the
-    /// snapshot lacks.
+    /// Installs the import as the replica's file. Returns the new path of the previous file, if there was one, since it
+    /// may contain bookings that the snapshot lacks.
     pub fn install(self) -> Result<Option<PathBuf>, SnapshotError> {
         let failed = |error| SnapshotError::io(&self.target, error);
         let mut replaced = None;
@@ -213,11 +213,11 @@ impl Import {
 
 impl Drop for Import {
     fn drop(&mut self) {
-        let _ = fs::remove_file(&self.staged); // it is gone after `install`
+        let _ = fs::remove_file(&self.staged); // already moved after `install`
     }
 }
 
-/// Fails if a running program has a store open. Other errors do not matter: a corrupt file can be replaced.
+/// Fails if a running program has the store open. Other errors are ignored, since a corrupt file can be replaced.
 fn refuse_in_use(path: &Path) -> Result<(), SnapshotError> {
     match redb::Database::open(path) {
         Err(redb::DatabaseError::DatabaseAlreadyOpen) => Err(SnapshotError::InUse(path.to_owned())),
@@ -225,7 +225,7 @@ fn refuse_in_use(path: &Path) -> Result<(), SnapshotError> {
     }
 }
 
-/// The index entry of a record, if it is an event about a payment channel or a reveal.
+/// Returns the index key of a record, if it is an event about a payment channel or a reveal.
 fn index_key(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
     let number = key.strip_prefix(&[EVENTS])?.try_into().ok()?;
     let id = subject(&Event::decode(value).ok()?)?;

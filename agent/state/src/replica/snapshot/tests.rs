@@ -35,7 +35,7 @@ fn reveal(chain: &mut Chain, byte: u8) {
     assert_eq!(chain.say(settlement::NAME, &SettlementMessage { kind }), Code::Ok);
 }
 
-/// A payment channel is opened under version 2, and a preimage is revealed under `rules`.
+/// Builds a chain in which a payment channel is opened under version 2, and a preimage is revealed under `rules`.
 fn chain(rules: RulesVersion) -> Chain {
     let mut chain = Chain::with(Rules::default(), |setup| {
         RulesVersion::V2.name_in(setup);
@@ -58,7 +58,7 @@ fn chain(rules: RulesVersion) -> Chain {
     chain
 }
 
-/// An agent of the only ticker, which has folded a chain.
+/// The agent of the only ticker, with a chain already applied.
 struct Network {
     folder: TempDir,
     replica: Replica,
@@ -88,7 +88,7 @@ impl Network {
         all(&self.replica.store).into_iter().collect()
     }
 
-    /// A snapshot whose stored sum fits its records, as a forger would make it.
+    /// Exports an edited snapshot whose stored sum matches its records, as a forger would.
     fn export(&self, name: &str, scope: Scope, edit: impl FnOnce(&mut Records)) -> PathBuf {
         let mut records = self.records();
         edit(&mut records);
@@ -119,7 +119,7 @@ impl Network {
     async fn verify(&self, snapshot: &Path) -> Result<Confirmation, SnapshotError> {
         let import = self.stage(snapshot, Scope::State).await?;
         let verified = import.verify(&self.client, &MATERIAL.genesis, Rules::default());
-        timeout(TIMEOUT, verified).await.expect("the ticker answers")
+        timeout(TIMEOUT, verified).await.expect("the ticker responds")
     }
 }
 
@@ -177,7 +177,8 @@ async fn snapshot_with_the_highest_beat_is_rejected_without_panic() {
     assert!(matches!(error, SnapshotError::Wrong(_)), "{error}");
 }
 
-/// The state has the effects of the skipped block already, so it converges to the true one without that block's bookings.
+/// The state already includes the effects of the skipped block, so it converges to the true state without that block's
+/// bookings.
 #[tokio::test(flavor = "multi_thread")]
 async fn backdated_snapshot_does_not_claim_complete_statements() {
     let mut chain = chain(RulesVersion::V3);
@@ -260,7 +261,7 @@ async fn import_is_refused_while_the_state_is_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_miss_the_stored_hash_are_refused() {
+async fn records_not_matching_the_stored_hash_are_refused() {
     let network = Network::start(&chain(RulesVersion::V3)).await;
     let mut records = network.records();
     records.insert(record_key("other", b"record"), Vec::new());
@@ -270,7 +271,7 @@ async fn records_that_miss_the_stored_hash_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn expired_reveal_leaves_the_state_and_its_hash() {
+async fn expired_reveal_is_removed_from_state_and_hash() {
     let half = u64::try_from(settlement::REVEAL_RETENTION.as_millis() / 2).unwrap();
     let mut chain = Chain::with(Rules::default(), |setup| setup.interval_ms = half);
     reveal(&mut chain, 1);
@@ -296,7 +297,7 @@ async fn expired_reveal_leaves_the_state_and_its_hash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_of_an_ended_payment_channel_expire() {
+async fn events_of_a_closed_payment_channel_expire() {
     use crate::modules::settlement::states::sub_id;
     use crate::modules::settlement::testing::each;
     use crate::wire::settlement::{Part, Sub};
@@ -323,7 +324,7 @@ async fn events_of_an_ended_payment_channel_expire() {
     assert_eq!(closed, Code::Ok);
     chain.wait_until(2);
     assert_eq!(ended.conclude(&mut chain), Code::Ok);
-    // A block has the beat before its own tick, so the block that ticks to 6 is the first one past beat 4.
+    // A block runs at the beat before its own tick, so the block that ticks to 6 is the first one past beat 4.
     for (beat, expected) in [(2, [3, 1, 1]), (5, [3, 0, 1]), (6, [0, 0, 1])] {
         chain.wait_until(beat);
         let network = Network::start(&chain).await;
@@ -358,7 +359,7 @@ async fn pruning_keeps_bookings_by_default_and_the_hash_always() {
         ..Retention::default()
     };
     replica.prune_in_pages(retention, 3).await.unwrap();
-    // The last tick before the limit may date a later booking.
+    // The last tick before the limit may provide the timestamp of a later booking.
     assert_eq!((counts(), replica.bookings_from().unwrap()), ([4, 2, 1, 1], 0));
     retention.bookings = Some(1);
     replica.prune_in_pages(retention, 3).await.unwrap();

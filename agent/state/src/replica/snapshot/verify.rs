@@ -6,8 +6,8 @@
 //! genesis block ──> config, from the orderers ──> administrators ──sign──> setup ──names──> tickers ──publish──> hash
 //! ```
 //!
-//! Tickers publish the hash at beats only. So the blocks after the snapshot are folded until a beat begins and a majority of the
-//! tickers has published the same hash for it.
+//! Tickers publish the hash only at beats, so the blocks after the snapshot are applied until a beat begins and a
+//! majority of the tickers has published the same hash for it.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -33,9 +33,9 @@ use crate::wire::clock::{ClockMessage, Digest, Ticked, Wake, clock_message};
 use crate::wire::replica::{Event, Tip};
 use crate::wire::setup::{Setup, SignedSetup};
 
-/// After so long without a block, the channel counts as idle.
+/// The channel counts as idle after this long without a block.
 const IDLE: Duration = Duration::from_millis(250);
-/// Blocks that are folded in one write.
+/// Maximum number of blocks applied per write.
 const TOGETHER_MAX: usize = 64;
 
 const WRONG_CONFIG: SnapshotError =
@@ -59,7 +59,7 @@ struct Tally {
 }
 
 impl Import {
-    /// [`verify`](Self::verify) with the orderers of a connection file.
+    /// Like [`verify`](Self::verify), with the orderers of a connection file.
     pub async fn verify_with(
         &self,
         file: &ConnectionFile,
@@ -108,7 +108,7 @@ impl Import {
             if let Some(tally) = &mut tally
                 && tally.count(self.ticks(before.next_event)?)?
             {
-                // The hash confirms the state at that block, not the events that were derived on the way to it.
+                // The hash confirms the state at that block, but not the events derived before it.
                 let complete = number_record(BOOKINGS_FROM, tally.agreeing.block + 1);
                 self.store.write(Writes::from([complete])).await?;
                 return Ok(tally.agreeing.clone());
@@ -120,7 +120,7 @@ impl Import {
         }
     }
 
-    /// A block makes at most one beat. The fold adds to the beat, and relies on that bound.
+    /// A block advances the beat by at most one. The fold adds to the beat and relies on this bound.
     fn check_beat(&self) -> Result<(), SnapshotError> {
         let (view, none, fault) = (self.store.view()?, Writes::new(), RefCell::default());
         if clock::beat(&StateTx::new(&view, &none, &fault, "")) > self.height()? {
@@ -129,7 +129,7 @@ impl Import {
         Ok(())
     }
 
-    /// Replaces the snapshot's config block by the verified one of that number, which it returns.
+    /// Replaces the snapshot's config block with the verified block of the same number, and returns it.
     async fn fetch_config(&self, client: &Client) -> Result<SealedBlock, SnapshotError> {
         let view = self.store.view()?;
         let tip = read_tip(&self.store, &view)?;
@@ -138,7 +138,8 @@ impl Import {
             .and_then(|bytes| SealedBlock::from_bytes(bytes.into()).ok());
         let number = claimed.ok_or(WRONG_CONFIG)?.number();
         let config = client.blocks(number.0).await?.next().await?.ok_or(WRONG_CONFIG)?;
-        // The hash does not cover the exporter's earlier comparisons. The event count is covered, and must not overflow before.
+        // The hash does not cover the exporter's earlier comparisons. It covers the event count, which must not
+        // overflow before it is verified.
         let tip = Tip {
             height: tip.height,
             hash: tip.hash,
@@ -173,7 +174,7 @@ impl Import {
         fault.take().map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// The accepted ticks among the events from number `first` on.
+    /// Returns the accepted ticks among the events from number `first` onwards.
     fn ticks(&self, first: u64) -> Result<Vec<Ticked>, SnapshotError> {
         let mut ticks = Vec::new();
         each_record(
@@ -245,7 +246,7 @@ fn state_hash(digests: &[Digest]) -> Option<Bytes> {
     found.map(|found| found.digest.clone())
 }
 
-/// The fold fills in `from_block` where the administrators have left it 0.
+/// Whether `signed` contains `setup`. The fold fills in `from_block` if the administrators left it at 0.
 fn is_body(signed: &SignedSetup, setup: &Setup) -> bool {
     Setup::decode(signed.body.clone()).is_ok_and(|mut body| {
         if body.from_block == 0 {
@@ -255,11 +256,12 @@ fn is_body(signed: &SignedSetup, setup: &Setup) -> bool {
     })
 }
 
-/// The next blocks, up to the first one with a message for the clock, so that no beat is passed over. Empty if the channel is idle.
+/// Reads blocks up to the first one with a clock message, so that no beat is skipped. Returns no blocks if the channel
+/// is idle.
 async fn until_tick(blocks: &mut Blocks) -> Result<Vec<SealedBlock>, SnapshotError> {
     let mut batch = Vec::new();
     while let Ok(next) = timeout(IDLE, blocks.next()).await {
-        let block = next?.ok_or(SnapshotError::Unverifiable("the program is ending"))?;
+        let block = next?.ok_or(SnapshotError::Unverifiable("the program is shutting down"))?;
         let entries = block
             .decode()
             .ok()
