@@ -19,15 +19,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(&files, [root])?;
     write_descriptors(descriptors.clone())?;
     prost_build::Config::new()
-        // `Bytes`: a field of a decoded message shares the memory of what it was decoded from.
+        // With `Bytes`, a decoded field shares the memory of its input buffer.
         .bytes(["."])
-        // Sorted maps: one message has one encoding.
+        // Sorted maps make the encoding deterministic.
         .btree_map(["."])
         .compile_fds(descriptors)?;
     Ok(())
 }
 
-/// Writes the descriptors for programs that handle messages by their description, without the comments.
+/// Writes the descriptors, without comments, for code that uses reflection.
 fn write_descriptors(mut descriptors: FileDescriptorSet) -> Result<(), Box<dyn Error>> {
     for file in &mut descriptors.file {
         file.source_code_info = None;

@@ -1,4 +1,4 @@
-//! A credential with its secret, as the `signer` of an MSP definition has it.
+//! A credential with its secret, as stored in the `signer` of an MSP definition.
 
 use ark_ec::AffineRepr as _;
 use prost::Message as _;

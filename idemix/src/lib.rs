@@ -5,7 +5,7 @@
 //!           --verify_signature--> the owner of a Pseudonym signed this message
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `issuer` | [`IssuerKey`]: the public key of an organisation |
 //! | `proof` | the zero-knowledge proof of a credential, which is part of an identity |
@@ -27,7 +27,7 @@ pub use credential::Credential;
 pub use issuer::IssuerKey;
 pub use pseudonym::Pseudonym;
 
-/// Why a key, credential, proof or signature is invalid.
+/// The reason why a key, credential, proof or signature is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("it cannot be decoded: {0}")]

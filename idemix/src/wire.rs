@@ -32,7 +32,7 @@ pub(crate) struct Point2 {
     y_imaginary: Vec<u8>,
 }
 
-/// Without its field 10, the hash, which is computed over the other fields.
+/// The issuer key without field 10, the hash, which is computed over the other fields.
 #[derive(Message)]
 pub(crate) struct IssuerKey {
     #[prost(string, repeated, tag = "1")]

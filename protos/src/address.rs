@@ -1,6 +1,7 @@
-//! Addresses, which configs have as a host and a port.
+//! Formats the host and port of a config as an address.
 
-/// `host:port`, with brackets around an IPv6 address. Configs have such hosts with and without them.
+/// Returns `host:port`, with brackets around an IPv6 address. Configs contain such hosts both with and without
+/// brackets.
 pub fn host_port(host: &str, port: u32) -> String {
     if host.contains(':') && !host.starts_with('[') {
         format!("[{host}]:{port}")

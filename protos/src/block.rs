@@ -18,7 +18,7 @@ use crate::{der, envelope, limits};
 
 pub use crate::hash::Hash;
 
-/// How many metadata entries a block made by an orderer has.
+/// The number of metadata entries in a block created by an orderer.
 pub const METADATA_SLOTS: usize = 5;
 /// Metadata slot with the signatures and the [`OrdererBlockMetadata`] they cover.
 pub const SLOT_SIGNATURES: usize = 0;
@@ -33,7 +33,7 @@ pub fn header_bytes(header: &BlockHeader) -> Vec<u8> {
     der::encode(der::SEQUENCE, &[&number, &previous_hash, &data_hash])
 }
 
-/// The header with these [`header_bytes`]; none if they are not exactly those of a header.
+/// Decodes [`header_bytes`]. Returns `None` unless the input is exactly one encoded header.
 pub fn read_header_bytes(bytes: &Bytes) -> Option<BlockHeader> {
     let mut whole = Reader::new(bytes);
     let mut fields = whole.sequence()?;
@@ -48,26 +48,26 @@ pub fn read_header_bytes(bytes: &Bytes) -> Option<BlockHeader> {
     })
 }
 
-/// SHA-256 of [`header_bytes`]: what the next block names as its previous hash.
+/// Returns the SHA-256 of [`header_bytes`], which the next block stores as its previous hash.
 pub fn header_hash(header: &BlockHeader) -> Hash {
     Sha256::digest(header_bytes(header))
 }
 
-/// SHA-256 over all entries, joined with nothing between them.
+/// Returns the SHA-256 of the concatenated entries.
 pub fn data_hash<'a>(entries: impl IntoIterator<Item = &'a [u8]>) -> Hash {
     let mut hasher = Sha256::default();
     entries.into_iter().for_each(|entry| hasher.update(entry));
     hasher.finalize()
 }
 
-/// The data hash of a block's entries as they stand.
+/// Computes the data hash of a block's current entries.
 pub fn block_data_hash(data: &BlockData) -> Hash {
     data_hash(data.data.iter().map(AsRef::as_ref))
 }
 
 /// A new block of `entries` that follows a header with hash `previous_hash` at `number - 1`.
 ///
-/// Its five metadata slots are present and empty.
+/// All five metadata slots are present and empty.
 pub fn next(number: BlockNumber, previous_hash: &Hash, entries: Vec<Bytes>) -> Block {
     let header = BlockHeader {
         number: number.0,
@@ -83,22 +83,22 @@ pub fn next(number: BlockNumber, previous_hash: &Hash, entries: Vec<Bytes>) -> B
     }
 }
 
-/// Why the data of a block is not well formed.
+/// The reason why a block's data is malformed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IllFormed {
     #[error("block has no data entry")]
     Empty,
-    /// An entry is no canonical, signed envelope.
+    /// An entry is not a canonical, signed envelope.
     #[error("entry {index}: {reason}")]
     Entry {
-        /// Which entry, from 0.
+        /// The index of the entry, from 0.
         index: usize,
-        /// What is wrong with it.
+        /// The cause of the error.
         reason: envelope::EntryError,
     },
 }
 
-/// Checks the well-formedness rule of `docs/spec/rules.md` §1. Not checked when a block is made.
+/// Checks the well-formedness rule of `docs/spec/rules.md` §1. Block creation does not check it.
 pub fn check_well_formed(data: &BlockData) -> Result<(), IllFormed> {
     if data.data.is_empty() {
         return Err(IllFormed::Empty);
@@ -117,18 +117,18 @@ pub fn is_config_block(block: &Block) -> bool {
     block.data.as_ref().is_some_and(is_config_data)
 }
 
-/// The same of its data.
+/// Like [`is_config_block`], for a block's data.
 pub fn is_config_data(data: &BlockData) -> bool {
     matches!(&data.data[..], [only] if envelope::header_type(only) == Some(HeaderType::Config as i32))
 }
 
-/// Why a block's metadata cannot be read.
+/// An error reading a block's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataError {
     /// The block has no such slot.
     #[error("block has no metadata slot {slot}")]
     Missing { slot: usize },
-    /// The slot's content does not decode.
+    /// The slot's content cannot be decoded.
     #[error("metadata slot {slot} does not decode: {source}")]
     Decode { slot: usize, source: prost::DecodeError },
 }
@@ -142,7 +142,7 @@ pub fn metadata(block: &Block, slot: usize) -> Result<Metadata, MetadataError> {
     limits::decode(bytes.clone()).map_err(|source| MetadataError::Decode { slot, source })
 }
 
-/// What slot 0 says: last config and consenter metadata. Empty when slot 0 has an empty value.
+/// Returns the last config and consenter metadata from slot 0, or `None` if its value is empty.
 pub fn orderer_metadata(block: &Block) -> Result<Option<OrdererBlockMetadata>, MetadataError> {
     let value = metadata(block, SLOT_SIGNATURES)?.value;
     if value.is_empty() {
@@ -170,8 +170,8 @@ pub fn last_config(block: &Block) -> Result<BlockNumber, MetadataError> {
         })
 }
 
-/// The serialized content that slot 0's signatures cover. `last_config` is written even when it is 0:
-/// readers of the reference crash without it.
+/// Returns the serialized content that slot 0's signatures cover. `last_config` is written even when it is 0, because
+/// Fabric's readers require it.
 pub fn orderer_metadata_value(last_config: BlockNumber, consenter_metadata: Bytes) -> Bytes {
     let value = OrdererBlockMetadata {
         last_config: Some(LastConfig { index: last_config.0 }),
@@ -185,8 +185,8 @@ pub fn signed_bytes(value: &[u8], signature_header: &[u8], header: &BlockHeader)
     [value, signature_header, &header_bytes(header)].concat()
 }
 
-/// A signature for slot 0 over `value`, an [`orderer_metadata_value`], and `header`. `creator` is the serialized identity whose key
-/// signs the bytes that `sign` gets, and `nonce` is random.
+/// Creates a signature for slot 0 over `header` and `value`, an [`orderer_metadata_value`]. `creator` is the serialized
+/// identity whose key `sign` uses, and `nonce` is random.
 pub fn signature(
     value: &[u8],
     header: &BlockHeader,
@@ -220,7 +220,7 @@ pub fn set_signatures(
     slots[SLOT_LAST_CONFIG] = last.encode_to_vec().into();
 }
 
-/// Why bytes are no usable block.
+/// The reason why bytes are not a valid block.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
     /// Not a `common.Block`.
@@ -231,8 +231,8 @@ pub enum SealError {
     NoHeader,
 }
 
-/// A block together with its serialized form: what the ledger stores and deliver streams send, so that
-/// nothing is encoded twice. Cheap to clone.
+/// A block with its serialized form, which the ledger stores and deliver streams send, so that nothing is encoded
+/// twice. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct SealedBlock {
     bytes: Bytes,
@@ -258,7 +258,7 @@ impl SealedBlock {
         })
     }
 
-    /// Reads the header out of `bytes`, which are kept as they are.
+    /// Decodes the header from `bytes`, which are kept unchanged.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, SealError> {
         let header = limits::decode::<Block>(bytes.clone())?
             .header
@@ -276,17 +276,17 @@ impl SealedBlock {
         BlockNumber(self.header.number)
     }
 
-    /// The height of a chain that ends with it.
+    /// Returns the height of a chain that ends with this block.
     pub fn height(&self) -> Height {
         Height::of_tip(self.number())
     }
 
-    /// Hash of the header before it; empty in block 0.
+    /// Returns the hash of the previous block's header; empty in block 0.
     pub fn previous_hash(&self) -> &[u8] {
         &self.header.previous_hash
     }
 
-    /// Hash of its own header.
+    /// Returns the hash of this block's header.
     pub fn hash(&self) -> &Hash {
         &self.hash
     }
@@ -300,8 +300,8 @@ impl SealedBlock {
         Ok(Block::decode(self.bytes.clone())?)
     }
 
-    /// The message of a deliver stream that carries this block: one field header in front of the stored
-    /// bytes (`orderer.DeliverResponse.block`, field 2).
+    /// Returns the field header that precedes the stored bytes in a deliver response (`orderer.DeliverResponse.block`,
+    /// field 2).
     pub fn deliver_frame_head(&self) -> Bytes {
         let len = self.bytes.len() as u64;
         let mut head = BytesMut::with_capacity(1 + encoded_len_varint(len));

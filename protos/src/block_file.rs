@@ -1,4 +1,4 @@
-//! Blocks as a row of records: the block files of the reference implementation, and our portable copies.
+//! Blocks as a sequence of records: Fabric's block files, and Ordain's portable copies.
 //!
 //! ```text
 //! record = length, header, data, metadata      length: bytes of what follows it
@@ -13,13 +13,13 @@ use prost::encoding::{encode_varint, encoded_len_varint};
 
 use crate::wire::common::{Block, BlockData, BlockHeader, BlockMetadata};
 
-/// Longest number in bytes.
+/// Maximum size of an encoded number, in bytes.
 pub const NUMBER_BYTES_MAX: usize = 10;
 
-/// Longest header in bytes, as far as hashes are those of SHA-256: number, and two hashes with their lengths.
+/// Maximum size of a header with SHA-256 hashes: the number, and two hashes with their lengths.
 pub const HEADER_BYTES_MAX: usize = NUMBER_BYTES_MAX + 2 * (1 + 32);
 
-/// The record of `block`. What is missing in it counts as empty.
+/// Encodes `block` as a record. Missing parts are encoded as empty.
 pub fn record(block: &Block) -> Vec<u8> {
     let header = block.header.clone().unwrap_or_default();
     let data = block.data.as_ref().map_or(&[][..], |data| &data.data);
@@ -43,7 +43,8 @@ pub fn record(block: &Block) -> Vec<u8> {
     out
 }
 
-/// The block in a record, given without its length; none if its parts do not fill it. They share the record's memory.
+/// Decodes a record without its length prefix. Returns `None` unless the parts fill it exactly. The block shares the
+/// record's memory.
 pub fn read(mut record: Bytes) -> Option<Block> {
     let header = header(&mut record)?;
     let data = fields(&mut record)?;
@@ -55,7 +56,7 @@ pub fn read(mut record: Bytes) -> Option<Block> {
     })
 }
 
-/// The header at the beginning of a record, given without its length; what follows it stays in `record`.
+/// Decodes the header at the start of a record without its length prefix, leaving the remainder in `record`.
 pub fn header(record: &mut Bytes) -> Option<BlockHeader> {
     Some(BlockHeader {
         number: number(record)?,
@@ -64,7 +65,7 @@ pub fn header(record: &mut Bytes) -> Option<BlockHeader> {
     })
 }
 
-/// A number in base 128; none if the bytes end before it, or it does not fit.
+/// Decodes a base-128 varint. Returns `None` if it is truncated or overflows.
 pub fn number(bytes: &mut impl Buf) -> Option<u64> {
     let mut value = 0_u64;
     for position in 0..NUMBER_BYTES_MAX {
@@ -90,7 +91,7 @@ fn field(record: &mut Bytes) -> Option<Bytes> {
 
 fn fields(record: &mut Bytes) -> Option<Vec<Bytes>> {
     let count = number(record)?;
-    // Each takes a byte at least, so a false count ends with the record.
+    // Each entry takes at least one byte, so an inflated count fails at the end of the record.
     (0..count).map(|_| field(record)).collect()
 }
 
@@ -115,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_has_these_bytes() {
+    fn record_encoding_is_pinned() {
         let bytes = [
             0x12, // length of the record
             0x81, 0x01, // number 129
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fill_the_record_is_no_block() {
+    fn record_with_wrong_length_is_rejected() {
         let block = Block::default();
         let whole = record(&block);
         assert!(read(Bytes::copy_from_slice(&whole[1..])).is_some());
@@ -152,7 +153,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_block_comes_back_as_it_was(number: u64, hash: [u8; 32], data in entries(), metadata in entries()) {
+        fn block_round_trips(number: u64, hash: [u8; 32], data in entries(), metadata in entries()) {
             let block = Block {
                 header: Some(BlockHeader {
                     number,
@@ -170,7 +171,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes: Vec<u8>) {
+        fn arbitrary_bytes_do_not_panic(bytes: Vec<u8>) {
             let _ = read(bytes.into());
         }
     }

@@ -11,10 +11,10 @@ pub const OCTET_STRING: u8 = 0x04;
 pub const OBJECT_IDENTIFIER: u8 = 0x06;
 pub const SEQUENCE: u8 = 0x30;
 
-/// Longest number of length bytes that is read: 2^32 - 1 bytes of content, above any message.
+/// Maximum number of length bytes. Allows 2^32 - 1 bytes of content, more than any message has.
 const LENGTH_BYTES_MAX: usize = 4;
 
-/// Encodes one element with these contents, joined.
+/// Encodes one element whose content is the concatenation of `contents`.
 pub fn encode(tag: u8, contents: &[&[u8]]) -> Vec<u8> {
     let length = contents.iter().map(|part| part.len()).sum::<usize>();
     let mut out = Vec::with_capacity(length + HEAD_BYTES_MAX);
@@ -25,10 +25,10 @@ pub fn encode(tag: u8, contents: &[&[u8]]) -> Vec<u8> {
     out
 }
 
-/// Most bytes of tag and length.
+/// Maximum size of a tag and length.
 const HEAD_BYTES_MAX: usize = 2 + size_of::<usize>();
 
-/// Tag and length of an element with `length` bytes of content, for content that is not to be copied.
+/// Encodes the tag and length of an element with `length` bytes of content, for callers that avoid copying the content.
 pub fn head(tag: u8, length: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEAD_BYTES_MAX);
     put_head(&mut out, tag, length);
@@ -132,14 +132,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Tag and content of the next element, whatever it is.
+    /// Reads the tag and content of the next element, of any type.
     pub fn any(&mut self) -> Option<(u8, &'a [u8])> {
         let (tag, content, rest) = split(self.rest)?;
         self.rest = rest;
         Some((tag, content))
     }
 
-    /// The next element whole: tag, length and content.
+    /// Reads the whole next element: tag, length and content.
     pub fn element(&mut self) -> Option<&'a [u8]> {
         let (_, _, rest) = split(self.rest)?;
         let whole = &self.rest[..self.rest.len() - rest.len()];
@@ -148,7 +148,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Tag, content and what follows the first element of `bytes`.
+/// Splits `bytes` into the first element's tag and content, and the remainder.
 fn split(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&tag, rest) = bytes.split_first()?;
     let (&first, rest) = rest.split_first()?;
@@ -164,7 +164,7 @@ fn split(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     Some((tag, content, rest))
 }
 
-/// A length written in `count` bytes; refuses one that fits fewer.
+/// Decodes a length of `count` bytes, and rejects non-minimal encodings.
 fn long_length(count: usize, bytes: &[u8]) -> Option<(usize, &[u8])> {
     if count == 0 || count > LENGTH_BYTES_MAX {
         return None;

@@ -1,7 +1,7 @@
 //! Envelopes: the canonical block entry, the size that limits count, and the headers inside.
 //!
-//! An envelope is read field by field here rather than through prost, because a block stores it as it was
-//! received where that is canonical already, unknown fields included (`docs/spec/rules.md` §1, §4).
+//! Envelopes are parsed field by field rather than with prost, because a block stores an already canonical envelope
+//! exactly as received, including unknown fields (`docs/spec/rules.md` §1, §4).
 
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ const SIGNATURE_FIELD: u32 = 2;
 
 /// One block entry: the canonical bytes of an envelope and its size.
 ///
-/// Cheap to clone; the bytes usually are a slice of the message that brought them.
+/// Cheap to clone; the bytes are usually a slice of the received message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Envelope {
     entry: Bytes,
@@ -24,30 +24,30 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// Reads a received `common.Envelope` and lays it out canonically if it is not so already.
+    /// Parses a received `common.Envelope`, and re-encodes it if it is not canonical.
     pub fn from_received(received: Bytes) -> Result<Self, prost::DecodeError> {
         Ok(Fields::read(&received)?.into_envelope(received))
     }
 
-    /// The bytes that stand in a block.
+    /// Returns the bytes that are stored in a block.
     pub fn entry(&self) -> &Bytes {
         &self.entry
     }
 
-    /// Consumes it into the bytes that stand in a block.
+    /// Consumes the envelope and returns the bytes that are stored in a block.
     pub fn into_entry(self) -> Bytes {
         self.entry
     }
 
-    /// Size that all limits count: payload, signature and unknown fields, without the tags of the first two.
+    /// Returns the size that limits apply to: payload, signature and unknown fields, without the tags of the first two.
     pub fn size(&self) -> usize {
         self.size
     }
 }
 
-/// An envelope opened as far as routing and the filters need.
+/// An envelope decoded as far as routing and the filters require.
 ///
-/// The signature header stays encoded: an absent or broken one is judged by the filters, not here.
+/// The signature header stays encoded. The filters reject an absent or malformed one.
 #[derive(Clone, Debug)]
 pub struct Opened {
     pub envelope: Envelope,
@@ -62,15 +62,15 @@ pub struct Opened {
     pub data: Bytes,
 }
 
-/// Why an envelope cannot be opened. Every case is a bad request.
+/// An error opening an envelope. Every variant means a bad request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// The message is no envelope.
+    /// The message is not a valid envelope.
     #[error("envelope does not decode: {0}")]
     Envelope(prost::DecodeError),
     #[error("envelope has no payload")]
     NoPayload,
-    /// The payload is no `common.Payload`.
+    /// The payload is not a valid `common.Payload`.
     #[error("payload does not decode: {0}")]
     Payload(prost::DecodeError),
     /// The payload has no header.
@@ -79,7 +79,7 @@ pub enum OpenError {
     /// The header has no channel header.
     #[error("payload header has no channel header")]
     NoChannelHeader,
-    /// The channel header is no `common.ChannelHeader`.
+    /// The channel header is not a valid `common.ChannelHeader`.
     #[error("channel header does not decode: {0}")]
     ChannelHeader(prost::DecodeError),
 }
@@ -123,7 +123,7 @@ pub fn header_type(entry: &Bytes) -> Option<i32> {
         .map(|header| header.r#type)
 }
 
-/// Why bytes are no proper entry of a data block.
+/// The reason why bytes are not a valid entry of a data block.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EntryError {
     #[error("not an envelope: {0}")]
@@ -132,7 +132,7 @@ pub enum EntryError {
     NoPayload,
     #[error("signature is empty")]
     NoSignature,
-    /// Decoding and encoding would give other bytes.
+    /// Decoding and re-encoding would produce different bytes.
     #[error("encoding is not canonical")]
     NotCanonical,
 }
@@ -157,10 +157,11 @@ pub fn check_entry(entry: &Bytes) -> Result<(), EntryError> {
 struct Fields {
     payload: Bytes,
     signature: Bytes,
-    /// Where fields of other numbers or wire types are, in the order they came. Neighbours are one range, since an envelope may
-    /// have millions of them.
+    /// The byte ranges of unknown fields, in input order. Adjacent fields share one range, because an envelope may have
+    /// millions of them.
     unknown: Vec<Range<usize>>,
-    /// Whether the message already is: payload, signature, unknown fields, each known one once and minimal.
+    /// Whether the message is already canonical: payload, signature, then unknown fields, with each known field once
+    /// and minimally encoded.
     canonical: bool,
 }
 
@@ -261,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn other_layouts_are_laid_out_anew() {
+    fn non_canonical_envelopes_are_re_encoded() {
         let canonical = [0x0a, 1, b'p', 0x12, 1, b's', 0x1a, 1, b'u'];
         let cases: [&[u8]; 4] = [
             &[0x12, 1, b's', 0x0a, 1, b'p', 0x1a, 1, b'u'],
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn millions_of_unknown_fields_take_no_memory_each() {
+    fn many_unknown_fields_use_constant_memory() {
         let (payload, signature, unknown) = ([0x0a, 1, b'p'], [0x12, 1, b's'], [0x78, 1].repeat(1 << 20));
         let received = bytes(&[&unknown, &payload[..], &unknown, &signature[..]].concat());
         assert_eq!(Fields::read(&received).unwrap().unknown.len(), 2);
@@ -302,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn opening_names_what_is_missing() {
+    fn open_error_names_missing_part() {
         let channel_header = ChannelHeader {
             channel_id: "ch".into(),
             ..Default::default()

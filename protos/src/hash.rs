@@ -1,11 +1,11 @@
-//! SHA-256, by `aws-lc-rs`: on processors without SHA instructions it is half again as fast as the crate `sha2`.
+//! SHA-256 from `aws-lc-rs`, which is 50 % faster than the `sha2` crate on CPUs without SHA instructions.
 
 use aws_lc_rs::digest::{Context, SHA256};
 
 /// A SHA-256 hash.
 pub type Hash = [u8; 32];
 
-/// Hashes bytes that come in parts.
+/// An incremental SHA-256 hasher.
 #[derive(Clone)]
 pub struct Sha256(Context);
 

@@ -18,20 +18,20 @@ use crate::refusal::Refusal;
 use crate::source::Source;
 use crate::view::cluster::Findings;
 
-/// Configs in memory. Pages of old blocks need one or two.
+/// Maximum number of cached configs. A page of old blocks needs one or two.
 const CONFIGS_MAX: usize = 8;
-/// Timeout of requests that come before any node has answered.
+/// Timeout for requests that arrive before any node has responded.
 const FIRST_BLOCK_TIME_MAX: Duration = Duration::from_secs(6);
 
 #[derive(Debug)]
 pub(crate) struct App {
     pub(crate) source: Source,
-    /// The operations and admin listeners that are known.
+    /// The known operations and admin listeners.
     pub(crate) nodes: Vec<NodeAccess>,
     pub(crate) orderer_tls: Option<ClientTls>,
     pub(crate) live: watch::Sender<LiveState>,
     pub(crate) rate: Mutex<Rate>,
-    /// None until a node has answered.
+    /// `None` until a node has responded.
     pub(crate) index: RwLock<Option<Arc<TransactionIndex>>>,
     /// Cache by block number, most recently used last.
     configs: Mutex<VecDeque<(u64, Arc<Bundle>)>>,
@@ -56,7 +56,7 @@ impl App {
         }
     }
 
-    /// The state of the newest block, once a node has answered.
+    /// Returns the state of the newest block, waiting until a node has responded.
     pub(crate) async fn live(&self) -> Result<LiveState, Refusal> {
         let mut live = self.live.subscribe();
         let is_known = |live: &LiveState| live.height > 0 || live.error.is_some();
@@ -72,7 +72,7 @@ impl App {
     /// The active config after `block`.
     pub(crate) async fn config_after(&self, sealed: &SealedBlock) -> Result<ConfigAt, Refusal> {
         let decoded = sealed.decode().map_err(Refusal::unreadable)?;
-        // Genesis blocks need not name themselves.
+        // A genesis block need not reference itself as the last config.
         let named = match sealed.number().0 {
             0 => 0,
             _ => block::last_config(&decoded).map_err(Refusal::unreadable)?.0,
@@ -80,7 +80,7 @@ impl App {
         if named > sealed.number().0 {
             let number = sealed.number();
             return Err(Refusal::unreadable(format!(
-                "block {number} names a later block as its config"
+                "block {number} references a later block as its config"
             )));
         }
         self.config_in(named).await
@@ -105,7 +105,7 @@ impl App {
         self.config_after(&newest).await
     }
 
-    /// The config that block `number` brings.
+    /// Returns the config contained in block `number`.
     pub(crate) async fn config_in(&self, number: u64) -> Result<ConfigAt, Refusal> {
         let known = |configs: &VecDeque<ConfigAt>| configs.iter().find(|(at, _)| *at == number).cloned();
         if let Some(found) = known(&self.configs.lock()) {

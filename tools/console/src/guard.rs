@@ -1,14 +1,14 @@
-//! Who may ask.
+//! Access control for the console.
 //!
-//! The link that is printed has a token. It is answered with a cookie, so that the token leaves the address, and requests for
-//! data need this cookie. Other pages in the same browser cannot ask:
+//! The printed link contains a token. The token is exchanged for a cookie, which removes it from the URL, and data
+//! requests require this cookie. Other sites in the same browser cannot access the data:
 //!
-//! | they could | but |
+//! | attack | defence |
 //! |---|---|
-//! | send a request here | the cookie is not sent along, or `Sec-Fetch-Site` and `Origin` tell another page |
-//! | let a name of theirs point here | `Host` must be an IP address or a known name |
+//! | cross-site request | the cookie is not sent, or `Sec-Fetch-Site` and `Origin` reveal another site |
+//! | DNS rebinding | `Host` must be an IP address or a known name |
 //!
-//! The files of the page hold nothing secret, and need no cookie: so links to it work from everywhere.
+//! The static files contain no secrets and need no cookie, so links to the page work from any site.
 
 use std::net::IpAddr;
 
@@ -21,14 +21,14 @@ const NEW_LINK: &str = "open the link that `ordain console` printed when it last
 
 #[derive(Debug)]
 pub(crate) struct Guard {
-    /// SHA-256 of the token, so that comparing takes the same time for all wrong ones.
+    /// SHA-256 of the token, so that comparison time reveals nothing about it.
     token: [u8; 32],
-    /// Name of the cookie. It has the port, since cookies are shared by all ports of a host.
+    /// The cookie name. It includes the port, because cookies are shared by all ports of a host.
     cookie: String,
     is_tls: bool,
-    /// The host that the listener was given.
+    /// The configured listen host.
     host: String,
-    /// `host` or `host:port` of proxies in front.
+    /// The `host` or `host:port` of each reverse proxy.
     proxies: Vec<String>,
 }
 
@@ -64,7 +64,7 @@ impl Guard {
         ))
     }
 
-    /// Checks the name that the browser has used.
+    /// Checks the `Host` header.
     pub(crate) fn check_host(&self, headers: &HeaderMap) -> Result<(), Refusal> {
         let host = text(headers, "host").unwrap_or_default();
         let name = name_of(host);
@@ -84,7 +84,7 @@ impl Guard {
         ))
     }
 
-    /// Checks that the page itself asks, in a browser that has opened the link.
+    /// Checks that the request is same-origin and carries the session cookie.
     pub(crate) fn check_data_request(&self, headers: &HeaderMap) -> Result<(), Refusal> {
         let site = text(headers, "sec-fetch-site").unwrap_or("none");
         let is_own = text(headers, "origin").is_none_or(|origin| self.is_own(origin, headers));
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_others_let_point_here_are_refused() {
+    fn unknown_host_names_are_rejected() {
         for (host, is_known) in [
             ("127.0.0.1:8420", true),
             ("[::1]:8420", true),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn data_are_for_the_page_in_a_browser_with_the_cookie() {
+    fn data_requests_require_same_origin_and_cookie() {
         let (host, cookie) = (("host", "127.0.0.1:8420"), ("cookie", "a=b; console-8420=secret"));
         let own = ("origin", "http://127.0.0.1:8420");
         let check = |pairs: &[_]| {
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_token_of_this_start_is_exchanged() {
+    fn only_current_token_is_exchanged_for_cookie() {
         let cookie = guard().cookie_for("secret", "/").unwrap();
         assert!(cookie.contains("HttpOnly; SameSite=Strict"), "{cookie}");
         assert_eq!(

@@ -7,7 +7,7 @@
 //!                          live: newest block ───┘ events
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `source` | fetches blocks from the first node that has them, and caches them |
 //! | `live`, `events` | follow the newest block, fill the index, and notify browsers |
@@ -20,7 +20,7 @@
 //! The console is read-only. It treats all data from a channel as untrusted text of limited size.
 //! The user guide, with all routes, is `docs/operating/console.md`.
 
-// A module with parts is NAME/mod.rs.
+// Modules with submodules use NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 #![warn(missing_docs)]
 
@@ -58,7 +58,8 @@ use channels::Channels;
 use guard::Guard;
 use source::Source;
 
-/// Enough for the tabs of a few people. Each has one connection for events, and up to five for the rest.
+/// Enough for the browser tabs of a few users. Each tab uses one connection for events and up to five for other
+/// requests.
 const CONNECTIONS_MAX: usize = 256;
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -69,28 +70,28 @@ pub struct Options {
     pub connection: ConnectionFile,
     /// Service of these nodes: orderers or peers.
     pub service: DeliverService,
-    /// The operations and admin listeners of orderers, as far as they are known.
+    /// The known operations and admin listeners of the orderers.
     pub nodes: Vec<NodeAccess>,
-    /// To look at the TLS certificates of consenters.
+    /// TLS settings for inspecting the consenters' certificates.
     pub orderer_tls: Option<ClientTls>,
     /// Address of the page.
     pub listen: Listen,
-    /// Required if others than this machine can reach it.
+    /// TLS settings, required unless the listen address is a loopback address.
     pub tls: Option<ServerTls>,
-    /// Further names under which browsers reach it, such as that of a proxy in front.
+    /// Additional host names that browsers may use, such as that of a reverse proxy.
     pub names: Vec<String>,
-    /// The folder for the index of transactions, which may be lost.
+    /// The folder for the transaction index, which is rebuilt if lost.
     pub cache: PathBuf,
 }
 
-/// Why the console does not start.
+/// An error starting the console.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The connection file, or a file that it names, is invalid.
     #[error(transparent)]
     Connection(#[from] ConnectionFileError),
-    /// Others could read what the page shows, and its cookie.
-    #[error("{listen} can be reached from other machines, which needs TLS")]
+    /// The address is not a loopback address, so without TLS the page and its cookie could be intercepted.
+    #[error("{listen} is reachable from other machines, which needs TLS")]
     NeedsTls {
         /// The address to listen on.
         listen: Listen,
@@ -103,7 +104,7 @@ pub enum Error {
     Listen {
         /// The address.
         listen: Listen,
-        /// The system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -118,7 +119,7 @@ pub struct Console {
 }
 
 impl Console {
-    /// Reads all files and begins to listen. Connects to no node yet.
+    /// Reads all files and starts listening, without connecting to any node.
     pub async fn open(options: Options) -> Result<Self, Error> {
         let Options {
             connection,
@@ -174,7 +175,7 @@ impl Console {
         self.incoming.local_addr()
     }
 
-    /// Serves until the runtime ends.
+    /// Serves until the runtime shuts down.
     pub async fn run(self) {
         let following = live::run(Arc::clone(&self.channels.default), self.channels.cache.clone());
         let router = routes::router(self.channels, self.guard);

@@ -1,4 +1,4 @@
-//! Follows the newest block for the page's events, and fills the index beside it.
+//! Follows the newest block for the page's events, and fills the index concurrently.
 //!
 //! Both restart with the node that has the most blocks when a stream breaks or is silent for some seconds.
 
@@ -24,16 +24,16 @@ const STALE_TIME_MAX: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(1);
 /// Time window of the envelope rate.
 const RATE_TIME: Duration = Duration::from_mins(1);
-/// Bound on the blocks of the time window.
+/// Maximum number of blocks tracked in the time window.
 const RATE_BLOCKS_MAX: usize = 10_000;
 
 /// State that the page follows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LiveState {
     pub(crate) newest: Option<Arc<BlockLine>>,
-    /// 0 until a node has answered.
+    /// 0 until a node has responded.
     pub(crate) height: u64,
-    /// The node does not order the channel, nor does another one.
+    /// Whether no node is currently ordering the channel.
     pub(crate) is_stale: bool,
     /// Error of the source while there are no blocks.
     pub(crate) error: Option<String>,
@@ -42,13 +42,13 @@ pub(crate) struct LiveState {
     pub(crate) resets: u64,
 }
 
-/// Blocks `from` to `to`, without `to`, are in the index.
+/// The index contains the blocks in the half-open range `from..to`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct IndexProgress {
     pub(crate) from: u64,
     pub(crate) to: u64,
     pub(crate) height: u64,
-    /// Why it does not grow.
+    /// The reason why indexing has stalled.
     pub(crate) problem: Option<String>,
 }
 
@@ -77,7 +77,7 @@ impl Rate {
         self.blocks.push_back((now, envelopes));
     }
 
-    /// Envelopes a second, and the number of blocks that they were in; none at the beginning.
+    /// Returns the envelopes per second and the number of blocks in the window, or `None` during the first second.
     pub(crate) fn per_second(&mut self, now: Instant) -> Option<(f64, usize)> {
         let is_old = |at: &Instant| now.duration_since(*at) > RATE_TIME;
         while self.blocks.front().is_some_and(|(at, _)| is_old(at)) {
@@ -93,7 +93,7 @@ impl Rate {
     }
 }
 
-/// Never ends.
+/// Never returns.
 pub(crate) async fn run(app: Arc<App>, cache: PathBuf) {
     tokio::join!(follow(&app), index(&app, &cache));
 }
@@ -136,9 +136,9 @@ async fn is_replaced(app: &App, node: Tip) -> bool {
     head.is_ok_and(|head| hex::encode(head.hash()) != known.hash)
 }
 
-/// Receives new blocks until the stream ends. Returns whether there was any, or silence.
+/// Receives new blocks until the stream ends. Returns true if it received a block or timed out.
 async fn receive(app: &App, height: u64, newest: Tip) -> bool {
-    // Blocks that were missed meanwhile are left out: the page asks for them.
+    // Skip missed blocks: the page fetches them itself.
     let start = height.max(newest.height.saturating_sub(1));
     let seek = Seek {
         best_effort: !newest.is_fresh,
@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_of_the_last_minute() {
+    fn rate_covers_last_minute() {
         let begin = Instant::now();
         let at = |seconds| begin + Duration::from_secs(seconds);
         let mut rate = Rate {

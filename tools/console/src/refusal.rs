@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use logging::Excerpt;
 use serde_json::json;
 
-/// The answer to a request that is refused or has failed.
+/// The response to a rejected or failed request.
 #[derive(Debug)]
 pub(crate) struct Refusal {
     pub(crate) status: StatusCode,
@@ -27,12 +27,12 @@ impl Refusal {
         Self::new(StatusCode::NOT_FOUND, error, next)
     }
 
-    /// The request cannot be meant like this.
+    /// Creates an error for an invalid request.
     pub(crate) fn invalid(error: impl Into<String>, next: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, error, next)
     }
 
-    /// The node has sent something that cannot be read.
+    /// Creates an error for unreadable data from a node.
     pub(crate) fn unreadable(error: impl std::fmt::Display) -> Self {
         Self::new(
             StatusCode::BAD_GATEWAY,

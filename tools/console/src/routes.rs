@@ -28,11 +28,11 @@ use crate::page;
 use crate::refusal::Refusal;
 use crate::view::{block, blocks, changes, cluster, config, envelope, explain, search};
 
-/// Blocks in an answer, unless the request says so.
+/// Default number of blocks per response.
 const COUNT: usize = 50;
-/// Largest config update.
+/// Maximum size of a config update.
 const UPDATE_BYTES_MAX: usize = 10 << 20;
-/// Only files of the page itself, and no code in HTML, whatever a channel's text says.
+/// Allows only the page's own files and no inline scripts, regardless of the channel's content.
 const CONTENT_POLICY: &str =
     "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
@@ -80,7 +80,7 @@ pub(crate) fn router(channels: Arc<Channels>, guard: Arc<Guard>) -> Router {
         .with_state(channels)
 }
 
-/// Checks the host, exchanges the token of the link for a cookie, and adds the headers that all answers have.
+/// Checks the host, exchanges the link's token for a cookie, and adds the headers common to all responses.
 async fn check_host(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
     let checked = guard.check_host(request.headers());
     let token = token(&request).map(str::to_owned);
@@ -210,7 +210,7 @@ struct ListParameters {
 
 async fn block_list(Extension(app): Channel, query: Parameters<ListParameters>) -> Answer<blocks::BlockPage> {
     let query = parameters(query)?;
-    // Forms send empty texts for what is not chosen.
+    // Forms send empty strings for unselected filters.
     let chosen = |text: Option<String>| text.filter(|text| !text.is_empty());
     let filter = Filter {
         organization: chosen(query.organization),
@@ -285,7 +285,7 @@ async fn activity(Extension(app): Channel) -> Answer<blocks::Activity> {
     Ok(Json(blocks::activity(&app).await?))
 }
 
-/// Names have only letters, digits, dots and dashes.
+/// `name` must contain only letters, digits, dots and dashes.
 fn download(name: &str, content: Bytes) -> Response {
     let headers = [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
@@ -326,7 +326,7 @@ async fn explain_update(
     update: Result<Bytes, BytesRejection>,
 ) -> Answer<explain::Explanation> {
     let update = update.map_err(|error| {
-        let next = format!("config updates have {} MiB at most", UPDATE_BYTES_MAX >> 20);
+        let next = format!("config updates are limited to {} MiB", UPDATE_BYTES_MAX >> 20);
         Refusal::new(error.status(), error.body_text(), next)
     })?;
     Ok(Json(explain::explain(&app, update).await?))

@@ -1,4 +1,5 @@
-//! Blocks of the first node that has them. The last ones stay in memory, up to a number of bytes; older ones are fetched again.
+//! Fetches blocks from the first node that has them. Recent blocks are cached up to a size limit; older ones are
+//! fetched again.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,18 +22,19 @@ use crate::view::Signer;
 
 const CACHE_BYTES: usize = 32 << 20;
 const CACHE_BLOCKS: usize = 256;
-/// Blocks that are received at once: together with the cache, the two streams of `live` and what is made of a block, 200 MB.
+/// Maximum number of concurrent fetches. Together with the cache, the two `live` streams and the data derived from
+/// blocks, this bounds memory at 200 MB.
 const FETCHES_MAX: usize = 3;
-/// Longest time for a block.
+/// Timeout for fetching a block.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
-/// Longest time for all nodes to name their newest block.
+/// Timeout for all nodes to report their newest block.
 const SURVEY_TIME_MAX: Duration = Duration::from_secs(4);
 
 #[derive(Debug)]
 pub(crate) struct Source {
     nodes: BlockSource,
     pub(crate) service: DeliverService,
-    /// The organisation of the identity that reads.
+    /// The MSP id of the console's identity.
     pub(crate) msp_id: String,
     cache: Mutex<BlockCache>,
     fetches: Semaphore,
@@ -46,7 +48,7 @@ pub(crate) enum SourceError {
     #[error("block {number} was not found on {nodes}")]
     Missing {
         number: u64,
-        /// All that were asked, and why some did not answer.
+        /// The queried nodes, with the errors of those that did not respond.
         nodes: String,
     },
     #[error("no node delivers blocks: {0}")]
@@ -132,7 +134,7 @@ impl Source {
         self.block(number).await?.decode().map_err(Refusal::unreadable)
     }
 
-    /// Checks that no single node has forged `block`, together with the config that it is verified by, if the channel is of type BFT.
+    /// On a BFT channel, checks that no single node has forged `block` together with the config that verifies it.
     pub(crate) async fn confirm(&self, block: &SealedBlock) -> Result<(), ConfirmError> {
         let Some(client) = self.client.lock().clone() else {
             return Ok(());
@@ -159,7 +161,7 @@ impl Source {
         self.fetch_head(number).await
     }
 
-    /// The same, bypassing the cache.
+    /// Like [`head`](Self::head), but bypasses the cache.
     pub(crate) async fn fetch_head(&self, number: u64) -> Result<SealedBlock, SourceError> {
         let _permit = self.fetches.acquire().await;
         let head = self.stream(number, number, true).next().await;
@@ -219,7 +221,8 @@ impl Source {
         join_all(self.nodes.nodes_from(0).map(ask)).await
     }
 
-    /// Prefers the node with the most blocks of those that order the channel; at first the one that responds soonest.
+    /// Prefers the node with the most blocks among those that are ordering the channel. On the first call, prefers the
+    /// fastest to respond.
     pub(crate) async fn choose(&self, is_first: bool) -> Result<Tip, SourceError> {
         let grace = if is_first { Duration::ZERO } else { SURVEY_TIME_MAX };
         let best = self.nodes.best_tip(SURVEY_TIME_MAX, grace).await;
@@ -252,7 +255,7 @@ pub(crate) struct BlockRange<'a> {
 }
 
 impl BlockRange<'_> {
-    /// Block `number`, which must follow that of the previous call.
+    /// Returns block `number`, which must directly follow the previously requested block.
     pub(crate) async fn get(&mut self, number: u64) -> Result<SealedBlock, SourceError> {
         let open = || self.source.stream(number, self.last, false);
         let mut stream = self.stream.take().unwrap_or_else(open);
@@ -299,7 +302,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cache_has_the_last_used_blocks_up_to_its_size() {
+    fn cache_evicts_least_recently_used_blocks() {
         let mut cache = BlockCache::default();
         let data = Bytes::from(vec![7; CACHE_BYTES / 4]);
         for number in 0..4 {

@@ -1,4 +1,4 @@
-//! The whole API in this process, against recorded chains of Fabric's orderers.
+//! Tests the whole API in-process, against chains recorded from Fabric orderers.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -167,7 +167,7 @@ impl Browser {
         (hits, missing)
     }
 
-    /// Waits until the overview is like this.
+    /// Waits until the overview satisfies `is_reached`.
     async fn wait_for(&self, is_reached: impl Fn(&Value) -> bool) {
         let reached = async {
             while !is_reached(&self.get("/api/overview").await) {
@@ -198,7 +198,7 @@ async fn body(response: Response) -> Bytes {
 }
 
 #[tokio::test]
-async fn blocks_of_fabrics_orderers_are_shown_with_valid_links_data_and_signatures() {
+async fn fabric_blocks_show_valid_links_data_and_signatures() {
     for (channel, count) in [("raft-three", 5), ("bft-four", 4)] {
         let browser = Browser::open(channel, recorded(channel, count), Faults::default()).await;
         let overview = browser.get("/api/overview").await;
@@ -267,7 +267,7 @@ async fn blocks_and_transactions_are_found_and_filtered() {
 }
 
 #[tokio::test]
-async fn the_config_and_its_changes_are_told_in_words() {
+async fn config_and_changes_are_described() {
     let browser = Browser::open("raft-three", recorded("raft-three", 5), Faults::default()).await;
     let config = browser.get("/api/config").await;
     assert_eq!(
@@ -330,7 +330,7 @@ async fn hostile_blocks_are_shown_and_do_not_verify() {
 }
 
 #[tokio::test]
-async fn blocks_that_no_node_has_are_told_with_who_may_have_them() {
+async fn missing_block_error_suggests_other_sources() {
     let faults = Faults {
         deliver_status: Some(404),
         ..Faults::default()
@@ -342,7 +342,7 @@ async fn blocks_that_no_node_has_are_told_with_who_may_have_them() {
 }
 
 #[tokio::test]
-async fn new_blocks_come_as_events() {
+async fn new_blocks_are_sent_as_events() {
     let browser = Browser::open("raft-three", recorded("raft-three", 5), Faults::default()).await;
     let mut events = browser.ask("/api/events").await.into_body().into_data_stream();
     let told = async {
@@ -358,7 +358,7 @@ async fn new_blocks_come_as_events() {
 }
 
 #[tokio::test]
-async fn a_node_that_orders_again_counts_as_fresh_although_blocks_keep_coming() {
+async fn recovered_node_becomes_fresh_while_blocks_arrive() {
     let genesis = protos::block::next(BlockNumber(0), &[0; 32], vec![]);
     let blocks = vec![SealedBlock::seal(&genesis).unwrap()];
     let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
@@ -379,7 +379,7 @@ async fn a_node_that_orders_again_counts_as_fresh_although_blocks_keep_coming() 
 }
 
 #[tokio::test]
-async fn data_need_the_cookie_and_the_page_does_not() {
+async fn cookie_is_required_for_data_but_not_page() {
     let browser = Browser::open("raft-three", recorded("raft-three", 1), Faults::default()).await;
     let ask = async |request: Request<Body>| browser.router.clone().oneshot(request).await.unwrap();
     for path in [
@@ -422,7 +422,7 @@ async fn data_need_the_cookie_and_the_page_does_not() {
 }
 
 #[tokio::test]
-async fn a_console_for_other_machines_needs_tls() {
+async fn non_loopback_console_requires_tls() {
     let folder = tempfile::tempdir().unwrap();
     let options = Options {
         listen: Listen::parse("192.0.2.1:0").unwrap(),

@@ -1,4 +1,4 @@
-//! Arguments of the commands that make a network: `ordain network init` and `orderer quickstart`.
+//! Arguments of the commands that create a network: `ordain network init` and `orderer quickstart`.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +7,12 @@ use client::crypto::KeyType;
 
 use crate::network::ConsensusKind;
 
-/// How nodes order together.
+/// The consensus type of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ClusterConsensus {
     /// Raft: any minority of the nodes may fail.
     Etcdraft,
-    /// Byzantine fault tolerance: of 4 nodes one may fail or lie, of 7 two.
+    /// Byzantine fault tolerance: 4 nodes tolerate one faulty node, and 7 tolerate two.
     Bft,
 }
 
@@ -25,20 +25,20 @@ impl From<ClusterConsensus> for ConsensusKind {
     }
 }
 
-/// Capability that a new channel requires. Peers that do not know it cannot join.
+/// The capability that a new channel requires. Peers that do not support it cannot join.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ChannelCapability {
-    /// For peers of Fabric 2 and 3. All identities need P-256 keys, and the nodes cannot order with BFT.
+    /// For Fabric 2 and 3 peers. Requires P-256 keys for all identities, and does not support BFT.
     #[value(name = "V2_0")]
     V2_0,
-    /// For peers of Fabric 3.
+    /// For Fabric 3 peers.
     #[default]
     #[value(name = "V3_0")]
     V3_0,
 }
 
 impl ChannelCapability {
-    /// As a genesis profile has it.
+    /// Returns the capability names for a genesis profile.
     pub fn names(self) -> BTreeSet<String> {
         let name = match self {
             Self::V2_0 => "V2_0",
@@ -69,15 +69,15 @@ impl From<KeyArg> for KeyType {
 /// Key types of a new network's organisations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NetworkKeys {
-    /// Of the organisation that runs the nodes.
+    /// The key type of the orderer organisation.
     pub orderers: KeyType,
-    /// Of those that use the channel.
+    /// The key type of the client organisations.
     pub clients: KeyType,
 }
 
 impl NetworkKeys {
-    /// The requested type, as far as the consensus type accepts it. By default orderers get P-256 keys, which BFT requires, so
-    /// that a Raft channel can migrate later.
+    /// Uses the requested key type where the consensus type supports it. By default orderers get P-256 keys, which BFT
+    /// requires, so that a Raft channel can migrate later.
     pub fn new(consensus: ConsensusKind, asked: Option<KeyArg>) -> Self {
         if consensus == ConsensusKind::Bft {
             return Self {
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_of_bft_have_p256_keys_and_clients_what_was_asked_for() {
+    fn bft_orderers_use_p256_and_clients_requested_type() {
         let keys = |consensus, asked| {
             let keys = NetworkKeys::new(consensus, asked);
             (keys.orderers, keys.clients)

@@ -4,20 +4,20 @@
 //! ports ─► network: identities, genesis block, settings (orderer.yaml) ─► node: process, log ─► supervisor: restarts
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`arguments`] | `--consensus` and `--key` of the commands that make a network |
+//! | [`arguments`] | `--consensus` and `--key` of the commands that create a network |
 //! | [`ports`] | free loopback ports |
 //! | [`network`] | all files of a network |
-//! | [`members`] | a channel of several members, with what a program of each needs |
+//! | [`members`] | a multi-member channel, with the files for each member's applications |
 //! | [`settings`] | the `orderer.yaml` of a node |
-//! | [`node`] | the program `orderer` as a child process |
+//! | [`node`] | `orderer` as a child process |
 //! | [`supervisor`] | several nodes, which are restarted |
 //! | [`process`], [`log`] | any child process, and its log in a file |
-//! | [`program`], [`shell`] | where our other programs are, and how users call them |
+//! | [`program`], [`shell`] | locations and command lines of the other binaries |
 //! | [`quickstart`] | `orderer quickstart` |
 //!
-//! A process started here never outlives this one, and nothing waits without a limit.
+//! A process started here never outlives this one, and every wait has a timeout.
 
 pub mod arguments;
 pub mod log;

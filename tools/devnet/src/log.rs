@@ -15,8 +15,8 @@ pub struct Log {
 }
 
 impl Log {
-    /// Starts the log of another run at the end of `file`, which is created if necessary. The second value is the
-    /// output of the process.
+    /// Starts a new run's log at the end of `file`, creating the file if necessary. Also returns the handle for the
+    /// process's output.
     pub fn append(file: &Path) -> io::Result<(Self, File)> {
         let output = File::options().append(true).create(true).open(file)?;
         let log = Self {
@@ -81,7 +81,7 @@ pub struct LogWatcher {
 }
 
 impl LogWatcher {
-    /// Whether the log has the text by now.
+    /// Whether the log contains the text yet.
     pub fn is_found(&mut self) -> bool {
         // The file may be readable at the next call.
         let new = self.log.read_from(self.read).unwrap_or_default();
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_log_is_of_this_run_and_short() {
+    fn log_tail_is_bounded_and_from_current_run() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("orderer.log");
         fs::write(&path, "an earlier run\n").unwrap();
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_found_however_it_comes() {
+    fn text_is_found_across_partial_writes() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("orderer.log");
         fs::write(&path, "it serves\n").unwrap();

@@ -26,7 +26,7 @@ const BATCH_TIMEOUT: Duration = Duration::from_millis(50);
 pub struct MemberFiles {
     /// MSP id.
     pub name: String,
-    /// For the files of its programs.
+    /// The folder for the member's application files.
     pub folder: PathBuf,
     /// Connection file.
     pub connection: PathBuf,
@@ -45,7 +45,7 @@ pub fn make(folder: &Path, channel: &ChannelId, members: &[&str]) -> Result<Vec<
     make_with_nodes(folder, channel, members, 1)
 }
 
-/// The same with `nodes` nodes. Several of them use Raft, and each has a folder: `orderer1` and so on.
+/// Like [`make`], with `nodes` nodes. Several nodes use Raft, and each has its own folder: `orderer1` and so on.
 pub fn make_with_nodes(
     folder: &Path,
     channel: &ChannelId,
@@ -60,7 +60,7 @@ pub fn make_with_nodes(
     make_with_consensus(folder, channel, members, nodes, consensus)
 }
 
-/// The same with a choice of the consensus type.
+/// Like [`make_with_nodes`], with the given consensus type.
 pub fn make_with_consensus(
     folder: &Path,
     channel: &ChannelId,

@@ -66,7 +66,7 @@ impl fmt::Display for NodeSettings {
     Certificate: {tls}/server.crt
     RootCAs: [{tls}/ca.crt]
 {cluster}
-# Channels are joined and listed here. Only who shows a certificate of the orderers' organisation gets in.
+# The API for joining and listing channels. Requires a client certificate from the orderers' organisation.
 Admin:
   ListenAddress: {admin}
   TLS:
@@ -76,7 +76,7 @@ Admin:
     ClientAuthRequired: true
     ClientRootCAs: [{tls}/ca.crt]
 
-# Probes ask here: /healthz, /readyz. /metrics, /logspec and /readyz?verbose want such a certificate as well.
+# Serves the probes /healthz and /readyz. /metrics, /logspec and /readyz?verbose also require such a certificate.
 Operations:
   ListenAddress: {operations}
   TLS:
@@ -113,7 +113,7 @@ impl NodeSettings {
     }
 }
 
-/// In quotes where YAML might read something else than this text, such as a list in `[::1]:7053`.
+/// Quotes the text if YAML could misread it, for example `[::1]:7053` as a list.
 pub(crate) fn scalar(text: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.:".contains(letter);
     let begins_plain = text.starts_with(|first: char| first.is_ascii_alphanumeric());
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_yaml_would_read_as_something_else_is_quoted() {
+    fn ambiguous_yaml_scalars_are_quoted() {
         for plain in ["127.0.0.1:7053", "OrdererMSP", "o1.example.com"] {
             assert_eq!(scalar(plain), plain);
         }

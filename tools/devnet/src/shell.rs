@@ -1,4 +1,4 @@
-//! Paths in commands that are shown to be copied.
+//! Quotes paths for commands that users copy.
 
 use std::path::Path;
 

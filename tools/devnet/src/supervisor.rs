@@ -1,4 +1,4 @@
-//! Runs the nodes of a network, and restarts those that exit by themselves.
+//! Runs the nodes of a network, and restarts any that exit unexpectedly.
 //!
 //! ```text
 //! Control: kill, restart ──> Supervisor::run ──> the first unexpected exit       without an observer
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::node::{LogTail, Node, NodeError, UnexpectedExit};
 
-/// Long enough to see that the other nodes go on.
+/// Long enough to observe that the other nodes keep running.
 pub const RESTART_DELAY: Duration = Duration::from_secs(3);
 /// A shorter run counts as a failed start.
 const RUN_MIN: Duration = Duration::from_secs(5);
@@ -37,21 +37,21 @@ struct SupervisedNode {
     folder: PathBuf,
     state: State,
     started_at: Instant,
-    /// Consecutive ones.
+    /// The number of consecutive failed starts.
     failed_starts: u32,
 }
 
 enum State {
     Running(Node),
-    /// By [`Control::kill`], until [`Control::restart`].
+    /// Killed by [`Control::kill`], and down until [`Control::restart`].
     Killed,
-    /// Exited by itself.
+    /// Exited unexpectedly, and will be restarted at this time.
     RestartAt(Instant),
-    /// Given up.
+    /// Permanently down after repeated failures.
     Down,
 }
 
-/// Resolves when a node serves.
+/// Resolves when a node is ready.
 pub type Ready = BoxFuture<'static, Result<(), NodeError>>;
 
 pub struct RestartedNode {
@@ -59,16 +59,16 @@ pub struct RestartedNode {
     pub ready: Ready,
 }
 
-/// A node that exited by itself, and its restarts.
+/// An event about an unexpected exit or a restart.
 #[derive(Debug)]
 pub enum Event<'a> {
-    /// It will be restarted after [`RESTART_DELAY`].
+    /// The node will be restarted after [`RESTART_DELAY`].
     Exited(&'a UnexpectedExit),
     Recovered {
         name: &'a str,
         process_id: Option<u32>,
     },
-    /// It is not restarted any more.
+    /// The node will not be restarted again.
     GivenUp {
         name: &'a str,
         reason: String,
@@ -77,7 +77,7 @@ pub enum Event<'a> {
     },
 }
 
-/// Receives the events of nodes that exit by themselves.
+/// Receives events about nodes that exit unexpectedly.
 pub type Observer = Arc<dyn Fn(Event<'_>) + Send + Sync>;
 
 enum Request {
@@ -128,7 +128,7 @@ impl Supervisor {
         running.map(|node| node.and_then(Node::process_id))
     }
 
-    /// Resolves when all nodes serve.
+    /// Resolves when all nodes are ready.
     pub fn ready(&self) -> Ready {
         let running = self.nodes.iter().filter_map(SupervisedNode::running);
         let all = try_join_all(running.map(Node::ready));
@@ -140,8 +140,8 @@ impl Supervisor {
         self.control.clone()
     }
 
-    /// Returns when a node exits by itself. With an `observer`, nodes of a cluster are restarted instead, until a
-    /// majority is down.
+    /// Returns when a node exits unexpectedly. With an `observer`, the nodes of a cluster are restarted instead, until
+    /// a majority is down.
     pub async fn run(&mut self, observer: Option<&Observer>) -> NodeError {
         loop {
             match self.input().await {
@@ -266,7 +266,7 @@ impl SupervisedNode {
             observer(Event::GivenUp {
                 name: &exit.name,
                 reason: format!(
-                    "it ended {FAILED_STARTS_MAX} times right after its start, at last with {status}"
+                    "it exited {FAILED_STARTS_MAX} times right after starting, most recently with {status}"
                 ),
                 log: Some(&exit.log),
             });
@@ -280,7 +280,7 @@ impl SupervisedNode {
             Ok(RestartedNode { process_id, ready }) => {
                 let name = self.name.clone();
                 tokio::spawn(async move {
-                    // `run` notices an exit before that.
+                    // `run` detects an exit before the node is ready.
                     if ready.await.is_ok() {
                         let name = &name;
                         observer(Event::Recovered { name, process_id });
@@ -309,7 +309,7 @@ fn failed_starts(before: u32, run: Duration) -> u32 {
 pub struct Control(mpsc::Sender<Request>);
 
 #[derive(Debug, thiserror::Error)]
-#[error("the nodes are not watched any more")]
+#[error("the node supervisor has stopped")]
 pub struct Stopped;
 
 impl Control {
@@ -334,7 +334,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_failed_starts_in_a_row_count() {
+    fn only_consecutive_failed_starts_count() {
         let after = |runs: &[u64]| {
             let runs = runs.iter().copied().map(Duration::from_secs);
             runs.fold(0, failed_starts)

@@ -1,6 +1,7 @@
 //! `google.protobuf.Any`: a message and its type, in the standard JSON mapping.
 //!
-//! What it holds is shown plainly. Types that have a JSON form of their own stand in a member `value`.
+//! The contained message is shown without decoding opaque fields. Types with a special JSON form are wrapped in a
+//! `value` member.
 
 use std::collections::BTreeMap;
 

@@ -1,21 +1,21 @@
-//! Bytes as text.
+//! Base64 encoding of bytes fields.
 
 use base64::Engine as _;
 use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
 use base64::engine::{DecodePaddingMode, general_purpose};
 
-/// Padding may be there or not, as in what other tools write.
+/// Padding is optional, because other tools may omit it.
 const READING: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_padding_mode(DecodePaddingMode::Indifferent)
     .with_decode_allow_trailing_bits(true);
 
-/// In the standard alphabet with padding.
+/// Encodes with the standard alphabet and padding.
 pub(super) fn encode(bytes: &[u8]) -> String {
     general_purpose::STANDARD.encode(bytes)
 }
 
-/// In either alphabet, but not in both; line breaks do not count.
+/// Decodes either the standard or the URL-safe alphabet, but not a mix. Ignores line breaks.
 pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
     let alphabet = if text.contains(['-', '_']) {
         &URL_SAFE

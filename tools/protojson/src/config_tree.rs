@@ -1,6 +1,6 @@
-//! Which groups and values a channel's config has, and what the values hold (`docs/spec/tools.md` §3.2).
+//! The groups and values of a channel config, and the message type of each value (`docs/spec/tools.md` §3.2).
 
-/// Which group of a channel's config it is.
+/// The kind of a group in a channel config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GroupKind {
     Channel,
@@ -14,7 +14,7 @@ pub(super) enum GroupKind {
 }
 
 impl GroupKind {
-    /// What the sub-group `name` is; nothing when there can be none.
+    /// Returns the kind of the sub-group `name`, or `None` if no such sub-group is allowed.
     pub(super) fn group(self, name: &str) -> Option<Self> {
         Some(match (self, name) {
             (Self::Channel, "Orderer") => Self::Orderer,
@@ -28,7 +28,7 @@ impl GroupKind {
         })
     }
 
-    /// The message that the value `name` holds; nothing when it is not known here.
+    /// Returns the message type of the value `name`, or `None` if it is unknown in this group.
     pub(super) fn value(self, name: &str) -> Option<&'static str> {
         Some(match (self, name) {
             (Self::Channel, "HashingAlgorithm") => "common.HashingAlgorithm",

@@ -1,9 +1,9 @@
-//! How deep a message may go.
+//! Limits on message nesting.
 
 use super::error::Reason;
 use super::{DEPTH_MAX, LAYER_DEPTH_MAX};
 
-/// What is left on the way down. A layer is what one run of a protobuf reader sees: opaque bytes begin a new one.
+/// The remaining nesting depth. A layer is the input of one protobuf decoder run; opaque bytes start a new layer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Depth {
     all: usize,
@@ -11,7 +11,7 @@ pub(super) struct Depth {
 }
 
 impl Depth {
-    /// At the root.
+    /// Returns the depth available at the root.
     pub(super) fn full() -> Self {
         Self {
             all: DEPTH_MAX,
@@ -19,12 +19,12 @@ impl Depth {
         }
     }
 
-    /// The number of messages around this one.
+    /// Returns the number of enclosing messages.
     pub(super) fn level(self) -> usize {
         DEPTH_MAX - self.all
     }
 
-    /// One message further down, in the same layer.
+    /// Descends into a nested message in the same layer.
     pub(super) fn below(self) -> Result<Self, Reason> {
         Ok(Self {
             all: self.all.checked_sub(1).ok_or(Reason::TooDeep)?,
@@ -32,7 +32,7 @@ impl Depth {
         })
     }
 
-    /// In a message that lies in a field's bytes.
+    /// Descends into a message that is serialized in a bytes field.
     pub(super) fn inside(self) -> Result<Self, Reason> {
         Ok(Self {
             all: self.all.checked_sub(1).ok_or(Reason::TooDeep)?,

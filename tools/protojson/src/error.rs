@@ -1,4 +1,4 @@
-//! Why a message cannot be shown as JSON, or JSON not be read as a message.
+//! Errors converting between messages and JSON.
 
 use std::fmt;
 
@@ -6,10 +6,10 @@ use yaml::blanks;
 
 use super::{DEPTH_MAX, TEXT_DEPTH_MAX};
 
-/// Longest piece of the input that a message repeats, in characters.
+/// Maximum number of input characters quoted in an error message.
 const REPEATED_MAX: usize = 100;
 
-/// A piece of the input, as a message repeats it.
+/// Truncates input for quoting in an error message.
 pub(super) fn shortened(text: &str) -> String {
     let end = text.char_indices().nth(REPEATED_MAX);
     match end.and_then(|(end, _)| text.get(..end)) {
@@ -18,43 +18,43 @@ pub(super) fn shortened(text: &str) -> String {
     }
 }
 
-/// A refusal, with the place it is about.
+/// A conversion error, with its location.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JsonError {
     /// No message has this name.
     #[error("unknown message type {name}")]
     UnknownType {
-        /// The name that was asked for.
+        /// The requested name.
         name: String,
     },
-    /// The name is that of an enum.
+    /// The name refers to an enum.
     #[error("{name} is an enum, not a message type")]
     EnumType {
-        /// The name that was asked for.
+        /// The requested name.
         name: String,
     },
-    /// The text is no JSON.
+    /// The input is not valid JSON.
     #[error("line {line}, column {column}: {reason}")]
     Syntax {
-        /// From 1.
+        /// The line, starting at 1.
         line: usize,
-        /// From 1, in characters.
+        /// The column in characters, starting at 1.
         column: usize,
-        /// What is wrong there.
+        /// The cause of the error.
         reason: SyntaxError,
     },
-    /// A member of the document, or a field of the message.
+    /// A JSON member or message field is invalid.
     #[error("{path}: {reason}")]
     Member {
-        /// Where.
+        /// The location of the error.
         path: MemberPath,
-        /// What is wrong with it.
+        /// The cause of the error.
         reason: Reason,
     },
 }
 
 impl JsonError {
-    /// The same error, seen from one level further up.
+    /// Prepends `name` to the error's path.
     pub(super) fn below(mut self, name: &str) -> Self {
         if let Self::Member { path, .. } = &mut self {
             path.0.push(shortened(name));
@@ -72,10 +72,10 @@ impl From<Reason> for JsonError {
     }
 }
 
-/// Names of members from the root down, written like `/payload/header/channel_header`.
+/// The path of a member from the root, formatted like `/payload/header/channel_header`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberPath(
-    /// The innermost first: the path is put together on the way out.
+    /// Innermost name first, because the path is built as the error propagates.
     Vec<String>,
 );
 
@@ -88,127 +88,127 @@ impl fmt::Display for MemberPath {
     }
 }
 
-/// Why a text is no JSON.
+/// A JSON syntax error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SyntaxError {
-    /// It ends too early.
-    #[error("the text ends within a value")]
+    /// The input ends prematurely.
+    #[error("unexpected end of input")]
     End,
-    /// Something else is wanted here.
+    /// A different token was expected.
     #[error("expected {0}")]
     Expected(&'static str),
-    /// Something that only looks like a space.
-    #[error("this is {}", blanks::described(*.0))]
+    /// A character that looks like a space but is not JSON whitespace.
+    #[error("unexpected character: {}", blanks::described(*.0))]
     Blank(char),
-    /// No number.
-    #[error("this is not a valid number")]
+    /// An invalid number.
+    #[error("invalid number")]
     Number,
-    /// A backslash and something that may not follow it.
-    #[error("this is not a valid escape sequence")]
+    /// An invalid escape sequence.
+    #[error("invalid escape sequence")]
     Escape,
-    /// A character below U+0020 in a text.
+    /// An unescaped character below U+0020 in a string.
     #[error("control characters must be escaped")]
     Control,
-    /// Lists and objects in each other, deeper than anything a message has.
+    /// Lists and objects are nested deeper than any message requires.
     #[error("nested deeper than {TEXT_DEPTH_MAX}")]
     TooDeep,
 }
 
-/// What is wrong with a member or field.
+/// The reason why a member or field is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
-    /// The bytes are not those of a message.
+    /// The bytes are not a valid message.
     #[error("not a {type_name}: {source}")]
     NotProtobuf {
-        /// The message that should be there.
+        /// The expected message type.
         type_name: String,
-        /// What is wrong with the bytes.
+        /// The decoding error.
         source: prost::DecodeError,
     },
-    /// Messages within messages beyond what anybody reads.
+    /// Messages are nested too deeply.
     #[error("messages are nested deeper than {DEPTH_MAX}")]
     TooDeep,
     /// The header names a type whose data has no known message.
     #[error("data of header type {0} has no known message")]
     PayloadType(i32),
-    /// The header is what says which message the data is.
+    /// The header, which determines the type of the data, is missing.
     #[error("data without a header has no known message")]
     NoHeader,
     /// Only endorser transactions have a known extension.
-    #[error("an extension is known for endorser transactions (type 3) only, this is type {0}")]
+    #[error("extensions are supported only for endorser transactions (type 3), got type {0}")]
     Extension(i32),
-    /// A policy of a type without known content.
+    /// A policy has an unknown type.
     #[error("a policy of type {0} has no known content")]
     PolicyType(i32),
-    /// An MSP of a type without known content.
+    /// An MSP has an unknown type.
     #[error("an MSP of type {0} has no known config")]
     MspType(i32),
-    /// A principal of a class without known content.
+    /// A principal has an unknown classification.
     #[error("a principal of class {0} has no known content")]
     PrincipalClass(String),
     /// A read-write set of an unknown model.
     #[error("data model {0} is not known")]
     DataModel(i32),
-    /// A config value that has no meaning at its place.
+    /// A config value is unknown in its group.
     #[error("no config value of this name is known here")]
     UnknownValue,
-    /// A config group that has no meaning at its place.
+    /// A config group is unknown in its parent group.
     #[error("no config group of this name is known here")]
     UnknownGroup,
     /// A map whose entries have no known meaning.
     #[error("no entry is known here")]
     UnknownEntry,
-    /// A time that cannot be written.
-    #[error("{seconds} s and {nanos} ns is not a time of the years 1 to 9999")]
+    /// A timestamp is out of range.
+    #[error("timestamp of {seconds} s and {nanos} ns is outside the years 1 to 9999")]
     Time {
-        /// Since 1970.
+        /// Seconds since the Unix epoch.
         seconds: i64,
-        /// Of the second.
+        /// Nanoseconds within the second.
         nanos: i32,
     },
     /// The message has no such field.
     #[error("{type_name} has no such field")]
     UnknownField {
-        /// The message.
+        /// The message type.
         type_name: String,
     },
-    /// Two members stand for one field.
+    /// Two members refer to the same field.
     #[error("this field is given twice, under both of its names")]
     Twice,
-    /// Two members of which only one may be there.
-    #[error("{0} is given too, and only one of them can be")]
+    /// Two members of the same oneof are set.
+    #[error("conflicts with {0}: only one of them can be set")]
     OneOf(String),
-    /// Another kind of JSON value is wanted.
+    /// The JSON value has the wrong type.
     #[error("expected {expected}, got {got}")]
     Expected {
-        /// What the field takes.
+        /// The type that the field accepts.
         expected: &'static str,
-        /// What is there.
+        /// The actual value.
         got: String,
     },
-    /// A number that is none, or does not fit.
+    /// A number is invalid or out of range.
     #[error("{got} is not a {expected}")]
     Number {
-        /// What the field takes.
+        /// The range that the field accepts.
         expected: &'static str,
-        /// What is there.
+        /// The actual value.
         got: String,
     },
     /// An enum has no such name.
     #[error("{got:?} is not one of {expected}")]
     EnumName {
-        /// All its names.
+        /// The enum's valid names.
         expected: String,
-        /// What is there.
+        /// The actual value.
         got: String,
     },
-    /// Bytes are written as base64.
+    /// A bytes field is not valid base64.
     #[error("{0:?} is not valid base64")]
     Base64(String),
-    /// Times are written in RFC 3339.
+    /// A timestamp is not valid RFC 3339.
     #[error("{0:?} is not a time such as 2026-03-01T01:02:03.5Z")]
     Timestamp(String),
-    /// Fields of a kind that no message of ours has.
+    /// The field is of a kind that no Ordain message uses.
     #[error("fields of this kind are not supported")]
     Unsupported,
 }

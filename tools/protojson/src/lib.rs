@@ -7,19 +7,19 @@
 //!                  schema: descriptors; opaque, config_tree: what lies in bytes
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `schema` | the messages that have a JSON form, by name |
-//! | `opaque` | the bytes fields that hold a message, and which |
+//! | `opaque` | the bytes fields that contain a message, and its type |
 //! | `config_tree` | the groups and values of a channel's config |
-//! | `show`, `read` | a message as JSON, and back |
-//! | `wire` | a message as bytes, in the one encoding that config updates compare |
-//! | `text` | JSON texts |
-//! | `number`, `base64`, `timestamp`, `any` | values with rules of their own |
+//! | `show`, `read` | conversion of a message to JSON, and back |
+//! | `wire` | the canonical encoding, which config updates compare |
+//! | `text` | JSON parsing and formatting |
+//! | `number`, `base64`, `timestamp`, `any` | values with special JSON forms |
 //! | `depth`, `limits` | limits on nesting and on memory |
 //!
-//! Everything is driven by the descriptors of the messages; none is known by hand but those in `opaque` and
-//! `config_tree`. Nothing here trusts its input: depth is bounded, and every refusal names its place.
+//! Conversions are driven by the message descriptors; only `opaque` and `config_tree` name specific messages. All input
+//! is untrusted: depth is bounded, and every error gives its location.
 //!
 //! Decoding a block and encoding it again does not restore its data bytes (map order, unknown fields), so its
 //! signatures and data hash break. Source: `docs/spec/tools.md` §3.
@@ -57,35 +57,35 @@ use show::Show;
 pub use error::{JsonError, MemberPath, Reason, SyntaxError};
 pub use schema::type_names;
 
-/// Most messages within messages, counted through opaque fields. The deepest block has a tenth of it.
+/// Maximum message nesting, including through opaque fields. The deepest real block needs a tenth of this.
 pub const DEPTH_MAX: usize = 200;
 
-/// Most messages within messages in one run of bytes; what goes deeper is refused by every reader of ours.
+/// Maximum message nesting within one serialized message. All of Ordain's decoders reject anything deeper.
 const LAYER_DEPTH_MAX: usize = 100;
 
-/// Most lists and objects within each other in a text: each message may stand in one more.
+/// Maximum nesting of JSON lists and objects. Each message may be wrapped in one list or map.
 const TEXT_DEPTH_MAX: usize = 2 * DEPTH_MAX + 2;
 
-/// How strictly content must be what its place says.
+/// Controls how strictly content must match its expected type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// Shows opaque content that is not what its place says (or has no known message there) as base64, and takes
-    /// base64 in its place. Unknown groups of a config are shown too, with their values as base64.
+    /// Shows opaque content of an unexpected or unknown type as base64, and accepts base64 in its place. Unknown config
+    /// groups are also shown, with their values as base64.
     ///
-    /// Off, one such entry refuses the whole message.
+    /// If false, one such entry fails the whole conversion.
     pub lenient: bool,
 }
 
-/// Which of the two kinds of organisation a group is.
+/// The kind of an organisation's config group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Organisation {
-    /// One that runs orderers: values `MSP`, `Endpoints`.
+    /// An orderer organisation, with the values `MSP` and `Endpoints`.
     Orderer,
-    /// One that uses the channel: values `MSP`, `AnchorPeers`.
+    /// An application organisation, with the values `MSP` and `AnchorPeers`.
     Application,
 }
 
-/// Shows the message of type `type_name` (a full name, such as `common.Block`) that `bytes` hold.
+/// Converts `bytes` to JSON as a message of type `type_name` (a full name, such as `common.Block`).
 ///
 /// The text ends with one line break. Unknown fields are left out.
 pub fn decode(type_name: &str, bytes: &[u8], options: Options) -> Result<String, JsonError> {
@@ -104,7 +104,7 @@ pub fn encode(type_name: &str, json: &str, options: Options) -> Result<Vec<u8>, 
     Ok(wire::encode(&message)?)
 }
 
-/// Shows an organisation's group, its values decoded.
+/// Converts an organisation's group to JSON, with its values decoded.
 pub fn group(group: &ConfigGroup, organisation: Organisation) -> Result<String, JsonError> {
     let group_kind = match organisation {
         Organisation::Orderer => GroupKind::OrdererOrg,
@@ -119,7 +119,7 @@ pub fn group(group: &ConfigGroup, organisation: Organisation) -> Result<String, 
 }
 
 impl Options {
-    /// How the entry `key` of a map is looked at.
+    /// Returns the view for the map entry `key`.
     fn entry_view(self, map: FieldView, key: &str) -> Result<View, Reason> {
         match map {
             FieldView::Is(view) => Ok(view),

@@ -8,9 +8,9 @@ use protos::limits::{LIST_ELEMENTS_FLOOR, LimitError, fields};
 use super::LAYER_DEPTH_MAX;
 use super::error::Reason;
 
-/// The most values in a JSON text. A config has about 200 for each organisation.
+/// Maximum number of values in a JSON document. A config has about 200 per organisation.
 pub(super) const VALUES_MAX: usize = 1_000_000;
-/// The error for more values, which can only hold a fixed text.
+/// The error text for too many values, which must be a static string.
 pub(super) const VALUES_EXPECTED: &str = "at most 1000000 values in the whole text";
 
 /// Beyond [`LIST_ELEMENTS_FLOOR`], a message needs this many bytes for each field. A signed envelope is larger.

@@ -1,15 +1,15 @@
-//! Whole numbers, as JSON numbers or texts.
+//! Parses integers from JSON numbers or strings.
 //!
-//! `5.0` and `"1e2"` are whole numbers too; they are read digit by digit, since a float would lose some.
+//! `5.0` and `"1e2"` are also integers. They are parsed digit by digit, because a float would lose precision.
 
 use super::error::{JsonError, Reason};
 use super::read::expected;
 use super::text::{Json, number_length};
 
-/// No field takes a number of more digits; what is longer is refused before it is worked on.
+/// No field accepts more digits. Longer numbers are rejected before any arithmetic.
 const DIGITS_MAX: i64 = 25;
 
-/// Reads a number that fits `T`; `wanted` says in words what does.
+/// Parses a number that fits in `T`. `wanted` describes the valid range for error messages.
 pub(super) fn read<T: TryFrom<i128>>(json: &Json, wanted: &'static str) -> Result<T, JsonError> {
     let (Json::Number(text) | Json::Text(text)) = json else {
         return Err(expected("a number", json));
@@ -21,7 +21,7 @@ pub(super) fn read<T: TryFrom<i128>>(json: &Json, wanted: &'static str) -> Resul
     })
 }
 
-/// The whole number that `text` writes; nothing when it is none, or one that nothing takes.
+/// Parses `text` as an integer. Returns `None` if it is not an integer or is too large for any field.
 fn whole(text: &str) -> Option<i128> {
     if number_length(text)? != text.len() {
         return None;
@@ -36,7 +36,7 @@ fn whole(text: &str) -> Option<i128> {
     if significant.is_empty() {
         return Some(0);
     }
-    // How many zeros stand between the last significant digit and the decimal point.
+    // Count the zeros between the last significant digit and the decimal point.
     let trailing = all.len() - all.trim_end_matches('0').len();
     let zeros = exponent_value(exponent)?
         .checked_add(i64::try_from(trailing).ok()?)?
@@ -53,7 +53,7 @@ fn whole(text: &str) -> Option<i128> {
         .checked_mul(sign)
 }
 
-/// An exponent; nothing when it is beyond everything that digits could make up for.
+/// Parses an exponent. Returns `None` if it is too large to yield a valid integer.
 fn exponent_value(text: &str) -> Option<i64> {
     text.strip_prefix('+').unwrap_or(text).parse().ok()
 }
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_numbers_are_read_in_every_form() {
+    fn integers_are_parsed_in_all_notations() {
         for (text, number) in [
             ("5", 5),
             ("5.0", 5),
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn other_numbers_and_texts_are_refused() {
+    fn non_integers_are_rejected() {
         for text in [
             "5.5",
             "1e-1",
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_range_is_that_of_the_field() {
+    fn range_depends_on_field_type() {
         let number = |text: &str| Json::Number(text.to_owned());
         assert_eq!(read::<u32>(&number("4294967295"), "number"), Ok(u32::MAX));
         assert!(read::<u32>(&number("4294967296"), "number").is_err());

@@ -1,7 +1,7 @@
-//! What lies in bytes: the fields that are shown as the message they hold.
+//! Opaque fields: bytes fields that are shown as the message they contain.
 //!
-//! A [`View`] says how the fields of a message are looked at; [`View::field`] says it for one field. Which message
-//! lies in an opaque field may depend on the fields beside it: [`View::held`]. Source: `docs/spec/tools.md` §3.2.
+//! A [`View`] determines how a message's fields are interpreted, and [`View::field`] resolves it for one field. The
+//! type of an opaque field may depend on its sibling fields; see [`View::held`]. Source: `docs/spec/tools.md` §3.2.
 
 use prost_reflect::{DynamicMessage, FieldDescriptor, Value};
 use protos::wire::common::HeaderType;
@@ -12,49 +12,49 @@ use super::config_tree::GroupKind;
 use super::error::Reason;
 use super::schema::EMPTY;
 
-/// How the fields of a message are looked at.
+/// Determines how the fields of a message are interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum View {
-    /// Bytes are bytes, here and below.
+    /// Bytes fields are not decoded, here or in nested messages.
     Plain,
-    /// Fields that hold messages are shown as those.
+    /// Opaque fields are decoded as messages.
     Open,
-    /// A config group at a place of a channel's config.
+    /// A config group of this kind.
     Group(GroupKind),
-    /// A config value: the message it holds, if its name is known at its place.
+    /// A config value, with its message type if its name is known in its group.
     Value(Option<&'static str>),
     /// The changes of one namespace, in a read-write set of this data model.
     Namespace(i32),
 }
 
-/// How one field is looked at.
+/// Determines how one field is interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FieldView {
-    /// As it is; messages in it so.
+    /// An ordinary field, whose nested messages use this view.
     Is(View),
-    /// Bytes that hold a message: [`View::held`] says which.
+    /// Bytes that contain a message, whose type [`View::held`] returns.
     Holds,
-    /// Sub-groups of a config group: the key decides.
+    /// The sub-groups of a config group, interpreted by key.
     Groups(GroupKind),
-    /// Values of a config group: the key decides.
+    /// The values of a config group, interpreted by key.
     Values(GroupKind),
-    /// A map whose every entry is unknown.
+    /// A map whose entries are all unknown.
     Unknown,
 }
 
-/// The message that a field holds.
+/// The message type of an opaque field.
 enum NestedType {
-    /// This one.
+    /// A fixed type.
     Always(&'static str),
-    /// The fields beside it say which.
+    /// A type determined by the sibling fields.
     BySiblings(fn(&DynamicMessage) -> Result<&'static str, Reason>),
 }
 
-/// A message in the reference's definition; bytes in ours, so that they stay as they came. It is shown as a message also
-/// where bytes are bytes.
+/// A field that Fabric defines as a message, and Ordain as bytes to preserve the original encoding. It is shown as a
+/// message even in the plain view.
 const KEPT: &str = "orderer.SubmitRequest.payload";
 
-/// All fields that hold a message, wherever their message stands.
+/// All opaque fields whose type does not depend on the location of their message.
 const HOLDING: &[(&str, NestedType)] = &[
     ("common.Envelope.payload", NestedType::Always("common.Payload")),
     ("common.Payload.data", NestedType::BySiblings(payload_data)),
@@ -126,7 +126,7 @@ const HOLDING: &[(&str, NestedType)] = &[
 ];
 
 impl View {
-    /// How `field` of `message` is looked at.
+    /// Returns the view for `field` of `message`.
     pub(super) fn field(self, message: &DynamicMessage, field: &FieldDescriptor) -> FieldView {
         if self == Self::Plain && field.full_name() == KEPT {
             return FieldView::Holds;
@@ -151,7 +151,7 @@ impl View {
         }
     }
 
-    /// How the message in a field that holds one is looked at.
+    /// Returns the view for the message inside an opaque field.
     pub(super) fn inside(self) -> Self {
         match self {
             Self::Plain => Self::Plain,
@@ -159,7 +159,7 @@ impl View {
         }
     }
 
-    /// Which message `field` of `message` holds, by the fields beside it.
+    /// Returns the message type in `field` of `message`, based on the sibling fields.
     pub(super) fn held(
         self,
         message: &DynamicMessage,
@@ -198,7 +198,7 @@ fn payload_data(payload: &DynamicMessage) -> Result<&'static str, Reason> {
     }
 }
 
-/// The type in a header's channel header, which is bytes.
+/// Returns the type in a header's serialized channel header.
 fn channel_header_type(header: &DynamicMessage) -> Result<i32, Reason> {
     use prost::Message as _;
     use protos::wire::common::ChannelHeader;
@@ -251,10 +251,10 @@ fn msp(config: &DynamicMessage) -> Result<&'static str, Reason> {
     }
 }
 
-/// Metadata of another consensus is shown as an empty message, whatever it holds.
+/// Metadata of any other consensus type is shown as an empty message, regardless of its content.
 #[expect(
     clippy::unnecessary_wraps,
-    reason = "one of a table of functions, and the others may refuse"
+    reason = "must match the signature of the fallible functions in the table"
 )]
 fn consensus_metadata(consensus: &DynamicMessage) -> Result<&'static str, Reason> {
     let kind = consensus.get_field_by_name("type");
@@ -265,7 +265,7 @@ fn consensus_metadata(consensus: &DynamicMessage) -> Result<&'static str, Reason
     }
 }
 
-/// A field that is a number or an enum; 0 when it is unset.
+/// Returns the value of an integer or enum field, or 0 if it is unset.
 fn number(message: &DynamicMessage, field: &str) -> i32 {
     let value = message.get_field_by_name(field);
     let value = value.as_deref();
@@ -279,7 +279,7 @@ mod tests {
     use crate::schema;
 
     #[test]
-    fn every_holding_field_and_held_message_is_there() {
+    fn all_opaque_fields_and_types_exist() {
         for (name, held) in HOLDING {
             let (message, field) = name.rsplit_once('.').unwrap();
             let message = schema::find(message).unwrap();

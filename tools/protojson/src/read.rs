@@ -1,4 +1,4 @@
-//! JSON as a message (`docs/spec/tools.md` §3.3).
+//! Converts JSON to a message (`docs/spec/tools.md` §3.3).
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -17,10 +17,10 @@ pub(super) struct Read {
     pub(super) options: Options,
 }
 
-/// A member of an object, and the field it stands for.
+/// A JSON member and its corresponding field.
 struct Member {
     field: FieldDescriptor,
-    /// Its camelCase name was used: what it holds is plain, and bytes are bytes.
+    /// The member used its camelCase name, so its opaque fields are not decoded.
     plain: bool,
     json: Json,
 }
@@ -44,7 +44,7 @@ impl Read {
         };
         let mut message = DynamicMessage::new(kind.clone());
         let members = members_of(&kind, members)?;
-        // What other fields hold may depend on these.
+        // Read ordinary fields first, because the types of opaque fields may depend on them.
         let (last, mut first): (Vec<_>, Vec<_>) = members
             .into_iter()
             .partition(|member| view.field(&message, &member.field) == FieldView::Holds && !member.plain);
@@ -101,7 +101,7 @@ impl Read {
         }
     }
 
-    /// The bytes of the message that a field holds.
+    /// Returns the serialized message for an opaque field.
     fn held(
         self,
         message: &DynamicMessage,
@@ -111,7 +111,7 @@ impl Read {
         depth: Depth,
     ) -> Result<Bytes, JsonError> {
         match &json {
-            // Plain bytes are what earlier releases showed in such a place.
+            // Earlier releases showed plain bytes here.
             Json::Text(text) if self.options.lenient || view == View::Plain => return bytes(text),
             Json::Object(_) => {}
             other => return Err(expected("an object", other)),
@@ -157,7 +157,7 @@ impl Read {
             (Kind::Bool, Json::Bool(value)) => Value::Bool(value),
             (Kind::Bool, other) => return Err(expected("true or false", &other)),
             (Kind::String, Json::Text(text)) => Value::String(text),
-            (Kind::String, other) => return Err(expected("a text", &other)),
+            (Kind::String, other) => return Err(expected("a string", &other)),
             (Kind::Bytes, Json::Text(text)) => Value::Bytes(bytes(&text)?),
             (Kind::Bytes, other) => return Err(expected("bytes as base64", &other)),
             (Kind::Enum(names), Json::Text(name)) => match names.get_value_by_name(&name) {
@@ -177,7 +177,7 @@ impl Read {
     }
 }
 
-/// The fields that the members stand for.
+/// Resolves JSON members to fields.
 fn members_of(kind: &MessageDescriptor, members: BTreeMap<String, Json>) -> Result<Vec<Member>, JsonError> {
     let mut found: Vec<Member> = Vec::with_capacity(members.len());
     for (name, json) in members {
@@ -227,7 +227,7 @@ fn other_of_oneof(message: &DynamicMessage, field: &FieldDescriptor) -> Option<S
 
 fn timestamp(kind: MessageDescriptor, json: &Json) -> Result<DynamicMessage, JsonError> {
     let Json::Text(text) = json else {
-        return Err(expected("a time as text", json));
+        return Err(expected("a timestamp string", json));
     };
     let time = Timestamp::parse(text).ok_or_else(|| Reason::Timestamp(shortened(text)))?;
     let mut message = DynamicMessage::new(kind);

@@ -19,7 +19,7 @@ const PACKAGES: [&str; 8] = [
     "kvrwset",
 ];
 
-/// Fields that the reference does not have: shown where they are set, so that its tools read what ours print.
+/// Fields that Fabric does not have. They are shown only when set, so that Fabric's tools can read the output.
 const OURS: [&str; 1] = ["orderer.SubmitRequest.mark"];
 
 pub(super) const ANY: &str = "google.protobuf.Any";
@@ -30,8 +30,8 @@ pub(super) const TIMESTAMP: &str = "google.protobuf.Timestamp";
 static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let mut pool = DescriptorPool::global();
     if let Err(error) = pool.decode_file_descriptor_set(DESCRIPTORS) {
-        // The bytes are part of this program, and every test of this module reads them.
-        unreachable!("the built-in descriptors do not read: {error}");
+        // The bytes are embedded in the binary, and every test of this module decodes them.
+        unreachable!("cannot decode the built-in descriptors: {error}");
     }
     pool
 });
@@ -49,7 +49,7 @@ pub(super) fn find(name: &str) -> Result<MessageDescriptor, JsonError> {
     })
 }
 
-/// A type of the built-in messages that the rules name themselves.
+/// Returns a built-in message type that the conversion rules refer to by name.
 pub(super) fn built_in(name: &str) -> Result<MessageDescriptor, JsonError> {
     POOL.get_message_by_name(name)
         .ok_or_else(|| JsonError::UnknownType {
@@ -65,7 +65,7 @@ pub fn type_names() -> Vec<String> {
     names
 }
 
-/// Whether the reference's form of the message is without this field.
+/// Whether this field is an Ordain extension that Fabric lacks.
 pub(super) fn is_ours(field: &FieldDescriptor) -> bool {
     OURS.contains(&field.full_name())
 }
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_full_and_case_counts() {
+    fn names_are_fully_qualified_and_case_sensitive() {
         for name in [
             "common.Block",
             "common.SignaturePolicy.NOutOf",
@@ -108,9 +108,9 @@ mod tests {
         assert!(matches!(find("common.Status"), Err(JsonError::EnumType { .. })));
     }
 
-    /// What the conversions leave out: they say so with an error, and this says that it never comes to that.
+    /// Ensures that the error for unsupported field kinds can never occur.
     #[test]
-    fn no_message_has_a_field_that_the_conversions_do_not_know() {
+    fn no_message_has_unsupported_field_kind() {
         for name in type_names() {
             for field in find(&name).unwrap().fields() {
                 let kind = match field.kind() {

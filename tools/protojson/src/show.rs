@@ -1,4 +1,4 @@
-//! A message as JSON (`docs/spec/tools.md` §3.2).
+//! Converts a message to JSON (`docs/spec/tools.md` §3.2).
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(super) struct Show<'a> {
 }
 
 impl Show<'_> {
-    /// Shows the message of type `kind` that `bytes` hold.
+    /// Decodes `bytes` as a message of type `kind` and converts it to JSON.
     pub(super) fn bytes(
         self,
         kind: MessageDescriptor,
@@ -84,7 +84,7 @@ impl Show<'_> {
                 _ => Err(Reason::Unsupported.into()),
             }),
             Value::Map(entries) => self.map(field, entries, field_view, depth),
-            // Not to be decoded, whatever the fields beside it say.
+            // Empty bytes are never decoded, regardless of the sibling fields.
             Value::Bytes(bytes) if field_view == FieldView::Holds && bytes.is_empty() => Ok(Json::Null),
             Value::Bytes(bytes) if field_view == FieldView::Holds => {
                 self.held(message, field, bytes, view, depth)
@@ -139,7 +139,7 @@ impl Show<'_> {
             return Err(Reason::Unsupported.into());
         };
         let kind = entry.map_entry_value_field().kind();
-        // Sorted, so that of several errors it is always the same that is told.
+        // Sort the entries, so that the reported error is deterministic.
         let sorted: BTreeMap<&MapKey, &Value> = entries.iter().collect();
         let mut members = BTreeMap::new();
         for (key, value) in sorted {
@@ -154,7 +154,7 @@ impl Show<'_> {
         Ok(Json::Object(members))
     }
 
-    /// Shows the message in a field's bytes; the bytes themselves where that fails and may.
+    /// Converts the message in an opaque field. In lenient mode, falls back to base64 on failure.
     fn held(
         self,
         message: &DynamicMessage,
@@ -185,7 +185,7 @@ impl Show<'_> {
             (Value::Bool(value), _) => Json::Bool(*value),
             (Value::I32(value), _) => Json::Number(value.to_string()),
             (Value::U32(value), _) => Json::Number(value.to_string()),
-            // As texts: many readers of JSON know 53 bits only.
+            // Use strings, because many JSON parsers keep only 53 bits.
             (Value::I64(value), _) => Json::Text(value.to_string()),
             (Value::U64(value), _) => Json::Text(value.to_string()),
             (Value::String(text), _) => Json::Text(text.clone()),

@@ -1,4 +1,4 @@
-//! Rules that need no vector, and what must hold for every input.
+//! Unit tests that need no vectors, and property tests.
 
 use proptest::prelude::*;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
@@ -18,7 +18,7 @@ fn read_error(type_name: &str, text: &str) -> String {
 }
 
 #[test]
-fn refusals_name_the_member_and_the_reason() {
+fn errors_name_member_and_reason() {
     let cases = [
         (
             "common.Envelope",
@@ -44,7 +44,7 @@ fn refusals_name_the_member_and_the_reason() {
         (
             "common.SignaturePolicy",
             r#"{"n_out_of":{},"signed_by":0}"#,
-            "/n_out_of: signed_by is given too, and only one of them can be",
+            "/n_out_of: conflicts with signed_by: only one of them can be set",
         ),
         (
             "common.BlockHeader",
@@ -69,7 +69,7 @@ fn refusals_name_the_member_and_the_reason() {
 }
 
 #[test]
-fn refusals_repeat_no_more_than_a_line_of_the_input() {
+fn errors_truncate_quoted_input() {
     let long = "9".repeat(100_000);
     for (type_name, text) in [
         ("common.BlockHeader", format!(r#"{{"number":{long}}}"#)),
@@ -99,7 +99,7 @@ fn null_unsets_a_field_but_not_a_list_or_map_of_messages() {
         ("common.BlockMetadata", r#"{"metadata":null}"#),
         ("protos.ChaincodeProposalPayload", r#"{"TransientMap":null}"#),
         ("common.SignaturePolicy", r#"{"n_out_of":null,"signed_by":null}"#),
-        // Under its other name a field is plain, and null unsets whatever it is.
+        // Under its camelCase name a field is plain, and null always unsets it.
         ("etcdraft.ConfigMetadata", r#"{"consenters":[],"options":null}"#),
         ("common.Metadata", "{}"),
     ] {
@@ -118,7 +118,7 @@ fn null_unsets_a_field_but_not_a_list_or_map_of_messages() {
 }
 
 #[test]
-fn a_field_of_ours_is_shown_only_where_it_is_set() {
+fn ordain_extension_field_is_shown_only_when_set() {
     for (text, is_shown) in [(r#"{"channel":"ch"}"#, false), (r#"{"mark":{"term":"3"}}"#, true)] {
         let bytes = encode("orderer.SubmitRequest", text, STRICT).unwrap();
         let json = shown("orderer.SubmitRequest", &bytes);
@@ -126,9 +126,9 @@ fn a_field_of_ours_is_shown_only_where_it_is_set() {
     }
 }
 
-/// As in every other message between orderers, and below it bytes are bytes.
+/// The envelope is an object, as in all other messages between orderers, and its own bytes fields stay plain.
 #[test]
-fn an_envelope_that_is_passed_on_is_an_object_and_its_base64_of_before_still_reads() {
+fn forwarded_envelope_is_object_and_accepts_legacy_base64() {
     let request =
         r#"{"channel":"ch","last_validation_seq":"3","payload":{"payload":"aGk=","signature":"AA=="}}"#;
     let step = format!(r#"{{"submit_request":{request}}}"#);
@@ -147,8 +147,8 @@ fn an_envelope_that_is_passed_on_is_an_object_and_its_base64_of_before_still_rea
 }
 
 #[test]
-fn odd_content_is_base64_in_the_lenient_form_and_goes_back() {
-    // An endorser transaction whose data is a text.
+fn unexpected_content_round_trips_as_base64_when_lenient() {
+    // An endorser transaction whose data is plain text.
     let text = r#"{"payload":{"header":{"channel_header":{"type":3}},"data":"aGVsbG8="}}"#;
     let bytes = encode("common.Envelope", text, LENIENT).unwrap();
     assert!(encode("common.Envelope", text, STRICT).is_err());
@@ -169,7 +169,7 @@ fn odd_content_is_base64_in_the_lenient_form_and_goes_back() {
 }
 
 #[test]
-fn unknown_parts_of_a_config_are_shown_in_the_lenient_form_and_go_back() {
+fn unknown_config_parts_round_trip_when_lenient() {
     let text = r#"{"channel_group":{
         "values":{"Orderers":{"value":"CgA="}},
         "groups":{"Foo":{"values":{"Bar":{"value":"AAEC"}}},"Consortiums":{"values":{"Baz":{"value":"/w=="}}}}
@@ -187,7 +187,7 @@ fn unknown_parts_of_a_config_are_shown_in_the_lenient_form_and_go_back() {
 }
 
 #[test]
-fn a_time_that_cannot_be_written_is_odd_content() {
+fn out_of_range_timestamp_is_unexpected_content() {
     let header = [
         0x1a, 0x0b, 0x08, 0xff, 0x91, 0xb8, 0xc3, 0x98, 0xfe, 0xff, 0xff, 0xff, 0x01,
     ];
@@ -251,7 +251,7 @@ fn any_holds_a_plain_message_with_its_type() {
     }
 }
 
-/// An envelope in an envelope in an envelope, all of a type that may hold one.
+/// Builds `count` nested envelopes, each of a type that may contain another.
 fn nested_envelopes(count: usize) -> Vec<u8> {
     let header = protos::wire::common::Header {
         channel_header: Bytes::from_static(&[0x08, 0x04]),
@@ -291,7 +291,7 @@ fn depth_is_bounded_in_both_directions() {
 }
 
 #[test]
-fn what_is_encoded_can_be_read() {
+fn encoded_message_can_be_decoded() {
     let policy = |depth: usize| {
         let open = r#"{"n_out_of":{"n":1,"rules":["#.repeat(depth);
         format!("{open}{}", "]}}".repeat(depth))
@@ -316,7 +316,7 @@ fn what_is_encoded_can_be_read() {
     }
 }
 
-/// Makes messages out of a supply of random bytes.
+/// Generates messages from a supply of random bytes.
 struct Maker<'a> {
     supply: std::slice::Iter<'a, u8>,
     types: Vec<MessageDescriptor>,
@@ -388,7 +388,7 @@ impl Maker<'_> {
         texts[usize::from(self.next()) % texts.len()].to_owned()
     }
 
-    /// Nothing, junk, or a message of some type.
+    /// Returns empty bytes, garbage, or a message of some type.
     fn bytes(&mut self) -> Vec<u8> {
         match self.next() % 8 {
             0 => Vec::new(),
@@ -414,7 +414,7 @@ fn made(type_index: usize, supply: &[u8]) -> (String, Vec<u8>) {
     (kind.full_name().to_owned(), bytes)
 }
 
-/// Decoding drops what is unknown and encoding leaves out what is empty; after that nothing changes any more.
+/// Checks that the output is stable after one round trip, which drops unknown fields and omits empty ones.
 fn check_stable(type_name: &str, bytes: &[u8], options: Options) -> Result<(), TestCaseError> {
     let Ok(text) = decode(type_name, bytes, options) else {
         return Ok(());
@@ -451,7 +451,7 @@ proptest! {
     }
 
     #[test]
-    fn changed_texts_never_panic(
+    fn mutated_json_never_panics(
         type_index in any::<usize>(),
         supply in prop::collection::vec(any::<u8>(), 0..200),
         at in any::<prop::sample::Index>(),
@@ -470,7 +470,7 @@ proptest! {
     }
 
     #[test]
-    fn bytes_cut_short_never_panic(
+    fn truncated_bytes_never_panic(
         type_index in any::<usize>(),
         supply in prop::collection::vec(any::<u8>(), 0..200),
         at in any::<prop::sample::Index>(),

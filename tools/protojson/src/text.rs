@@ -1,7 +1,7 @@
-//! JSON texts: reading and writing.
+//! Parses and formats JSON.
 //!
-//! Numbers stay as they are written, so that none loses a digit. Of two equal keys the last counts. A lone
-//! surrogate becomes U+FFFD. Only the first value of a text is read (`docs/spec/tools.md` §3.3).
+//! Numbers are kept as written, so no precision is lost. For duplicate keys, the last one wins. A lone surrogate
+//! becomes U+FFFD. Only the first value of the input is read (`docs/spec/tools.md` §3.3).
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -20,27 +20,27 @@ pub(super) enum Json {
     Number(String),
     Text(String),
     List(Vec<Json>),
-    /// In byte order of the keys, which is the order of writing.
+    /// Sorted by key in byte order, which is also the output order.
     Object(BTreeMap<String, Json>),
     /// The text of a value, without the indentation of its position. Never the result of parsing.
     Written(String),
 }
 
 impl Json {
-    /// What it is, in a message for people.
+    /// Describes the value for an error message.
     pub(super) fn described(&self) -> String {
         match self {
             Self::Null => "null".to_owned(),
             Self::Bool(value) => value.to_string(),
             Self::Number(text) | Self::Written(text) => shortened(text),
-            Self::Text(text) => format!("the text {:?}", shortened(text)),
+            Self::Text(text) => format!("the string {:?}", shortened(text)),
             Self::List(_) => "a list".to_owned(),
             Self::Object(_) => "an object".to_owned(),
         }
     }
 }
 
-/// Reads the first value of `text`, behind a byte-order mark if there is one.
+/// Parses the first value of `text`, skipping any byte-order mark.
 pub(super) fn parse(text: &str) -> Result<Json, JsonError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut reader = Reader {
@@ -152,7 +152,7 @@ impl<'a> Reader<'a> {
         Ok(Json::Number(text))
     }
 
-    /// Reads a text from its opening quote on.
+    /// Reads a string, starting at its opening quote.
     fn string(&mut self) -> Result<String, SyntaxError> {
         self.at += 1;
         let mut text = String::new();
@@ -175,7 +175,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads an escape sequence from its backslash on.
+    /// Reads an escape sequence, starting at its backslash.
     fn escape(&mut self) -> Result<char, SyntaxError> {
         let letter = self.text.as_bytes().get(self.at + 1).ok_or(SyntaxError::End)?;
         let plain = match letter {
@@ -194,7 +194,7 @@ impl<'a> Reader<'a> {
         Ok(plain)
     }
 
-    /// Reads `\u` with its four digits, or two such that are one character.
+    /// Reads a `\u` escape, or two that form a surrogate pair.
     fn unicode(&mut self) -> Result<char, SyntaxError> {
         let first = self.unit().ok_or(SyntaxError::Escape)?;
         self.at += 6;
@@ -208,7 +208,7 @@ impl<'a> Reader<'a> {
         Ok(char::from_u32(first).unwrap_or(char::REPLACEMENT_CHARACTER))
     }
 
-    /// The number behind `\u`, if four hexadecimal digits stand there.
+    /// Returns the code unit after `\u`, if four hexadecimal digits follow.
     fn unit(&self) -> Option<u32> {
         let digits = self.rest().strip_prefix("\\u")?.get(..4)?;
         let hexadecimal = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
@@ -335,7 +335,7 @@ fn write_lines<T>(
     out.push(close);
 }
 
-/// Besides what JSON asks for, it escapes what could end a script or a line inside of a web page.
+/// Writes a string. Beyond what JSON requires, escapes the characters that could end a script or a line in a web page.
 fn write_text(out: &mut String, text: &str) {
     out.push('"');
     for c in text.chars() {
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_sorted_and_the_last_of_two_counts() {
+    fn keys_are_sorted_and_last_duplicate_wins() {
         assert_eq!(
             round(r#"{"b":1,"a":[],"b":{}}"#),
             "{\n\t\"a\": [],\n\t\"b\": {}\n}\n"
@@ -379,17 +379,17 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_is_passed_over_and_other_odd_blanks_are_named() {
+    fn bom_is_skipped_and_space_lookalikes_are_reported() {
         assert_eq!(round("\u{feff}1"), "1\n");
         assert_eq!(
             refusal("{\n\u{a0}\"a\": 1}"),
-            "line 2, column 1: this is a no-break space (U+00A0); replace it with an ordinary space, or delete it"
+            "line 2, column 1: unexpected character: a no-break space (U+00A0); replace it with an ordinary space, or delete it"
         );
         assert_eq!(round("\"\u{a0}\""), "\"\u{a0}\"\n");
     }
 
     #[test]
-    fn what_follows_the_first_value_is_not_read() {
+    fn input_after_first_value_is_ignored() {
         assert_eq!(round("true and {more"), "true\n");
     }
 
@@ -415,21 +415,18 @@ mod tests {
     }
 
     #[test]
-    fn refusals_name_the_place() {
+    fn errors_give_line_and_column() {
         assert_eq!(refusal("{\n \"é\": tru}"), "line 2, column 7: expected a value");
-        assert_eq!(
-            refusal("{\"a\":"),
-            "line 1, column 6: the text ends within a value"
-        );
-        assert_eq!(refusal(""), "line 1, column 1: the text ends within a value");
+        assert_eq!(refusal("{\"a\":"), "line 1, column 6: unexpected end of input");
+        assert_eq!(refusal(""), "line 1, column 1: unexpected end of input");
         assert_eq!(
             refusal("\"a\nb\""),
             "line 1, column 3: control characters must be escaped"
         );
-        assert_eq!(refusal("-"), "line 1, column 1: this is not a valid number");
+        assert_eq!(refusal("-"), "line 1, column 1: invalid number");
         assert_eq!(
             refusal(r#""\u12g4""#),
-            "line 1, column 2: this is not a valid escape sequence"
+            "line 1, column 2: invalid escape sequence"
         );
         assert_eq!(
             refusal("{1:2}"),

@@ -1,6 +1,6 @@
 //! Times in RFC 3339, for the years 1 to 9999 (`docs/spec/tools.md` §3.2, §3.3).
 
-/// Seconds since 1970 and nanoseconds of the second.
+/// Seconds and nanoseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Timestamp {
     pub(super) seconds: i64,
@@ -15,7 +15,7 @@ const SECONDS_MAX: i64 = 253_402_300_799;
 const NANOS_MAX: i32 = 999_999_999;
 
 impl Timestamp {
-    /// In UTC with 0, 3, 6 or 9 fraction digits; nothing when it is out of range.
+    /// Formats in UTC with 0, 3, 6 or 9 fraction digits. Returns `None` if out of range.
     pub(super) fn format(self) -> Option<String> {
         if !in_range(self.seconds) || !(0..=NANOS_MAX).contains(&self.nanos) {
             return None;
@@ -59,7 +59,7 @@ fn in_range(seconds: i64) -> bool {
     (SECONDS_MIN..=SECONDS_MAX).contains(&seconds)
 }
 
-/// Takes so many digits, and what must follow them.
+/// Consumes `digits` digits, followed by `then`.
 fn number(rest: &mut &str, digits: usize, then: &str) -> Option<i64> {
     let (head, tail) = rest.split_at_checked(digits)?;
     *rest = tail.strip_prefix(then)?;
@@ -123,7 +123,7 @@ fn days(year: i64, month: i64, day: i64) -> i64 {
     365 * year + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400) + of_year - 719_468
 }
 
-/// The date so many days after 1970 began.
+/// Returns the date for a number of days since 1970-01-01.
 fn date(days_since_1970: i64) -> (i64, i64, i64) {
     let days = days_since_1970 + 719_468;
     let (era, of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ends_of_the_range_are_written_and_read() {
+    fn range_limits_round_trip() {
         for (text, at) in [
             ("0001-01-01T00:00:00Z", SECONDS_MIN),
             ("1970-01-01T00:00:00Z", 0),
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn fractions_have_as_few_groups_of_digits_as_they_need() {
+    fn fractions_use_minimal_digit_groups() {
         let text = |nanos| Timestamp { seconds: 0, nanos }.format().unwrap();
         assert_eq!(text(500_000_000), "1970-01-01T00:00:00.500Z");
         assert_eq!(text(500), "1970-01-01T00:00:00.000000500Z");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_are_taken_off() {
+    fn offsets_are_converted_to_utc() {
         assert_eq!(seconds("1970-01-01T02:00:00+02:00"), Some(0));
         assert_eq!(seconds("1969-12-31T23:30:00-00:30"), Some(0));
     }

@@ -19,7 +19,7 @@ use crate::refusal::Refusal;
 
 /// Page size for envelopes.
 pub(crate) const ITEMS_MAX: usize = 200;
-/// More signatures than any channel has orderers.
+/// Exceeds the number of orderers in any channel.
 const SIGNATURES_MAX: usize = 200;
 const ERROR_CHARS_MAX: usize = 1000;
 
@@ -74,7 +74,7 @@ pub(crate) struct BlockView {
 struct BlockSignature {
     #[serde(flatten)]
     signer: Signer,
-    /// Number of the consenter, with which blocks of BFT channels name it.
+    /// The consenter id, which identifies the signer in BFT blocks.
     consenter: Option<u32>,
 }
 

@@ -15,11 +15,11 @@ use crate::refusal::Refusal;
 
 /// Page size for blocks.
 pub(crate) const COUNT_MAX: usize = 200;
-/// Blocks of the index that one request looks at.
+/// Maximum number of index entries that one request scans.
 const SEARCHED_MAX: u64 = 20_000;
-/// Bytes of blocks that are fetched for one answer, beyond its first block.
+/// Maximum bytes of blocks fetched for one response, after the first block.
 const FETCHED_BYTES_MAX: u64 = 32 << 20;
-/// Blocks that are fetched at once.
+/// Maximum number of blocks fetched concurrently.
 const CONCURRENT_MAX: usize = 3;
 /// Blocks in the charts.
 const ACTIVITY_BLOCKS: usize = 500;
@@ -113,7 +113,7 @@ fn unusable(error: &IndexError) -> Refusal {
     Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string(), next)
 }
 
-/// From the node, for blocks that the index does not have yet.
+/// Fetches blocks from a node, for ranges that are not indexed yet.
 async fn fetch(app: &App, before: u64, count: usize) -> Result<Selection, Refusal> {
     let numbers = (before.saturating_sub(count as u64)..before).rev();
     let mut fetched = stream::iter(numbers.map(|number| app.source.block(number))).buffered(CONCURRENT_MAX);
@@ -121,7 +121,7 @@ async fn fetch(app: &App, before: u64, count: usize) -> Result<Selection, Refusa
     while let Some(block) = fetched.next().await {
         let block = match block {
             Ok(block) => block,
-            // Older ones are missing too.
+            // Older blocks are missing too.
             Err(_) if !selection.blocks.is_empty() => {
                 selection.next = None;
                 break;

@@ -15,7 +15,7 @@ use super::{Signer, time, visible};
 use crate::app::App;
 use crate::refusal::Refusal;
 
-/// Config blocks in one answer. Each takes some requests to a node.
+/// Maximum number of config blocks per response. Each needs several requests to a node.
 const BLOCKS_MAX: usize = 10;
 const CHANGES_MAX: usize = 200;
 const CHANGE_CHARS_MAX: usize = 1000;

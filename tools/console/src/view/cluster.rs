@@ -20,7 +20,7 @@ use crate::refusal::Refusal;
 
 /// Lifetime of cached findings, which need a connection to each consenter.
 const FINDINGS_TTL: Duration = Duration::from_secs(30);
-/// The page waits for it.
+/// Timeout for querying the node's version. Short, because the page waits for it.
 const PROGRAM_TIME_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Serialize)]
@@ -128,7 +128,7 @@ fn view(finding: &Finding) -> Option<FindingView> {
     })
 }
 
-/// Calls all consenters, at most once in some seconds.
+/// Checks all consenters, and caches the result for [`FINDINGS_TTL`].
 async fn config_findings(app: &App) -> Vec<FindingView> {
     let mut known = app.findings.lock().await;
     if let Some(Findings { found, .. }) = known.as_ref().filter(|known| known.at.elapsed() < FINDINGS_TTL) {
@@ -223,7 +223,7 @@ fn role(info: &ChannelInfo) -> String {
     }
 }
 
-/// Leader of the newest term. Fabric's orderers do not name it.
+/// Returns the leader of the newest term. Fabric's orderers do not report a leader.
 fn leader(status: &ClusterStatus, channel: &str) -> Option<String> {
     let channels = status.nodes.iter().filter_map(|node| of_channel(node, channel));
     let told = channels.filter_map(|status| status.said.info.consensus.as_ref());
@@ -255,7 +255,7 @@ fn missing_listeners(nodes: &[NodeAccess], service: DeliverService) -> Vec<Strin
     missing.collect()
 }
 
-/// The program that the orderers run, if the first one tells soon.
+/// Returns the orderers' implementation and version, if the first one responds in time.
 pub(crate) async fn program(app: &App) -> Option<String> {
     let operations = app.nodes.iter().find_map(|node| node.operations.as_ref())?;
     let ask = async {
@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heights_and_lags_are_known_without_any_listener() {
+    fn heights_and_lags_need_no_listener() {
         let addresses = ["a:1", "b:1", "c:1"].map(str::to_owned);
         let newest = |is_fresh, height| Ok(Tip { is_fresh, height });
         let answers = [newest(true, 7), newest(false, 5), Err("refused".to_owned())];
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_for_lack_of_a_listener_is_named() {
+    fn missing_listeners_are_reported() {
         let node = NodeAccess {
             name: "a:1".to_owned(),
             operations: None,

@@ -1,4 +1,5 @@
-//! The config in words: organisations, who may change what, consenters with the days that their certificates have left.
+//! A readable view of the config: organisations, permissions, and consenters with the remaining validity of their
+//! certificates.
 
 use std::time::{Duration, SystemTime};
 
@@ -26,7 +27,7 @@ const DAY: Duration = Duration::from_hours(24);
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ConfigView {
     pub(crate) sequence: u64,
-    /// The block that brought it.
+    /// The number of the config block.
     pub(crate) block: u64,
     pub(crate) consensus: String,
     pub(crate) organizations: Vec<Organization>,
@@ -43,7 +44,7 @@ pub(crate) struct Organization {
     pub(crate) msp_id: String,
     /// `orderer` or `application`.
     group: &'static str,
-    /// When the first of its authorities ends, after which new certificates are needed.
+    /// The earliest expiry of the organisation's CAs, after which new certificates are needed.
     certificates_end: Option<String>,
     endpoints: Vec<String>,
 }
@@ -54,9 +55,9 @@ pub(crate) struct Consenter {
     pub(crate) address: String,
     msp_id: Option<String>,
     tls_ends: Option<String>,
-    /// BFT only: orderers recognise such a consenter by its identity.
+    /// BFT only, where orderers recognise a consenter by its identity.
     identity_ends: Option<String>,
-    /// Until the first of its certificates ends.
+    /// Days until the consenter's first certificate expires.
     pub(crate) days_left: Option<i64>,
 }
 
@@ -113,7 +114,7 @@ fn organizations(config: &Bundle) -> Vec<Organization> {
     orderers.chain(applications).collect()
 }
 
-/// When the first authority of an organisation ends.
+/// Returns the earliest expiry of an organisation's CAs.
 fn authorities_end(config: &Bundle, group: &str, org: &str) -> Option<SystemTime> {
     let root: &ConfigGroup = config.config().channel_group.as_ref()?;
     let msp = root.groups.get(group)?.groups.get(org)?.values.get(keys::MSP)?;
@@ -177,7 +178,7 @@ fn days_between(now: SystemTime, end: SystemTime) -> i64 {
     }
 }
 
-/// The settings of blocks, as `ordain config` prints them.
+/// Returns the batch settings, as `ordain config` prints them.
 fn batch(config: &Bundle) -> Vec<Setting> {
     let orderer = config.config().channel_group.as_ref();
     let orderer = orderer.and_then(|root| root.groups.get(keys::ORDERER));
@@ -193,7 +194,7 @@ fn batch(config: &Bundle) -> Vec<Setting> {
     settings.collect()
 }
 
-/// With the group that requires them, such as `Channel V3_0`.
+/// Returns the capabilities with the group that requires each, such as `Channel V3_0`.
 fn capabilities(config: &Bundle) -> Vec<String> {
     let groups = config.tree().iter().filter_map(|(key, element)| {
         let group = key.path.strip_suffix(keys::CAPABILITIES)?.trim_end_matches('/');

@@ -39,7 +39,7 @@ pub(crate) struct EnvelopeLine {
     pub(crate) verdict: Verdict,
 }
 
-/// Validity of an envelope, which only peers decide. From an orderer all are `Ordered`.
+/// The validity of an envelope, which only peers determine. Envelopes read from an orderer are always `Ordered`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub(crate) enum Verdict {
@@ -48,7 +48,7 @@ pub(crate) enum Verdict {
     Ordered,
 }
 
-/// A peer's verdicts of a block's envelopes, a byte each.
+/// A peer's validation codes for a block's envelopes, one byte each.
 pub(crate) struct Verdicts(Bytes);
 
 impl Verdicts {
@@ -119,7 +119,7 @@ pub(crate) struct EnvelopeView {
     block: u64,
     /// The id in the header, if it is not the one computed from nonce and creator.
     header_tx_id: Option<String>,
-    /// None: the block before it is not known, or the envelope has no sender.
+    /// `None` if the previous block is unknown, or the envelope has no creator.
     pub(crate) signature: Option<Check>,
     pub(crate) transaction: Option<FabricTransaction>,
     agent: Option<AgentMessage>,
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_peer_says_what_is_valid() {
+    fn validity_is_read_only_from_peer_blocks() {
         let mut block = protos::block::next(protos::BlockNumber(1), &[0; 32], vec![]);
         if let Some(slots) = &mut block.metadata {
             slots.metadata[2] = Bytes::from_static(&[0, 11, 77]);

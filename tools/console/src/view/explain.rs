@@ -14,7 +14,7 @@ use crate::refusal::Refusal;
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Explanation {
     pub(crate) changes: Vec<String>,
-    /// Signers that count.
+    /// The signers whose signatures are counted.
     pub(crate) signed: Vec<String>,
     /// Principals that could still sign.
     pub(crate) missing: Vec<String>,
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn who_still_must_sign_an_update_is_named_with_the_command() {
+    fn missing_signers_are_listed_with_command() {
         let open = explained("updates/add-org-one-sig.pb");
         assert!(
             !open.missing.is_empty() && open.missing.iter().all(|one| one.contains("Org2MSP")),

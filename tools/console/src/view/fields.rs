@@ -23,7 +23,7 @@ pub(crate) enum Field {
     Repeated(Shape),
 }
 
-/// Each field with its number. Ends with a `None` at malformed bytes.
+/// Iterates over the fields and their numbers. Ends with a `None` item at malformed bytes.
 fn fields(message: &Bytes) -> impl Iterator<Item = Option<(u32, Value)>> + use<> {
     let mut rest = message.clone();
     std::iter::from_fn(move || {
@@ -67,7 +67,7 @@ pub(crate) fn all(message: &Bytes, number: u32) -> impl Iterator<Item = Bytes> +
 pub(crate) fn at(message: &Bytes, path: &[u32]) -> Option<Bytes> {
     let mut value = message.clone();
     for number in path {
-        // As in protobuf, the last one counts.
+        // As in protobuf, the last occurrence wins.
         value = all(&value, *number).last()?;
     }
     Some(value)

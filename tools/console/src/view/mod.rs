@@ -1,6 +1,6 @@
 //! The API's responses, as JSON in camelCase. `docs/operating/console.md` lists the routes.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `blocks` | pages of blocks, and lookup by number or id |
 //! | `block` | a block, with the checks of its link, data and signatures |
@@ -8,7 +8,7 @@
 //! | `transaction`, `rwset`, `fields` | Fabric transactions |
 //! | `agent` | transactions of `ordain-agent` |
 //! | `search` | payload search |
-//! | `config`, `policy` | the config in words |
+//! | `config`, `policy` | a readable view of the config |
 //! | `changes` | the changes of each config block |
 //! | `explain` | present and missing signatures of a config update |
 //! | `cluster` | the nodes and their problems |
@@ -144,7 +144,7 @@ pub(crate) fn name(text: &str) -> String {
     visible(text, NAME_CHARS_MAX)
 }
 
-/// The same for a name that may not be UTF-8, in which case it is escaped.
+/// Like [`name`], for bytes that may not be UTF-8, in which case they are escaped.
 fn name_from_bytes(bytes: &[u8]) -> String {
     let start = &bytes[..bytes.len().min(NAME_CHARS_MAX + 1)];
     utf8_start(bytes, 4 * NAME_CHARS_MAX + 4).map_or_else(|| name(&start.escape_ascii().to_string()), name)
@@ -164,13 +164,13 @@ pub(crate) fn visible(text: &str, chars_max: usize) -> String {
     shown
 }
 
-/// Control characters, and those that change the direction of the text that follows.
+/// Whether this is a control character or changes the text direction.
 fn is_invisible(char: char) -> bool {
     char.is_control()
         || matches!(char, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Milliseconds since 1970 in RFC 3339; none for times outside of the calendar.
+/// Formats milliseconds since the Unix epoch in RFC 3339. Returns `None` if out of range.
 pub(crate) fn time(milliseconds: Option<i64>) -> Option<String> {
     let time = Timestamp::from_millisecond(milliseconds?).ok()?;
     Some(format!("{time:.3}"))
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_cut_between_characters_and_other_bytes_are_hex() {
+    fn text_is_truncated_at_char_boundary_and_binary_is_hex() {
         let long = "ä".repeat(TEXT_BYTES_MAX);
         let text = Excerpt::of(&[&b"x"[..], long.as_bytes()].concat());
         assert_eq!((text.kind, text.bytes), ("text", 2 * TEXT_BYTES_MAX + 1));
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn times_outside_of_the_calendar_are_left_out() {
+    fn out_of_range_times_are_omitted() {
         assert_eq!(time(Some(0)).unwrap(), "1970-01-01T00:00:00.000Z");
         assert_eq!(time(Some(i64::MAX)), None);
     }

@@ -17,7 +17,7 @@ pub(crate) const PREVIEW_CHARS_MAX: usize = 160;
 pub(crate) enum Payload {
     Json {
         value: Box<RawValue>,
-        /// The same as a string, for clients whose JSON parser would alter it.
+        /// The same JSON as a string, for clients whose JSON parser would alter it.
         text: String,
         /// The protobuf type that it was decoded from. None if the payload itself is this text.
         message: Option<&'static str>,

@@ -11,18 +11,18 @@ use super::visible;
 /// Policies of large channels name hundreds of organisations.
 const PHRASE_CHARS_MAX: usize = 1000;
 
-/// A policy, with its rule in words.
+/// A policy, with a description of its rule.
 #[derive(Debug, Serialize)]
 pub(crate) struct Policy {
     pub(crate) path: String,
     pub(crate) sentence: String,
 }
 
-/// An action on the channel, with the signatures that it needs in words.
+/// An action on the channel, with a description of the required signatures.
 #[derive(Debug, Serialize)]
 pub(crate) struct Permission {
     pub(crate) task: &'static str,
-    /// Path of the policy that decides.
+    /// Path of the governing policy.
     policy: String,
     pub(crate) sentence: String,
 }
@@ -96,7 +96,7 @@ enum Need {
     },
     /// A rule that is shown as written.
     Rule(String),
-    /// At least so many of the parts.
+    /// At least this many of the parts.
     Of(usize, Vec<Need>),
 }
 
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn remaining_signatures_say_that_one_alternative_is_enough() {
+    fn remaining_signatures_list_alternatives() {
         let mut admins = ["A.admin", "B.admin", "C.admin"].map(signatures);
         admins[0].satisfied = true;
         assert_eq!(

@@ -12,7 +12,7 @@ const VERSION: Shape = &[Field::Number, Field::Number];
 const READ: Shape = &[Field::Bytes, Field::Message(VERSION)];
 /// `KVWrite`: key, is deleted, value.
 const WRITE: Shape = &[Field::Bytes, Field::Number, Field::Bytes];
-/// `KVWriteHash`: the same with hashes, and is purged.
+/// `KVWriteHash`: hashed key, is deleted, hashed value, is purged.
 const HASHED_WRITE: Shape = &[Field::Bytes, Field::Number, Field::Bytes, Field::Number];
 /// `KVMetadataWrite` and `KVMetadataWriteHash`: key, and entries of name and value.
 const METADATA_WRITE: Shape = &[Field::Bytes, Field::Repeated(&[Field::Bytes, Field::Bytes])];

@@ -80,11 +80,11 @@ fn action(data: &Bytes) -> Option<Bytes> {
     at(&all(data, 1).next()?, &[2])
 }
 
-/// `ChaincodeSpec` in that: proposal, input, invocation.
+/// Path from the action payload to its `ChaincodeSpec`: proposal, input, invocation.
 const CALL: [u32; 3] = [1, 1, 1];
-/// `ChaincodeEndorsedAction` in that.
+/// The `ChaincodeEndorsedAction` field of the action payload.
 const ENDORSED: u32 = 2;
-/// `ChaincodeAction` in that: the extension of what endorsers sign.
+/// Path from the endorsed action to its `ChaincodeAction`, the extension of the signed response payload.
 const EFFECTS: [u32; 2] = [1, 2];
 
 /// The arguments of a `ChaincodeSpec`, the function first.
@@ -116,7 +116,7 @@ impl FabricTransaction {
         let action = action(data)?;
         let call = at(&action, &CALL)?;
         let endorsed = bytes(&action, ENDORSED);
-        // Its fields: read-write set, event, response, chaincode id.
+        // Fields: read-write set, event, response, chaincode id.
         let effects = at(&endorsed, &EFFECTS).unwrap_or_default();
         let (event, response) = (bytes(&effects, 2), bytes(&effects, 3));
         // The id that the endorsers signed takes precedence over the one in the call.
@@ -169,7 +169,7 @@ mod tests {
         message.encode_to_vec().into()
     }
 
-    /// As Fabric's clients put it together, with so many writes.
+    /// Builds a transaction with `writes` writes, as Fabric's clients do.
     fn transaction(arguments: &[&'static str], writes: usize) -> Bytes {
         let call = ChaincodeInvocationSpec {
             chaincode_spec: Some(ChaincodeSpec {
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_is_read_with_what_it_calls_and_writes() {
+    fn transaction_call_and_writes_are_parsed() {
         let read = FabricTransaction::read(&transaction(&["Transfer", "car1"], 1000)).unwrap();
         assert_eq!((&*read.chaincode, &*read.function), ("basic", "Transfer"));
         assert_eq!(read.arguments, [Excerpt::of(b"car1")]);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn data_of_other_applications_are_no_transaction() {
+    fn other_application_data_is_not_a_transaction() {
         for data in ["hello", "", "{\"a\":1}", "\u{a}\u{2}\u{12}\u{0}"] {
             assert!(FabricTransaction::read(&data.into()).is_none(), "{data:?}");
         }

@@ -1,4 +1,5 @@
-//! Agents for the members of a new network on this machine: settings, accounts, a setup with money, and a script that starts all.
+//! Creates agents for the members of a new local network: settings, accounts, a setup with an asset, and a start
+//! script.
 
 use std::fmt::Write as _;
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -15,30 +16,25 @@ use crate::{program, shell};
 
 /// Host name of an agent in its certificate.
 const HOST: &str = "agent";
-/// The TLS authorities of all members.
+/// The file with the TLS CAs of all members.
 const MEMBERS: &str = "members.pem";
 /// File name of the setup.
 const SETUP: &str = "setup.yaml";
 /// File name of the script.
 const START: &str = "start";
-/// What members accept in a payment channel that another one opens.
+/// The limit that members accept for a payment channel opened by another member.
 const ACCEPT: &str = "eur=5000";
 
-const HEAD: &str = "\
-# Settings of an agent, made by `ordain network init`. Every key: docs/services/settings.md. Paths start in this folder.
-
-";
+const HEAD: &str = "# Agent settings, created by `ordain network init`. See docs/services/settings.md for all keys. Paths are \
+     relative to this folder.\n\n";
 
 /// The first setup. Administrators of a majority of the members must sign it.
-const SETUP_HEAD: &str = "\
-# What the services of the channel go by, made by `ordain network init`. Keys that are not here have their defaults.
-
-";
+const SETUP_HEAD: &str = "# The channel's service settings, created by `ordain network init`. Omitted keys have their defaults.\n\n";
 
 /// The parts of the script that are the same for every network.
 const START_HEAD: &str = r#"#!/bin/sh
-# Starts the programs of this network that do not run, each with NAME.log and NAME.pid in this folder. Those that are named, as in
-# `./start shop`, are started anew. `kill $(cat *.pid)` ends all.
+# Starts the programs of this network that are not running, each with NAME.log and NAME.pid in this folder. Programs named as in
+# `./start shop` are restarted. `kill $(cat *.pid)` stops them all.
 set -eu
 cd "$(dirname "$0")"
 
@@ -67,7 +63,7 @@ pub struct AgentSpec {
     pub name: String,
     /// MSP id of its organisation.
     pub msp_id: String,
-    /// Ports of its API, for operations, and for other agents.
+    /// The API, operations and agent-to-agent ports.
     pub ports: [u16; 3],
 }
 
@@ -78,8 +74,8 @@ pub fn with_agent(mut org: Organisation) -> Organisation {
     org
 }
 
-/// Writes the files of the agents into `folder`, where the network of `spec` is. The first agent has `agent.yaml`, the others
-/// `NAME.yaml`. Returns the path of the setup, which nobody has signed yet.
+/// Writes the agents' files into `folder`, which contains the network of `spec`. The first agent uses `agent.yaml`, and
+/// the others `NAME.yaml`. Returns the path of the unsigned setup.
 pub fn make_agents(folder: &Path, spec: &NetworkSpec, agents: &[AgentSpec]) -> Result<PathBuf, NetworkError> {
     let maker = AgentMaker { folder, spec, agents };
     maker.members()?;
@@ -101,7 +97,7 @@ pub fn make_agents(folder: &Path, spec: &NetworkSpec, agents: &[AgentSpec]) -> R
 
 fn settings_file(place: usize, agent: &AgentSpec) -> String {
     match place {
-        // Which commands find by themselves.
+        // The default file name, which commands find automatically.
         0 => "agent.yaml".to_owned(),
         _ => format!("{}.yaml", agent.name),
     }
@@ -128,7 +124,7 @@ impl AgentMaker<'_> {
         self.write(MEMBERS, &authorities)
     }
 
-    /// The key of the account: 32 random bytes in hexadecimal digits, for its owner alone.
+    /// Writes the account key: 32 random bytes in hex, readable only by the owner.
     fn account(&self, agent: &AgentSpec) -> Result<(), NetworkError> {
         let folder = self.folder.join(&agent.name);
         let file = folder.join("account.key");
@@ -172,7 +168,7 @@ Channel:
     RootCAs: {MEMBERS}
   Partners: [{partners}]
   Accept: ['{ACCEPT}']
-  # There are no guards here. In production they keep partners from closing with old states while this agent is off.
+  # No guards are configured. In production, guards stop partners from closing with old states while this agent is offline.
   WithoutGuard: go on
 ",
             name = scalar(&agent.name),
@@ -181,7 +177,7 @@ Channel:
         )
     }
 
-    /// Euros by the first member; all keep the channel's clock.
+    /// Returns a setup in which the first member issues euros and all members tick the channel's clock.
     fn setup(&self) -> String {
         let members: Vec<_> = self.agents.iter().map(|agent| scalar(&agent.msp_id)).collect();
         format!(

@@ -53,7 +53,7 @@ pub struct NetworkSpec {
     /// The organisations that use the channel. The connection file is for a user of the first one, which needs at
     /// least one.
     pub clients: Vec<Organisation>,
-    /// At least one.
+    /// Must not be empty.
     pub nodes: Vec<NodeSpec>,
     /// With BFT the nodes need P-256 identities.
     pub consensus: ConsensusKind,
@@ -76,7 +76,7 @@ pub struct NodeSpec {
     pub name: String,
     /// Relative to the network's folder; may be empty.
     pub folder: PathBuf,
-    /// For clients and the other nodes.
+    /// The address for clients and other nodes.
     pub address: Address,
     pub admin_port: u16,
     pub operations_port: u16,
@@ -85,9 +85,9 @@ pub struct NodeSpec {
 /// The network could not be created. Its files have been removed.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
-    #[error("{} exists already and is not replaced", path.display())]
+    #[error("{} already exists and is not replaced", path.display())]
     Exists { path: PathBuf },
-    #[error("nobody could use the channel: its first organisation has no user")]
+    #[error("cannot create the network: its first organisation has no user")]
     NoUser,
     #[error("cannot write {}: {source}", path.display())]
     Write { path: PathBuf, source: io::Error },
@@ -180,7 +180,7 @@ impl Network<'_> {
         let channel = spec.channel.clone();
         let Ok(mut channel) = GenesisSpec::of_tree_with(spec.consensus, channel, &root, manifest, address_of)
         else {
-            unreachable!("a node of the manifest that is not in the spec");
+            unreachable!("the manifest lists a node that is not in the spec");
         };
         channel.batch = spec.batch;
         let mut profile = channel.profile()?.profile;
@@ -220,7 +220,7 @@ fn with_node(mut org: Organisation, node: &NodeSpec) -> Organisation {
     org
 }
 
-/// The names in a node's certificate beside its own.
+/// Returns the additional host names for a node's certificate.
 fn names_of(node: &NodeSpec) -> Vec<&str> {
     let own = Some(node.address.host()).filter(|host| !LOCAL_NAMES.contains(host));
     LOCAL_NAMES.into_iter().chain(own).collect()

@@ -1,4 +1,4 @@
-//! The files of one node: made with its network, or later.
+//! Creates the files of one node, either with its network or later.
 
 use std::fs;
 use std::io;
@@ -25,7 +25,7 @@ Metrics:
   Provider: prometheus
 ";
 
-/// Makes the files of nodes in the folder of a network.
+/// Creates node files in a network's folder.
 pub(super) struct NodeMaker<'a> {
     /// Folder of the network.
     pub(super) folder: &'a Path,
@@ -60,7 +60,7 @@ impl NodeMaker<'_> {
         let host = match node.address.host() {
             "localhost" => "127.0.0.1",
             host if is_local(&node.address) => host,
-            // The name may not be that of a network interface.
+            // The host name may not belong to a local network interface.
             host if host.contains(':') => "::",
             _ => "0.0.0.0",
         };
@@ -82,7 +82,7 @@ impl NodeMaker<'_> {
         }
     }
 
-    /// Issues the identity of one more node, with a key like those of the others.
+    /// Issues an identity for an additional node, with the same key type as the others.
     fn extend(&self, node: &NodeSpec, now: SystemTime) -> Result<(), NetworkError> {
         let org = OrgSpec::new(self.organisation.kind, &self.organisation.domain, self.key_type());
         let org = org.with_node(&node.name, &names_of(node));
@@ -105,11 +105,11 @@ impl NodeMaker<'_> {
     }
 }
 
-/// Adds a node to the network in `folder`: its identity in `organisation`, its settings, and its addresses in the connection file.
-/// The channel does not know it yet. `head` is a YAML comment for the settings.
+/// Adds a node to the network in `folder`: its identity in `organisation`, its settings, and its addresses in the
+/// connection file. Does not add it to the channel. `head` is a YAML comment for the settings.
 ///
 /// # Errors
-/// [`NetworkError::Exists`] if a node of that name or its folder is there. After an error nothing new remains.
+/// Returns [`NetworkError::Exists`] if a node of that name or its folder exists. No new files remain after an error.
 pub fn add_node(
     folder: &Path,
     organisation: &ManifestOrg,
@@ -158,7 +158,7 @@ fn list(
     Ok(file.write(&connection_file(folder))?)
 }
 
-/// As in a connection file.
+/// Returns the node's entry for a connection file.
 pub(super) fn addresses(node: &NodeSpec) -> OrdererAddresses {
     let on = |port| Some(HostPort(node.address.host(), port).to_string());
     OrdererAddresses {
@@ -168,7 +168,7 @@ pub(super) fn addresses(node: &NodeSpec) -> OrdererAddresses {
     }
 }
 
-/// Moves `made`, a folder of keys, to `node`, which is in `folder`, and leaves a link in its place.
+/// Moves the key folder `made` into `node`, which is relative to `folder`, and replaces it with a symlink.
 fn move_and_link(made: &Path, folder: &Path, node: &Path) -> io::Result<()> {
     let place = node.join(made.file_name().unwrap_or_default());
     fs::rename(made, folder.join(&place))?;

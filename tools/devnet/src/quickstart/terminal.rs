@@ -50,7 +50,7 @@ impl Terminal {
     }
 
     pub(super) fn print(&self, text: &str) {
-        // The nodes go on if standard output is closed.
+        // The nodes keep running if standard output is closed.
         let print = || drop(output::step(text));
         match &self.bars {
             Some(bars) => bars.suspend(print),
@@ -116,7 +116,7 @@ fn new_line() -> ProgressBar {
     line
 }
 
-/// Redrawn in place, and removed when dropped.
+/// A view that is redrawn in place and removed when dropped.
 pub(super) struct LiveView {
     bars: Vec<ProgressBar>,
     finish: Option<oneshot::Sender<()>>,
@@ -155,7 +155,7 @@ async fn redraw_table(lines: Vec<ProgressBar>, mut status: watch::Receiver<Clust
     }
 }
 
-/// Prints a new leader and nodes that come and go at once, heights at intervals.
+/// Prints leader and availability changes immediately, and heights periodically.
 async fn print_changes(terminal: Terminal, mut status: watch::Receiver<ClusterStatus>) {
     let has_leader = status.wait_for(|status| status.leader().is_some());
     let mut goes_on = has_leader.await.is_ok();
@@ -187,7 +187,7 @@ impl ProgressView {
             LINE_INTERVAL
         });
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        ticks.tick().await; // the first one comes at once
+        ticks.tick().await; // the first tick completes immediately
         loop {
             tokio::select! {
                 _ = &mut finished => break,
