@@ -1,11 +1,11 @@
-//! Generates the API of `proto` with a compiler written in Rust: no `protoc` is needed to build.
+//! Generates the API from `proto` with a compiler written in Rust, so the build does not need `protoc`.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use protox::Compiler;
 
-/// Modules whose messages the API hands on. The crate `state` has generated them already.
+/// Modules whose messages the API reuses. The `state` crate already generates their code.
 const MODULES: [&str; 7] = [
     "asset",
     "clock",
@@ -15,7 +15,7 @@ const MODULES: [&str; 7] = [
     "setup",
     "swap_channel",
 ];
-/// The API. A folder keeps its names apart from those of the modules.
+/// The API files. The subdirectory keeps their names from colliding with those of the modules.
 const API: [&str; 9] = [
     "agent.proto",
     "agent/arbitrator.proto",

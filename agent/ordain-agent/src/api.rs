@@ -14,7 +14,7 @@ pub mod v1 {
 /// Descriptors of the API and of the channel's modules: an encoded `google.protobuf.FileDescriptorSet`.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
-/// Response header of `ReadStatement`: the first block from which on the agent has all bookings.
+/// Response header of `ReadStatement`: the block from which the agent's booking history is complete.
 pub const BOOKINGS_FROM: &str = "ordain-bookings-from";
 
 /// Response header of calls that move money on an ordering channel: `CHANNEL BLOCK TXID`, once for each channel.

@@ -6,10 +6,11 @@ use serde_json::json;
 use super::AgentArgs;
 use crate::{key_file, owner};
 
-/// Show the account of this agent; create its key first if there is none.
+/// Show this agent's account, creating its key if there is none.
 ///
-/// Others need the account to send money to it. Its capital letters are a checksum: a mistyped digit does not fit them. Its key is in the file of the setting `AccountKey`, which only its owner can
-/// read. Whoever has the key has the money, and without it the money is lost: keep a copy (`ordain-agent backup`).
+/// Other members need the account to send money to it. Its capital letters form a checksum that detects typos. The key
+/// is stored in the file named by the `AccountKey` setting, readable only by its owner. Anyone with the key can spend
+/// the funds, and losing it loses them, so keep a copy (`ordain-agent backup`).
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent account

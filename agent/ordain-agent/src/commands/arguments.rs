@@ -23,21 +23,20 @@ impl OutputPath {
     }
 }
 
-/// An amount in an asset's unit.
+/// Parses an amount in an asset's unit.
 pub(super) fn amount(text: &str) -> Result<u64, String> {
-    let wrong =
-        "an amount is a whole number of the asset's unit, in digits alone: 250 for 2.50 if the unit is 0.01";
+    let wrong = "expected a whole number of the asset's unit, digits only: 250 for 2.50 if the unit is 0.01";
     text.parse().map_err(|_| wrong.to_owned())
 }
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let duration: GoDuration = text.parse().map_err(|error| format!("{error}"))?;
     let duration = duration.to_std().filter(|duration| duration.as_millis() > 0);
-    duration.ok_or_else(|| "should be longer than a millisecond, such as 6h".to_owned())
+    duration.ok_or_else(|| "expected a duration of at least one millisecond, such as 6h".to_owned())
 }
 
 pub(super) fn date(text: &str) -> Result<Date, String> {
-    let wrong = "a date is written YYYY-MM-DD, such as 2026-01-31";
+    let wrong = "expected a date in the form YYYY-MM-DD, such as 2026-01-31";
     text.parse().map_err(|_| wrong.to_owned())
 }
 
@@ -46,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_and_dates_in_other_forms_are_answered_with_the_right_one() {
+    fn malformed_amount_or_date_error_names_the_expected_form() {
         assert_eq!(amount("250"), Ok(250));
         for text in ["2.50", "1,000", "1 000", "-5", ""] {
             let error = amount(text).unwrap_err();

@@ -46,7 +46,7 @@ enum Action {
         /// Recipient: an account, or the name of a partner [default: the agent's own account].
         #[arg(long, value_name = "ACCOUNT")]
         to: Option<String>,
-        /// Take an account without a checksum that nobody has seen on the channel yet.
+        /// Accept an account that has no checksum and has not appeared on the channel yet.
         #[arg(long)]
         new_account: bool,
         /// Issue even if an identical issue is still pending.
@@ -71,7 +71,7 @@ enum Action {
         /// Note: at most 64 bytes, which every member can read.
         #[arg(long, value_name = "TEXT", default_value = "")]
         note: String,
-        /// Pay an account without a checksum that nobody has seen on the channel yet.
+        /// Accept an account that has no checksum and has not appeared on the channel yet.
         #[arg(long)]
         new_account: bool,
         /// Transfer even if a transfer with the same note is still pending.
@@ -87,7 +87,7 @@ enum Action {
         /// Amount, in the asset's unit.
         #[arg(value_parser = arguments::amount)]
         amount: u64,
-        /// Where the issuer pays to: at most 64 bytes, which every member can read.
+        /// Payout destination: at most 64 bytes, which every member can read.
         #[arg(long, value_name = "WHERE")]
         to: String,
         /// Redeem even if an identical redemption is still pending.
@@ -183,7 +183,7 @@ fn list(assets: Vec<crate::api::v1::Asset>, json: bool) -> Result<(), Failure> {
         return output::json(&json!({"assets": assets.collect::<Vec<_>>()}));
     }
     if assets.is_empty() {
-        return output::line("the channel has no assets; ordain-agent setup make shows how it gets some");
+        return output::line("the channel has no assets; see ordain-agent setup make to add some");
     }
     let rows = assets.into_iter().map(|asset| {
         let limit = asset.limit.to_string();

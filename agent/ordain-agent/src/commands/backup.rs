@@ -17,19 +17,20 @@ use crate::api::v1::ChannelRequest;
 use crate::config::{ChannelConfig, Config};
 use crate::key_file;
 
-/// The account's key in a backup.
+/// File name of the account key in a backup.
 const KEY: &str = "account.key";
-/// The snapshot of a channel's state in a backup.
+/// File name of a channel's state snapshot in a backup.
 const SNAPSHOT: &str = "state.snapshot";
-/// Records copied at a time.
+/// Number of records copied per batch.
 const BATCH_SIZE: usize = 1000;
 /// Sorts after all keys, which begin with a letter.
 const END: &[u8] = &[0xff];
 
 /// Copy the account's key, the agent's own records and a snapshot of the channel's state into a new folder.
 ///
-/// The agent may run meanwhile: it hands out its records as they are at one moment, and payments go on. With the snapshot a
-/// restored agent needs only the blocks since the backup. To be run on the agent's machine. Whoever has the backup has the money.
+/// Run this command on the agent's machine. The agent may keep running: it provides a consistent view of its records,
+/// and payments continue. With the snapshot, a restored agent needs only the blocks ordered since the backup. Anyone
+/// with the backup can spend the funds.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain-agent backup /mnt/backup/agent-2026-01-31")]
@@ -38,16 +39,16 @@ pub(crate) struct Args {
     folder: OutputPath,
 }
 
-/// Put a backup in the place that the settings name, where no agent has run yet.
+/// Restore a backup to the location in the settings, which no agent may have used yet.
 ///
-/// The agent cannot know what it has signed since the backup. So after its start it signs nothing more in the payment channels that
-/// it had. It asks its partners and guards for their newest states, and closes each with the newest one. New ones can be opened at
-/// once.
+/// A restored agent has no record of the states it signed after the backup, so it signs nothing further in its existing
+/// payment channels. It requests the latest states from its partners and guards, and closes each payment channel with
+/// the latest one. New payment channels can be opened immediately.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain-agent restore /mnt/backup/agent-2026-01-31")]
 pub(crate) struct RestoreArgs {
-    /// The backup.
+    /// Folder that contains the backup.
     folder: PathBuf,
 }
 
@@ -58,7 +59,8 @@ impl Args {
         refuse_existing(&folder)?;
         let made = copy_all(agent, &config, &folder).await;
         if made.is_err() {
-            // An incomplete backup could be taken for a complete one. The first error is the one to report.
+            // An incomplete backup could be mistaken for a complete one. Report the original error, not a cleanup
+            // error.
             let _ = fs::remove_dir_all(&folder);
         }
         made?;
@@ -73,8 +75,8 @@ fn refuse_existing(path: &Path) -> Result<(), Failure> {
     if path.symlink_metadata().is_err() {
         return Ok(());
     }
-    let message = format!("{} exists already, and is not replaced", path.display());
-    Err(Failure::new(message).hint("name a new one, or move that one away"))
+    let message = format!("{} already exists and will not be overwritten", path.display());
+    Err(Failure::new(message).hint("choose another path, or move the existing one away"))
 }
 
 async fn copy_all(agent: &AgentArgs, config: &Config, backup: &Path) -> Result<(), Failure> {
@@ -136,7 +138,7 @@ fn copy(from: &Path, to: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Record by record, which also checks that they can be read.
+/// Copies the records one by one, which also verifies that they are readable.
 async fn copy_records(from: &Store, to: &Store) -> Result<(), StoreError> {
     let view = from.view()?;
     let mut next = Vec::new();
@@ -194,7 +196,7 @@ impl RestoreArgs {
                 && let Err(error) = restore_state(&config, channel, &snapshot).await
             {
                 output::warn(&[format!(
-                    "the snapshot is not restored, so the agent reads the channel from its first block: {error}"
+                    "cannot restore the snapshot, so the agent will read the channel from its first block: {error}"
                 )]);
             }
         }
@@ -205,14 +207,14 @@ impl RestoreArgs {
             copy(&self.folder.join(KEY), &config.account_key)?;
         }
         output::result(
-            "restored; start the agent: it closes the payment channels that it had, and ordain-agent payment list shows how far \
-             that is",
+            "restored; start the agent to close its existing payment channels, and follow the progress with \
+             ordain-agent payment list",
             &json!({"account": key.account().to_string()}),
         )
     }
 }
 
-/// Renamed only after the records are marked as restored, so that no agent takes them for its newest ones.
+/// Renames the file into place only after marking the records as restored, so no agent mistakes them for current ones.
 async fn restore_records(backup: &Path, own: &Path) -> Result<(), Failure> {
     let restored = own.with_extension("restored");
     copy(backup, &restored)?;
@@ -227,7 +229,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn records_are_copied_whole() {
+    async fn all_records_are_copied() {
         let folder = tempfile::tempdir().unwrap();
         let [own, copy] = ["own", "copy"].map(|name| Store::create(&folder.path().join(name)).unwrap());
         let key = |number: usize| format!("key {number:05}").into_bytes();

@@ -6,16 +6,16 @@ use serde_json::json;
 use super::AgentArgs;
 use crate::api::v1::ListBalancesRequest;
 
-/// Show what an account has.
+/// Show the balances of an account.
 ///
-/// Money in payment channels is not counted; `ordain-agent payment list` shows that.
+/// Funds in payment channels are not included; see `ordain-agent payment list`.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent balance
   ordain-agent balance 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c
   ordain-agent balance --json | jq .balances.eur")]
 pub(crate) struct Args {
-    /// The account [default: the agent's own].
+    /// Account to show [default: the agent's own].
     account: Option<String>,
     /// Print a JSON object.
     #[arg(long)]

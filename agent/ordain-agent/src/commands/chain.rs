@@ -18,21 +18,21 @@ use crate::api::v1::GetStatusRequest;
 use crate::config::Config;
 use crate::orderers;
 
-/// How long an orderer may take for each header. It may have to fetch it from an archive.
+/// Timeout for each header. The orderer may have to fetch it from an archive.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(15);
-/// Blocks that `doctor` reads at a time. Orderers prune the oldest blocks first, and keep only config blocks among them.
+/// Number of blocks that `doctor` samples. Orderers prune the oldest blocks first, retaining only the config blocks.
 const SAMPLE: u64 = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Availability {
     Complete,
-    /// No orderer that answers has this block.
+    /// No reachable orderer has this block.
     Missing(u64),
-    /// No orderer answers, for this reason.
+    /// No orderer is reachable. Contains the reason.
     Unknown(String),
 }
 
-/// Reads the headers of those blocks of `range` that exist by now, each from any orderer.
+/// Reads the header of each existing block in `range` from any orderer that has it.
 pub(super) async fn check(
     file: &ConnectionFile,
     range: Range<u64>,
@@ -94,7 +94,7 @@ async fn read_headers(
     }
 }
 
-/// For `doctor`. An agent, a file or an orderer that fails has a finding of its own.
+/// Returns the findings for `doctor`. Agent, file and orderer failures are reported by other checks.
 pub(super) async fn findings(agent: &AgentArgs, config: &Config) -> Vec<Finding> {
     let status = match agent.open(Duration::ZERO).await.map(AgentClient::new) {
         Ok(mut api) => api.get_status(GetStatusRequest {}).await.ok(),
@@ -115,7 +115,7 @@ pub(super) async fn findings(agent: &AgentArgs, config: &Config) -> Vec<Finding>
     findings
 }
 
-/// `height`: that of the agent, if it runs.
+/// `height` is the agent's height, if it is running.
 async fn finding(file: &ConnectionFile, height: Option<u64>) -> Option<Finding> {
     let place = format!("channel {}", file.channel);
     let missing = async |first: u64| match check(file, first..first.saturating_add(SAMPLE)).await {

@@ -20,13 +20,12 @@ use crate::api::v1::ChannelRequest;
 use crate::config::{ChannelConfig, Config};
 use crate::key_file;
 
-/// The file with a channel's state, in the agent's folder for that channel. The other files there are the agent's own records.
+/// Name of the state file in the agent's folder for a channel. The other files there hold the agent's own records.
 pub(super) const FILE: &str = "state.redb";
-/// Far above the size of the agent's responses with records.
+/// Well above the size of any response that carries records.
 pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-const TRUST: &str =
-    "--trust imports it without verification; its exporter then decides which money this agent sees";
+const TRUST: &str = "--trust imports the snapshot without verification, so its exporter determines the balances that this agent sees";
 
 /// The files of one channel of an agent.
 pub(super) struct ChannelFiles {
@@ -47,11 +46,13 @@ impl ChannelFiles {
         })
     }
 
-    /// The channel that `--channel` names, or the only one.
+    /// Returns the files of the channel named by `--channel`, or of the only channel.
     pub(super) fn chosen(agent: &AgentArgs, config: &Config) -> Result<Self, Failure> {
         let wanted = agent.channel();
         if wanted.is_empty() && config.channels.len() > 1 {
-            return Err(Failure::usage("this agent follows several channels").hint("name one with --channel"));
+            return Err(
+                Failure::usage("this agent follows several channels").hint("select one with --channel")
+            );
         }
         for channel in &config.channels {
             if wanted.is_empty() || channel.name()? == wanted {
@@ -65,8 +66,8 @@ impl ChannelFiles {
         ChannelTag(*self.genesis.hash())
     }
 
-    /// Writes a snapshot to a new file, and returns its height. None, without a file: the agent has no state yet, or it runs an
-    /// older program.
+    /// Writes a snapshot to a new file and returns its height. Returns `None` and leaves no file if the agent has no
+    /// state yet or runs an older version.
     pub(super) async fn export(
         &self,
         agent: &AgentArgs,
@@ -77,7 +78,7 @@ impl ChannelFiles {
         let writer = Writer::create(file, self.tag(), scope)?;
         let height = self.write(agent, key, writer).await;
         if !matches!(height, Ok(Some(_))) {
-            let _ = fs::remove_file(file); // the first error is the one to report
+            let _ = fs::remove_file(file); // report the original error, not a cleanup error
         }
         height
     }
@@ -142,7 +143,7 @@ impl ChannelFiles {
                 "no majority of the tickers has published a state hash within {limit:?}"
             ))
             .hint(format!(
-                "check that their agents run, or raise --timeout. {TRUST}"
+                "check that their agents are running, or increase --timeout. {TRUST}"
             ))
         })?;
         match verified {

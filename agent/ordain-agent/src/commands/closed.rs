@@ -9,22 +9,22 @@ use crate::api::ArbitratorClient;
 use crate::api::v1::{ClosedChannel, ContractResult, ReadClosedChannelsRequest};
 use crate::format::short;
 
-/// Show how payment channels have ended: by whom, with which state, and what came of their money.
+/// Show closed payment channels: who closed each one, with which state, and the outcome for its funds.
 ///
-/// The agent keeps the last 10,000, from their close on.
+/// The agent keeps the 10,000 most recently closed payment channels.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent payment closed
   ordain-agent payment closed --json | jq 'select(.kind == \"breach\")'
   ordain-agent payment closed --first 120 --follow")]
 pub(super) struct Args {
-    /// Only those with this number or a higher one. Each change gives a payment channel the next number.
+    /// Show only entries with this number or higher. Each change assigns a payment channel the next number.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     first: u64,
     /// Print a JSON object for each payment channel.
     #[arg(long)]
     json: bool,
-    /// Go on with closes and changes as they come, a JSON object each, until Ctrl-C.
+    /// Keep printing new closes and changes, one JSON object each, until Ctrl-C.
     #[arg(short, long)]
     follow: bool,
 }
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_old_state_is_shown_with_the_one_that_has_or_should_have_replaced_it() {
+    fn outdated_state_is_shown_with_the_newer_version() {
         let shown = |first_version, version| {
             state(&ClosedChannel {
                 version,

@@ -8,9 +8,9 @@ use super::receipts::Receipts;
 use crate::api::v1::{ChannelRequest, Contract, PaymentChannel};
 use crate::format::{duration, short};
 
-/// Show what is open with partners: payments that are not settled yet, and money of closed payment channels.
+/// Show open contracts: unsettled payments, and funds in closed payment channels.
 ///
-/// The agent brings each of them to its end by itself, also after a restart.
+/// The agent resolves each contract automatically, even after a restart.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent payment contracts
@@ -29,7 +29,7 @@ impl Args {
             return output::json(&json!({"contracts": contracts}));
         }
         if contracts.is_empty() {
-            return output::line("nothing is open");
+            return output::line("no open contracts");
         }
         let head = ["id", "partner", "what", "asset", "amount", "left", "next"];
         output::table(head, &contracts.iter().map(row).collect::<Vec<_>>())
@@ -78,7 +78,7 @@ pub(super) async fn print_closed(
     let left_ms = longest(&fetch(api, channel).await?, id);
     let left = left_ms.map_or_else(String::new, |left| format!(" in {}", duration(left)));
     receipts.print(
-        &format!("closed; the money comes{left}, see ordain-agent payment contracts"),
+        &format!("closed; the payout follows{left}, see ordain-agent payment contracts"),
         json!({"id": id, "left_ms": left_ms}),
     )
 }
@@ -101,12 +101,12 @@ fn stage(payment_channel: &PaymentChannel, contracts: &[Contract]) -> String {
     let open = contracts.iter().filter(|contract| contract.id == *id).count();
     match longest(contracts, id) {
         Some(left) if stage == "closing" => format!("{stage}, {} left", duration(left)),
-        _ if stage == "open" && open > 0 => format!("{stage}, {open} under way"),
+        _ if stage == "open" && open > 0 => format!("{stage}, {open} in flight"),
         _ => stage.clone(),
     }
 }
 
-/// Milliseconds until everything in a payment channel is settled.
+/// Returns the milliseconds until all contracts of a payment channel are settled.
 fn longest(contracts: &[Contract], id: &str) -> Option<u64> {
     let own = contracts.iter().filter(|contract| contract.id == id);
     own.map(|contract| contract.left_ms)
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stage_says_in_a_word_what_is_open() {
+    fn stage_summarizes_open_contracts() {
         let contracts = [
             contract("ab", 60_000),
             contract("ab", 7_200_000),

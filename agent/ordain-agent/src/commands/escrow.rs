@@ -21,9 +21,9 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Show the contract of an asset, and who has to sign the newest list of voters.
+    /// Show an asset's contract, and which voters still have to sign the latest voter list.
     ///
-    /// Without an asset it prints the channel's tag, which a new contract has to be given.
+    /// Without an asset, print the channel tag, which is needed to deploy a new contract.
     #[command(after_long_help = "Examples:
   ordain-agent escrow show
   ordain-agent escrow show eth
@@ -43,9 +43,9 @@ enum Action {
     Sign {
         /// Name of the asset.
         asset: String,
-        /// Number of the list.
+        /// Number of the voter list.
         list: u64,
-        /// 0x and 130 hexadecimal digits.
+        /// Signature: 0x followed by 130 hexadecimal digits.
         signature: String,
     },
 }
@@ -77,13 +77,13 @@ impl Args {
                     signature: parse_signature(&signature)?.into(),
                 };
                 api.bring_signature(request).await?;
-                output::result("the channel has the signature", &result)
+                output::result("the signature is recorded on the channel", &result)
             }
         }
     }
 }
 
-/// Whether the other voters have two thirds of the power that signs for contracts on other chains.
+/// Returns whether the remaining voters hold two thirds of the signing power for contracts on other chains.
 pub(super) fn is_payable_without(voters: &[Voter], leaving: &[String]) -> bool {
     let signing = || {
         voters
@@ -99,7 +99,8 @@ pub(super) fn is_payable_without(voters: &[Voter], leaving: &[String]) -> bool {
 fn parse_signature(text: &str) -> Result<Vec<u8>, Failure> {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     let signature = hex::decode(digits).ok().filter(|bytes| bytes.len() == 65);
-    signature.ok_or_else(|| Failure::usage("a signature has 0x and 130 hexadecimal digits"))
+    signature
+        .ok_or_else(|| Failure::usage("invalid signature: expected 0x followed by 130 hexadecimal digits"))
 }
 
 fn hex_of(bytes: &[u8]) -> String {
@@ -125,7 +126,7 @@ fn text(escrow: &Escrow) -> String {
         return format!("{}\n", hex_of(&escrow.channel_tag));
     }
     let channel = match &escrow.channel_tag[..] {
-        [] => "none (it is older than version 2 of the rules)".to_owned(),
+        [] => "none (the contract predates rules version 2)".to_owned(),
         tag => hex_of(tag),
     };
     let mut lines = vec![
@@ -137,12 +138,12 @@ fn text(escrow: &Escrow) -> String {
         format!("channel   {channel}"),
     ];
     if escrow.lists.is_empty() {
-        lines.push("voters    it knows the newest ones, or agents can tell it".to_owned());
+        lines.push("voters    up to date, or agents can submit the latest list".to_owned());
     }
     for list in &escrow.lists {
         let missing = list.missing.join(", ");
         lines.push(format!(
-            "voters    list {} waits for signatures of {missing}",
+            "voters    list {} needs signatures from {missing}",
             list.number
         ));
         lines.push(format!("          each signs {}", hex_of(&list.digest)));
@@ -157,7 +158,7 @@ mod tests {
     use crate::api::v1::VoterList;
 
     #[test]
-    fn who_has_to_sign_what_is_shown() {
+    fn missing_signers_and_hash_are_shown() {
         let escrow = Escrow {
             channel_tag: vec![1; 32].into(),
             chain_id: 5,
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_is_no_signature_is_refused() {
+    fn malformed_signature_is_rejected() {
         assert_eq!(
             parse_signature(&format!("0x{}", "ab".repeat(65))).unwrap(),
             [0xab; 65]

@@ -9,9 +9,9 @@ use super::AgentArgs;
 use crate::api::v1::{Event, ReadEventsRequest};
 use crate::messages;
 
-/// Print what the modules of the channel tell, a JSON object each: bookings, setups, what becomes of payment channels.
+/// Print the events of the channel's modules, one JSON object each: bookings, setups and payment channel changes.
 ///
-/// Accounts, ids and hashes in them are in hexadecimal. What a module of your own tells is in base64.
+/// Accounts, ids and hashes are printed in hexadecimal. The event data of custom modules is printed in base64.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent events
@@ -21,10 +21,10 @@ pub(crate) struct Args {
     /// Number of the first event.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     first: u64,
-    /// Only events of this module.
+    /// Show only events of this module.
     #[arg(long, value_name = "NAME", default_value = "")]
     module: String,
-    /// Go on with new events, until Ctrl-C.
+    /// Keep printing new events until Ctrl-C.
     #[arg(short, long)]
     follow: bool,
 }

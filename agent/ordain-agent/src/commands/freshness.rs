@@ -1,4 +1,4 @@
-//! The warning of all commands that the agent is not current.
+//! Warns the user of any command when the agent's view of a channel is stale.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,11 +11,11 @@ use crate::api::FreshnessClient;
 use crate::api::v1::{ListStaleChannelsRequest, StaleChannel};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long commands wait for an agent that has just started: more than a block takes with the usual settings.
+/// How long commands wait for an agent that has just started. Longer than one block interval with typical settings.
 pub(super) const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Warns on standard error, once per command. `channel`: the only one that matters, if the command names it.
+/// Warns on standard error, once per command. If `channel` is given, only that channel is checked.
 pub(super) async fn warn_if_stale(transport: &Channel, channel: Option<&str>, timeout: Duration) {
     static HAS_ASKED: AtomicBool = AtomicBool::new(false);
     if HAS_ASKED.swap(true, Ordering::Relaxed) {
@@ -29,7 +29,7 @@ pub(super) async fn warn_if_stale(transport: &Channel, channel: Option<&str>, ti
     output::warn(&warnings.collect::<Vec<_>>());
 }
 
-/// Waits while an agent only lacks the block with its test message. Returns the channels that are still stale.
+/// Waits while the agent is only missing the block with its probe message. Returns the channels that are still stale.
 pub(super) async fn wait_for_confirmation(transport: &Channel, timeout: Duration) -> Vec<StaleChannel> {
     let deadline = Instant::now() + timeout;
     loop {
@@ -41,7 +41,7 @@ pub(super) async fn wait_for_confirmation(transport: &Channel, timeout: Duration
     }
 }
 
-/// Empty after an error: older agents lack the call, and the command's own call reports any other cause.
+/// Returns an empty list on error: older agents lack this call, and the command's own call reports any other failure.
 async fn stale_channels(transport: &Channel) -> Vec<StaleChannel> {
     let mut client = FreshnessClient::new(transport.clone());
     match timeout(

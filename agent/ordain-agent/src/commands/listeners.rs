@@ -8,10 +8,10 @@ use crate::api::v1::listener::State;
 use crate::api::v1::{ChannelRequest, Listener};
 use crate::format::duration;
 
-/// Show what the listeners of this agent do, and how far each is behind what it follows.
+/// Show the state of this agent's listeners, and how far each lags behind its source.
 ///
-/// Listeners see what happens elsewhere, such as deposits on Ethereum, and vote for it. The setting `Channel.Listeners` says which
-/// ones run.
+/// Listeners observe external events, such as deposits on Ethereum, and vote for them. The `Channel.Listeners` setting
+/// selects the listeners to run.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent listeners
@@ -34,16 +34,16 @@ impl Args {
             return output::json(&json!({"listeners": listeners, "waiting_events": found.waiting_events}));
         }
         if found.listeners.is_empty() {
-            output::line("this agent has no listeners; Channel.Listeners of its settings names them")?;
+            output::line("this agent has no listeners; configure them in Channel.Listeners")?;
         } else {
             let head = ["listener", "state", "behind", "why"];
             output::table(head, &found.listeners.iter().map(row).collect::<Vec<_>>())?;
         }
         match found.waiting_events {
             0 => Ok(()),
-            1 => output::line("an event is not decided; ordain-agent resolutions list shows it"),
+            1 => output::line("1 event is undecided; see ordain-agent resolutions list"),
             count => output::line(format_args!(
-                "{count} events are not decided; ordain-agent resolutions list shows them"
+                "{count} events are undecided; see ordain-agent resolutions list"
             )),
         }
     }
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_says_how_far_a_listener_is_behind_or_why_it_has_failed() {
+    fn row_shows_listener_lag_or_failure() {
         let running = Listener {
             name: "eth_deposits".to_owned(),
             state: State::Running.into(),

@@ -1,4 +1,4 @@
-//! The commands: one file each, on top of the API of an agent or the files of its machine.
+//! The commands, one per file. They use the agent's API or its local files.
 
 pub(crate) mod account;
 mod arguments;
@@ -45,9 +45,9 @@ use tonic::transport::Channel;
 use crate::api::{AgentClient, RelayClient, VotesClient};
 use crate::config::{Config, Listener};
 
-/// How long to wait for an agent that does not listen yet.
+/// How long to wait for an agent that is not listening yet.
 const START_TIME_MAX: Duration = Duration::from_secs(5);
-/// Between two attempts to connect.
+/// Delay between connection attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Client of an agent's API.
@@ -60,14 +60,14 @@ pub(crate) type Votes = VotesClient<Channel>;
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Agent")]
 pub(crate) struct AgentArgs {
-    /// Settings of the agent [default: the file that `ORDAIN_AGENT_CONFIG` names, ./agent.yaml, or
-    /// /etc/ordain/agent.yaml; without a file, variables and defaults].
+    /// Agent settings file [default: the file named by `ORDAIN_AGENT_CONFIG`, ./agent.yaml, or /etc/ordain/agent.yaml;
+    /// without a file, environment variables and defaults apply].
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// API of the agent to ask [default: API.ListenAddress of the settings].
+    /// Address of the agent's API [default: API.ListenAddress in the settings].
     #[arg(long, global = true, value_name = "HOST:PORT")]
     agent: Option<String>,
-    /// TLS CA of that agent (PEM). Without it, the connection does not use TLS.
+    /// CA certificate for the agent's TLS certificate (PEM). Without it, the connection does not use TLS.
     #[arg(long, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// TLS client certificate (PEM).
@@ -86,12 +86,12 @@ impl AgentArgs {
         Config::load(self.config.as_deref(), environment)
     }
 
-    /// The same for a command, which prints warnings instead of logging them.
+    /// Loads the settings for a command, printing warnings instead of logging them.
     pub(crate) fn settings(&self) -> Result<Config, Failure> {
         Ok(self.config(&environment())?)
     }
 
-    /// The ordering channel for requests: empty for the only one.
+    /// Returns the channel name to put in requests. An empty name selects the agent's only channel.
     pub(crate) fn channel(&self) -> String {
         self.channel.clone().unwrap_or_default()
     }
@@ -101,7 +101,7 @@ impl AgentArgs {
         Ok(AgentClient::new(self.transport().await?))
     }
 
-    /// The same without waiting for the agent to confirm that it is current, which must never delay a close.
+    /// Connects without waiting for the agent to confirm that it is current, because that must never delay a close.
     pub(crate) async fn connect_urgently(&self) -> Result<Agent, Failure> {
         Ok(AgentClient::new(self.urgent_transport().await?))
     }
@@ -116,7 +116,7 @@ impl AgentArgs {
         Ok(VotesClient::new(self.transport().await?))
     }
 
-    /// For the client of any service. Warns if the agent is not current.
+    /// Returns a transport for any service client. Warns if the agent is not current.
     async fn transport(&self) -> Result<Channel, Failure> {
         let transport = self.open(START_TIME_MAX).await?;
         freshness::warn_if_stale(
@@ -161,13 +161,14 @@ impl AgentArgs {
             })),
             (None, None, None) => Ok(None),
             _ => Err(Failure::usage(
-                "--ca is missing: the TLS authority of the agent's certificate",
+                "--ca is missing: specify the CA that issued the agent's TLS certificate",
             )),
         }
     }
 }
 
-/// Address and TLS files to reach the agent of these settings from its own machine. It accepts its own certificate.
+/// Returns the address and TLS files for reaching the configured agent locally. The agent accepts its own certificate
+/// as a client certificate.
 fn own(api: &Listener) -> Result<(String, Option<TlsFiles>), Failure> {
     let host = match api.listen.host.as_str() {
         "" | "0.0.0.0" | "::" => "localhost",
@@ -183,8 +184,8 @@ fn own(api: &Listener) -> Result<(String, Option<TlsFiles>), Failure> {
 
 fn own_tls(tls: &ServerTls) -> Result<TlsFiles, Failure> {
     let ca = tls.root_cas.first().ok_or_else(|| {
-        Failure::usage("API.TLS.RootCAs is not set, so that this command cannot know the agent")
-            .hint("name the authority of API.TLS.Certificate there, or give --agent and --ca")
+        Failure::usage("cannot verify the agent's certificate: API.TLS.RootCAs is not set")
+            .hint("set it to the CA of API.TLS.Certificate, or pass --agent and --ca")
     })?;
     Ok(TlsFiles {
         ca: ca.clone(),
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_on_all_addresses_is_reached_on_this_machine() {
+    fn wildcard_listen_address_is_reached_via_localhost() {
         for (listen, reached) in [
             ("127.0.0.1:9050", "127.0.0.1:9050"),
             ("0.0.0.0:9050", "localhost:9050"),
@@ -218,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_the_tls_files_are_refused() {
+    fn client_certificate_without_ca_is_rejected() {
         let args = AgentArgs {
             client_cert: Some("a.crt".into()),
             ..AgentArgs::default()

@@ -16,7 +16,7 @@ use super::AgentArgs;
 use crate::api::ModulesClient;
 use crate::api::v1::{GetModuleRecordRequest, ListModuleRecordsRequest, SubmitMessageRequest};
 
-/// Send messages to a module of your own, and read its state.
+/// Send messages to a custom module, and read its state.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent module send notes note.bin
@@ -29,17 +29,18 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Send a message in the name of the agent's organisation, and print its code. Fails unless that is OK or SAME.
+    /// Send a message on behalf of the agent's organisation, and print its result code. Fails unless the code is OK or
+    /// SAME.
     #[command(after_long_help = "Examples:
   ordain-agent module send notes note.bin
   echo 'title: \"greeting\"' | protoc --encode Note notes.proto | ordain-agent module send notes -")]
     Send {
-        /// Name of the module. Those that come with the agent have their own commands.
+        /// Name of the module. Built-in modules have their own commands.
         module: String,
-        /// The message, as the module reads it; - for the standard input.
+        /// File with the encoded message, or - for standard input.
         file: PathBuf,
     },
-    /// Write the bytes of a record to the standard output.
+    /// Write the raw value of a record to standard output.
     #[command(after_long_help = "Example:
   ordain-agent module get notes greeting | protoc --decode Note notes.proto")]
     Get {
@@ -47,21 +48,21 @@ enum Action {
         module: String,
         /// Key of the record.
         key: String,
-        /// The key is in hexadecimal digits.
+        /// Interpret the key as hexadecimal.
         #[arg(long)]
         hex: bool,
     },
-    /// Print records, a JSON object each: the key as text and in hexadecimal digits, and the value in base64.
+    /// Print records, one JSON object each, with the key as text and hexadecimal, and the value in base64.
     #[command(after_long_help = "Examples:
   ordain-agent module list notes
   ordain-agent module list parcels arrived/ | jq -r .key")]
     List {
         /// Name of the module.
         module: String,
-        /// Only keys that begin like this.
+        /// List only keys with this prefix.
         #[arg(default_value = "")]
         prefix: String,
-        /// The prefix is in hexadecimal digits.
+        /// Interpret the prefix as hexadecimal.
         #[arg(long)]
         hex: bool,
     },
@@ -82,7 +83,7 @@ impl Args {
                 match code.as_str() {
                     "OK" | "SAME" => output::result(&code, &json!({"code": code})),
                     _ => Err(Failure::new(format!(
-                        "{code}: the message is in a block, and the module has refused it"
+                        "{code}: the message was ordered, but the module rejected it"
                     ))),
                 }
             }
@@ -119,7 +120,7 @@ fn read(file: &Path) -> Result<Bytes, Failure> {
     if read.map_err(|error| Failure::unreadable(file, &error))? > MESSAGE_BYTES_MAX {
         let file = file.display();
         return Err(Failure::new(format!(
-            "{file}: a message has at most {MESSAGE_BYTES_MAX} bytes"
+            "{file}: the message exceeds the limit of {MESSAGE_BYTES_MAX} bytes"
         )));
     }
     Ok(data.into())
@@ -130,7 +131,11 @@ fn parse_key(text: String, is_hex: bool) -> Result<Bytes, Failure> {
         return Ok(text.into());
     }
     let bytes = hex::decode(&text).map(Bytes::from);
-    bytes.map_err(|_| Failure::usage(format!("'{text}' is no even number of hexadecimal digits")))
+    bytes.map_err(|_| {
+        Failure::usage(format!(
+            "invalid key '{text}': expected an even number of hexadecimal digits"
+        ))
+    })
 }
 
 async fn list(mut api: ModulesClient<Channel>, mut request: ListModuleRecordsRequest) -> Result<(), Failure> {

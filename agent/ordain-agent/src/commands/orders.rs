@@ -1,4 +1,4 @@
-//! Orders on their way into a block: whom they pay, what they wait for, and what is left of one that the user breaks off.
+//! Pending orders: parses recipients, reports progress, and handles cancellation by the user.
 
 use std::pin::pin;
 
@@ -13,11 +13,11 @@ use super::Agent;
 use super::waiting::{QUIET_TIME, QUIET_TIME_OF_BLOCK, failure_of_call};
 use crate::api::v1::{ChannelRequest, OpenOrder, TakeBackOrderRequest};
 
-/// Whom an order pays: an account in small letters, or the name of a partner.
+/// The recipient of an order: a lower-case account, or the name of a partner.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Recipient {
     pub(super) name: String,
-    /// The account has no checksum, so one that nobody has seen may be mistyped.
+    /// Set if the account has no checksum, so an unknown account may be a typo.
     pub(super) known_only: bool,
 }
 
@@ -32,10 +32,8 @@ impl Recipient {
         let checksum = account.checksum(text);
         if checksum == Checksum::Wrong {
             let what =
-                format!("a digit of the account {text} is mistyped: it does not fit the capital letters");
-            return Err(
-                Failure::usage(what).hint("copy it from what `ordain-agent account` prints at its owner's")
-            );
+                format!("the account {text} is mistyped: its checksum (the capital letters) does not match");
+            return Err(Failure::usage(what).hint("ask its owner for the output of `ordain-agent account`"));
         }
         Ok(Self {
             name: account.to_string(),
@@ -44,7 +42,7 @@ impl Recipient {
     }
 }
 
-/// What of a user's own orders is in no block yet. An older agent does not say.
+/// Returns the user's orders that are not in a block yet. Older agents report none.
 pub(super) async fn open(api: &mut Agent, channel: &str) -> Result<Vec<OpenOrder>, Failure> {
     let request = ChannelRequest {
         channel: channel.to_owned(),
@@ -69,7 +67,7 @@ pub(super) fn to_json(order: &OpenOrder) -> Value {
     })
 }
 
-/// A line for people.
+/// Returns a human-readable line for the order.
 pub(super) fn describe(order: &OpenOrder) -> String {
     let OpenOrder {
         kind,
@@ -91,8 +89,8 @@ pub(super) fn describe(order: &OpenOrder) -> String {
     format!("open: {kind} of {amount} {asset} to {to}{note}: {waits_for}")
 }
 
-/// Waits for the answer to an order, says what it waits for, and takes it back on Ctrl-C if it can. `is_alike` knows the order by its
-/// content.
+/// Waits for the response to an order, reports progress, and cancels the order on Ctrl-C if possible. `is_alike`
+/// identifies the order by its content.
 pub(super) async fn wait<T>(
     api: &Agent,
     channel: &str,
@@ -100,7 +98,7 @@ pub(super) async fn wait<T>(
     is_alike: impl Fn(&OpenOrder) -> bool,
 ) -> Result<T, Failure> {
     let mut api = api.clone();
-    // The call begins when it is waited for. What is open before that belongs to others.
+    // The call does not start until it is polled, so orders that are already pending belong to other callers.
     let before = open(&mut api, channel).await?;
     let is_own = |order: &OpenOrder| is_alike(order) && before.iter().all(|other| other.id != order.id);
     let mut answer = pin!(answer);
@@ -131,19 +129,18 @@ pub(super) async fn wait<T>(
 fn told(own: Option<&OpenOrder>) -> String {
     match own {
         Some(own) if own.may_be_ordered => {
-            format!("waiting: {}; it cannot be taken back any more", own.waits_for)
+            format!("waiting: {}; it can no longer be cancelled", own.waits_for)
         }
-        Some(own) => format!("waiting: {}; Ctrl-C takes it back", own.waits_for),
-        None => {
-            "waiting: an earlier order of this account is in no block yet; Ctrl-C ends this one".to_owned()
-        }
+        Some(own) => format!("waiting: {}; press Ctrl-C to cancel", own.waits_for),
+        None => "waiting: an earlier order of this account is still pending; press Ctrl-C to cancel this one"
+            .to_owned(),
     }
 }
 
-/// Returns what is left of the order.
+/// Tries to cancel the order, and returns a description of the outcome.
 async fn break_off(api: &mut Agent, channel: &str, own: Option<OpenOrder>) -> Result<String, Failure> {
     let Some(own) = own else {
-        return Ok("broken off before it was sent; ordain-agent statement shows whether it was carried out all the same".to_owned());
+        return Ok("interrupted before the order was sent; check with ordain-agent statement whether it was executed anyway".to_owned());
     };
     let request = TakeBackOrderRequest {
         channel: channel.to_owned(),
@@ -152,11 +149,11 @@ async fn break_off(api: &mut Agent, channel: &str, own: Option<OpenOrder>) -> Re
     let answer = api.take_back_order(request).await?.into_inner();
     let (kind, amount, asset) = (own.kind, own.amount, own.asset);
     Ok(if answer.is_taken_back {
-        format!("taken back: the {kind} of {amount} {asset} is not carried out")
+        format!("cancelled: the {kind} of {amount} {asset} will not be executed")
     } else {
         format!(
-            "the {kind} of {amount} {asset} will still be carried out if it comes into a block; ordain-agent statement lists it until \
-             then, so do not repeat it"
+            "the {kind} of {amount} {asset} will still be executed if it is included in a block; do not \
+             repeat it while ordain-agent statement lists it as open"
         )
     })
 }
@@ -168,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistyped_account_is_refused_and_one_without_a_checksum_has_to_be_known() {
+    fn recipient_needs_valid_checksum_or_known_account() {
         let account = AccountKey::from_seed([7; 32]).account();
         let (digits, checked) = (account.to_string(), account.with_checksum());
         let read =

@@ -15,10 +15,10 @@ use crate::api::v1::{
     RequestPaymentRequest, SubChannel,
 };
 
-/// Pay another member within a payment channel, in milliseconds and without a block.
+/// Pay another member through a payment channel, in milliseconds and without waiting for a block.
 ///
-/// Both put money into a payment channel, and then pay each other as often as they like. The ordering channel sees only how it
-/// begins and ends. A payment channel is named by its partner, or by its id or the beginning of that.
+/// Both parties deposit funds into a payment channel and can then pay each other any number of times. The ordering
+/// channel records only its opening and closing. Refer to a payment channel by partner, id or id prefix.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent payment open south eur --own 10000 --theirs 10000
@@ -60,7 +60,7 @@ enum Action {
     Request {
         /// Name of the asset.
         asset: String,
-        /// How much, in the asset's unit.
+        /// Amount, in the asset's unit.
         #[arg(value_parser = arguments::amount)]
         amount: u64,
     },
@@ -69,7 +69,7 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain-agent payment finish south")]
     Finish {
-        /// The payment channel: partner, id, or the beginning of the id.
+        /// Payment channel: partner, id or id prefix.
         with: String,
         #[command(flatten)]
         limit: Limit,
@@ -78,25 +78,25 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain-agent payment close south")]
     Close {
-        /// The payment channel: partner, id, or the beginning of the id.
+        /// Payment channel: partner, id or id prefix.
         with: String,
-        /// Close it with the state of a backup, where partner and guards are gone for good. What was paid to this agent since the
-        /// backup is lost.
+        /// Close with the state from a backup, if the partner and the guards are permanently unavailable. Payments
+        /// received since the backup are lost.
         #[arg(long)]
         from_backup: bool,
         #[command(flatten)]
         limit: Limit,
     },
-    /// Show the payment channels and their sub-channels, and how their money is divided.
+    /// List the payment channels and their sub-channels, with their balances.
     #[command(after_long_help = "Examples:
   ordain-agent payment list
   ordain-agent payment list --json | jq '.payment_channels[].balances'")]
     List {
-        /// Print a JSON object, also with the newest payments that have come.
+        /// Print a JSON object, including the most recently received payments.
         #[arg(long)]
         json: bool,
     },
-    /// Print payments to this agent as they come, a JSON object each, until Ctrl-C.
+    /// Print incoming payments as they arrive, one JSON object each, until Ctrl-C.
     #[command(after_long_help = "Example:
   ordain-agent payment watch | jq -r .amount")]
     Watch,
@@ -132,8 +132,8 @@ impl Args {
                     window_ms: u64::try_from(window.as_millis()).unwrap_or(u64::MAX),
                 };
                 let opening = api.open_payment_channel(request);
-                let becomes = "the agent goes on: the payment channel opens if the partner signs within 30 s and the ordering channel \
-                               takes it; ordain-agent payment list shows it";
+                let becomes = "the agent keeps trying: the payment channel opens if the partner signs within 30 s and the \
+                     ordering channel accepts it; check with ordain-agent payment list";
                 let answer = waiting.work(opening, becomes).await?;
                 Receipts::read(&answer).print_id(&answer.get_ref().id)
             }
@@ -166,10 +166,11 @@ impl Args {
                     ..PaymentChannelRequest::default()
                 };
                 let finishing = api.finish_payment_channel(request);
-                let becomes = "if the partner has been asked, both are paid out as soon as it agrees; ordain-agent payment list shows \
-                               whether it is closing, and ordain-agent payment close ends it without the partner";
+                let becomes = "if the request reached the partner, both parties are paid out as soon as it agrees; check \
+                     with ordain-agent payment list whether the channel is closing, or close it unilaterally \
+                     with ordain-agent payment close";
                 let response = waiting.work(finishing, becomes).await?;
-                Receipts::read(&response).print("finished; both parts are paid out", json!({"id": id}))
+                Receipts::read(&response).print("finished; both parties are paid out", json!({"id": id}))
             }
             Action::Close {
                 with,
@@ -184,8 +185,7 @@ impl Args {
                     from_backup,
                 };
                 let closing = api.close_payment_channel(request);
-                let becomes =
-                    "the agent goes on: the payment channel is closed as soon as an orderer takes that";
+                let becomes = "the agent keeps trying: the payment channel closes as soon as an orderer accepts the request";
                 let response = waiting.work(closing, becomes).await?;
                 contracts::print_closed(&mut api, &channel, &id, &Receipts::read(&response)).await
             }
@@ -216,14 +216,14 @@ async fn print_list(api: &mut Agent, channel: &str, json: bool) -> Result<(), Fa
             output::line(describe_sub(found, sub))?;
         }
         for pending in &found.pending {
-            output::line(format!("under way: {}", describe(found, pending)))?;
+            output::line(format!("in flight: {}", describe(found, pending)))?;
         }
     }
     open.iter()
         .try_for_each(|order| output::line(orders::describe(order)))
 }
 
-/// A sub-channel of `channel`, for people. The table leaves its money out.
+/// Returns a human-readable line for a sub-channel of `channel`. The table omits sub-channel balances.
 fn describe_sub(channel: &PaymentChannel, sub: &SubChannel) -> String {
     let balances = sub.balances.iter();
     let balances =
@@ -299,7 +299,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sub_channel_is_told_with_its_partner_and_its_money() {
+    fn sub_channel_line_shows_partner_and_balances() {
         let channel = PaymentChannel {
             partner_name: "shop".to_owned(),
             ..PaymentChannel::default()

@@ -14,14 +14,14 @@ pub(super) async fn list(api: &mut Agent, channel: &str) -> Result<Vec<PaymentCh
     Ok(answer.into_inner().payment_channels)
 }
 
-/// The payment channel with this id, id prefix or partner.
+/// Returns the payment channel with this id, id prefix or partner.
 pub(super) async fn find(api: &mut Agent, channel: &str, name: &str) -> Result<PaymentChannel, Failure> {
     choose(list(api, channel).await?, name)
 }
 
-/// Of several with one partner, the only one that is open is meant.
+/// If a partner has several payment channels and exactly one is open, selects that one.
 fn choose(mut channels: Vec<PaymentChannel>, name: &str) -> Result<PaymentChannel, Failure> {
-    // People write accounts with capital letters, which are a checksum.
+    // Users may enter accounts with the capital letters of the checksum.
     let account = name.parse::<Account>().map(|account| account.to_string());
     let is_with = |channel: &PaymentChannel| {
         channel.partner_name == name || account.as_ref().is_ok_and(|account| channel.partner == *account)
@@ -35,11 +35,11 @@ fn choose(mut channels: Vec<PaymentChannel>, name: &str) -> Result<PaymentChanne
     match (channels.pop(), channels.is_empty()) {
         (Some(only), true) => Ok(only),
         (None, _) => Err(Failure::new(format!("there is no payment channel {name}")).hint(hint)),
-        _ => Err(Failure::new(format!("{name} can be several payment channels; give the id")).hint(hint)),
+        _ => Err(Failure::new(format!("{name} matches several payment channels; specify the id")).hint(hint)),
     }
 }
 
-/// A payment in `channel`, for people.
+/// Returns a human-readable description of a payment in `channel`.
 pub(super) fn describe(channel: &PaymentChannel, payment: &Payment) -> String {
     let only_asset = channel.balances.first().map_or("", |balance| &balance.asset);
     let asset = if payment.asset.is_empty() {
@@ -57,7 +57,7 @@ pub(super) fn describe(channel: &PaymentChannel, payment: &Payment) -> String {
     )
 }
 
-/// The name from the settings, or else the account.
+/// Returns the partner's name from the settings, or its account if it has no name.
 pub(super) fn partner(channel: &PaymentChannel) -> &String {
     match channel.partner_name.as_str() {
         "" => &channel.partner,
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partner_without_a_name_is_found_by_its_account_with_and_without_a_checksum() {
+    fn unnamed_partner_is_found_with_or_without_checksum() {
         let account = Account([0xab; 32]);
         let unnamed = PaymentChannel {
             id: "cd01".to_owned(),

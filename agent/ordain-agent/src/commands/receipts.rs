@@ -40,7 +40,7 @@ impl fmt::Display for Transaction {
     }
 }
 
-/// The receipts of a response. Empty for a payment within a payment channel, and from an older agent.
+/// The receipts in a response. Empty for off-chain payments and for older agents.
 #[derive(Default)]
 pub(super) struct Receipts(Vec<Transaction>);
 

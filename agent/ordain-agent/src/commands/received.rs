@@ -7,12 +7,13 @@ use tonic::Code;
 use super::Agent;
 use crate::api::v1::{ReadPaymentsRequest, ReceivedPayment};
 
-/// How many `payment list --json` shows.
+/// Number of payments that `payment list --json` shows.
 const LISTED: u32 = 10;
 
-/// Print payments to this agent from any number on, a JSON object each, also those that came while nobody was watching.
+/// Print received payments from a given number onwards, one JSON object each, including those received while no client
+/// was watching.
 ///
-/// An application that keeps the last number misses none: it goes on with the next one. The agent keeps the last million payments.
+/// To miss no payment, store the last number and resume from the next one. The agent keeps the last million payments.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent payment received
@@ -23,10 +24,10 @@ pub(super) struct Args {
     /// Number of the first payment.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     first: u64,
-    /// Begin with so many of the newest payments.
+    /// Start with this many of the most recent payments.
     #[arg(long, value_name = "COUNT", conflicts_with = "first", value_parser = clap::value_parser!(u32).range(1..))]
     newest: Option<u32>,
-    /// Go on with new payments, until Ctrl-C.
+    /// Keep printing new payments until Ctrl-C.
     #[arg(short, long)]
     follow: bool,
 }
@@ -52,7 +53,7 @@ impl Args {
     }
 }
 
-/// The newest payments to this agent. An older agent has no numbers for them.
+/// Returns the most recently received payments. Older agents do not number payments, so the list is empty.
 pub(super) async fn newest(api: &mut Agent, channel: &str) -> Result<Vec<Value>, Failure> {
     let request = ReadPaymentsRequest {
         channel: channel.to_owned(),

@@ -1,4 +1,4 @@
-//! `ordain-agent payment send`: to a partner, or an invoice over other members.
+//! `ordain-agent payment send`: pays a partner directly, or an invoice through intermediaries.
 
 use cli::Failure;
 use futures::stream;
@@ -19,28 +19,28 @@ use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment, PaymentChannel};
   ordain-agent payment send south 250 --asset eur --reference 'order 17'
   ordain-agent payment send --invoice $INVOICE --via bank,shop")]
 pub(super) struct Args {
-    /// The payment channel: partner, id, or the beginning of the id.
+    /// Payment channel: partner, id or id prefix.
     #[arg(required_unless_present = "invoice")]
     to: Option<String>,
-    /// How much, in the asset's unit.
+    /// Amount, in the asset's unit.
     #[arg(required_unless_present = "invoice", value_parser = arguments::amount)]
     amount: Option<u64>,
-    /// Name of the asset, where the payment channel has several.
+    /// Name of the asset, if the payment channel holds several.
     #[arg(long, value_name = "ASSET", default_value = "")]
     asset: String,
-    /// What for. Only the partner sees it.
+    /// Payment reference, visible only to the partner.
     #[arg(long, value_name = "TEXT", default_value = "")]
     reference: String,
-    /// The sub-channel in which to pay: its id, or the beginning of that.
+    /// Id or id prefix of the sub-channel to pay in.
     #[arg(long, value_name = "ID")]
     sub: Option<String>,
-    /// What the receiver's `payment request` has printed.
+    /// Invoice printed by the recipient's `payment request`.
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["to", "amount", "asset", "reference", "sub"])]
     invoice: Option<String>,
-    /// Members over which the money goes, the nearest first: each by its account, or by its name in the settings of the one before.
+    /// Intermediaries, nearest first. Give each by account, or by its name in the previous member's settings.
     #[arg(long, value_name = "MEMBERS", value_delimiter = ',', requires = "invoice")]
     via: Vec<String>,
-    /// Pay although a payment with the same reference, whose command was broken off, is still under way.
+    /// Pay even if an interrupted payment with the same reference is still in flight.
     #[arg(long, conflicts_with = "invoice")]
     again: bool,
     #[command(flatten)]
@@ -57,7 +57,8 @@ impl Args {
                 via: self.via,
             };
             let paying = async { Ok(api.pay_invoice(request).await?.into_inner()) };
-            let becomes = "the money arrives, or comes back; call this again with the same invoice, which is paid once, to see which";
+            let becomes = "the payment will either complete or be refunded; to see which, repeat the command with the same \
+                 invoice, which is never paid twice";
             let paid = waiting.work(paying, becomes).await?;
             let text = format!("paid; receipt {}", paid.receipt);
             return Receipts::default().print(&text, json!({"receipt": paid.receipt}));
@@ -87,19 +88,19 @@ impl Args {
             let mut answers = api.pay(stream::iter([request])).await?.into_inner();
             Ok(answers.message().await?.unwrap_or_default())
         };
-        let becomes = "it will still be paid, as soon as that is possible: do not send it again; ordain-agent payment list shows the \
-                       balance";
+        let becomes = "the payment will still be made as soon as possible, so do not send it again; ordain-agent payment \
+             list shows the balance";
         let answer = waiting.work(paying, becomes).await?;
         match answer.results.first() {
             Some(result) if result.error.is_empty() => Receipts::default().print("paid", paid),
             Some(result) => Err(Failure::new(&result.error)),
-            None => Err(Failure::new("the agent has ended the call without an answer")
+            None => Err(Failure::new("the agent ended the call without a response")
                 .hint("ordain-agent payment list shows whether it was paid")),
         }
     }
 }
 
-/// A reference tells payments apart; without one, the amount does.
+/// Payments are compared by reference, and also by amount if the reference is empty.
 fn refuse_repetition(channel: &PaymentChannel, payment: &Payment) -> Result<(), Failure> {
     let is_same = |pending: &&Payment| {
         pending.reference == payment.reference
@@ -109,9 +110,9 @@ fn refuse_repetition(channel: &PaymentChannel, payment: &Payment) -> Result<(), 
         return Ok(());
     };
     let what = format!(
-        "nothing was paid: {} is under way and will still be paid",
+        "nothing was paid: {} is in flight and will still be paid",
         payment_channels::describe(channel, pending)
     );
     Err(Failure::new(what)
-        .hint("ordain-agent payment list shows it until then; add --again to pay a second time"))
+        .hint("ordain-agent payment list shows it until it completes; add --again to pay a second time"))
 }

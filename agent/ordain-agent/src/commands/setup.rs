@@ -32,7 +32,7 @@ const HEAD: &str = "\
 #     eur: {unit: EUR 0.01, issuer: BankMSP, limit: 100000000}
 ";
 
-/// Stands in a setup with newer rules than the last one.
+/// Inserted into a draft that raises the rules version.
 const RAISED: &str = "\
 #
 # This setup brings newer rules (`all modules`). Agents and guards of older versions stop at its first block, and go on once a newer
@@ -73,35 +73,35 @@ enum Action {
   ordain-agent setup make --from-block 1200 > setup.yaml
   ordain-agent setup make --rules newest > setup.yaml")]
     Make {
-        /// First block that goes by it. It must come after the block with the setup itself [default: 0, the one right after
-        /// that].
+        /// First block to which the setup applies. It must come after the block that contains the setup [default: 0,
+        /// meaning the next block].
         #[arg(long, value_name = "NUMBER")]
         from_block: Option<u64>,
-        /// Have the channel go by other rules than now. Agents and guards of older versions, which lack them, stop at the setup's
-        /// first block [default: the rules in force; the newest ones for a new channel].
+        /// Switch the channel to another rules version. Agents and guards too old to support it stop at the setup's
+        /// first block [default: the current rules; the newest for a new channel].
         #[arg(long, value_name = "VERSION")]
         rules: Option<RulesArg>,
         /// File to write; standard output if not given.
         #[arg(long, value_name = "FILE")]
         output: Option<PathBuf>,
     },
-    /// Add a signature to a setup file. The rest of the file stays as it is.
+    /// Add a signature to a setup file, leaving the rest of the file unchanged.
     ///
-    /// Signs with the MSP folder of the connection file, or another one. It should be an administrator's: a signature that does
-    /// not count by the genesis block is added with a warning.
+    /// Signs with the MSP folder in the connection file, or the one given by --msp. Use an administrator's identity: a
+    /// signature that does not satisfy the policy in the genesis block is added with a warning.
     #[command(after_long_help = "Examples:
   ordain-agent setup sign setup.yaml -c connection.json
   ordain-agent setup sign setup.yaml -c connection.json --msp-id BankMSP --msp bank/users/Admin@bank.example.com/msp")]
     Sign {
-        /// The setup.
+        /// Setup file.
         file: PathBuf,
         /// Connection file of the channel, with the genesis block.
         #[arg(short, long, value_name = "FILE", default_value = "connection.json")]
         connection: PathBuf,
-        /// MSP folder of who signs, in place of the connection file's.
+        /// MSP folder of the signer, overriding the one in the connection file.
         #[arg(long, value_name = "DIR")]
         msp: Option<PathBuf>,
-        /// MSP id of that user's organisation.
+        /// MSP id of the signer's organisation.
         #[arg(long, value_name = "ID")]
         msp_id: Option<String>,
     },
@@ -109,15 +109,15 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain-agent setup submit setup.yaml")]
     Submit {
-        /// The setup.
+        /// Setup file.
         file: PathBuf,
     },
 }
 
-/// Which rules a setup names.
+/// The rules version that a setup selects.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum RulesArg {
-    /// The newest that this program has.
+    /// The newest version that this binary supports.
     Newest,
 }
 
@@ -168,7 +168,7 @@ fn show(found: &GetSetupResponse, json: bool) -> Result<(), Failure> {
     match &found.setup {
         Some(setup) => output::text(setup_file::write(setup))?,
         None => {
-            output::line("# There is no setup in force; ordain-agent setup make prints one to begin with.")?;
+            output::line("# The channel has no active setup; ordain-agent setup make prints a first draft.")?;
         }
     }
     match &found.next {
@@ -188,7 +188,7 @@ fn write_draft(draft: &str, file: Option<&Path>) -> Result<(), Failure> {
     output::summary(&json!({"written": file.to_string_lossy()}))
 }
 
-/// Continues the newest setup, in force or not.
+/// Drafts the successor of the latest setup, whether active or pending.
 fn make(found: GetSetupResponse, from_block: u64, rules: Option<RulesArg>) -> String {
     let last = found.next.or(found.setup).unwrap_or_default();
     let mut next = if last.sequence == 0 {
@@ -220,8 +220,9 @@ fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> R
         header.is_ok_and(|header| header.creator == *identity.serialized())
     };
     if setup.signatures.iter().any(is_own) {
-        return Err(Failure::new("this identity has signed the file before").hint(
-            "if the file was changed since, all signatures are void: delete the key signatures, and let everybody sign again",
+        return Err(Failure::new("this identity has already signed the file").hint(
+            "if the file has changed since then, all signatures are invalid: delete the signatures key and \
+             have all administrators sign again",
         ));
     }
     let signature = setup::sign(&identity, &channel, &setup.body);
@@ -249,7 +250,7 @@ fn warn_of_signer(genesis: &SealedBlock, creator: &[u8]) {
     }
 }
 
-/// Why the signature of the identity `creator` does nothing for the policy of setups.
+/// Returns why a signature by `creator` does not count towards the setup policy, if it does not.
 fn why_uncounted(config: &Bundle, creator: &[u8]) -> Option<String> {
     let policy = config.policy(setup::POLICY)?;
     let identity = match config.identify(creator) {
@@ -259,25 +260,26 @@ fn why_uncounted(config: &Bundle, creator: &[u8]) -> Option<String> {
     let name = identity.name();
     let counts = policy.state(&[identity]).signed().contains(&name);
     let asked = policy.state(&[]).could_sign().join(", ");
-    (!counts).then(|| format!("{} asks for {asked}, and {name} is none of them", setup::POLICY))
+    (!counts).then(|| format!("{} requires {asked}, and {name} is not among them", setup::POLICY))
 }
 
-/// The connection file decides which channel a signature is for.
+/// The connection file determines the channel that a signature is valid for.
 fn check_channel(asked: &str, found: &str) -> Result<(), Failure> {
     if asked.is_empty() || asked == found {
         return Ok(());
     }
-    Err(Failure::new(format!(
-        "the connection file is that of channel {found}, not of {asked}"
-    ))
-    .hint(format!("name the connection file of {asked} with -c")))
+    Err(
+        Failure::new(format!("the connection file is for channel {found}, not {asked}"))
+            .hint(format!("pass the connection file of {asked} with -c")),
+    )
 }
 
 /// A signature is valid for one channel, which its genesis block identifies.
 pub(super) fn genesis(connection: &ConnectionFile) -> Result<SealedBlock, Failure> {
     let genesis = connection.genesis.as_ref().ok_or_else(|| {
-        Failure::new("the connection file names no genesis block, which identifies the channel")
-            .hint("add \"genesis\": \"FILE\" to it; ordain channel fetch NAME 0 gets the block from a node")
+        Failure::new("the connection file names no genesis block, which identifies the channel").hint(
+            "add \"genesis\": \"FILE\" to it; ordain channel fetch NAME 0 downloads the block from a node",
+        )
     })?;
     let bytes = fs::read(genesis).map_err(|error| Failure::file(genesis, &error))?;
     let block = SealedBlock::from_bytes(bytes.into());
@@ -295,7 +297,7 @@ async fn submit(agent: &AgentArgs, file: &Path) -> Result<(), Failure> {
         json!({"sequence": next.sequence, "from_block": from_block, "submitted": submitted, "voter_delay_seconds": delay})
     };
     if current.as_ref() == Some(&next) {
-        return output::result("the setup is in force already", &result(false, None));
+        return output::result("the setup is already active", &result(false, None));
     }
     warn_of_leaving(agent, &next).await?;
     let request = SubmitSetupRequest {
@@ -316,13 +318,13 @@ async fn submit(agent: &AgentArgs, file: &Path) -> Result<(), Failure> {
             "the setup is pending: it affects an escrow contract, so it waits for the voter delay of {}",
             format::duration(delay.as_secs().saturating_mul(1000))
         ),
-        (None, 0) => "the setup holds from the next block on".to_owned(),
-        (None, number) => format!("the setup holds from block {number} on"),
+        (None, 0) => "the setup takes effect at the next block".to_owned(),
+        (None, number) => format!("the setup takes effect at block {number}"),
     };
     output::result(text, &result(true, delay))
 }
 
-/// Who leaves the voters still has to sign for those who take its place.
+/// Warns if departing voters are still needed to sign the new voter list.
 async fn warn_of_leaving(agent: &AgentArgs, next: &Setup) -> Result<(), Failure> {
     let named: Vec<_> = resolution::voters_named(next).collect();
     if named.is_empty() {
@@ -337,8 +339,9 @@ async fn warn_of_leaving(agent: &AgentArgs, next: &Setup) -> Result<(), Failure>
     let leaving: Vec<_> = leaving.filter(|name| !named.contains(name)).collect();
     if !escrow::is_payable_without(&voters, &leaving) {
         output::warn(&[format!(
-            "contracts on other chains know the new voters only once {} have signed for them; next: keep them in the channel and \
-             their agents running until ordain-agent escrow show ASSET names no list",
+            "contracts on other chains accept the new voters only after {} have signed the new list; next: \
+             keep them in the channel, with their agents running, until ordain-agent escrow show ASSET shows \
+             no pending list",
             leaving.join(", ")
         )]);
     }
@@ -350,19 +353,25 @@ fn explain(status: &Status) -> Failure {
     let code = status.metadata().get(CODE).and_then(|code| code.to_str().ok());
     let hint = match code {
         Some("DENIED") => {
-            "more administrators must sign (/Channel/Application/Admins): signatures of other users, such as an agent's own, and those \
-             with a mistyped --msp-id do not count. Or the file was changed after it was signed: then delete the key signatures, and let everybody sign again"
+            "more administrators must sign (/Channel/Application/Admins): signatures of other users, such as \
+             an agent's own, and those with a mistyped --msp-id do not count. If the file was changed after \
+             signing, delete the signatures key and have all administrators sign again"
         }
         Some("LATE") => {
-            "from_block has passed: choose a later one, delete the key signatures, and let everybody sign again"
+            "from_block has passed: choose a later block, delete the signatures key and have all \
+             administrators sign again"
         }
         Some("EARLY") => {
-            "a module that it leaves out has got money meanwhile; submit the file again to be told which, and what to do first"
+            "a module that the setup removes has received funds in the meantime; submit the file again to \
+             see which module, and what to do first"
         }
-        Some("OLD_NUMBER") => "sequence is not the next one; ordain-agent setup make prints the next setup",
+        Some("OLD_NUMBER") => {
+            "sequence is not the next number; ordain-agent setup make prints the next setup"
+        }
         Some("BAD") => {
-            "a setup has the modules asset and clock, keeps interval, unit, issuer and every asset of the one before, and names \
-             assets in lower-case letters, digits and dashes"
+            "a setup must include the asset and clock modules, keep the interval and every asset of the \
+             previous setup with its unit and issuer, and use only lower-case letters, digits and dashes in \
+             asset names"
         }
         _ => return crate::failure::status(status),
     };
@@ -385,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_signed_for_another_channel_than_the_one_that_is_named() {
+    fn signing_for_a_different_channel_is_rejected() {
         assert!(check_channel("", "shop").is_ok() && check_channel("shop", "shop").is_ok());
         assert!(check_channel("bank", "shop").is_err());
     }
@@ -399,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rules_in_force_stay_until_somebody_asks_for_newer_ones() {
+    fn rules_version_changes_only_on_request() {
         let mut old = setup::defaults();
         RulesVersion::V1.name_in(&mut old);
         let (text, next) = made(Some(old.clone()), None);
@@ -413,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_setup_is_told_with_what_to_do() {
+    fn rejected_setup_error_includes_a_hint() {
         for (code, message) in [
             (services::Code::Denied, "administrators must sign"),
             (services::Code::Late, "choose a later one"),

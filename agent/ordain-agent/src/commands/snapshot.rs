@@ -49,7 +49,7 @@ pub(super) async fn import(
         Scope::State
     };
     let import = channel.stage(file, scope).await?;
-    // The scope was chosen by the first read, so the second one must have the same signer.
+    // The scope was chosen from the first read, so the second read must have the same signer.
     if !import.is_exported_by(exporter) {
         return Err(
             Failure::new(format!("{} changed during the import", file.display()))

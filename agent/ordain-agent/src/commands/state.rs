@@ -40,39 +40,41 @@ enum Action {
     },
     /// Write a snapshot of the channel's state, from which another agent can start.
     ///
-    /// It has only what every member can read on the channel. The agent may run meanwhile. To be run on the agent's machine.
+    /// The snapshot contains only data that every member can read on the channel. Run this command on the agent's
+    /// machine; the agent may keep running.
     #[command(after_long_help = "Example:
   ordain-agent state export state.snapshot")]
     Export {
         #[command(flatten)]
         file: arguments::OutputPath,
     },
-    /// Replace the copy of the channel's state by a snapshot. Stop the agent first.
+    /// Replace the local copy of the channel's state with a snapshot. Stop the agent first.
     ///
-    /// Another member's snapshot is verified against the state hashes that the tickers publish, which needs version 3 of the
-    /// rules. This member's own snapshot needs no verification. To be run on the agent's machine.
+    /// Another member's snapshot is verified against the state hashes that the tickers publish, which requires rules
+    /// version 3. This member's own snapshot needs no verification. Run this command on the agent's machine.
     #[command(after_long_help = "Examples:
   ordain-agent state import state.snapshot
   ordain-agent state import /mnt/backup/agent-2026-01-31/mychannel/state.snapshot")]
     Import {
-        /// The snapshot.
+        /// Snapshot file.
         file: PathBuf,
-        /// Do not verify it. Its exporter then decides which balances and payment channels this agent sees.
+        /// Skip verification. The exporter then determines the balances and payment channels that this agent sees.
         #[arg(long)]
         trust: bool,
         /// How long to wait for the tickers' hashes.
         #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = arguments::duration)]
         timeout: Duration,
     },
-    /// Delete the copy of the channel's state. After its next start the agent reads the channel from the first block again.
+    /// Delete the local copy of the channel's state. On its next start, the agent replays the channel from the first
+    /// block.
     ///
-    /// The agent's own records stay: its account, its payment channels, its messages under way. Refused unless the orderers
-    /// still have all blocks. To be run on the agent's machine.
+    /// The agent's own records are kept: its account, payment channels and pending messages. The command fails unless
+    /// the orderers still have all blocks. Run it on the agent's machine.
     #[command(after_long_help = "Examples:
   ordain-agent state rebuild
   ordain-agent state rebuild --channel trade")]
     Rebuild {
-        /// Delete the state without asking the orderers whether they have all blocks. On a terminal the command asks you first.
+        /// Delete the state without checking that the orderers have all blocks. Prompts for confirmation on a terminal.
         #[arg(long)]
         force: bool,
         /// Do not ask for confirmation.
@@ -136,7 +138,7 @@ fn to_json(channel: &ChannelStatus) -> serde_json::Value {
     })
 }
 
-/// A running agent goes on with the deleted file until it ends.
+/// A running agent keeps using the deleted file until it exits.
 async fn rebuild(agent: &AgentArgs, force: bool, yes: bool) -> Result<(), Failure> {
     let (config, wanted) = (agent.settings()?, agent.channel());
     let mut files = Vec::new();
@@ -180,11 +182,12 @@ async fn check_chain(connection: &ConnectionFile) -> Result<(), Failure> {
         Availability::Complete => return Ok(()),
         Availability::Missing(number) => (
             format!("the orderers have pruned block {number}"),
-            "replace it by a snapshot with ordain-agent state import, or list an orderer with all blocks in the connection file",
+            "replace the state with a snapshot using ordain-agent state import, or list an orderer with all \
+             blocks in the connection file",
         ),
         Availability::Unknown(reason) => (
-            format!("it is unknown whether the orderers have all blocks: {reason}"),
-            "try again when they answer; --force deletes it anyway",
+            format!("cannot determine whether the orderers have all blocks: {reason}"),
+            "try again when they are reachable, or pass --force to delete the state anyway",
         ),
     };
     let channel = &connection.channel;

@@ -16,20 +16,22 @@ use crate::api::BOOKINGS_FROM;
 use crate::api::v1::{Booking, OpenOrder, ReadStatementRequest};
 
 const HEAD: &str = "date,block,asset,taken,given,balance,reason,other,note\n";
-/// Without it Excel reads a file as one of an old code page.
+/// Without a byte-order mark, Excel reads the file in a legacy code page.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
-/// Spreadsheets compute a cell that begins with one of these, also with a full-width one.
+/// Spreadsheets evaluate a cell as a formula if it starts with one of these characters, including the full-width forms.
 const FORMULA_SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
-/// Where a cell may begin: in many countries spreadsheets split lines at semicolons, and not at commas.
+/// Characters after which a new cell may start. In many locales, spreadsheets split lines at semicolons instead of
+/// commas.
 const CELL_ENDS: [char; 6] = [',', ';', '"', '\t', '\r', '\n'];
 
 /// Print an account's statement as CSV, or with --json as one object per booking.
 ///
-/// Days begin at midnight UTC. Dates are those that the senders gave, and the lines are in the order of the channel. Payments
-/// within payment channels are not in it, only what goes into these and comes back (reason `settlement`). Orders that are in no
-/// block yet stand at the end, without date and block (reason `open transfer`).
+/// Days begin at midnight UTC. Dates are supplied by the senders, and lines are in channel order. Payments within
+/// payment channels are not listed, only deposits and payouts (reason `settlement`). Pending orders are listed last,
+/// without date and block (reason `open transfer`).
 ///
-/// Notes come from other members. One that a spreadsheet would take for a formula has an apostrophe in front: '=1+1.
+/// Notes come from other members. A note that a spreadsheet would evaluate as a formula is prefixed with an apostrophe:
+/// '=1+1.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent statement                                             this month
@@ -39,16 +41,16 @@ const CELL_ENDS: [char; 6] = [',', ';', '"', '\t', '\r', '\n'];
 
 Columns: date, block, asset, taken, given, balance afterwards, reason, other account, note")]
 pub(crate) struct Args {
-    /// First day [default: the first of the month of the last day].
+    /// First day [default: the start of the last day's month].
     #[arg(long, value_name = "DATE", value_parser = arguments::date)]
     from: Option<Date>,
     /// Last day [default: today].
     #[arg(long, value_name = "DATE", value_parser = arguments::date)]
     to: Option<Date>,
-    /// The account [default: the agent's own].
+    /// Account to report on [default: the agent's own].
     #[arg(long, value_name = "ACCOUNT")]
     account: Option<String>,
-    /// Begin with a byte-order mark, by which Excel shows letters such as é and € right.
+    /// Start with a byte-order mark, so that Excel displays characters such as é and € correctly.
     #[arg(long)]
     excel: bool,
     /// File to write; standard output if not given.
@@ -152,7 +154,7 @@ fn to_json(booking: &Booking) -> Value {
 /// Unix times of the beginning of the first day and the end of the last one.
 fn range(from: Date, to: Date) -> Result<(i64, i64), Failure> {
     if from > to {
-        return Err(Failure::usage(format!("--from {from} comes after --to {to}")));
+        return Err(Failure::usage(format!("--from {from} is later than --to {to}")));
     }
     let begin = |date: Date| {
         let midnight = date.to_zoned(TimeZone::UTC);
@@ -186,7 +188,7 @@ fn line(booking: &Booking) -> String {
     line
 }
 
-/// An order that is in no block yet, and so has neither date, block nor balance.
+/// Formats a pending order, which has no date, block or balance yet.
 fn open_line(order: &OpenOrder) -> String {
     let (taken, given) = match order.kind.as_str() {
         "issue" => (0, order.amount),
@@ -198,7 +200,7 @@ fn open_line(order: &OpenOrder) -> String {
     format!(",,{asset},{taken},{given},,{reason},{other},{note}\n")
 }
 
-/// A CSV field that is text for every spreadsheet, quoted if necessary.
+/// Returns a CSV field that every spreadsheet treats as text, quoted if necessary.
 fn field(text: &str) -> String {
     let text = without_formulas(text);
     if text.contains([',', '"', '\n', '\r']) {
@@ -208,7 +210,7 @@ fn field(text: &str) -> String {
     }
 }
 
-/// Puts an apostrophe before what would be a formula.
+/// Inserts an apostrophe before any text that would be evaluated as a formula.
 fn without_formulas(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     let mut begins_cell = true;
@@ -231,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_day_belongs_to_a_statement() {
+    fn statement_range_includes_the_last_day() {
         let day = 24 * 60 * 60;
         let (from, until) = range(date("1970-01-02"), date("1970-01-02")).unwrap();
         assert_eq!((from, until), (day, 2 * day));
@@ -241,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_booking_is_a_line_whatever_its_note_says() {
+    fn booking_is_one_record_regardless_of_its_note() {
         let booking = Booking {
             block: 7,
             sent_at: 86_400,
@@ -273,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn no_note_of_another_member_is_a_formula_in_a_spreadsheet() {
+    fn notes_are_escaped_against_spreadsheet_formulas() {
         for (note, cell) in [
             ("=1+1", "'=1+1"),
             ("+49 170 1234567", "'+49 170 1234567"),

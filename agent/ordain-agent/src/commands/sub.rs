@@ -9,7 +9,7 @@ use super::{Agent, arguments, payment_channels};
 use crate::api::v1::{OpenSubChannelRequest, PaymentChannel, SubChannelRequest};
 
 const BECOMES: &str =
-    "it will still happen, as soon as that is possible; ordain-agent payment list shows the sub-channels";
+    "the operation will still complete as soon as possible; ordain-agent payment list shows the sub-channels";
 
 /// Move part of a payment channel's balance into a sub-channel, whose payments do not block others.
 #[derive(Debug, clap::Args)]
@@ -28,14 +28,14 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain-agent payment sub open south eur --own 1000 --theirs 500")]
     Open {
-        /// The payment channel: partner, id, or the beginning of the id.
+        /// Payment channel: partner, id or id prefix.
         with: String,
         /// Name of the asset.
         asset: String,
-        /// How much of this agent's part.
+        /// Amount to take from this agent's balance.
         #[arg(long, value_name = "AMOUNT", value_parser = arguments::amount)]
         own: u64,
-        /// How much of the partner's part.
+        /// Amount to take from the partner's balance.
         #[arg(long, value_name = "AMOUNT", default_value_t = 0, value_parser = arguments::amount)]
         theirs: u64,
         #[command(flatten)]
@@ -45,9 +45,9 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain-agent payment sub settle south 4f09")]
     Settle {
-        /// The payment channel: partner, id, or the beginning of the id.
+        /// Payment channel: partner, id or id prefix.
         with: String,
-        /// The sub-channel: its id, or the beginning of that. `payment list` shows it.
+        /// Id or id prefix of the sub-channel, as shown by `payment list`.
         sub: String,
         #[command(flatten)]
         limit: Limit,
@@ -106,7 +106,7 @@ pub(super) fn choose(channel: &PaymentChannel, name: &str) -> Result<String, Fai
         (None, _) => Err(Failure::new(format!("there is no sub-channel {name}"))
             .hint("ordain-agent payment list shows the sub-channels")),
         _ => Err(Failure::new(format!(
-            "{name} can be several sub-channels; give more of the id"
+            "{name} matches several sub-channels; specify more of the id"
         ))),
     }
 }
@@ -117,7 +117,7 @@ mod tests {
     use crate::api::v1::SubChannel;
 
     #[test]
-    fn a_sub_channel_is_found_by_the_beginning_of_its_id() {
+    fn sub_channel_is_found_by_id_prefix() {
         let sub = |id: &str| SubChannel {
             id: id.to_owned(),
             ..SubChannel::default()

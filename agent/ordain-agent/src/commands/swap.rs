@@ -22,11 +22,11 @@ type Api = SwapsClient<Channel>;
 
 const LIST: &str = "ordain-agent swap list shows the swap channels";
 
-/// Exchange money of one ordering channel for money of another one, with a member of both.
+/// Exchange assets between two ordering channels, with a partner that is a member of both.
 ///
-/// Both put money into a swap channel, and then exchange it as often as they like, without a block. Money is written ASSET=AMOUNT, or
-/// CHANNEL/ASSET=AMOUNT where both channels have the asset. A swap channel is named by its partner, or by its id or the beginning of
-/// that.
+/// Both parties deposit funds into a swap channel and can then exchange them any number of times, without waiting for a
+/// block. Write amounts as ASSET=AMOUNT, or as CHANNEL/ASSET=AMOUNT if both channels have the asset. Refer to a swap
+/// channel by partner, id or id prefix.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent swap open south --own eur=10000 --theirs usd=12000
@@ -47,29 +47,30 @@ enum Action {
     Open {
         /// Name of the partner, as in the agent's settings of either channel.
         partner: String,
-        /// What this agent puts in; once for each of the two assets.
+        /// This agent's deposit; can be given once for each of the two assets.
         #[arg(long, value_name = "ASSET=AMOUNT", value_parser = money)]
         own: Vec<SwapAmount>,
-        /// What the partner puts in.
+        /// The partner's deposit.
         #[arg(long, value_name = "ASSET=AMOUNT", value_parser = money)]
         theirs: Vec<SwapAmount>,
-        /// How long each side may answer an old state. Closing alone takes between one and eight times as long.
+        /// Dispute window: how long each party may challenge an outdated state. A unilateral close takes one to eight
+        /// windows.
         #[arg(long, value_name = "DURATION", default_value = "6h", value_parser = arguments::duration)]
         window: Duration,
         #[command(flatten)]
         limit: Limit,
     },
-    /// Offer an exchange to the partner, in place of an earlier offer.
+    /// Offer an exchange to the partner, replacing any earlier offer.
     #[command(after_long_help = "Example:
   ordain-agent swap offer south --give eur=1000 --get usd=1100 --valid-for 1m")]
     Offer {
         #[command(flatten)]
         terms: Terms,
-        /// How long the partner can accept it.
+        /// How long the offer remains valid.
         #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = arguments::duration)]
         valid_for: Duration,
     },
-    /// Accept the partner's offer, if it is for these amounts.
+    /// Accept the partner's offer if it matches these amounts.
     #[command(after_long_help = "Example:
   ordain-agent swap accept north --give usd=1100 --get eur=1000")]
     Accept {
@@ -82,10 +83,10 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain-agent swap withdraw south")]
     Withdraw {
-        /// The swap channel: partner, id, or the beginning of the id.
+        /// Swap channel: partner, id or id prefix.
         with: String,
     },
-    /// Show the swap channels, how their money is divided, and what is offered.
+    /// List the swap channels with their balances and open offers.
     #[command(after_long_help = "Examples:
   ordain-agent swap list
   ordain-agent swap list --json | jq '.swap_channels[].partners_offer'")]
@@ -98,7 +99,7 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain-agent swap finish south")]
     Finish {
-        /// The swap channel: partner, id, or the beginning of the id.
+        /// Swap channel: partner, id or id prefix.
         with: String,
         #[command(flatten)]
         limit: Limit,
@@ -107,19 +108,19 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain-agent swap close south")]
     Close {
-        /// The swap channel: partner, id, or the beginning of the id.
+        /// Swap channel: partner, id or id prefix.
         with: String,
     },
 }
 
 #[derive(Debug, clap::Args)]
 struct Terms {
-    /// The swap channel: partner, id, or the beginning of the id.
+    /// Swap channel: partner, id or id prefix.
     with: String,
-    /// What goes to the partner.
+    /// Amount to pay to the partner.
     #[arg(long, value_name = "ASSET=AMOUNT", value_parser = money)]
     give: SwapAmount,
-    /// What comes from the partner.
+    /// Amount to receive from the partner.
     #[arg(long, value_name = "ASSET=AMOUNT", value_parser = money)]
     get: SwapAmount,
 }
@@ -132,7 +133,7 @@ impl Terms {
 }
 
 fn money(text: &str) -> Result<SwapAmount, String> {
-    let wrong = "money is written ASSET=AMOUNT or CHANNEL/ASSET=AMOUNT, such as eur=250";
+    let wrong = "expected ASSET=AMOUNT or CHANNEL/ASSET=AMOUNT, such as eur=250";
     let (name, amount) = text.rsplit_once('=').ok_or(wrong)?;
     let (channel, asset) = name.split_once('/').unwrap_or(("", name));
     Ok(SwapAmount {
@@ -167,7 +168,8 @@ impl Args {
                     theirs,
                     window_ms: millis(window),
                 });
-                let next = "the agent goes on opening it; ordain-agent swap close takes it back";
+                let next =
+                    "the agent keeps trying to open the swap channel; cancel with ordain-agent swap close";
                 let response = wait(api, &partner, limit, opening, next).await?;
                 Receipts::read(&response).print_id(&response.get_ref().id)
             }
@@ -189,7 +191,7 @@ impl Args {
                 let (id, exchange) = terms.resolve(api).await?;
                 let with = id.clone();
                 let accepting = caller.accept_exchange(AcceptExchangeRequest { id, exchange });
-                let next = "the exchange may still happen; ordain-agent swap list shows it, and swap close ends the waiting";
+                let next = "the exchange may still complete; check with ordain-agent swap list, or stop waiting with swap close";
                 let version = wait(api, &with, limit, accepting, next)
                     .await?
                     .into_inner()
@@ -214,7 +216,8 @@ impl Args {
             Action::Finish { with, limit } => {
                 let id = find(api, &with).await?;
                 let finishing = caller.finish_swap_channel(SwapChannelRequest { id: id.clone() });
-                let next = "both are paid out as soon as the partner agrees; ordain-agent swap close ends it without the partner";
+                let next = "both parties are paid out as soon as the partner agrees; ordain-agent swap close closes the \
+                     swap channel unilaterally";
                 let response = wait(api, &id, limit, finishing, next).await?;
                 Receipts::read(&response).print("finished; both channels have paid out", json!({"id": id}))
             }
@@ -224,7 +227,7 @@ impl Args {
                     .close_swap_channel(SwapChannelRequest { id: id.clone() })
                     .await?;
                 Receipts::default().print(
-                    "closing; keep the agent running, and see with ordain-agent swap list when the money comes",
+                    "closing; keep the agent running. ordain-agent swap list shows when the payout is due",
                     json!({"id": id}),
                 )
             }
@@ -232,7 +235,7 @@ impl Args {
     }
 }
 
-/// Waits for a call about the swap channels that `with` names. `next` says what becomes of one that takes too long.
+/// Waits for a call on the swap channel named by `with`. `next` is the hint to show on timeout.
 async fn wait<T>(
     api: &Api,
     with: &str,
@@ -247,7 +250,7 @@ async fn wait<T>(
     let mut channels = channels.into_iter().flatten();
     let troubled = channels.find(|channel| is_named(channel, with) && !channel.trouble.is_empty());
     let why = troubled.map_or_else(
-        || "the agent waits for the ordering channels".to_owned(),
+        || "the agent is waiting for the ordering channels".to_owned(),
         |channel| channel.trouble,
     );
     let time = format::duration(millis(limit.timeout));
@@ -263,7 +266,7 @@ fn is_named(channel: &SwapChannel, name: &str) -> bool {
     channel.partner_name == name || channel.partner.eq_ignore_ascii_case(name) || channel.id.starts_with(name)
 }
 
-/// The id of the swap channel with this name. Of several, the only one that is not closing is meant.
+/// Returns the id of the named swap channel. If several match, selects the only one that is not closing.
 async fn find(api: &Api, name: &str) -> Result<String, Failure> {
     let mut channels = list(api).await?;
     channels.retain(|channel| !name.is_empty() && is_named(channel, name));
@@ -273,7 +276,7 @@ async fn find(api: &Api, name: &str) -> Result<String, Failure> {
     match &channels[..] {
         [only] => Ok(only.id.clone()),
         [] => Err(Failure::new(format!("there is no swap channel {name}")).hint(LIST)),
-        _ => Err(Failure::new(format!("{name} can be several swap channels; give the id")).hint(LIST)),
+        _ => Err(Failure::new(format!("{name} matches several swap channels; specify the id")).hint(LIST)),
     }
 }
 
@@ -320,7 +323,7 @@ fn table(channels: &[SwapChannel]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// As `swap offer` and `swap accept` take it.
+/// Formats an exchange as the flags of `swap offer` and `swap accept`.
 fn flags(exchange: &SwapExchange) -> String {
     let [give, get] = [&exchange.give, &exchange.get].map(|money| {
         let money = money.clone().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Waiting for partners, guards and blocks: with a word after two seconds, and with an end.
+//! Waits for partners, guards and blocks, with a progress message after two seconds and a timeout.
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -12,26 +12,27 @@ use super::{Agent, arguments, payment_channels};
 use crate::api::v1::PaymentChannel;
 use crate::format::duration;
 
-/// How long a command says nothing.
+/// Delay before a command prints its first progress message.
 pub(super) const QUIET_TIME: Duration = Duration::from_secs(2);
-/// The same while it waits for a block, which usually takes some seconds.
+/// Delay before the first progress message while waiting for a block, which usually takes a few seconds.
 pub(super) const QUIET_TIME_OF_BLOCK: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct Limit {
-    /// How long to wait for partners, guards and blocks. The command then says whether it will still happen.
+    /// How long to wait for partners, guards and blocks. On timeout, the command reports whether the operation will
+    /// still complete.
     #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = arguments::duration)]
     pub(super) timeout: Duration,
 }
 
-/// What a command waits for.
+/// The object that a command is waiting for.
 pub(super) enum Subject {
     /// The payment channel with this id.
     Channel(String),
-    /// One that is being opened with this partner.
+    /// A payment channel that is being opened with this partner.
     Opening(String),
-    /// The members over which an invoice is paid.
+    /// The intermediaries through which an invoice is paid.
     Route,
     /// The ordering channel.
     Block,
@@ -59,7 +60,7 @@ impl CommandWaiter {
         }
     }
 
-    /// Returns when nothing is in the way. The agent was asked for nothing before, so an error leaves nothing behind.
+    /// Waits until nothing blocks the operation. No request has been sent yet, so an error leaves nothing pending.
     pub(super) async fn until_possible(&mut self, not_done: &str) -> Result<(), Failure> {
         loop {
             let found = self.find().await?;
@@ -67,8 +68,9 @@ impl CommandWaiter {
                 return Ok(());
             };
             if self.begin.elapsed() >= self.limit {
-                let message = format!("{not_done}, and nothing is under way: {obstacle}");
-                let next = "ordain-agent doctor says more; then try again. If the partner is gone for good: ordain-agent payment close";
+                let message = format!("{not_done}, and nothing is pending: {obstacle}");
+                let next = "run ordain-agent doctor for details, then try again. If the partner is permanently \
+                     unavailable, run ordain-agent payment close";
                 return Err(Failure::new(message).hint(next));
             }
             if self.begin.elapsed() >= QUIET_TIME {
@@ -78,7 +80,8 @@ impl CommandWaiter {
         }
     }
 
-    /// Waits for the agent's answer. Where it ends without one, at the time limit or by Ctrl-C, the hint says what `becomes` of the work.
+    /// Waits for the agent's response. On timeout or Ctrl-C, `becomes` is the hint that explains what happens to the
+    /// request.
     pub(super) async fn work<T>(
         &mut self,
         work: impl Future<Output = Result<T, Status>>,
@@ -87,12 +90,12 @@ impl CommandWaiter {
         tokio::select! {
             biased;
             done = work => done.map_err(|status| failure_of_call(status, "payment list")),
-            Ok(()) = signal::ctrl_c() => Err(Failure::interrupted("broken off, but the agent has the request").hint(becomes)),
+            Ok(()) = signal::ctrl_c() => Err(Failure::interrupted("interrupted, but the agent has already received the request").hint(becomes)),
             late = self.until_late() => Err(late.hint(becomes)),
         }
     }
 
-    /// Says what is waited for, until the time is up.
+    /// Reports progress until the timeout expires.
     async fn until_late(&mut self) -> Failure {
         let begin = Instant::now();
         loop {
@@ -117,21 +120,24 @@ impl CommandWaiter {
         }
     }
 
-    /// What is waited for where the agent knows of nothing in the way, and how long that is nothing to speak of.
+    /// Returns the default reason for waiting when the agent reports no obstacle, and the delay before printing it.
     fn usual(&self, found: Option<&PaymentChannel>) -> (String, Duration) {
-        let signature = |whose: &str| (format!("{whose} has not answered yet"), QUIET_TIME);
+        let signature = |whose: &str| (format!("{whose} has not responded yet"), QUIET_TIME);
         match (&self.subject, found) {
-            (Subject::Route, _) => signature("the receiver, or a member on the way,"),
+            (Subject::Route, _) => signature("the recipient or an intermediary"),
             (Subject::Channel(_), Some(channel))
                 if channel.balances.iter().any(|balance| balance.locked > 0) =>
             {
                 (
-                    "payments over other members still have money in the payment channel".to_owned(),
+                    "routed payments still have funds locked in the payment channel".to_owned(),
                     QUIET_TIME,
                 )
             }
             (Subject::Channel(_), Some(channel)) if channel.stage == "open" => signature("the partner"),
-            _ => ("it does not stand in a block yet".to_owned(), QUIET_TIME_OF_BLOCK),
+            _ => (
+                "the transaction is not in a block yet".to_owned(),
+                QUIET_TIME_OF_BLOCK,
+            ),
         }
     }
 
@@ -161,23 +167,23 @@ impl Subject {
     }
 }
 
-/// The error of a call that changes something. `command` is the one that shows what has become of it.
+/// Converts the error of a mutating call. `command` names the command that shows the call's outcome.
 pub(super) fn failure_of_call(status: Status, command: &str) -> Failure {
-    // A status that the agent has sent has no source.
+    // A status sent by the agent has no source.
     if status.source().is_none() {
         return status.into();
     }
     let what = format!(
-        "the connection to the agent broke before its answer: {}",
+        "the connection to the agent was lost before it responded: {}",
         status.message()
     );
     Failure::new(what).hint(format!(
-        "it may have been carried out, or still be once the agent runs again: do not repeat it before ordain-agent {command} shows that it \
-         was not"
+        "the request may have been executed, or may still be when the agent restarts: check with \
+         ordain-agent {command} before you repeat it"
     ))
 }
 
-/// What is in the way of payments, by the agent's own words.
+/// Returns the reason that the agent gives for blocked payments, if any.
 fn obstacle(channel: &PaymentChannel) -> Option<String> {
     Some(channel.waits_for.clone()).filter(|reason| !reason.is_empty())
 }

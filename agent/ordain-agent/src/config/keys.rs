@@ -7,7 +7,7 @@ use ::settings::table::{Base, Key, Kind, key};
 const FILE: Kind = Kind::Path(Base::ConfigFile);
 const FILES: Kind = Kind::Paths(Base::ConfigFile);
 
-/// Number of keys in the sections `Channel` and `Relay`, which come first: each channel has its own.
+/// Number of per-channel keys. These are the sections `Channel` and `Relay`, which come first.
 const OF_CHANNEL: usize = 47;
 
 const KEYS: &[Key] = &[
@@ -91,7 +91,7 @@ pub(super) static TABLE: Table = Table {
     removed: &[],
 };
 
-/// Keys in the file of a further channel.
+/// Keys in the settings file of an additional channel.
 pub(super) static CHANNEL: Table = Table {
     prefix: "ORDAIN_AGENT",
     keys: KEYS.split_at(OF_CHANNEL).0,
@@ -104,12 +104,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_key_has_a_variable_of_its_own_and_a_default_of_its_kind() {
+    fn every_key_has_unique_variable_and_valid_default() {
         assert_eq!(TABLE.faults(), Vec::<String>::new());
     }
 
     #[test]
-    fn the_keys_of_a_channel_stand_first() {
+    fn per_channel_keys_come_first() {
         let of_channel = |key: &Key| {
             let mut sections = ["Channel.", "Relay."].iter();
             sections.any(|section| key.path.starts_with(section))
@@ -121,9 +121,9 @@ mod tests {
         );
     }
 
-    /// The page has a row for each key, with its default.
+    /// The settings reference has a row for each key, with its default.
     #[test]
-    fn the_page_explains_every_key() {
+    fn settings_reference_documents_every_key() {
         let page = include_str!("../../../../docs/services/settings.md");
         for key in KEYS {
             let row = |line: &&str| line.starts_with(&format!("| `{}` |", key.path));

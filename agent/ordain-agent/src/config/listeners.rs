@@ -17,7 +17,7 @@ pub(super) fn listeners(assembly: &mut Assembly<'_>) -> BTreeMap<String, Setting
         if !setting.is_empty() {
             settings.insert(setting.to_owned(), text.to_owned());
         } else if !text.is_empty() {
-            let what = format!("{KEY}.{name} is '{text}', but the settings of a listener are expected");
+            let what = format!("{KEY}.{name} is '{text}', but a map of listener settings is expected");
             assembly.problem(KEY, what);
         }
     }
@@ -25,7 +25,7 @@ pub(super) fn listeners(assembly: &mut Assembly<'_>) -> BTreeMap<String, Setting
     for name in listeners.keys().filter(|name| !known.contains(name)) {
         let hint = match nearest(name, known.iter().map(String::as_str)) {
             Some(meant) => format!("did you mean {meant}?"),
-            None => format!("this program has {}", known.join(", ")),
+            None => format!("available listeners: {}", known.join(", ")),
         };
         assembly.problem(KEY, format!("{KEY}: there is no listener {name}; {hint}"));
     }
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn each_listener_is_told_what_stands_below_its_name() {
+    fn each_listener_receives_its_own_settings() {
         let text = "
 Channel:
   Listeners:
@@ -72,7 +72,7 @@ Channel:
     }
 
     #[test]
-    fn a_listener_that_is_not_there_is_named_with_the_one_that_was_meant() {
+    fn unknown_listener_error_suggests_nearest_name() {
         let text = "Channel: {Listeners: {webhok: {}, weather-station: {}, webhook: yes}}";
         let told = parse(text).unwrap_err().to_string();
         for part in [

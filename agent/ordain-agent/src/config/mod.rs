@@ -1,4 +1,4 @@
-//! `agent.yaml` and `ORDAIN_AGENT_*` as a checked [`Config`].
+//! Parses `agent.yaml` and `ORDAIN_AGENT_*` into a validated [`Config`].
 //!
 //! ```text
 //! locate ──► crate `settings`, by the table in `keys` ──► Config
@@ -23,9 +23,9 @@ use services::replica::history::Retention;
 
 pub(crate) use relay::{ASSET_METADATA, DIFFICULTY_METADATA, GatewayConfig, RelayConfig};
 
-/// Names the settings file.
+/// Environment variable that names the settings file.
 const VARIABLE: &str = "ORDAIN_AGENT_CONFIG";
-/// Default settings files. Without any, variables and defaults apply.
+/// Default settings files. If none exists, environment variables and defaults apply.
 const PLACES: [&str; 2] = ["agent.yaml", "/etc/ordain/agent.yaml"];
 /// The expected form of amounts.
 const OF_ASSET: &str = "ASSET=AMOUNT is expected, such as eur=5000";
@@ -34,18 +34,18 @@ const KEPT_BLOCKS_MIN: u64 = 1000;
 /// Default name of the account's key file.
 const ACCOUNT_KEY: &str = "account.key";
 
-/// The checked settings of an agent.
+/// The validated settings of an agent.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Config {
     pub(crate) file: PathBuf,
-    /// At least one.
+    /// Never empty.
     pub(crate) channels: Vec<ChannelConfig>,
     /// Data folder.
     pub(crate) folder: PathBuf,
     pub(crate) account_key: PathBuf,
-    /// For applications and commands.
+    /// Listener for applications and commands.
     pub(crate) api: Listener,
-    /// For probes and monitoring.
+    /// Listener for health probes and monitoring.
     pub(crate) operations: Listener,
     pub(crate) effective: Vec<Effective>,
     pub(crate) warnings: Vec<String>,
@@ -54,7 +54,7 @@ pub(crate) struct Config {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Listener {
     pub(crate) listen: Listen,
-    /// None for plain text.
+    /// `None` if TLS is disabled.
     pub(crate) tls: Option<ServerTls>,
 }
 
@@ -63,32 +63,32 @@ pub(crate) struct Listener {
 pub(crate) struct ChannelConfig {
     /// Connection file.
     pub(crate) connection: PathBuf,
-    /// For agents of other members.
+    /// Listen address for other members' agents.
     pub(crate) listen: Option<SocketAddr>,
-    /// For connections between agents.
+    /// TLS files for connections between agents.
     pub(crate) tls: Option<AgentTls>,
     /// Addresses of other members' agents, by name.
     pub(crate) partners: BTreeMap<String, String>,
-    /// The largest amounts that this member puts into a payment channel opened by another one, by asset.
+    /// Maximum deposit by this member in a payment channel that another member opens, by asset.
     pub(crate) accept: BTreeMap<String, u64>,
-    /// The largest amounts in all payment channels that one organisation has opened, by asset.
+    /// Maximum total deposit in the payment channels opened by any one organisation, by asset.
     pub(crate) accept_from_one: BTreeMap<String, u64>,
-    /// The same for those that all others have opened.
+    /// Maximum total deposit in the payment channels opened by all other members, by asset.
     pub(crate) accept_from_all: BTreeMap<String, u64>,
-    /// Dispute windows of payment channels.
+    /// Lower bound for the dispute window of a payment channel.
     pub(crate) shortest_window: Duration,
     pub(crate) longest_window: Duration,
-    /// The largest amounts that it forwards in one payment between others, by asset.
+    /// Maximum amount that this member forwards in a single routed payment, by asset.
     pub(crate) forward: BTreeMap<String, u64>,
-    /// Margin between the deadlines of a forwarded payment on both sides.
+    /// Margin between the incoming and outgoing deadlines of a forwarded payment.
     pub(crate) hop_delta: Duration,
-    /// Agents that guard this one's payment channels.
+    /// Addresses of the guards (watchtowers) for this agent's payment channels.
     pub(crate) guards: Vec<String>,
     /// Organisations whose payment channels this agent guards.
     pub(crate) guard_for: Vec<String>,
-    /// Whether payments go on if no guard answers.
+    /// Whether payments continue when no guard responds.
     pub(crate) goes_on_without_guard: bool,
-    /// What becomes of payment channels of the account that the agent has no record of.
+    /// How to handle the account's payment channels of which the agent has no record.
     pub(crate) unknown_channels: UnknownChannels,
     /// How much history is kept.
     pub(crate) retention: Retention,
@@ -104,7 +104,7 @@ pub(crate) struct AgentTls {
     pub(crate) certificate: PathBuf,
     /// PEM file.
     pub(crate) key: PathBuf,
-    /// PEM file with the authorities of all members.
+    /// PEM file with the CA certificates of all members.
     pub(crate) ca: PathBuf,
 }
 
@@ -158,8 +158,8 @@ impl ChannelConfig {
     }
 }
 
-/// A folder counts, and cannot be read: Docker makes one where a mounted file is missing. With defaults the agent would make another
-/// account.
+/// A folder counts as present and then fails to read. Docker creates one in place of a missing mounted file, and
+/// falling back to the defaults would create a different account.
 fn first_present(places: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
     places.into_iter().find(|place| place.exists())
 }
@@ -171,7 +171,7 @@ fn read(file: &Path) -> Result<String, SettingsError> {
     })
 }
 
-/// Reads a file with the sections of one channel. Variables apply to the first channel only.
+/// Reads the settings file of an additional channel. Environment variables apply only to the first channel.
 fn further_channel(file: &Path) -> Result<ChannelConfig, SettingsError> {
     let values = keys::CHANNEL.read(file, &read(file)?, &Environment::new())?;
     let mut assembly = Assembly::new(&values);
@@ -191,8 +191,8 @@ fn channel(assembly: &mut Assembly<'_>) -> ChannelConfig {
     }
     let tls = agent_tls(assembly);
     if tls.is_none() && (listen.is_some() || !partners.is_empty() || !guards.is_empty()) {
-        let what = "agents speak to each other over mutual TLS, so Channel.TLS.Certificate, Channel.TLS.PrivateKey and \
-                    Channel.TLS.RootCAs must be set";
+        let what = "agents communicate over mutual TLS, so Channel.TLS.Certificate, Channel.TLS.PrivateKey and \
+             Channel.TLS.RootCAs must be set";
         assembly.problem("Channel.TLS.Certificate", what);
     }
     ChannelConfig {
@@ -223,7 +223,7 @@ fn channel(assembly: &mut Assembly<'_>) -> ChannelConfig {
     }
 }
 
-/// None for 0, which keeps everything.
+/// Returns `None` for 0, which keeps everything.
 fn kept_blocks(assembly: &mut Assembly<'_>, path: &str) -> Option<u64> {
     let blocks = assembly.values.number(path);
     if (1..KEPT_BLOCKS_MIN).contains(&blocks) {
@@ -296,7 +296,7 @@ fn is_address(text: &str) -> bool {
     Listen::parse(text.trim()).is_some_and(|address| !address.host.is_empty() && address.port > 0)
 }
 
-/// All three files, or none.
+/// Requires either all three files or none.
 fn agent_tls(assembly: &mut Assembly<'_>) -> Option<AgentTls> {
     let names = ["Certificate", "PrivateKey", "RootCAs"].map(|name| format!("Channel.TLS.{name}"));
     let missing = names.iter().filter(|name| !assembly.values.is_set(name));
@@ -305,13 +305,16 @@ fn agent_tls(assembly: &mut Assembly<'_>) -> Option<AgentTls> {
         return None;
     }
     for name in &missing {
-        assembly.problem(name, format!("{name} is not set, but others of its section are"));
+        assembly.problem(
+            name,
+            format!("{name} is not set, but other keys in its section are"),
+        );
     }
     let [certificate, key, ca] = names.map(|name| PathBuf::from(assembly.values.text(&name)));
     Some(AgentTls { certificate, key, ca })
 }
 
-/// Only local by default: every client of the API can spend the account's money.
+/// Listens on loopback by default, because any API client can spend the account's funds.
 fn api(assembly: &mut Assembly<'_>) -> Listener {
     let tls = assembly.tls("API.TLS");
     let listen = assembly.listen("API.ListenAddress");
@@ -319,8 +322,8 @@ fn api(assembly: &mut Assembly<'_>) -> Listener {
         && tls.client_auth_required
         && tls.client_root_cas.is_empty()
     {
-        let what = "API.TLS.ClientRootCAs is not set: nobody could connect; name the authority of your applications' \
-                    certificates";
+        let what = "API.TLS.ClientRootCAs is not set, so no client could connect; set it to the CA of your \
+             applications' certificates";
         assembly.problem("API.TLS.ClientRootCAs", what);
     }
     let is_mutual = tls.as_ref().is_some_and(|tls| tls.client_auth_required);

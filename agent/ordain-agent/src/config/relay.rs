@@ -20,40 +20,40 @@ pub(crate) const DIFFICULTY_METADATA: &str = "ordain-difficulty";
 /// Settings of metered services on a channel.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct RelayConfig {
-    /// For applications of other members.
+    /// Listener for other members' applications.
     pub(crate) listener: ListenerSettings,
     /// Services that this member sells, by name.
     pub(crate) services: BTreeMap<String, BackEndSettings>,
-    /// Services that have a lowest price, with the asset that the price names.
+    /// Services that have a minimum price, with the asset of that price.
     pub(crate) price_assets: BTreeMap<String, Option<String>>,
-    /// PEM files with authorities of the servers behind these services, in addition to the system's.
+    /// PEM files with CA certificates for the services' back ends, in addition to the system roots.
     pub(crate) root_cas: Vec<PathBuf>,
     /// The gateway that starts with the agent.
     pub(crate) gateway: Option<GatewayConfig>,
-    /// PEM files with authorities of suppliers, in addition to the system's. For all gateways.
+    /// PEM files with CA certificates for suppliers, in addition to the system roots. Applies to all gateways.
     pub(crate) supplier_root_cas: Vec<PathBuf>,
-    /// Whether suppliers may be on this machine. For all gateways.
+    /// Whether suppliers may have loopback addresses. Applies to all gateways.
     pub(crate) calls_loopback: bool,
-    /// Names of gateways, and of web pages that may use them.
+    /// Host names of the gateways, and of web pages that may use them.
     pub(crate) hosts: Vec<String>,
-    /// Claims above this amount are always challenged. For all gateways.
+    /// Claims above this amount are always challenged. Applies to all gateways.
     pub(crate) challenge_above: Option<Amount>,
-    /// Accounts that may challenge claims in this member's sessions. For all gateways.
+    /// Accounts that may challenge claims in this member's sessions. Applies to all gateways.
     pub(crate) challengers: BTreeSet<Account>,
     /// Accounts in whose sessions this agent challenges claims.
     pub(crate) challenge_for: BTreeSet<Account>,
-    /// The highest mining difficulty that gateways accept. 1: every request counts.
+    /// Maximum mining difficulty that gateways accept. At 1, every request counts.
     pub(crate) highest_difficulty: u64,
-    /// Most pieces of one answer that are paid. For all gateways.
+    /// Maximum number of paid pieces per response. Applies to all gateways.
     pub(crate) most_pieces: u64,
-    /// The largest body of a request, in bytes. For all gateways.
+    /// Maximum size of a request body, in bytes. Applies to all gateways.
     pub(crate) largest_request: usize,
-    /// Time limits for servers behind services, and for suppliers.
+    /// Timeouts for back ends and suppliers.
     pub(crate) timeouts: Timeouts,
 }
 
 impl RelayConfig {
-    /// Completes the settings of one gateway with those for all.
+    /// Merges the settings of one gateway with those shared by all gateways.
     pub(crate) fn complete(
         &self,
         gateway: GatewaySettings,
@@ -84,12 +84,12 @@ impl RelayConfig {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct GatewayConfig {
-    /// For applications of this member.
+    /// Listen address for this member's applications.
     pub(crate) listen: Listen,
     pub(crate) settings: GatewaySettings,
-    /// Staked for each session; 0 if the user stakes.
+    /// Amount staked for each session, or 0 if the user stakes manually.
     pub(crate) stake: u64,
-    /// The asset that its amounts name. None: the first asset seen for the service.
+    /// The asset named in the gateway's amounts. If `None`, the first asset seen for the service is used.
     pub(crate) asset: Option<String>,
 }
 
@@ -103,7 +103,8 @@ pub(super) fn relay(assembly: &mut Assembly<'_>) -> RelayConfig {
     let price_assets = lowest_prices(assembly, &mut services);
     if !services.is_empty() && listener.tls.is_none() && !listener.listen.is_loopback() {
         assembly.warn(format!(
-            "Relay.TLS.Enabled is false and Relay.ListenAddress is {}: others on the way can read requests and responses",
+            "Relay.TLS.Enabled is false and Relay.ListenAddress is {}: anyone on the network path can read \
+             requests and responses",
             listener.listen
         ));
     }
@@ -179,7 +180,7 @@ fn lowest_prices(
     assets
 }
 
-/// None if the key is not set.
+/// Returns `None` if the key is not set.
 fn amount(assembly: &mut Assembly<'_>, path: &str) -> Option<Amount> {
     let text = Some(assembly.values.text(path)).filter(|text| !text.is_empty())?;
     let invalid = |error| assembly.problem(path, format!("{path} is '{text}', but {error}"));
@@ -213,7 +214,7 @@ fn timeouts(assembly: &mut Assembly<'_>) -> Timeouts {
         let path = format!("Relay.{name}");
         let time = assembly.values.duration(&path);
         if time.is_zero() {
-            assembly.problem(&path, format!("{path} is 0, but a server needs some time"));
+            assembly.problem(&path, format!("{path} is 0, but a positive timeout is expected"));
         }
         time
     });
@@ -224,7 +225,7 @@ fn timeouts(assembly: &mut Assembly<'_>) -> Timeouts {
     }
 }
 
-/// Only local by default: every client of a gateway can spend what the account has staked.
+/// Listens only on loopback, because any client of a gateway can spend the account's stake.
 fn gateway(assembly: &mut Assembly<'_>) -> Option<GatewayConfig> {
     let listen = assembly.listen("Relay.Gateway.ListenAddress");
     let suppliers = suppliers(assembly);
@@ -242,8 +243,8 @@ fn gateway(assembly: &mut Assembly<'_>) -> Option<GatewayConfig> {
     }
     if !listen.is_loopback() {
         let what = format!(
-            "Relay.Gateway.ListenAddress is {listen}, where others could spend the account's money: listen on 127.0.0.1, and put \
-             a proxy that asks for a login before it if other machines need the service"
+            "Relay.Gateway.ListenAddress is {listen}, where others could spend the account's money: listen \
+             on 127.0.0.1, and put an authenticating proxy in front of it if other machines need the service"
         );
         assembly.problem("Relay.Gateway.ListenAddress", what);
     }
@@ -273,7 +274,7 @@ fn suppliers(assembly: &mut Assembly<'_>) -> Vec<Account> {
     suppliers
 }
 
-/// An entry of `Relay.Services` without the login and the query of its URL, which can hold secrets.
+/// Removes the credentials and the query from the URL in a `Relay.Services` entry, since both can contain secrets.
 fn redact(entry: &str) -> String {
     let entry = match entry.rsplit_once('@') {
         Some((before, host)) => {
@@ -290,7 +291,7 @@ fn redact(entry: &str) -> String {
     }
 }
 
-/// The settings as they may be logged.
+/// Redacts credentials so that the settings can be logged.
 pub(super) fn hide_logins(mut settings: Vec<Effective>) -> Vec<Effective> {
     for setting in settings
         .iter_mut()
@@ -312,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_line_nothing_is_sold_or_bought() {
+    fn defaults_have_no_services_and_no_gateway() {
         let config = parse("").unwrap();
         let relay = &config.channels[0].relay;
         assert!(relay.services.is_empty() && relay.gateway.is_none());
@@ -321,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn services_have_a_url_a_lowest_price_and_time_limits() {
+    fn service_url_minimum_price_and_timeouts_are_parsed() {
         let text = "
 Relay:
   ListenAddress: '0.0.0.0:9054'
@@ -412,7 +413,7 @@ Relay:
     }
 
     #[test]
-    fn limits_of_time_and_size_hold_for_every_gateway() {
+    fn timeouts_and_size_limits_apply_to_every_gateway() {
         let text = "Relay: {ConnectTime: 3s, AnswerTime: 4m, IdleTime: 5m, Gateway: {LargestRequest: 20 MB, MostPieces: 7}}";
         for (text, minutes, bytes, pieces) in [(text, 4, 20 << 20, 7), ("", 1, 4 << 20, 100)] {
             let relay = parse(text).unwrap().channels.remove(0).relay;
@@ -424,7 +425,7 @@ Relay:
     }
 
     #[test]
-    fn logins_appear_in_neither_the_log_nor_errors() {
+    fn credentials_are_redacted_in_logs_and_errors() {
         let config = parse(
             "Relay: {Services: ['a=http://me:secret@a/x', 'b=custom:words:1', 'c=https://me:secret@c']}",
         )
@@ -445,7 +446,7 @@ Relay:
     }
 
     #[test]
-    fn what_does_not_fit_is_named() {
+    fn invalid_relay_settings_are_reported() {
         let text = "
 Relay:
   Services: [weather, 'maps=ftp://maps', 'routes=http://r/?a=b']

@@ -9,7 +9,7 @@ pub(super) fn problems(text: &str) -> String {
 }
 
 #[test]
-fn without_a_line_an_agent_has_one_channel_and_serves_this_machine() {
+fn defaults_give_one_channel_and_loopback_listeners() {
     let config = parse("").unwrap();
     assert_eq!(config.channels.len(), 1);
     assert_eq!(config.channels[0].connection, Path::new("/etc/connection.json"));
@@ -70,7 +70,7 @@ fn amounts_of_assets_are_read() {
 }
 
 #[test]
-fn agents_meet_over_tls_only() {
+fn partners_without_tls_are_rejected() {
     let told = problems("Channel: {Partners: ['south=south.example:9052']}");
     assert!(told.contains("over mutual TLS"), "{told}");
     let told = problems("Channel: {TLS: {Certificate: a.crt}}");
@@ -83,7 +83,7 @@ fn agents_meet_over_tls_only() {
 }
 
 #[test]
-fn what_is_no_address_is_named() {
+fn invalid_addresses_are_reported() {
     let text = "Channel: {ListenAddress: here, Partners: [south, 'a=b:1', 'a=c:1'], Guards: ['x:']}";
     let told = problems(text);
     for part in [
@@ -97,7 +97,7 @@ fn what_is_no_address_is_named() {
 }
 
 #[test]
-fn the_api_leaves_this_machine_with_mutual_tls_only() {
+fn non_loopback_api_requires_mutual_tls() {
     let address = "ListenAddress: '0.0.0.0:9050'";
     let told = problems(&format!("API: {{{address}}}"));
     assert!(told.contains("spend the account's money"), "{told}");
@@ -115,7 +115,7 @@ fn the_api_leaves_this_machine_with_mutual_tls_only() {
 }
 
 #[test]
-fn a_further_channel_has_a_file_of_its_own() {
+fn additional_channel_is_read_from_its_own_file() {
     let folder = tempfile::tempdir().unwrap();
     let main = folder.path().join("agent.yaml");
     let further = folder.path().join("credit.yaml");
@@ -130,14 +130,14 @@ fn a_further_channel_has_a_file_of_its_own() {
 }
 
 #[test]
-fn a_file_that_is_named_must_be_there() {
+fn missing_explicit_settings_file_is_an_error() {
     let missing = Path::new("no-such-folder/agent.yaml");
     let error = Config::load(Some(missing), &Environment::new()).unwrap_err();
     assert!(error.to_string().contains("no-such-folder/agent.yaml"), "{error}");
 }
 
 #[test]
-fn the_packaged_settings_are_valid_and_so_are_their_examples() {
+fn packaged_settings_and_their_examples_are_valid() {
     let packaged = include_str!("../../../../packaging/agent.yaml");
     let config = parse(packaged).unwrap();
     assert_eq!(config.folder, Path::new("/var/lib/ordain-agent"));

@@ -7,12 +7,13 @@ use super::Relay;
 use crate::api::v1::{ChannelRequest, MeteredService, RunGatewayRequest};
 use crate::config::ASSET_METADATA;
 
-/// Use a service of other members with any HTTP client, until Ctrl-C.
+/// Run a gateway that lets any HTTP client use another member's service, until Ctrl-C.
 ///
-/// Prints a URL of the agent's machine. Requests that come there are signed and go to the suppliers, which are paid for them. The
-/// settings `Relay.Gateway` do the same for as long as the agent runs.
+/// Prints a URL on the agent's machine. The gateway signs requests to that URL and forwards them to the suppliers,
+/// which are paid per request. To run a gateway for the agent's whole lifetime, use the `Relay.Gateway` settings.
 ///
-/// The gateway pays in one asset: the one that its amounts name, or else the first one that the agent has seen for the service.
+/// The gateway pays in a single asset: the one named in its amounts, or else the first one that the agent saw for the
+/// service.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent relay gateway weather --stake eur=5000
@@ -21,19 +22,19 @@ use crate::config::ASSET_METADATA;
 pub(super) struct Args {
     /// Name of the service.
     service: String,
-    /// Where HTTP clients connect, on the agent's machine [default: a free port of 127.0.0.1].
+    /// Listen address for HTTP clients, on the agent's machine [default: a free port on 127.0.0.1].
     #[arg(long, value_name = "HOST:PORT", default_value = "", hide_default_value = true)]
     listen: String,
-    /// Account of a supplier that may be asked; can be repeated [default: whoever offers the service].
+    /// Account of an allowed supplier; can be repeated [default: any supplier of the service].
     #[arg(long, value_name = "ACCOUNT")]
     supplier: Vec<String>,
-    /// Highest price of a request [default: any].
+    /// Maximum price per request [default: no limit].
     #[arg(long, value_name = "ASSET=AMOUNT")]
     highest_price: Option<Amount>,
-    /// Stake so much for each session, from the account's balance [default: what is staked already].
+    /// Amount to stake from the account's balance for each session [default: use the existing stake].
     #[arg(long, value_name = "ASSET=AMOUNT")]
     stake: Option<Amount>,
-    /// Have suppliers show requests for each claim above this amount [default: only where a claim is too high].
+    /// Challenge every claim above this amount [default: only claims that are too high].
     #[arg(long, value_name = "ASSET=AMOUNT")]
     challenge_above: Option<Amount>,
 }
@@ -66,22 +67,22 @@ impl Args {
         let mut running = api.run_gateway(request).await?.into_inner();
         if let Some(answer) = running.message().await? {
             output::result(&answer.url, &serde_json::json!({"url": answer.url}))?;
-            eprintln!("{} is served there until Ctrl-C", self.service);
+            eprintln!("serving {} at this URL until Ctrl-C", self.service);
         }
         while running.message().await?.is_some() {}
         Err(Failure::new("the agent has stopped"))
     }
 }
 
-/// A gateway for a mistyped name would refuse every request.
+/// Fails early on an unknown service, because its gateway would reject every request.
 fn check_service(name: &str, services: &[MeteredService]) -> Result<(), Failure> {
     if services.iter().any(|service| service.name == name) {
         return Ok(());
     }
     let names: Vec<_> = services.iter().map(|service| service.name.as_str()).collect();
     let hint = match names[..] {
-        [] => "whoever sells one sets it first: ordain-agent relay service set".to_owned(),
-        _ => format!("there are {}", names.join(", ")),
+        [] => "the seller must first define it with ordain-agent relay service set".to_owned(),
+        _ => format!("available services: {}", names.join(", ")),
     };
     Err(Failure::new(format!("the channel has no service {name}")).hint(hint))
 }
@@ -91,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistyped_service_is_refused_with_those_that_there_are() {
+    fn unknown_service_error_lists_available_services() {
         let prices = MeteredService {
             name: "prices".to_owned(),
             ..MeteredService::default()

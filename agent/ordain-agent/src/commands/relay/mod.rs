@@ -13,10 +13,11 @@ use super::receipts::Receipts;
 use super::{AgentArgs, Relay, arguments};
 use crate::api::v1::{OfferRequest, StakeRequest};
 
-/// Sell a service to other members by use, or buy one from them.
+/// Sell a metered service to other members, or buy one from them.
 ///
-/// An application opens sessions with suppliers, and its agent signs each request. Suppliers claim on the channel what they have
-/// served, and are paid unless they cannot show it. The agent does all that by itself; what it serves is in its settings (`Relay`).
+/// An application opens sessions with suppliers, and its agent signs each request. Suppliers claim the requests they
+/// served on the channel, and are paid unless they fail to prove them. The agent does all of this automatically. The
+/// `Relay` settings define the services that it supplies.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent relay service list
@@ -30,7 +31,7 @@ pub(crate) struct Args {
 #[derive(Debug, Subcommand)]
 enum Action {
     Service(service::Args),
-    /// Tell the other members that this one serves a service, and where.
+    /// Announce that this member supplies a service, and at which URL.
     #[command(after_long_help = "Examples:
   ordain-agent relay offer weather https://relay.shop.example:9054
   ordain-agent relay offer model https://relay.shop.example:9054 --piece 64KB
@@ -38,26 +39,27 @@ enum Action {
     Offer {
         /// Name of the service.
         service: String,
-        /// URL at which the gateways of others reach `Relay.ListenAddress` of this agent.
+        /// URL at which other members' gateways reach this agent's `Relay.ListenAddress`.
         #[arg(required_unless_present = "end")]
         url: Option<String>,
-        /// Have long answers paid in pieces, each at the price of a request: so many bytes (64KB), or so long (10s).
+        /// Charge for long responses in pieces, each at the price of one request. A piece is a size (64KB) or a
+        /// duration (10s).
         #[arg(long, conflicts_with = "end")]
         piece: Option<Piece>,
-        /// Serve it no more, once the open sessions are over.
+        /// Stop supplying the service after the open sessions end.
         #[arg(long, conflicts_with = "url")]
         end: bool,
     },
     /// Stake an amount: applications pay from it, and suppliers post it as collateral.
     ///
-    /// A session reserves all that its application has staked and not reserved yet, in equal parts for its suppliers. What was not
-    /// used is free again when the session is settled. A supplier needs the bond of each of its open sessions.
+    /// A session reserves the application's entire unreserved stake, split equally among its suppliers. The unused part
+    /// is released when the session is settled. A supplier needs one bond for each of its open sessions.
     #[command(after_long_help = "Example:
   ordain-agent relay stake eur 5000")]
     Stake {
         /// Name of the asset.
         asset: String,
-        /// How much, in the asset's unit.
+        /// Amount, in the asset's unit.
         #[arg(value_parser = arguments::amount)]
         amount: u64,
     },
@@ -67,7 +69,7 @@ enum Action {
     Unstake {
         /// Name of the asset.
         asset: String,
-        /// How much, in the asset's unit.
+        /// Amount, in the asset's unit.
         #[arg(value_parser = arguments::amount)]
         amount: u64,
     },
@@ -105,7 +107,7 @@ impl Args {
                 Receipts::read(&api.stake(request).await?).print(&message, result)
             }
             Action::Unstake { asset, amount } => {
-                let message = format!("took back {amount} {asset}");
+                let message = format!("unstaked {amount} {asset}");
                 let result = json!({"asset": asset, "amount": amount});
                 let request = StakeRequest {
                     channel,
@@ -113,8 +115,9 @@ impl Args {
                     amount,
                 };
                 let taken = api.unstake(request).await.map_err(Failure::from);
-                let taken =
-                    taken.map_err(|failure| failure.hint("ordain-agent relay status shows what is free"))?;
+                let taken = taken.map_err(|failure| {
+                    failure.hint("ordain-agent relay status shows the unreserved stake")
+                })?;
                 Receipts::read(&taken).print(&message, result)
             }
             Action::Status(args) => args.run(&mut api, channel).await,
@@ -123,7 +126,7 @@ impl Args {
     }
 }
 
-/// An offer without a URL ends the service.
+/// An offer without a URL withdraws the service.
 async fn offer(
     api: &mut Relay,
     channel: String,
@@ -132,7 +135,7 @@ async fn offer(
 ) -> Result<(), Failure> {
     let message = match &url {
         Some(url) => format!("{service} is offered at {url}"),
-        None => format!("{service} is not offered any more"),
+        None => format!("{service} is no longer offered"),
     };
     let result = json!({"service": service, "url": url});
     let request = OfferRequest {
@@ -143,7 +146,8 @@ async fn offer(
     let offered = api.offer(request).await.map_err(Failure::from);
     offered.map_err(|failure| {
         failure.hint(
-            "ordain-agent relay service list shows the services of the channel, whose bond is staked first",
+            "the service's bond must be staked first; ordain-agent relay service list shows the services and \
+             their bonds",
         )
     })?;
     output::result(message, &result)

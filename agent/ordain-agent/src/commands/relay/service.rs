@@ -18,7 +18,7 @@ use crate::api::v1::{
 use crate::commands::arguments;
 use crate::config::DIFFICULTY_METADATA;
 
-/// Prefix of the relay module's records of difficulties above 1.
+/// Key prefix of the relay module's records for difficulties above 1.
 const DIFFICULTY_PREFIX: &[u8] = b"difficulty/";
 
 /// Set the price of a service, or list the services.
@@ -33,7 +33,7 @@ pub(super) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Set what a service costs. Its name belongs to the member that does so first.
+    /// Set the price of a service. The first member to do so owns the service name.
     ///
     /// Open sessions keep their price.
     #[command(after_long_help = "Example:
@@ -41,12 +41,12 @@ enum Action {
     Set {
         /// Name of the service: lower-case letters, digits and hyphens.
         service: String,
-        /// Name of the asset in which it is paid.
+        /// Name of the asset in which the service is paid.
         asset: String,
         /// Price of a request, in the asset's unit.
         #[arg(long, value_name = "AMOUNT", value_parser = arguments::amount)]
         price: u64,
-        /// What a supplier loses that claims requests which there were not.
+        /// Amount that a supplier forfeits for claiming requests that it did not serve.
         #[arg(long, value_name = "AMOUNT", value_parser = arguments::amount)]
         bond: u64,
         /// Count one request in this many, at this many times the price, for buyers that accept sampling. By default the service
@@ -54,7 +54,7 @@ enum Action {
         #[arg(long, value_name = "NUMBER")]
         difficulty: Option<u64>,
     },
-    /// Show the services of the channel, and who serves them.
+    /// List the channel's services and their suppliers.
     #[command(after_long_help = "Examples:
   ordain-agent relay service list
   ordain-agent relay service list --json | jq '.services[] | {name, price}'")]
@@ -76,7 +76,7 @@ impl Args {
                 bond,
                 difficulty,
             } => {
-                let message = format!("a request of {service} costs {price} {asset}");
+                let message = format!("a request to {service} costs {price} {asset}");
                 let mut result = json!({"name": service, "asset": asset, "price": price, "bond": bond});
                 let request = SetServiceRequest {
                     channel,
@@ -155,7 +155,7 @@ fn list(
         return output::json(&json!({"services": services}));
     }
     if services.is_empty() {
-        return output::line("the channel has no services; ordain-agent relay service set makes one");
+        return output::line("the channel has no services; create one with ordain-agent relay service set");
     }
     let rows: Vec<_> = services
         .iter()
@@ -175,7 +175,7 @@ fn list(
     )
 }
 
-/// One row for each supplier, or a single one without.
+/// Returns one row per supplier, or a single row if the service has none.
 fn rows(service: &MeteredService, difficulty: u64) -> Vec<[String; 7]> {
     let row = |supplier: &str, address: &str| {
         [

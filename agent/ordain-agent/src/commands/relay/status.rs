@@ -7,10 +7,11 @@ use super::Relay;
 use crate::api::v1::{ChannelRequest, RelaySession, StakedAmount};
 use crate::format::{duration, short};
 
-/// Show the sessions that are not settled yet, until when something is due in them, and what is staked.
+/// Show unsettled sessions with their deadlines, and the staked amounts.
 ///
-/// A session is `active` while requests are made, `claiming` while suppliers claim them, `claimed` while the application can ask
-/// for some of them, and `proving` while suppliers show these. `left` is how long that may last, at least.
+/// A session is `active` while requests are served, `claiming` while suppliers submit claims, `claimed` while the
+/// application can challenge the claims, and `proving` while suppliers submit proofs. `left` is the minimum time
+/// remaining in the stage.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent relay status
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_shown_as_people_plan_by_them() {
+    fn durations_are_shown_in_readable_units() {
         let session = |left_ms| RelaySession {
             id: "8a".repeat(32),
             left_ms,

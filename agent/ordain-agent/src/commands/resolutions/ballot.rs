@@ -91,7 +91,7 @@ pub(super) async fn body(
         VALIDATOR_REMOVE => {
             let [organisation] = fields(words, ["organisation"])?;
             let organisation = required("organisation", organisation)?;
-            // All voters have to name the same, whether they write a role behind it or not.
+            // All voters must produce the same body, whether or not they append a role to the MSP id.
             let msp_id = OrgPrincipal::of(organisation, RulesVersion::NEWEST).organisation;
             let before = voter(api, channel, msp_id).await?;
             let remove = ValidatorRemove {
@@ -114,7 +114,7 @@ pub(super) async fn body(
         _ => match words {
             [text] => Ok(bytes_of(text)),
             _ => Err(Failure::usage(format!(
-                "the body of {kind} is one text; put it in quotes"
+                "the body of {kind} must be a single argument; put it in quotes"
             ))),
         },
     }
@@ -151,7 +151,10 @@ fn fields<'a, const N: usize>(
         let field = word.split_once('=');
         let place = field.and_then(|(name, _)| names.iter().position(|known| *known == name));
         let (Some(place), Some((_, value))) = (place, field) else {
-            let message = format!("'{word}' is none of {}=VALUE", names.join("=VALUE, "));
+            let message = format!(
+                "invalid argument '{word}': expected one of {}=VALUE",
+                names.join("=VALUE, ")
+            );
             return Err(Failure::usage(message));
         };
         found[place] = Some(value);
@@ -168,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_text_where_they_can_be() {
+    fn printable_bytes_are_shown_as_text() {
         for (text, bytes) in [
             ("17 arrived", &b"17 arrived"[..]),
             ("0x00ff", &[0, 0xff][..]),
@@ -197,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_read_in_any_order_and_unknown_ones_are_named() {
+    fn fields_parse_in_any_order_and_reject_unknown_names() {
         let words = ["power=2", "organisation=a=b"].map(str::to_owned);
         let found = fields(&words, ["organisation", "power", "release_key"]).unwrap();
         assert_eq!(found, [Some("a=b"), Some("2"), None]);

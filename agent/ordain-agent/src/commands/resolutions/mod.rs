@@ -13,10 +13,10 @@ use crate::api::v1::{ChannelRequest, GetValueRequest, Resolution, ResolutionRequ
 use crate::format::{duration, short};
 use view::{names, power, stage, to_json};
 
-/// See what the channel votes on, and vote.
+/// List the channel's resolutions, and vote on them.
 ///
-/// Organisations vote on what happens elsewhere, and on who votes. With enough votes the channel carries it out. Listeners vote by
-/// themselves for what they have seen; the rest is voted for here.
+/// Organisations vote on external events and on changes to the voter set. The channel executes a resolution once it has
+/// enough votes. Listeners vote automatically for the events they observe; use this command for all other votes.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent resolutions list
@@ -29,7 +29,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Show what is open and what this agent votes for: who has voted, who is missing, and for how long votes count.
+    /// List open resolutions and those this agent votes for, with cast votes, missing votes and time remaining.
     #[command(after_long_help = "Examples:
   ordain-agent resolutions list
   ordain-agent resolutions list --json | jq -r '.resolutions[] | select(.stage == \"open\") | .missing[]' | sort | uniq -c")]
@@ -38,22 +38,23 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
-    /// Show a resolution with its body, and why it has failed if it has.
+    /// Show a resolution with its body and, if it failed, the reason.
     #[command(after_long_help = "Examples:
   ordain-agent resolutions show 5f1c
   ordain-agent resolutions show 5f1c --json | jq .body")]
     Show {
-        /// Its id, or the beginning of that.
+        /// Id or id prefix of the resolution.
         id: String,
         /// Print a JSON object.
         #[arg(long)]
         json: bool,
     },
-    /// Vote for a resolution, or take the vote back. The agent votes again, if need be, until the resolution is done.
+    /// Vote for a resolution, or withdraw the vote. The agent repeats the vote as needed until the resolution is
+    /// executed.
     ///
-    /// A new resolution is named by its type and body. A body is one text, or a NAME=VALUE for each field: `validator_join` has
-    /// organisation, power and `release_key`, `validator_remove` has organisation, and `kv_set` has key and value. Bytes that are no
-    /// text are written as 0x and hexadecimal digits.
+    /// Specify a new resolution by type and body. The body is a single argument, or one NAME=VALUE per field:
+    /// `validator_join` takes organisation, power and `release_key`, `validator_remove` takes organisation, and
+    /// `kv_set` takes key and value. Write binary data as 0x followed by hexadecimal digits.
     #[command(after_long_help = "Examples:
   ordain-agent resolutions vote 5f1c
   ordain-agent resolutions vote 5f1c --take-back
@@ -62,16 +63,16 @@ enum Action {
   ordain-agent resolutions vote validator_remove organisation=ShopMSP
   ordain-agent resolutions vote kv_set key=rate value=1.25")]
     Vote {
-        /// Id of a resolution that is open, or the beginning of that; or the type of a new one.
+        /// Id or id prefix of an open resolution, or the type of a new one.
         what: String,
-        /// Body of a new one.
+        /// Body of a new resolution.
         #[arg(value_name = "BODY")]
         body: Vec<String>,
-        /// Do not vote for it any more.
+        /// Withdraw the vote.
         #[arg(long, conflicts_with = "body")]
         take_back: bool,
     },
-    /// Show the organisations that vote, and their power.
+    /// List the voting organisations and their voting power.
     #[command(after_long_help = "Examples:
   ordain-agent resolutions voters
   ordain-agent resolutions voters --json | jq -r '.voters[].organisation'")]
@@ -84,9 +85,9 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain-agent resolutions value rate")]
     Value {
-        /// Its name.
+        /// Key of the value.
         key: String,
-        /// Print a JSON object, which also says how often it was set.
+        /// Print a JSON object, including the number of times the value was set.
         #[arg(long)]
         json: bool,
     },
@@ -117,7 +118,7 @@ impl Args {
                 };
                 api.take_back_vote(request).await?;
                 output::result(
-                    "the agent does not vote for it any more",
+                    "the agent no longer votes for this resolution",
                     &json!({"id": what, "is_wanted": false}),
                 )
             }
@@ -156,12 +157,15 @@ async fn list(api: &mut Votes, channel: String, json: bool) -> Result<(), Failur
         return output::json(&json!({"resolutions": list, "are_more": found.are_more}));
     }
     if resolutions.is_empty() {
-        return output::line("nothing is voted on");
+        return output::line("no open resolutions");
     }
     let head = ["id", "type", "votes", "missing", "power", "left", "stage"];
     output::table(head, &resolutions.iter().map(row).collect::<Vec<_>>())?;
     if found.are_more {
-        output::line(format_args!("and more than these {}", resolutions.len()))?;
+        output::line(format_args!(
+            "only the first {} resolutions are shown",
+            resolutions.len()
+        ))?;
     }
     Ok(())
 }
@@ -201,7 +205,7 @@ fn show(resolution: &Resolution) -> Result<(), Failure> {
     }
     if resolution.left_ms > 0 {
         let name = if resolution.stage() == Stage::Open {
-            "votes count for"
+            "votes expire in"
         } else {
             "next try in"
         };
@@ -233,11 +237,11 @@ async fn voters(api: &mut Votes, channel: String, json: bool) -> Result<(), Fail
         return output::json(&json!({"voters": voters.collect::<Vec<_>>()}));
     }
     if found.is_empty() {
-        return output::line("nobody votes; the channel's setup names voters (ordain-agent setup make)");
+        return output::line("the channel has no voters; add them in its setup (ordain-agent setup make)");
     }
     let rows = found.iter().map(|voter| {
         let remark = match (voter.power, voter.is_in_config) {
-            (0, _) => "votes no more",
+            (0, _) => "no longer votes",
             (_, false) => "is not in the channel's config",
             _ => "",
         };
@@ -260,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_says_who_is_missing_and_for_how_long_votes_count() {
+    fn row_shows_missing_voters_and_time_left() {
         let open = Resolution {
             missing: vec!["east".to_owned()],
             ..resolution(Stage::Open)
@@ -278,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_told_with_its_reason() {
+    fn failed_resolution_shows_its_reason() {
         let failed = Resolution {
             failure: "no such parcel".to_owned(),
             ..resolution(Stage::Over)

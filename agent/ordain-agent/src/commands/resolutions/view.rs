@@ -1,4 +1,4 @@
-//! A resolution as text and as JSON.
+//! Formats a resolution as text and as JSON.
 
 use serde_json::{Value, json};
 
@@ -15,16 +15,16 @@ pub(super) fn names(organisations: &[String]) -> String {
 
 pub(super) fn power(resolution: &Resolution) -> String {
     match (resolution.stage(), resolution.needed) {
-        (Stage::Open, 0) => "the channel lacks its module".to_owned(),
+        (Stage::Open, 0) => "module not enabled on the channel".to_owned(),
         (Stage::Open, needed) => format!("{} of {needed}", resolution.power),
         _ => "-".to_owned(),
     }
 }
 
-/// A resolution that is over can be voted on again.
+/// A resolution in the `Over` stage can be voted on again.
 pub(super) fn stage(resolution: &Resolution) -> String {
     match resolution.stage() {
-        Stage::New => "in no block yet".to_owned(),
+        Stage::New => "not in a block yet".to_owned(),
         Stage::Open => "open".to_owned(),
         Stage::Over if resolution.failure.is_empty() => "too few votes in time".to_owned(),
         Stage::Over => format!("failed: {}", resolution.failure),

@@ -12,7 +12,7 @@ use crate::api::v1::{Resolution, ResolutionRequest, VoteRequest};
 use crate::commands::Votes;
 use crate::format::{duration, short};
 
-/// How long to wait for a vote's block. It should take seconds.
+/// How long to wait for the block that contains a vote. This normally takes seconds.
 const VOTE_TIME_MAX: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -25,8 +25,8 @@ pub(super) async fn vote(
 ) -> Result<(), Failure> {
     let request = if words.is_empty() {
         if !what.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            let message = format!("{what} is no id of a resolution; a new one needs a body");
-            return Err(Failure::usage(message).hint("ordain-agent resolutions vote --help has examples"));
+            let message = format!("{what} is not a resolution id; a new resolution needs a body");
+            return Err(Failure::usage(message).hint("see ordain-agent resolutions vote --help for examples"));
         }
         VoteRequest {
             channel: channel.to_owned(),
@@ -55,7 +55,7 @@ pub(super) async fn vote(
     output::result(outcome(&resolution), &to_json(&resolution, false))
 }
 
-/// Whether the vote is in a block, or cannot be for some time.
+/// Returns whether the vote is in a block, or cannot be submitted for a while.
 fn is_settled(resolution: &Resolution) -> bool {
     match resolution.stage() {
         Stage::New => false,
@@ -71,13 +71,15 @@ fn outcome(resolution: &Resolution) -> String {
         Stage::Done => format!("{id} is {}", stage(resolution)),
         Stage::Open if resolution.has_voted => {
             let (power, missing) = (power(resolution), names(&resolution.missing));
-            format!("voted for {id}: it has {power}; missing: {missing}")
+            format!("voted for {id}: voting power {power}; missing: {missing}")
         }
         Stage::Over if resolution.left_ms > 0 => {
             let (stage, left) = (stage(resolution), duration(resolution.left_ms));
-            format!("{id} is over ({stage}); the agent votes for it again in {left}")
+            format!("{id} has ended ({stage}); the agent will vote for it again in {left}")
         }
-        _ => format!("the agent votes for {id} as soon as it can; ordain-agent doctor says what keeps it"),
+        _ => format!(
+            "the agent will vote for {id} as soon as it can; run ordain-agent doctor to find the cause of the delay"
+        ),
     }
 }
 
@@ -87,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_vote_is_told_once_it_counts() {
+    fn vote_is_reported_once_it_counts() {
         let open = resolution(Stage::Open);
         assert!(!is_settled(&open) && outcome(&open).contains("as soon as it can"));
         let voted = Resolution {
@@ -100,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_is_voted_for_again_after_a_pause() {
+    fn ended_resolution_is_retried_after_a_delay() {
         let failed = Resolution {
             failure: "no such parcel".to_owned(),
             ..resolution(Stage::Over)
