@@ -1,4 +1,4 @@
-//! Terms of a new payment channel that the ordering channel would refuse with a bare code.
+//! Local checks for payment channel terms that the ordering channel would reject with only a status code.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use state::fold::beats;
 use state::modules::{asset, setup};
 use state::wire::settlement::{Params, Part};
 
-/// How long a block may take from the orderers to this agent.
+/// Time allowed for a block to travel from the orderers to this agent.
 const BLOCK_TIME: Duration = Duration::from_secs(2);
 
 impl Payments {
@@ -18,7 +18,7 @@ impl Payments {
     pub(super) fn check_window(&self, params: &Params) -> Result<(), PaymentError> {
         let setup = self.0.replica.read(setup::current)?;
         if setup.sequence == 0 {
-            return Ok(()); // this agent has not read it yet
+            return Ok(()); // this agent has not read the setup yet
         }
         let windows = setup::windows(&setup);
         let bounds = [windows.payment_min_ms, windows.payment_max_ms].map(Duration::from_millis);
@@ -28,13 +28,14 @@ impl Payments {
             let window = beat.saturating_mul(u32::try_from(params.window).unwrap_or(u32::MAX));
             let [window, shortest, longest] = [window, bounds[0], bounds[1]].map(GoDuration::from_std);
             return Err(PaymentError::Window(format!(
-                "its window is {window}, and the channel allows {shortest} to {longest}"
+                "the window is {window}, but the channel allows {shortest} to {longest}"
             )));
         }
         Ok(())
     }
 
-    /// Whether both members have what they are to put in. Money that has just come may show a moment later.
+    /// Checks that both members can cover their deposits. Waits briefly, because recently received funds may not be
+    /// visible yet.
     pub(super) async fn check_deposits(&self, params: &Params) -> Result<(), PaymentError> {
         let mut position = self.0.replica.position();
         let until = Instant::now() + BLOCK_TIME;
@@ -55,7 +56,7 @@ impl Payments {
         }
         for part in [Part::Leader, Part::Follower] {
             let Some(account) = params.account(part) else {
-                continue; // checked before
+                continue; // already validated
             };
             for (name, wanted) in std::iter::zip(&params.assets, first.of(part)) {
                 let has = self

@@ -1,4 +1,4 @@
-//! What payments in a payment channel wait for.
+//! Reasons why payments in a payment channel are delayed.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -10,25 +10,25 @@ use state::modules::settlement::states::Id;
 /// Longer than a block usually takes.
 const BLOCK_TIME: Duration = Duration::from_secs(10);
 
-/// A guard that does not take what it is given.
+/// A guard that is not accepting states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GuardTrouble {
-    /// As the settings name it.
+    /// The guard's name in the settings.
     pub guard: String,
-    /// What it has said, or why it cannot be reached.
+    /// The guard's error message, or the reason why it is unreachable.
     pub reason: String,
-    /// Payments wait, since no other guard takes their states.
+    /// Payments are blocked, because no other guard accepts their states.
     pub holds_up: bool,
 }
 
 impl Payments {
-    /// Why a payment made now would wait, for people. None: nothing is known to be in its way.
+    /// Returns a human-readable reason why a payment made now would be delayed, or `None` if there is no known reason.
     pub fn waits_for(&self, id: &Id) -> Option<String> {
         let handle = self.handle(id).ok()?;
         let partner = &handle.partner_name;
         if let Some(address) = self.0.links.instances().refused_by(handle.partner) {
             return Some(format!(
-                "{partner} stays with another agent of this account, at {address}"
+                "{partner} is connected to another agent with this account, at {address}"
             ));
         }
         if let Some(reason) = handle.guarded.holds_up() {
@@ -38,13 +38,13 @@ impl Payments {
             return Some(format!("the agent of {partner} is not connected"));
         }
         if self.0.offers.lock().contains_key(id) {
-            return Some(format!("{partner} has not answered the offer yet"));
+            return Some(format!("{partner} has not responded to the offer yet"));
         }
         if !handle.is_open.load(Ordering::Relaxed) && handle.added.elapsed() > BLOCK_TIME {
-            return Some("the payment channel does not stand in a block yet".to_owned());
+            return Some("the payment channel is not in a block yet".to_owned());
         }
         let why = self.gate().check_within(handle.window).err()?;
-        Some(format!("this agent signs nothing at the moment: {why}"))
+        Some(format!("this agent has paused signing: {why}"))
     }
 
     /// Partners that are this member's only guard. Payment channels with them are unguarded while this agent is offline.
@@ -56,7 +56,7 @@ impl Payments {
         unguarded.map(|handle| handle.partner_name.clone()).collect()
     }
 
-    /// Guards elsewhere that do not take what they are given.
+    /// Returns the remote guards that are not accepting states.
     pub fn guard_troubles(&self) -> Vec<GuardTrouble> {
         let guards = &self.0.guards;
         let troubles = guards.elsewhere.iter().filter_map(|guard| {

@@ -1,4 +1,4 @@
-//! The task of one payment channel: it handles queued commands together, stores the result, and only then answers.
+//! The task of one payment channel. It handles queued commands in batches, stores the result, and only then responds.
 //!
 //! ```text
 //! commands ──> act: the pair decides ──> keep: disk, then guard ──> follow_up: the partner, callers
@@ -35,30 +35,31 @@ use state::modules::settlement::states::Id;
 use state::replica::gate::Current;
 use state::wire::settlement::Part;
 
-/// Commands that are handled together.
+/// Maximum number of commands per batch.
 const TOGETHER_MAX: usize = 512;
-/// Pause between a refusal and the next proposal.
+/// Delay between a refusal and the next proposal.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Payments that may arrive before this replica has the block that opens the payment channel.
+/// Maximum number of payments buffered before the replica has the block that opens the payment channel.
 const EARLY_MAX: usize = 10_000;
-/// Messages of the partner that are kept while nothing may be signed. It repeats further ones on a new connection.
+/// Maximum number of partner messages deferred while signing is blocked. The partner resends dropped messages on a new
+/// connection.
 const DEFERRED_MAX: usize = 256;
 
-/// A command for the task. Large ones are boxed, since an empty queue has room for dozens.
+/// A command for the task. Large variants are boxed, because even an empty queue allocates dozens of slots.
 pub(super) enum Command {
     Request(Box<ChangeRequest>),
-    /// A message of the partner.
+    /// A message from the partner.
     PeerMessage(Box<PeerMessage>),
     Connected,
     /// States that the partner or a remote guard has stored.
     Found(Box<Newest>),
     /// States of a remote guard which prove that the record is an old copy.
     OldCopy(Box<Newest>),
-    /// It is open on the ordering channel.
+    /// The payment channel is open on the ordering channel.
     Opened,
     /// A dispute has started, or is about to.
     Stop(oneshot::Sender<()>),
-    /// It is paid out, or was not opened. The task verifies that before it deletes the record.
+    /// The payment channel is paid out or was never opened. The task verifies this before it deletes the record.
     Gone,
 }
 
@@ -66,11 +67,11 @@ pub(super) enum Command {
 pub(super) struct ChangeRequest {
     pub(super) sub: Option<Id>,
     pub(super) changes: Vec<Change>,
-    /// Gets one result for each change, in order, when all are decided.
+    /// Receives one result per change, in order, once all are decided.
     pub(super) answer: oneshot::Sender<Answers>,
 }
 
-/// A message of the partner, about a sub-channel if `sub` is set.
+/// A message from the partner, for a sub-channel if `sub` is set.
 pub(super) struct PeerMessage {
     pub(super) sub: Option<Id>,
     pub(super) kind: Kind,
@@ -81,27 +82,29 @@ struct ChannelTask {
     id: Id,
     handle: Arc<ChannelHandle>,
     pair: Box<Pair>,
-    /// No proposals before this time: after a refusal the same would be refused again.
+    /// No proposals are made before this time, because an immediate retry after a refusal would be refused again.
     rests_until: Option<Instant>,
     /// The final state was submitted.
     is_shown: bool,
-    /// The arbitrator was asked to close it, once for any number of refusals.
+    /// The arbitrator was asked to close the payment channel. It is asked only once, regardless of the number of
+    /// refusals.
     is_closing: bool,
     /// The registry has hash locks of this payment channel.
     has_locks: bool,
     /// Whether the guards have verified the record since the start.
     verification: Verification,
-    /// The partner or a guard has shown its newest states since the start. Until then each new connection begins with asking.
+    /// The partner or a guard has sent its latest states since startup. Until then, they are requested on each new
+    /// connection.
     is_compared: bool,
     /// Callers with requests in the payment channel itself.
     callers: Callers,
     /// Callers with requests in sub-channels, by id.
     sub_callers: BTreeMap<Id, Callers>,
-    /// Incoming payments that count once the payment channel is open and a guard has confirmed them.
+    /// Incoming payments that take effect once the payment channel is open and a guard has confirmed them.
     early: Vec<ReceivedPayment>,
-    /// Messages of the partner that wait for admission.
+    /// Partner messages that are waiting for admission.
     deferred: Vec<Command>,
-    /// Further ones were dropped.
+    /// Some partner messages were dropped because `deferred` was full.
     has_dropped: bool,
     is_removal_requested: bool,
     blocked: Blocked,
@@ -111,9 +114,9 @@ struct ChannelTask {
 #[derive(Default)]
 struct Effects {
     steps: Steps,
-    /// Payments that count from now on.
+    /// Payments that take effect in this step.
     received: Vec<ReceivedPayment>,
-    /// The locks before this step, if it was about locks.
+    /// The locks before this step, if the step involved locks.
     locks_before: BTreeMap<Hash, LockStatus>,
     stopped: Vec<oneshot::Sender<()>>,
     is_opened: bool,
@@ -151,7 +154,7 @@ async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box
     let ledger = pair.record().complete.as_ref();
     if let Err(error) = handle.guarded.begin(ledger, &pair.shown_subs()).await {
         tracing::error!(
-            "payment channel {} is not guarded here: {error}",
+            "the local guard cannot watch payment channel {}: {error}",
             hex::encode(&id)
         );
     }
@@ -178,12 +181,12 @@ async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box
         handle,
         pair,
     };
-    task.forget_settled().await; // what a crash has left of that
+    task.forget_settled().await; // finish any cleanup interrupted by a crash
     task
 }
 
 impl ChannelTask {
-    /// Waits for commands, or another reason for a step. False if no more commands can arrive.
+    /// Waits for commands or another trigger for a step. Returns false if no more commands can arrive.
     async fn wait(&self, inbox: &mut mpsc::Receiver<Command>, commands: &mut Vec<Command>) -> bool {
         if self.blocked == Blocked::No && self.rests_until.is_none() {
             return inbox.recv_many(commands, TOGETHER_MAX).await > 0;
@@ -207,10 +210,10 @@ impl ChannelTask {
         commands.splice(..0, std::mem::take(&mut self.deferred));
         let mut hashes = self.hashes(commands);
         if !hashes.is_empty() && !self.prepare(commands).await {
-            hashes.clear(); // so nothing about locks is agreed to
+            hashes.clear(); // this refuses all lock changes
         }
         let mut effects = self.act(commands, &hashes);
-        // What was not stored must not be sent. The partner asks again, and a restart continues from the disk.
+        // Never send unstored results. The partner retries, and a restart resumes from disk.
         if let Err(error) = self.keep(&mut effects).await {
             tracing::error!("payment channel {}: {error}", hex::encode(&self.id));
             return ControlFlow::Break(());
@@ -288,14 +291,15 @@ impl ChannelTask {
         }
     }
 
-    /// An opener has nothing to lose before the payment channel is open, and the partner may not know it yet.
+    /// Returns whether to request the partner's states. The opener has nothing to lose before the opening, and the
+    /// partner may not know the payment channel yet.
     fn must_compare(&self) -> bool {
         let record = self.pair.record();
         let is_known = record.part() == Part::Follower || self.handle.is_open.load(Ordering::Relaxed);
         is_known && !self.is_compared && !record.is_restored
     }
 
-    /// `is_old_copy`: the states come from a guard, and have been found to prove that.
+    /// `is_old_copy` means that the states come from a guard and prove the record to be an old copy.
     fn compare(&mut self, newest: Newest, is_old_copy: bool, effects: &mut Effects) {
         let was_restored = self.pair.record().is_restored;
         if is_old_copy {
@@ -306,8 +310,9 @@ impl ChannelTask {
         if !was_restored && self.pair.record().is_restored {
             effects.is_old_copy = true;
             tracing::warn!(
-                "payment channel {}: the agent's records are an old copy, since {} has a newer state that this agent has signed. It \
-                 takes that over and closes the payment channel; ordain-agent payment open makes a new one",
+                "payment channel {}: the agent's records are an old copy, because {} has a newer state that \
+                 this agent signed. Adopting that state and closing the payment channel; run ordain-agent \
+                 payment open to open a new one",
                 hex::encode(&self.id),
                 if is_old_copy {
                     "a guard"
@@ -330,11 +335,11 @@ impl ChannelTask {
         }
     }
 
-    /// Returns when the disk and a guard have the new states.
+    /// Stores the new states on disk and with a guard.
     async fn keep(&mut self, effects: &mut Effects) -> Result<(), PaymentError> {
         self.keep_states(effects).await?;
         if self.handle.guarded.is_old_copy() {
-            // The guard's state may replace the new one, so nobody may rely on that.
+            // The guard's state may replace the new state, so the new state must not be sent or reported.
             let steps = &mut effects.steps;
             for step in steps.subs.values_mut().chain([&mut steps.ledger]) {
                 step.send.retain(|kind| matches!(kind, Kind::Recall(_)));
@@ -370,7 +375,9 @@ impl ChannelTask {
         written?;
         if let Err(error) = published {
             let id = hex::encode(&self.id);
-            tracing::error!("payment channel {id}: this agent's watcher lacks the newest state: {error}");
+            tracing::error!(
+                "payment channel {id}: cannot publish the newest state to the local watcher: {error}"
+            );
         }
         // Only after the write, so that a remote guard is never ahead of intact records.
         guarded.publish_elsewhere(ledger, &subs).await;
@@ -399,13 +406,13 @@ impl ChannelTask {
         writes
     }
 
-    /// Sends messages and answers callers, after everything was stored.
+    /// Sends messages and responds to callers once everything is stored.
     async fn follow_up(&mut self, effects: Effects) -> ControlFlow<()> {
         if effects.is_opened {
-            self.note_locks(&[]); // they can be settled now
+            self.note_locks(&[]); // the locks can be settled now
         }
         for payment in effects.received {
-            let _ = self.payments.0.received.send(payment); // nobody may listen
+            let _ = self.payments.0.received.send(payment); // there may be no subscribers
         }
         let Steps { ledger, mut subs } = effects.steps;
         let mut messages = self.messages(&Id::new(), ledger.send);
@@ -452,7 +459,7 @@ impl ChannelTask {
         kinds.into_iter().map(message).collect()
     }
 
-    /// Answers callers.
+    /// Sends results to the waiting callers.
     fn tell(&mut self, sub: Option<&Id>, decided: Vec<Request>) {
         let callers = match sub {
             None => Some(&mut self.callers),
@@ -477,7 +484,7 @@ impl ChannelTask {
         self.handle.guarded.settled(&settled).await;
         let records = settled.iter().map(|sub| (sub_key(&self.id, sub), None));
         if let Err(error) = self.payments.0.store.write(records.collect()).await {
-            tracing::warn!("{error}; a settled sub-channel is forgotten at the next start");
+            tracing::warn!("cannot delete a settled sub-channel, retrying at the next start: {error}");
         }
         for sub in settled {
             if let Some(mut callers) = self.sub_callers.remove(&sub) {
@@ -486,7 +493,7 @@ impl ChannelTask {
         }
     }
 
-    /// Fails all open requests, since nothing more is signed.
+    /// Fails all pending requests, because signing has stopped.
     fn give_up(&mut self) {
         let why = if self.pair.complete().r#final {
             RequestError::Over.into()

@@ -1,4 +1,5 @@
-//! Payments that a step brings to this member: numbered in the same write as the state that has them.
+//! Records the payments that this member receives in a step. They are numbered in the same write as the state that
+//! contains them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -21,12 +22,12 @@ use state::store::StoreError;
 use state::wire::settlement::AdjudicatorEvent;
 use state::wire::settlement::adjudicator_event::Kind;
 
-/// Events of a payment channel that are searched for its payout.
+/// Maximum number of a payment channel's events to search for its payout.
 const EVENTS_MAX: usize = 1000;
 
 impl ChannelTask {
-    /// Adds the new payments to `writes`. They count with that write, unless they have to wait for the opening of the payment
-    /// channel or for a guard. Only an admitted step decides requests.
+    /// Adds the new payments to `writes`. They take effect with that write, unless they must wait for the opening or
+    /// for a guard. Only an admitted step decides requests.
     pub(super) fn note_received(&mut self, effects: &mut Effects, writes: &mut Writes) -> Option<WriteGuard> {
         if effects.is_old_copy {
             // They may belong to states that conflict with the newest ones.
@@ -64,7 +65,7 @@ impl ChannelTask {
         None
     }
 
-    /// Reports the waiting payments if they count by now.
+    /// Reports the buffered payments if they have taken effect.
     pub(super) async fn report_early(&mut self, effects: &mut Effects) -> Result<(), StoreError> {
         if self.early.is_empty()
             || self.handle.guarded.is_old_copy()
@@ -122,7 +123,7 @@ impl ChannelTask {
             })
     }
 
-    /// What a decided request pays to this member.
+    /// Returns the payment, if any, that a decided request makes to this member.
     fn received(&self, request: &Request, locks: &BTreeMap<Hash, LockStatus>) -> Option<ReceivedPayment> {
         if request.is_refused() {
             return None;
@@ -141,7 +142,7 @@ impl ChannelTask {
             change @ Change::SettleLock(_) if request.part == record.part => {
                 let hash = hash_of(change)?;
                 let lock = locks.get(&hash)?;
-                // A payment that was passed on has none.
+                // A forwarded payment has no invoice.
                 self.payments.receivable(&hash).ok()??;
                 Some(ReceivedPayment {
                     id: self.id.clone(),

@@ -1,4 +1,5 @@
-//! Connections between agents that come and go, and what a guard has after a crash. `state` has a whole member, without partners.
+//! Tests reconnects between agents, and a guard's records after a crash. `state` tests a complete member without
+//! partners.
 
 mod state;
 
@@ -39,7 +40,7 @@ async fn listener() -> (TcpListener, String) {
 }
 
 #[tokio::test]
-async fn a_partner_that_starts_again_and_again_is_called_without_delay() {
+async fn repeatedly_restarting_partner_is_redialled_promptly() {
     let (listener, address) = listener().await;
     let life = TaskGroup::default();
     let (links, _heard) = member(&life, 1);
@@ -50,14 +51,14 @@ async fn a_partner_that_starts_again_and_again_is_called_without_delay() {
             drop(meet(stream, &key(2), &TAG, false).await.unwrap());
         }
     };
-    // Pauses that grow from one connection to the next would come to 16 s and more.
+    // If the backoff were not reset between connections, the delays would add up to 16 s or more.
     let met = timeout(Duration::from_secs(10), meetings).await;
-    met.expect("it calls again soon");
+    met.expect("the agent should reconnect promptly");
     life.end().await;
 }
 
 #[tokio::test]
-async fn two_members_who_call_each_other_stay_with_one_connection() {
+async fn members_dialling_each_other_keep_one_connection() {
     let nobody: ServeGuarded =
         Arc::new(|_: Guarded, _: String| -> BoxFuture<'static, ()> { Box::pin(async {}) });
     let life = TaskGroup::default();
@@ -78,9 +79,9 @@ async fn two_members_who_call_each_other_stay_with_one_connection() {
     life.end().await;
 }
 
-/// Bob stays with the one that answers, and takes the other one when that is gone.
+/// Bob keeps the agent that responds, and accepts the second one once the first is gone.
 #[tokio::test]
-async fn a_second_agent_with_the_key_of_an_account_is_refused_while_the_first_one_answers() {
+async fn second_agent_is_refused_while_first_responds() {
     let nobody: ServeGuarded =
         Arc::new(|_: Guarded, _: String| -> BoxFuture<'static, ()> { Box::pin(async {}) });
     let (listener, address) = listener().await;
@@ -102,7 +103,7 @@ async fn a_second_agent_with_the_key_of_an_account_is_refused_while_the_first_on
     };
     timeout(Duration::from_secs(10), refused)
         .await
-        .expect("it is told");
+        .expect("the agent should be notified");
     assert!(first.is_connected(account) && first.instances().refused_by(account).is_none());
 
     lives[0].end().await;
@@ -115,19 +116,19 @@ async fn a_second_agent_with_the_key_of_an_account_is_refused_while_the_first_on
     };
     timeout(Duration::from_secs(40), connected)
         .await
-        .expect("it takes the place");
+        .expect("the second agent should replace the first");
     for life in [&lives[1], &life] {
         life.end().await;
     }
 }
 
-/// The guard of an agent that is told these events.
+/// Creates a guard that receives these events.
 fn guard(events: mocks::EventSubscriber) -> local::Watcher {
     let store = open(&Disk::default());
     local::Watcher::open(store, TAG, "north", events, mocks::Registerer::default()).unwrap()
 }
 
-/// A payment channel of Alice and Bob, and the guard of Alice's own agent, which is told these events.
+/// Creates a payment channel between Alice and Bob, and Alice's local guard, which receives these events.
 fn guarded_with(events: mocks::EventSubscriber) -> (Pair, Guards) {
     let guards = Guards {
         life: TaskGroup::default(),
@@ -164,9 +165,9 @@ fn record(pair: &Pair) -> Record {
     }
 }
 
-/// The member's record was on disk when the power went, and the guard's was not.
+/// Power failed after the member's record was written but before the guard's record was.
 #[tokio::test]
-async fn after_a_crash_the_guard_gets_the_newest_state_of_the_member() {
+async fn guard_gets_latest_state_after_crash() {
     let (pair, guards) = guarded();
     for version in [1, 2] {
         let newest = pair.sign(LEDGER_STATE, &pair.state(version, 5, 15));
@@ -178,7 +179,7 @@ async fn after_a_crash_the_guard_gets_the_newest_state_of_the_member() {
 }
 
 #[tokio::test]
-async fn a_guard_has_preimages_and_sub_states_for_as_long_as_they_are_of_use() {
+async fn guard_keeps_preimages_and_sub_states_while_needed() {
     let (pair, guards) = guarded();
     let guarded = guards.of(&record(&pair), Vec::new(), Ct::new(), &NoMember);
     guarded.begin(None, &[]).await.unwrap();
@@ -212,9 +213,9 @@ async fn a_guard_has_preimages_and_sub_states_for_as_long_as_they_are_of_use() {
     assert!(kept.subs.is_empty() && kept.preimages.is_empty());
 }
 
-/// As while the disk with the state had no room.
+/// Simulates a full state disk at startup.
 #[tokio::test]
-async fn a_guard_that_could_not_begin_does_so_with_the_next_state() {
+async fn failed_guard_start_is_retried_with_next_state() {
     let events = mocks::EventSubscriber::default();
     let (pair, guards) = guarded_with(events.clone());
     let guarded = guards.of(&record(&pair), Vec::new(), Ct::new(), &NoMember);
@@ -227,9 +228,9 @@ async fn a_guard_that_could_not_begin_does_so_with_the_next_state() {
     assert_eq!(kept.ledger, Some(newest));
 }
 
-/// The settings may name it for the first time, or the agent was stopped before it had them.
+/// The guard may be new in the settings, or the agent may have stopped before the guard received the states.
 #[tokio::test]
-async fn after_a_start_a_guard_elsewhere_has_the_newest_states_of_sub_channels_too() {
+async fn remote_guard_gets_sub_channel_states_after_restart() {
     let (pair, mut guards) = guarded();
     let elsewhere = guard(mocks::EventSubscriber::default());
     let serving = elsewhere.clone();
@@ -266,6 +267,6 @@ async fn after_a_start_a_guard_elsewhere_has_the_newest_states_of_sub_channels_t
     };
     timeout(Duration::from_secs(20), informed)
         .await
-        .expect("it is told");
+        .expect("the guard should receive the states");
     guards.life.end().await;
 }

@@ -1,4 +1,4 @@
-//! The ordering channel for watchers: [`Submitter`] registers states, and [`Events`] reports what happens.
+//! The watchers' interface to the ordering channel: [`Submitter`] registers states, and [`Events`] reports events.
 //!
 //! ```text
 //! Replica ──a block──> one reader ──> wakes only those whose payment channel it is about
@@ -31,7 +31,7 @@ use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{LedgerState, Register, SettlementMessage, ShownSub};
 use state::wire::swap_channel::SwapChannelMessage;
 
-/// Events read at a time.
+/// Maximum number of events read per batch.
 const TOGETHER_MAX: usize = 100;
 
 #[async_trait]
@@ -55,7 +55,7 @@ impl Registerer for Submitter {
     }
 }
 
-/// One message with all of them. None if there are none.
+/// Combines the states into one message. Returns `None` if there are none.
 fn to_register(family: Vec<SignedState>) -> Option<Register> {
     let mut register = Register {
         id: channel_id(&family.first()?.params),
@@ -64,14 +64,14 @@ fn to_register(family: Vec<SignedState>) -> Option<Register> {
     for SignedState { sub, state, .. } in family {
         match sub {
             None => register.ledger = state,
-            Some(_) if state.is_none() => {} // version 0 stands anyway
+            Some(_) if state.is_none() => {} // version 0 needs no registration
             Some(_) => register.subs.push(ShownSub { sub, state }),
         }
     }
     Some(register)
 }
 
-/// A readable key, equal for equal messages.
+/// Returns a human-readable key that is identical for identical messages.
 pub(crate) fn submission_key(message: &SettlementMessage) -> String {
     let what = match &message.kind {
         Some(Kind::Register(register)) => {
@@ -88,7 +88,7 @@ pub(crate) fn submission_key(message: &SettlementMessage) -> String {
     format!("{what}/{}", hex::encode(&hash[..8]))
 }
 
-/// The same for a message about the swap channel `id`.
+/// Like `submission_key`, for a message about the swap channel `id`.
 pub(crate) fn swap_submission_key(id: &[u8], message: &SwapChannelMessage) -> String {
     let hash = Sha256::digest(message.encode_to_vec());
     format!("swap/{}/{}", hex::encode(id), hex::encode(&hash[..8]))
@@ -99,7 +99,7 @@ pub(crate) fn swap_submission_key(id: &[u8], message: &SwapChannelMessage) -> St
 pub struct Events {
     replica: Replica,
     wanted: Followers,
-    /// Stops the reader with the last handle.
+    /// Stops the reader when the last handle is dropped.
     _reader: Arc<DropGuard>,
 }
 
@@ -107,7 +107,7 @@ pub struct Events {
 type Followers = Arc<Mutex<BTreeMap<PaymentChannelId, watch::Sender<()>>>>;
 
 impl Events {
-    /// To be called on a runtime.
+    /// Must be called within a runtime.
     pub fn new(replica: Replica) -> Self {
         let (wanted, over) = (Followers::default(), Ct::new());
         // Subscribers read older events themselves.
@@ -171,7 +171,7 @@ impl EventSubscriber for Events {
     }
 }
 
-/// Wakes the followers of each payment channel that has events from number `next` on.
+/// Wakes the followers of each payment channel that has events, starting at number `next`.
 async fn wake(replica: Replica, mut position: watch::Receiver<Position>, mut next: u64, wanted: Followers) {
     while position.changed().await.is_ok() {
         loop {
@@ -183,8 +183,8 @@ async fn wake(replica: Replica, mut position: watch::Receiver<Position>, mut nex
                     followed.for_each(|woken| woken.send_replace(()));
                 }
                 Err(error) => {
-                    // Tried again with the next block, without skipping any.
-                    tracing::warn!("events of payment channels cannot be read: {error}");
+                    // Retried at the next block, without skipping any events.
+                    tracing::warn!("cannot read payment channel events: {error}");
                     break;
                 }
             }
@@ -209,7 +209,7 @@ impl Follower {
             if let Some(event) = self.read.pop_front() {
                 return Some(event);
             }
-            self.woken.mark_unchanged(); // what comes while this one reads wakes it again
+            self.woken.mark_unchanged(); // events that arrive during the read trigger another wake-up
             let events = self
                 .events
                 .replica
@@ -237,7 +237,7 @@ impl Drop for Follower {
             .get(&self.id)
             .is_some_and(|woken| woken.receiver_count() <= 1)
         {
-            wanted.remove(&self.id); // nobody else follows it
+            wanted.remove(&self.id); // this was the last follower
         }
     }
 }
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_register_has_the_states_of_the_whole_family_but_those_that_nobody_signs() {
+    fn register_includes_all_signed_states_of_family() {
         assert_eq!(to_register(Vec::new()), None);
         let family = vec![
             state(None, Some(b"ledger")),
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_message_has_the_same_key() {
+    fn only_identical_messages_share_a_key() {
         let key = |kind| submission_key(&SettlementMessage { kind: Some(kind) });
         let register =
             |body: &'static [u8]| Kind::Register(to_register(vec![state(None, Some(body))]).unwrap());

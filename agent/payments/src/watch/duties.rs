@@ -1,13 +1,13 @@
-//! What a guard has to do: a pure function of its stored states and the state of the ordering channel.
+//! Computes a guard's duties as a pure function of its stored states and the state of the ordering channel.
 //!
 //! | when | duty |
 //! |---|---|
-//! | a dispute has anything older than what the guard has | one Register with all its newest states |
+//! | a dispute has a state older than the guard's | one Register with all of the guard's latest states |
 //! | an incoming lock nears its expiry, and nobody has revealed it | Reveal |
-//! | the window is over, or a lock that is left is decided | Conclude |
+//! | the window is over, or a remaining lock is decided | Conclude |
 //!
-//! The ordering channel does not know signed but unopened payment channels, nor locks in open ones, so the guard has to
-//! keep the clock running for these.
+//! The ordering channel does not know about signed but unopened payment channels, or about locks in open ones, so the
+//! guard must keep the clock running for them.
 //!
 //! Source: `docs/spec/services.md` §2.7.
 
@@ -32,14 +32,14 @@ pub fn delay(state: &StateTx<'_>) -> u64 {
     beats(&setup::current(state), DELAY).max(DELAY_BEATS_MIN.into())
 }
 
-/// What a guard has to do for a payment channel.
+/// A guard's duties for one payment channel.
 #[derive(Debug, Default, PartialEq)]
 pub struct Duties {
     /// Messages to submit now.
     pub due: Vec<Kind>,
-    /// The beat of the next check, if nothing happens before.
+    /// The beat of the next check, unless an event triggers one earlier.
     pub look_at: Option<u64>,
-    /// How long the clock has to run for what the ordering channel does not know.
+    /// The beat until which the clock must run for deadlines that the ordering channel does not know about.
     pub clock_until: Option<u64>,
 }
 
@@ -91,7 +91,7 @@ fn not_open(params: &Params, state: &StateTx<'_>, now: u64, id: &[u8]) -> Duties
     }
 }
 
-/// The answer in a dispute.
+/// Returns the message to submit in a dispute, if any.
 fn answer(
     watched: &Watched,
     own: Option<&LedgerState>,
@@ -136,7 +136,7 @@ pub fn register(watched: &Watched, id: Bytes) -> Register {
     }
 }
 
-/// The answer to a Register that the replica has not applied yet, assuming that it is valid.
+/// Returns the refutation of a Register that the replica has not applied yet, assuming that the Register is valid.
 pub fn answer_ahead(watched: &Watched, seen: &Register) -> Option<Register> {
     let subs = seen.subs.iter();
     let subs = subs.filter_map(|shown| canonical(&shown.state.as_ref()?.body));

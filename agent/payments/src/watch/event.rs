@@ -13,13 +13,13 @@ use state::wire::replica::Event;
 use state::wire::settlement::adjudicator_event::Kind;
 use state::wire::settlement::{self as wire, Balances, LedgerState, Part, Signed, Sub};
 
-/// Events read at a time.
+/// Maximum number of events read per batch.
 const TOGETHER_MAX: usize = 1000;
 
 /// An event of a payment channel or sub-channel.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AdjudicatorEvent {
-    /// Its number among all events of the ordering channel.
+    /// The event's number among all events of the ordering channel.
     pub number: u64,
     /// The payment channel or sub-channel.
     pub id: PaymentChannelId,
@@ -38,7 +38,7 @@ pub enum AdjudicatorEventKind {
     Registered {
         /// None: version 0.
         state: Option<Signed>,
-        /// Of a sub-channel.
+        /// Set if the state belongs to a sub-channel.
         sub: Option<Sub>,
     },
     /// A member has forced a move of the app.
@@ -51,7 +51,7 @@ pub enum AdjudicatorEventKind {
     Concluded { paid: Balances },
     /// A hash lock was paid out.
     LockDecided {
-        /// Of the preimage.
+        /// Hash of the preimage.
         hash: Bytes,
         to: Part,
     },
@@ -117,8 +117,8 @@ fn read(event: &Event) -> Option<wire::AdjudicatorEvent> {
     wire::AdjudicatorEvent::decode(event.data.clone()).ok()
 }
 
-/// Reads the next events from number `next` on, and advances it. Returns those about payment channels; None if there
-/// are no new events.
+/// Reads a batch of events starting at number `next`, and advances `next`. Returns the payment channel events, or
+/// `None` if there are no new events.
 pub(super) fn read_new(
     replica: &Replica,
     next: &mut u64,

@@ -1,4 +1,4 @@
-//! What becomes of a payment channel that has to be closed, or has not to be. The tests stand in for the arbitrator.
+//! Tests when a payment channel is closed and when it is not. The tests act as the arbitrator.
 
 use std::future::pending;
 use std::io;
@@ -14,26 +14,26 @@ use crate::wire::guard::Watched;
 use crate::wire::payments::{Ask, Refuse, SettleLock};
 use crate::{Family, PaymentError};
 
-/// What Bob's arbitrator is asked to close.
+/// Returns the queue of close requests for Bob's arbitrator.
 fn wanted(bob: &Bob) -> mpsc::Receiver<CloseRequest> {
     bob.payments.0.closer.inbox.lock().take().unwrap()
 }
 
-/// Whether it is asked for nothing more. Time is paused, and so goes on only when nothing else is left to be done.
+/// Returns whether no further close is requested. Time is paused, so it advances only when all tasks are idle.
 async fn is_quiet(wanted: &mut mpsc::Receiver<CloseRequest>) -> bool {
     timeout(Duration::from_secs(1), wanted.recv()).await.is_err()
 }
 
-/// A guard elsewhere that is never there.
+/// A remote guard that is always unreachable.
 pub(super) fn away() -> remote::Watcher {
     let (store, events) = (open(&Disk::default()), mocks::EventSubscriber::default());
     let refuse = || async { io::Result::<DuplexStream>::Err(io::ErrorKind::ConnectionRefused.into()) };
     remote::Watcher::new("guard", store, events, refuse)
 }
 
-/// Bob has passed on to Carol what comes from Alice. No guard elsewhere takes the preimage that Carol shows him.
+/// Bob has forwarded Alice's payment to Carol. No remote guard accepts the preimage that Carol reveals to him.
 #[tokio::test]
-async fn a_payment_channel_can_be_closed_while_a_guard_of_another_one_is_away() {
+async fn close_succeeds_while_other_channels_guard_is_offline() {
     let (mut chain, from_alice) = opened();
     chain.issue(carol().account(), 50);
     let to_carol = Pair::new(&chain, [bob(), carol()]);
@@ -76,16 +76,16 @@ async fn a_payment_channel_can_be_closed_while_a_guard_of_another_one_is_away() 
     };
     timeout(TIMEOUT, waits)
         .await
-        .expect("Bob's own guard has the preimage");
+        .expect("Bob's local guard should have the preimage");
     let id = to_carol.id();
     let stopped = timeout(TIMEOUT, bob.payments.stop_signing(&id)).await;
-    stopped.expect("it stops").unwrap();
+    stopped.expect("signing should stop").unwrap();
     bob.life.end().await;
 }
 
-/// Bob has to give the money back, and would lose nothing by waiting until Alice is there again.
+/// Bob must refund the payment, and loses nothing by waiting until Alice is back online.
 #[tokio::test]
-async fn a_payment_channel_is_not_closed_for_money_of_the_member_that_is_away() {
+async fn channel_stays_open_for_refund_to_offline_partner() {
     let (mut chain, pair) = opened();
     chain.wait_until(20);
     let mut state = pair.state(1, 6, 10);
@@ -106,9 +106,9 @@ async fn a_payment_channel_is_not_closed_for_money_of_the_member_that_is_away() 
     bob.life.end().await;
 }
 
-/// Bob leads, and Alice does not sign the end: he can only close it alone.
+/// Bob leads and Alice refuses to sign the final state, so he can only close unilaterally.
 #[tokio::test]
-async fn the_arbitrator_is_asked_once_however_often_a_partner_refuses_the_end() {
+async fn repeated_refusals_trigger_one_close_request() {
     let (mut chain, _) = signed();
     let pair = Pair::new(&chain, [bob(), alice()]);
     assert_eq!(pair.open(&mut chain), Code::Ok);
@@ -132,7 +132,7 @@ async fn the_arbitrator_is_asked_once_however_often_a_partner_refuses_the_end() 
     bob.hear(&alice(), message.clone()).await;
     let asked = timeout(TIMEOUT, wanted.recv())
         .await
-        .expect("it has to be closed");
+        .expect("a close should be requested");
     assert_eq!(asked.unwrap().0, id);
     tokio::time::pause();
     bob.hear(&alice(), message).await;
@@ -140,7 +140,7 @@ async fn the_arbitrator_is_asked_once_however_often_a_partner_refuses_the_end() 
     bob.life.end().await;
 }
 
-/// Bob's payment channels. One of them never says that it has stopped.
+/// Bob's payment channels, one of which hangs in `stop_signing`.
 struct Stuck(Payments, Id);
 
 #[async_trait]
@@ -170,7 +170,7 @@ impl PaymentChannels for Stuck {
 }
 
 #[tokio::test]
-async fn a_payment_channel_that_cannot_be_closed_holds_up_no_other_one() {
+async fn stuck_close_does_not_block_other_channels() {
     let (mut chain, stuck) = opened();
     chain.issue(carol().account(), 50);
     let other = Pair::new(&chain, [bob(), carol()]);
@@ -193,9 +193,9 @@ async fn a_payment_channel_that_cannot_be_closed_holds_up_no_other_one() {
     let (first, second) = (stuck.id(), other.id());
     tokio::select! {
         biased;
-        _ = payments.ask_to_close(&first) => panic!("it never stops"),
+        _ = payments.ask_to_close(&first) => panic!("the stuck close should never complete"),
         closed = payments.ask_to_close(&second) => closed.unwrap(),
-        () = sleep(TIMEOUT) => panic!("it waits for the first one"),
+        () = sleep(TIMEOUT) => panic!("the second close is blocked by the first"),
     }
     bob.life.end().await;
 }

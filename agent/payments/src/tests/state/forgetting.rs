@@ -1,4 +1,4 @@
-//! How long Bob keeps invoices, and preimages of locks that pay him.
+//! Tests how long Bob retains invoices and the preimages of incoming locks.
 
 use super::*;
 use ::state::fold::Source as _;
@@ -8,7 +8,7 @@ use ::state::wire::setup::Setup;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 #[tokio::test]
-async fn a_preimage_is_kept_for_as_long_as_a_lock_stands() {
+async fn preimage_is_retained_while_lock_exists() {
     let (mut chain, pair) = opened();
     let mut state = pair.state(1, 6, 10);
     state.locks.push(lock(Part::Leader, 4, SECRET, 60));
@@ -38,7 +38,7 @@ async fn a_preimage_is_kept_for_as_long_as_a_lock_stands() {
     bob.life.end().await;
 }
 
-/// What Bob wants to do at beat 1 with money for an invoice that ends at beat `until_beat`.
+/// Returns Bob's response at beat 1 to a payment for an invoice that expires at beat `until_beat`.
 async fn answer(until_beat: u64) -> Change {
     let (mut chain, pair) = opened();
     chain.wait_until(1);
@@ -66,17 +66,17 @@ async fn answer(until_beat: u64) -> Change {
 }
 
 #[tokio::test]
-async fn an_invoice_can_be_paid_until_it_ends() {
+async fn invoice_is_payable_until_it_expires() {
     assert!(matches!(answer(2).await, Change::SettleLock(_)));
     let Change::CancelLock(cancel) = answer(1).await else {
-        panic!("the money has to go back");
+        panic!("the payment should be refunded");
     };
     assert!(cancel.reason.contains("it has expired"), "{}", cancel.reason);
 }
 
-/// It ends after 30 days, and nothing of it is left when all locks that it may have had are over.
+/// The invoice expires after 30 days, and is deleted once any lock that it could have had has expired.
 #[tokio::test]
-async fn an_invoice_that_nobody_pays_is_forgotten() {
+async fn unpaid_invoice_is_eventually_deleted() {
     let mut chain = Chain::bare(Rules::default());
     let setup = Setup {
         interval_ms: DAY_MS,
@@ -108,7 +108,7 @@ async fn new_and_old_receipts_expire_after_two_years() {
     let (payments, old) = (&bob.payments, [8; 32]);
     payments.ready().await;
     payments.learn(SECRET).await.unwrap();
-    // As earlier versions stored a receipt.
+    // Store a receipt in the format of earlier versions.
     payments.preimages().learn(old).await.unwrap();
     payments.index_old_receipts().await.unwrap();
     for (day, is_kept) in [(739, true), (740, false)] {
@@ -120,7 +120,7 @@ async fn new_and_old_receipts_expire_after_two_years() {
 }
 
 #[tokio::test]
-async fn receipt_stored_during_a_rebuild_is_kept_for_two_years() {
+async fn receipt_stored_during_rebuild_is_kept_two_years() {
     let mut chain = Chain::with(Rules::default(), |setup| setup.interval_ms = DAY_MS);
     let seen = chain.sealed();
     chain.wait_until(20);

@@ -1,4 +1,4 @@
-//! Bob's view of the ordering channel, or his own records, may be out of date.
+//! Tests in which Bob's view of the ordering channel, or his own records, may be out of date.
 
 use super::restored::{connect_to, guard_with, new_guard, state};
 use super::*;
@@ -48,7 +48,9 @@ async fn payment_after_an_outage_waits_for_the_probe() {
     let position = bob.payments.0.replica.position();
     let (height, mut received) = (position.borrow().height, bob.payments.received());
     pay(&bob, &pair, 5).await;
-    let payment = timeout(TIMEOUT, received.recv()).await.expect("it is not lost");
+    let payment = timeout(TIMEOUT, received.recv())
+        .await
+        .expect("the payment should not be lost");
     assert_eq!(payment.unwrap().amount, 5);
     assert!(position.borrow().height > height, "the probe's block came first");
     bob.life.end().await;
@@ -77,7 +79,7 @@ async fn payment_in_a_channel_closed_during_an_outage_is_rejected() {
     bob.life.end().await;
 }
 
-/// As after a rebuild of the state.
+/// This happens after a state rebuild.
 #[tokio::test]
 async fn record_is_kept_while_the_orderer_lags_behind_the_opening() {
     let (mut chain, _) = signed();
@@ -141,7 +143,7 @@ async fn nothing_is_signed_before_a_guard_has_responded() {
     bob.life.end().await;
 }
 
-/// As after the rollback of a running machine, which does not start again.
+/// Simulates the rollback of a running machine without a restart.
 #[tokio::test]
 async fn stale_or_conflicting_state_is_not_reported_as_received() {
     let cases = [1, 2].map(async |version| {
@@ -174,13 +176,14 @@ async fn payment_is_reported_after_the_guard_has_confirmed_it() {
     pay(&bob, &pair, 5).await;
     timeout(TIMEOUT, received.recv())
         .await
-        .expect("it is reported")
+        .expect("the payment should be reported")
         .unwrap();
     assert!(guard.kept(&pair.id()).await.unwrap().ledger.is_some());
     bob.life.end().await;
 }
 
-/// The agent's watcher for applications, which confirms as its guard for others does.
+/// Returns the agent's watcher for applications, which confirms states by the same rules as its guard for other
+/// members.
 async fn watching(agent: &Bob, pair: &Pair) -> local::Watcher {
     let watcher = agent.payments.watcher_for_applications();
     let first = SignedState {
@@ -356,7 +359,7 @@ async fn sub_channel_state_is_defended_while_the_disk_is_full() {
         file.free();
     };
     let both = timeout(TIMEOUT, async { tokio::join!(preimage, payments) }).await;
-    both.expect("the states do not wait for the disk").0.unwrap();
+    both.expect("publishing should not wait for the disk").0.unwrap();
     let kept = guards.own.kept(&id).await.unwrap();
     assert_eq!(kept.ledger, Some(ledger));
     assert_eq!(kept.subs, [pair.sub_state(&sub, 2, 4, 6)]);

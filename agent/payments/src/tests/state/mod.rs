@@ -1,4 +1,4 @@
-//! Bob's payment channels with a real copy of the ordering channel, which may be old or out of reach, as his guards may be.
+//! Tests Bob's payment channels with a real replica. The replica and his guards may be stale or unreachable.
 
 mod closing;
 mod forgetting;
@@ -38,10 +38,10 @@ use ::state::testing::{EURO, MATERIAL, client, until};
 const SECRET: Preimage = [7; 32];
 const TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// What Bob puts by himself into a payment channel that another member opens.
+/// The deposit that Bob makes automatically into a payment channel that another member opens.
 const ACCEPTED: u64 = 10;
 
-/// A file that has no room when the test says so, and cannot be opened again then.
+/// A file that the test can mark as full, after which it cannot be reopened.
 #[derive(Clone, Default)]
 struct File {
     disk: Disk,
@@ -71,7 +71,7 @@ impl File {
     }
 }
 
-/// Bob's payment channels. The test speaks for the other members.
+/// Bob's payment channels. The test acts as the other members.
 struct Bob {
     life: TaskGroup,
     payments: Payments,
@@ -83,12 +83,12 @@ struct Bob {
 }
 
 impl Bob {
-    /// `known`: his records. His copy of the state has the blocks in `seen` already.
+    /// Starts Bob with the records in `known` and a replica that has already applied the blocks in `seen`.
     async fn start(orderer: SocketAddr, seen: Vec<SealedBlock>, known: &[(&Pair, Record)]) -> Self {
         Self::start_with(orderer, seen, known, Vec::new()).await
     }
 
-    /// The same with guards elsewhere.
+    /// Like `start`, with remote guards.
     async fn start_with(
         orderer: SocketAddr,
         seen: Vec<SealedBlock>,
@@ -146,7 +146,7 @@ impl Bob {
         }
     }
 
-    /// He has asked for 5 euros under the hash of [`SECRET`], until this beat.
+    /// Stores an invoice for 5 euros under the hash of [`SECRET`], valid until this beat.
     async fn keep_invoice(&self, until: u64) {
         let invoice = Receivable {
             preimage: Bytes::copy_from_slice(&SECRET),
@@ -164,20 +164,20 @@ impl Bob {
         self.heard.send(said).await.unwrap();
     }
 
-    /// From now on the state cannot be read.
+    /// Makes the state unreadable.
     async fn lose_state(&self) {
         self.file.fill();
         let state = self.state.clone();
-        // It shows with the next write.
+        // The failure is detected by the next write.
         let write = async move { drop(state.write(Writes::from([(vec![0], Some(vec![0]))])).await) };
         self.life.spawn(write);
         until(|| self.state.view().is_err()).await;
     }
 
-    /// Whether the task of a payment channel still takes orders.
+    /// Returns whether the payment channel's task still accepts commands.
     async fn goes_on(&self, id: &Id) -> bool {
         for _ in 0..2 {
-            // The first one may share its step with what ends the task.
+            // The first command may be batched with the one that stops the task.
             if self.payments.request_changes(id, None, Vec::new()).await.is_err() {
                 return false;
             }
@@ -186,7 +186,7 @@ impl Bob {
     }
 }
 
-/// The follower's record of a payment channel in which nothing was paid.
+/// Returns the follower's record of a payment channel without payments.
 fn follower(pair: &Pair) -> Record {
     Record {
         part: Part::Follower.into(),
@@ -194,7 +194,7 @@ fn follower(pair: &Pair) -> Record {
     }
 }
 
-/// Alice, who leads, pays so much in the first state.
+/// Builds the proposal in which Alice, the leader, pays `amount` in the first state.
 fn payment(pair: &Pair, amount: u64) -> PairMessage {
     let pay = Pay {
         amount,
@@ -203,7 +203,7 @@ fn payment(pair: &Pair, amount: u64) -> PairMessage {
     first_state(pair, Change::Pay(pay))
 }
 
-/// Alice wants this in the first state.
+/// Builds the proposal in which Alice requests `change` in the first state.
 fn first_state(pair: &Pair, change: Change) -> PairMessage {
     let changes = vec![Request {
         part: Part::Leader.into(),
@@ -226,7 +226,7 @@ fn first_state(pair: &Pair, change: Change) -> PairMessage {
     }
 }
 
-/// Whoever leads does not open it.
+/// Builds the message with which the leader withdraws its offer.
 fn withdrawal(pair: &Pair) -> PairMessage {
     PairMessage {
         id: pair.id(),
@@ -239,9 +239,9 @@ async fn orderer(chain: &Chain) -> (Arc<FakeOrderer>, SocketAddr) {
     FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await
 }
 
-/// Its record has the only states that can answer an old one.
+/// The record holds the only states that can refute an old one.
 #[tokio::test]
-async fn a_payment_channel_is_not_taken_for_gone_because_the_state_cannot_be_read() {
+async fn record_is_kept_when_state_is_unreadable() {
     let (chain, pair) = opened();
     let (_orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
@@ -251,9 +251,9 @@ async fn a_payment_channel_is_not_taken_for_gone_because_the_state_cannot_be_rea
     bob.life.end().await;
 }
 
-/// Alice may never open it, and take her money elsewhere.
+/// Alice may never open the payment channel and spend her funds elsewhere.
 #[tokio::test]
-async fn money_is_received_once_the_payment_channel_stands_in_a_block() {
+async fn payment_is_received_only_after_channel_opens() {
     let (mut chain, pair) = signed();
     let (orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
@@ -265,15 +265,17 @@ async fn money_is_received_once_the_payment_channel_stands_in_a_block() {
     assert_eq!(bob.payments.received_from(0, 9).unwrap(), []);
     assert_eq!(pair.open(&mut chain), Code::Ok);
     orderer.append(chain.blocks[chain.blocks.len() - 1].clone());
-    let money = timeout(TIMEOUT, received.recv()).await.expect("it is told");
+    let money = timeout(TIMEOUT, received.recv())
+        .await
+        .expect("the payment should be reported");
     assert_eq!(money.unwrap().amount, 5);
     until(|| !bob.payments.received_from(0, 9).unwrap().is_empty()).await;
     bob.life.end().await;
 }
 
-/// The ordering channel has refused it, or Alice has no record of it any more.
+/// The ordering channel rejected the opening, or Alice no longer has a record of it.
 #[tokio::test]
-async fn a_payment_channel_that_its_opener_withdraws_is_forgotten() {
+async fn withdrawn_offer_is_removed() {
     let (chain, mut pair) = signed();
     pair.params.first = each(10, 0);
     let (_orderer, address) = orderer(&chain).await;
@@ -286,9 +288,9 @@ async fn a_payment_channel_that_its_opener_withdraws_is_forgotten() {
     bob.life.end().await;
 }
 
-/// Alice has closed it while Bob's agent was off, and pays him there when that is back.
+/// Alice closed the payment channel while Bob's agent was offline, and pays him in it once the agent is back.
 #[tokio::test]
-async fn a_member_hears_others_once_it_knows_which_payment_channels_are_open() {
+async fn peer_messages_wait_until_open_channels_are_known() {
     let (mut chain, pair) = opened();
     let seen = chain.sealed();
     let closed = pair.register(&mut chain, Some(Part::Leader), None, Vec::new());
@@ -304,9 +306,9 @@ async fn a_member_hears_others_once_it_knows_which_payment_channels_are_open() {
     bob.life.end().await;
 }
 
-/// Its task would not come back before the next start, and nobody could close it.
+/// Otherwise the task would stay down until the next restart, and the payment channel could not be closed.
 #[tokio::test]
-async fn a_payment_channel_goes_on_when_it_cannot_be_told_which_locks_are_in_time() {
+async fn task_survives_failure_to_check_lock_expiries() {
     let (chain, pair) = opened();
     let (_orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
@@ -327,9 +329,9 @@ async fn a_payment_channel_goes_on_when_it_cannot_be_told_which_locks_are_in_tim
     bob.life.end().await;
 }
 
-/// Each agent has one for every payment channel, and most of them wait.
+/// An agent has one task per payment channel, and most of them are idle.
 #[tokio::test]
-async fn the_task_of_a_payment_channel_keeps_no_room_for_what_it_does_not_do() {
+async fn idle_channel_task_has_small_future() {
     let (chain, pair) = signed();
     let (_orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[]).await;

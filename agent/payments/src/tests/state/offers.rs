@@ -1,21 +1,21 @@
-//! What others can have from Bob without asking him: his signature, his money, and his trust in what they pay.
+//! Tests the limits on what Bob accepts automatically: offers, deposits and incoming payments.
 
 use super::*;
 use crate::wire::payments::Offer;
 use ::state::modules::settlement::states::OPEN;
 use ::state::testing::list;
 
-/// Payment channels that are signed and in no block, of one organisation.
+/// Per-organisation limit on payment channels that are signed but not in a block.
 const UNOPENED_MAX: usize = 256;
 
-/// An account that anybody can make. It has no money.
+/// Creates a new account without funds, as anyone can.
 fn account(number: usize) -> AccountKey {
     let mut seed = [9; 32];
     seed[..8].copy_from_slice(&(number as u64).to_be_bytes());
     AccountKey::from_seed(seed)
 }
 
-/// A payment channel into which Bob is to put so much.
+/// Creates an offer that asks Bob to deposit `amount`.
 fn offered(chain: &Chain, from: AccountKey, amount: u64, nonce: u8) -> Pair {
     let mut pair = Pair::new(chain, [from, bob()]);
     pair.params.first = each(1, amount);
@@ -36,16 +36,16 @@ async fn offer(member: &Bob, pair: &Pair) {
     member.hear(&pair.keys[0], message).await;
 }
 
-/// Returns when he has judged all that was said, and written what he signs.
+/// Waits until Bob has checked all offers and stored those that he accepts.
 async fn judged(member: &Bob) {
-    member.hear(&alice(), PairMessage::default()).await; // says nothing, and is taken after the others
+    member.hear(&alice(), PairMessage::default()).await; // an empty message, processed after the others
     until(|| member.heard.capacity() == member.heard.max_capacity()).await;
     until(|| member.payments.0.accepting.lock().is_empty()).await;
 }
 
-/// Each payment channel costs Bob and his guards memory, a task and a place, and accounts cost nothing.
+/// Each payment channel costs Bob and his guards memory, a task and a slot, whereas accounts are free.
 #[tokio::test]
-async fn an_organisation_without_money_has_a_limit_for_signatures_whatever_accounts_it_makes() {
+async fn unopened_channel_limit_applies_across_organisations_accounts() {
     let (chain, _) = signed();
     let (_orderer, address) = orderer(&chain).await;
     let member = Bob::start(address, chain.sealed(), &[]).await;
@@ -58,7 +58,7 @@ async fn an_organisation_without_money_has_a_limit_for_signatures_whatever_accou
 }
 
 #[tokio::test]
-async fn bob_puts_in_so_much_in_all_and_not_each_time_that_somebody_asks() {
+async fn deposit_limit_is_cumulative_across_offers() {
     let (chain, _) = signed();
     let (_orderer, address) = orderer(&chain).await;
     let member = Bob::start(address, chain.sealed(), &[]).await;
@@ -70,9 +70,9 @@ async fn bob_puts_in_so_much_in_all_and_not_each_time_that_somebody_asks() {
     member.life.end().await;
 }
 
-/// Alice has both signatures. She could open all of them once he has forgotten what he puts in.
+/// Alice has both signatures, so she could open all the payment channels if Bob stopped counting his deposits.
 #[tokio::test]
-async fn money_that_bob_has_signed_for_counts_although_alice_withdraws_her_offer() {
+async fn withdrawn_offer_still_counts_towards_deposit_limit() {
     let (chain, _) = signed();
     let (_orderer, address) = orderer(&chain).await;
     let member = Bob::start(address, chain.sealed(), &[]).await;
@@ -90,9 +90,9 @@ async fn money_that_bob_has_signed_for_counts_although_alice_withdraws_her_offer
     member.life.end().await;
 }
 
-/// Alice would close it with an old state before a guard can answer, or keep his money away for a year.
+/// Otherwise Alice could close with an old state before a guard can refute it, or tie up Bob's funds for a year.
 #[tokio::test]
-async fn bob_signs_no_window_that_is_too_short_or_too_long() {
+async fn window_outside_limits_is_declined() {
     let (chain, _) = signed();
     let (_orderer, address) = orderer(&chain).await;
     let member = Bob::start(address, chain.sealed(), &[]).await;
@@ -106,9 +106,9 @@ async fn bob_signs_no_window_that_is_too_short_or_too_long() {
     member.life.end().await;
 }
 
-/// The task of a payment channel waits for a guard that is away, and its messages are more than its queue takes.
+/// A payment channel's task waits for an offline guard, and its messages overflow its queue.
 #[tokio::test]
-async fn a_payment_channel_that_waits_does_not_keep_bob_from_hearing_others() {
+async fn blocked_channel_does_not_delay_other_peers() {
     let (chain, pair) = opened();
     let (_orderer, address) = orderer(&chain).await;
     let known = [(&pair, follower(&pair))];
@@ -120,9 +120,9 @@ async fn a_payment_channel_that_waits_does_not_keep_bob_from_hearing_others() {
     member.life.end().await;
 }
 
-/// He cannot see that Alice has closed it, and taken what she pays him with.
+/// Bob cannot see whether Alice has closed the payment channel and withdrawn the funds that she pays him with.
 #[tokio::test]
-async fn nothing_is_received_while_the_channel_cannot_be_followed() {
+async fn no_payment_is_received_while_replica_is_stuck() {
     const NEWER: &str = "newer";
     let (chain, pair) = opened();
     let (orderer, address) = orderer(&chain).await;

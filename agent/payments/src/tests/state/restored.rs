@@ -1,4 +1,4 @@
-//! Bob has a backup of his records, in which Alice has not paid him yet, and nothing else.
+//! Tests in which Bob has only a backup of his records, taken before Alice paid him.
 
 use super::*;
 use crate::PaymentError;
@@ -11,7 +11,7 @@ pub(super) fn state(pair: &Pair, version: u64, of_bob: u64) -> Signed {
     pair.sign(LEDGER_STATE, &pair.state(version, 20 - of_bob, of_bob))
 }
 
-/// As a restored agent finds it.
+/// Returns the record as a restored agent finds it.
 fn backup(pair: &Pair) -> Record {
     Record {
         complete: Some(state(pair, 4, 10)),
@@ -25,7 +25,7 @@ fn is_unchecked(bob: &Bob, id: &Id) -> bool {
     bob.payments.family(id).unwrap().borrow().is_unchecked
 }
 
-/// An agent elsewhere that has this state from Bob, and the way to it.
+/// Returns a client for a remote guard that has this state from Bob.
 pub(super) async fn guard_with(pair: &Pair, newest: Signed) -> remote::Watcher {
     let guard = new_guard(pair);
     let first = SignedState {
@@ -38,7 +38,7 @@ pub(super) async fn guard_with(pair: &Pair, newest: Signed) -> remote::Watcher {
     connect_to(guard)
 }
 
-/// An agent elsewhere that guards for Bob's organisation.
+/// Creates a remote guard for Bob's organisation.
 pub(super) fn new_guard(pair: &Pair) -> local::Watcher {
     let (events, registerer) = (mocks::EventSubscriber::default(), mocks::Registerer::default());
     let store = open(&Disk::default());
@@ -58,7 +58,7 @@ pub(super) fn connect_to(guard: local::Watcher) -> remote::Watcher {
 }
 
 #[tokio::test]
-async fn a_restored_member_gets_its_newest_state_from_a_guard() {
+async fn restored_member_recovers_latest_state_from_guard() {
     let (chain, pair) = opened();
     let (_orderer, address) = orderer(&chain).await;
     let (id, newest) = (pair.id(), state(&pair, 9, 15));
@@ -71,16 +71,16 @@ async fn a_restored_member_gets_its_newest_state_from_a_guard() {
     bob.life.end().await;
 }
 
-/// Alice and all guards are gone for good.
+/// Alice and all guards are permanently gone.
 #[tokio::test]
-async fn a_member_closes_with_the_state_of_a_backup_only_when_it_is_told_to() {
+async fn close_with_backup_state_requires_explicit_request() {
     let (chain, pair) = opened();
     let (_orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, backup(&pair))]).await;
     let (id, mut wanted) = (pair.id(), bob.payments.0.closer.inbox.lock().take().unwrap());
     let refused = bob.payments.close(&id).await;
     assert!(matches!(refused, Err(PaymentError::Unchecked)), "{refused:?}");
-    // This guard has missed some payments, and perhaps more than those.
+    // This guard has missed some payments in the backup, so it may have missed later ones too.
     let behind = Watched {
         params: Some(pair.params.clone()),
         ledger: Some(state(&pair, 3, 5)),
@@ -93,13 +93,15 @@ async fn a_member_closes_with_the_state_of_a_backup_only_when_it_is_told_to() {
     let (payments, closing) = (bob.payments.clone(), id.clone());
     bob.life
         .spawn(async move { drop(payments.close_from_backup(&closing).await) });
-    let asked = timeout(TIMEOUT, wanted.recv()).await.expect("it is closed");
+    let asked = timeout(TIMEOUT, wanted.recv())
+        .await
+        .expect("a close should be requested");
     assert_eq!(asked.unwrap().0, id);
     assert_eq!(bob.payments.newest(&id).unwrap(), Some(state(&pair, 4, 10)));
     bob.life.end().await;
 }
 
-/// Bob's backup has money from Alice that is locked under the hash of [`SECRET`], which it lacks.
+/// Bob's backup has a payment from Alice locked under the hash of [`SECRET`], but not the preimage.
 async fn with_lock(chain: &Chain, pair: &Pair, orderer: SocketAddr) -> Bob {
     let mut newest = pair.state(4, 5, 10);
     newest.locks.push(lock(Part::Leader, 5, SECRET, 100));
@@ -113,7 +115,7 @@ async fn with_lock(chain: &Chain, pair: &Pair, orderer: SocketAddr) -> Bob {
     bob
 }
 
-/// His own guard has the preimage, which it reveals in time.
+/// Waits until Bob's local guard has the preimage, which it will reveal in time.
 async fn can_claim(bob: &Bob, id: &Id) {
     let guarded = async {
         let has_preimage = |kept: Watched| !kept.preimages.is_empty();
@@ -121,12 +123,14 @@ async fn can_claim(bob: &Bob, id: &Id) {
             sleep(POLL_INTERVAL).await;
         }
     };
-    timeout(TIMEOUT, guarded).await.expect("it gets the preimage");
+    timeout(TIMEOUT, guarded)
+        .await
+        .expect("the guard should get the preimage");
 }
 
-/// Alice may have her receipt already, and did not sign that he has the money. His backup does not say so.
+/// Alice may already have her receipt without having signed the settlement. Bob's backup does not show this.
 #[tokio::test]
-async fn a_restored_member_claims_the_money_that_it_has_asked_for() {
+async fn restored_member_claims_payment_for_its_invoice() {
     let (chain, pair) = opened();
     let (_orderer, address) = orderer(&chain).await;
     let bob = with_lock(&chain, &pair, address).await;
@@ -136,9 +140,9 @@ async fn a_restored_member_claims_the_money_that_it_has_asked_for() {
     bob.life.end().await;
 }
 
-/// He has passed the money on, and was shown the preimage after the backup.
+/// Bob forwarded the payment and learnt the preimage after the backup was taken.
 #[tokio::test]
-async fn a_restored_member_claims_at_once_what_a_guard_has_the_preimage_of() {
+async fn restored_member_claims_lock_with_guards_preimage() {
     let (chain, pair) = opened();
     let (_orderer, address) = orderer(&chain).await;
     let bob = with_lock(&chain, &pair, address).await;
@@ -154,9 +158,9 @@ async fn a_restored_member_claims_at_once_what_a_guard_has_the_preimage_of() {
     bob.life.end().await;
 }
 
-/// This time Alice has a backup. Bob's payment channel waits, since no guard takes what she has paid him last.
+/// Here Alice is the restored member. Bob's task is blocked, because no guard has accepted her last payment.
 #[tokio::test]
-async fn a_restored_partner_is_shown_the_newest_state_while_a_guard_is_away() {
+async fn recall_is_answered_while_guard_is_offline() {
     let (chain, pair) = opened();
     let (_orderer, address) = orderer(&chain).await;
     let guards = vec![closing::away()];
@@ -169,8 +173,8 @@ async fn a_restored_partner_is_shown_the_newest_state_while_a_guard_is_away() {
         ..PairMessage::default()
     };
     bob.hear(&alice(), recall).await;
-    let answer = timeout(TIMEOUT, said.recv()).await.expect("he answers");
-    let answer = answer.expect("the connection stands");
+    let answer = timeout(TIMEOUT, said.recv()).await.expect("Bob should respond");
+    let answer = answer.expect("the connection should stay open");
     assert!(
         matches!(answer[0].kind, Some(pair_message::Kind::Newest(_))),
         "{answer:?}"

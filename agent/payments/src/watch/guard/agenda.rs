@@ -1,4 +1,4 @@
-//! Schedule of the payment channels to check. Its size does not depend on idle ones.
+//! The schedule of payment channels to check. Idle payment channels take no space in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ pub(super) struct Agenda {
     looks: BTreeSet<(u64, FamilyId)>,
     /// Payment channels by the last beat that they need.
     clocks: BTreeSet<(u64, FamilyId)>,
-    /// Their entries in both sets.
+    /// Each payment channel's entries in both sets.
     entries: BTreeMap<FamilyId, DueBeats>,
 }
 
@@ -28,7 +28,7 @@ impl Agenda {
         self.set(family, DueBeats { look, clock });
     }
 
-    /// Those to check by beat `now`. They stay until [`note`](Self::note) is called.
+    /// Returns the payment channels that are due by beat `now`. They remain due until [`note`](Self::note) is called.
     pub(super) fn due(&self, now: u64) -> Vec<FamilyId> {
         let due = self.looks.iter().take_while(|(beat, _)| *beat <= now);
         due.map(|(_, family)| family.clone()).collect()
@@ -43,7 +43,7 @@ impl Agenda {
         self.set(family, entry);
     }
 
-    /// The last beat that any of them needs.
+    /// Returns the last beat that any payment channel needs.
     pub(super) fn clock_until(&self) -> Option<u64> {
         self.clocks.last().map(|(beat, _)| *beat)
     }
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn each_family_is_due_once_at_the_beat_that_was_noted_last() {
+    fn family_is_due_once_at_last_scheduled_beat() {
         let mut agenda = Agenda::default();
         for number in [1, 2, 3] {
             agenda.look_now(family(number));

@@ -24,12 +24,13 @@ use state::replica::{Position, Replica};
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{Register, SettlementMessage};
 
-/// Blocks in the first step back from the newest one.
+/// Number of blocks in the first step back from the newest block.
 const FIRST_STEP: u64 = 64;
-/// While one orderer is down, the client looks for a pruned block for minutes.
+/// Timeout for opening a block stream. While one orderer is down, the client would otherwise search for a pruned block
+/// for minutes.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sends the messages to submit, while the replica runs.
+/// Sends the messages to submit to `answers`, until the replica stops.
 pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, answers: mpsc::Sender<Kind>) {
     let reader = Reader {
         watcher,
@@ -37,7 +38,7 @@ pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, answ
         answers,
     };
     let mut position = replica.position();
-    // A new or restored agent does not wait until it notices that it is behind.
+    // Query the height, so that a new or restored agent need not wait until its replica detects the lag.
     let height = reader.client.height().await.unwrap_or_default();
     let is_late = |position: &Position| {
         position.is_behind || position.trouble.is_some() || position.height + FIRST_STEP < height
@@ -47,7 +48,7 @@ pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, answ
         let Ok(next) = behind else {
             return; // the agent is stopping
         };
-        // A replica that cannot read its next block clears its trouble at each retry, without progress.
+        // A replica that cannot read its next block clears its error on each retry without making progress.
         let caught_up = async {
             let _ = position
                 .wait_for(|position| position.height > next && !is_late(position))
@@ -67,7 +68,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Reads the existing blocks from `next` on, and meanwhile the new ones. Returns after an error.
+    /// Concurrently reads the existing blocks starting at `next` and any new blocks. Returns after an error.
     async fn read_from(&self, next: u64) {
         let Ok(height) = self.client.height().await else {
             return;
@@ -82,8 +83,8 @@ impl Reader {
         }
     }
 
-    /// Reads the newest blocks first: only a recent dispute can still be won, and the oldest blocks may be pruned. The step
-    /// doubles while blocks are there, and is halved to find the first block that is not pruned.
+    /// Reads the newest blocks first, because only a recent dispute can still be won and the oldest blocks may be
+    /// pruned. The step size doubles while blocks are available, and is halved to find the first unpruned block.
     async fn read_back(&self, mut range: Range<u64>) {
         let (mut step, mut has_failed) = (FIRST_STEP, false);
         while !range.is_empty() && step > 0 {
@@ -97,10 +98,10 @@ impl Reader {
         }
     }
 
-    /// Answers the old states in some blocks. Returns whether all were read.
+    /// Refutes the old states in a range of blocks. Returns whether all blocks were read.
     async fn read(&self, range: Range<u64>) -> bool {
         let Ok(Ok(mut blocks)) = timeout(OPEN_TIMEOUT, self.client.blocks(range.start)).await else {
-            tracing::debug!("block {} cannot be read ahead of the state", range.start);
+            tracing::debug!("cannot read block {} ahead of the replica", range.start);
             return false;
         };
         for _ in range {
@@ -170,11 +171,12 @@ mod tests {
     use state::wire::settlement::{LedgerState, Part, Signed};
 
     const SLOW: &str = "slow";
-    /// Of a message of that module, while it is slow. All of them together take much longer than the fold may be busy.
+    /// Processing time of one message of the slow module. The total far exceeds the time for which the fold may be
+    /// busy.
     const WORK: Duration = Duration::from_millis(20);
     const MESSAGES: usize = 1000;
 
-    /// Rules that keep the fold busy while a test wants that.
+    /// A module that keeps the fold busy while its flag is set.
     struct Slow(Arc<AtomicBool>);
 
     impl Module for Slow {
@@ -190,7 +192,8 @@ mod tests {
         }
     }
 
-    /// A payment channel of Alice and Bob, much work for the fold, and then an old state that Alice shows.
+    /// Builds a chain with a payment channel between Alice and Bob, many slow messages, and then an old state
+    /// registered by Alice.
     fn chain(rules: Rules) -> (Chain, Pair) {
         let mut chain = Chain::bare(rules);
         let mut setup = chain.setup();
@@ -274,7 +277,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn an_old_state_is_answered_before_the_fold_comes_to_it() {
+    async fn old_state_is_refuted_ahead_of_the_fold() {
         let is_slow = Arc::<AtomicBool>::default();
         let rules = || Rules::default().with(Slow(Arc::clone(&is_slow)));
         let (chain, pair) = chain(rules());
@@ -299,7 +302,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn old_state_is_answered_although_earlier_blocks_are_pruned() {
+    async fn old_state_is_refuted_despite_pruned_blocks() {
         let rules = || Rules::default().with(Slow(Arc::default()));
         let (mut chain, pair) = chain(rules());
         // The dispute is in the first block that can be verified, well before the newest one.
@@ -319,7 +322,7 @@ mod tests {
 
     /// After the window the old state would win.
     #[tokio::test(flavor = "multi_thread")]
-    async fn an_old_state_is_answered_while_the_disk_is_full() {
+    async fn old_state_is_refuted_while_disk_is_full() {
         let (mut chain, pair) = opened();
         let (orderer, address) =
             FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
@@ -334,7 +337,7 @@ mod tests {
         for disk in &disks {
             disk.fail(Some(Trouble::Full));
         }
-        // It waits for the disk, and the answer must not wait for it.
+        // This write blocks on the disk, and must not delay the refutation.
         let states = agent.states.clone();
         agent
             .life
@@ -348,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_older_state_is_answered() {
+    fn only_older_states_are_refuted() {
         let pair = Pair::on(state::account::ChannelTag([7; 32]), [alice(), bob()]);
         let state = |version| pair.sign(LEDGER_STATE, &pair.state(version, 5, 15));
         let watched = crate::wire::guard::Watched {

@@ -7,9 +7,9 @@
 //! ahead: old states in blocks that the state does not have yet ────────────────────┘
 //! ```
 //!
-//! It depends on the current state and not on single events, so restarts, missed events and second guards need no
-//! special handling. A block costs work only for its payment channels and those with an open dispute or an expiring
-//! lock.
+//! The loop uses the current state instead of individual events, so restarts, missed events and additional guards need
+//! no special handling. A block causes work only for the payment channels that it affects and for those with an open
+//! dispute or an expiring lock.
 
 mod agenda;
 mod ahead;
@@ -40,11 +40,11 @@ use state::wire::settlement::settlement_message::Kind;
 
 /// Key prefix of messages for the clock.
 const WAKE: &str = "wake/";
-/// Payment channels checked at a time.
+/// Maximum number of payment channels checked per batch.
 const TOGETHER_MAX: usize = 1000;
-/// Queue of answers to blocks that were read ahead.
+/// Capacity of the queue of refutations from the read-ahead.
 const AHEAD_MAX: usize = 100;
-/// Before reading ahead again after an error.
+/// Delay before retrying the read-ahead after an error.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Key of a submitted message, and its result.
@@ -61,11 +61,11 @@ struct Guard {
     submissions: JoinSet<Submitted>,
     /// Keys of pending messages: at most a few for each payment channel.
     under_way: BTreeSet<String>,
-    /// Key of the last rejected message for the clock, which is not sent again at each block.
+    /// Key of the last rejected clock message, so that it is not resent at every block.
     refused_wake: Option<String>,
 }
 
-/// Defends all payment channels of `watcher` while the replica runs. `organisation` is the one that submits.
+/// Defends all payment channels of `watcher` until the replica stops. `organisation` is the submitting organisation.
 pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organisation: &str) {
     let mut position = replica.position();
     let mut guard = Guard {
@@ -90,7 +90,7 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
     reading.spawn(supervisor::Task::scoped("guard read-ahead").run(read_ahead));
     loop {
         if let Err(error) = guard.look() {
-            tracing::warn!("payment channels are not looked at before the next block: {error}");
+            tracing::warn!("cannot check payment channels, retrying at the next block: {error}");
         }
         tokio::select! {
             changed = position.changed() => {
@@ -106,7 +106,7 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
 }
 
 impl Guard {
-    /// Checks all payment channels with news, and those that are due.
+    /// Checks all payment channels that have changed or are due.
     fn look(&mut self) -> Result<(), StoreError> {
         for family in self.watcher.take_changed() {
             self.agenda.look_now(family);
@@ -129,7 +129,7 @@ impl Guard {
         for family in families {
             match self.watcher.watched(family) {
                 Some(watched) => kept.push((family.clone(), watched)),
-                None => self.agenda.note(family.clone(), &Duties::default()), // stopped
+                None => self.agenda.note(family.clone(), &Duties::default()), // no longer watched
             }
         }
         for (family, duties) in self.replica.read(|state| judge(kept, state))? {
@@ -145,7 +145,7 @@ impl Guard {
         self.submit(submission_key(&message), settlement::NAME, message);
     }
 
-    /// Keeps the clock running for what the ordering channel does not know.
+    /// Keeps the clock running for deadlines that the ordering channel does not know about.
     fn keep_clock(&mut self) -> Result<(), StoreError> {
         let Some(until) = self.agenda.clock_until() else {
             return Ok(());
@@ -176,22 +176,22 @@ impl Guard {
         });
     }
 
-    /// Removes a finished submission. The next check decides what is left to do.
+    /// Removes a finished submission. The next check determines the remaining work.
     fn note(&mut self, done: Result<Submitted, JoinError>) {
         match done {
             Ok((key, code)) => {
                 self.under_way.remove(&key);
                 match code {
                     Ok(code) => {
-                        tracing::info!("guard: {key} is in a block: {code}");
+                        tracing::info!("guard: {key} was included in a block: {code}");
                         if code != Code::Ok && key.starts_with(WAKE) {
                             self.refused_wake = Some(key);
                         }
                     }
-                    Err(error) => tracing::warn!("guard: {key} is not submitted: {error}"),
+                    Err(error) => tracing::warn!("guard: cannot submit {key}: {error}"),
                 }
             }
-            // The key is unknown after a panic. Submitting a pending message again joins it.
+            // The key is unknown after a panic. Clearing is safe, because a resubmission joins the pending one.
             Err(_) => self.under_way.clear(),
         }
     }

@@ -173,7 +173,7 @@ async fn a_payment_channel_that_the_ordering_channel_refuses_is_gone_on_both_sid
             refusal => break refusal.to_string(),
         }
     };
-    assert!(refusal.contains("and the channel allows"), "{refusal}");
+    assert!(refusal.contains("but the channel allows"), "{refusal}");
     let [open, refused] = [(); 2].map(|()| alice.payments.open(opening(DEPOSIT, Duration::from_secs(10))));
     let outcomes: [_; 2] = timeout(TIMEOUT, async { tokio::join!(open, refused) })
         .await

@@ -1,4 +1,4 @@
-//! Bob's own swap channel ends through his arbitrators.
+//! Tests closing Bob's own swap channel through his arbitrators.
 
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -36,7 +36,9 @@ async fn subscribe(agent: &Agent, place: usize) -> BoxStream<'static, CloseEvent
 }
 
 async fn all(events: BoxStream<'static, CloseEvent>) -> Vec<CloseEvent> {
-    timeout(TIMEOUT, events.collect()).await.expect("it is resolved")
+    timeout(TIMEOUT, events.collect())
+        .await
+        .expect("the swap channel should be resolved")
 }
 
 /// Both ledgers have recorded the payout of state `version`, and no contract is left.

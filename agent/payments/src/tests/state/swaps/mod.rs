@@ -156,7 +156,7 @@ impl Market {
         for member in &members {
             arbitrators.push(start_arbitrator(&member.payments).await);
         }
-        // Without TLS, all connections have the organisation without a name.
+        // Without TLS, every connection has the empty organisation name.
         let ledger = |member: &Bob| SwapLedger::new("ledger", &member.payments, &[String::new()]);
         let swaps = Swaps::start(members.iter().map(ledger).collect()).unwrap();
         Agent {
