@@ -99,7 +99,7 @@ async fn measure(what: &str, address: SocketAddr, signed: &Signed) -> Figures {
         "",
     );
     let used = used_since(&before, count);
-    row(&format!("{what}: processor time of a request"), &used, "");
+    row(&format!("{what}: CPU time per request"), &used, "");
     let rate = full.per_second * SHARE;
     let even = send(address, few, Pace::Even(rate)).await;
     row(

@@ -24,7 +24,7 @@ use crate::web::calls::CallError;
 use crate::web::{Body, drop_connection_headers};
 
 /// Timeout for reading the body of a refusal.
-const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// A response that completes within this time is verified before the client sees it. Slower responses are streamed.
 const HOLD_TIME: Duration = Duration::from_millis(20);
 
@@ -335,7 +335,7 @@ async fn refused(
     let name = response.headers().get(&REFUSED).cloned();
     let name = name.as_ref().and_then(|name| name.to_str().ok());
     let name = name.unwrap_or_default();
-    let body = begin(response.into_body(), SMALL_BYTES, REFUSAL_TIME_MAX).await;
+    let body = begin(response.into_body(), SMALL_BYTES, REFUSAL_TIMEOUT).await;
     let text = match body {
         Ok(PartialBody::Whole(bytes, _)) => String::from_utf8_lossy(&bytes).trim().to_owned(),
         _ => String::new(),

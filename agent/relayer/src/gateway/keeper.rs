@@ -73,7 +73,7 @@ impl Shared {
                 Err(reason) => {
                     tracing::warn!("cannot open a session for {}: {reason}", self.settings.service);
                     let until = Instant::now() + backoff.next_pause();
-                    self.trouble.send_replace(OpenFailure { reason, until });
+                    self.open_failure.send_replace(OpenFailure { reason, until });
                     next_try = Some(until);
                 }
             }
@@ -158,7 +158,7 @@ impl Shared {
     }
 
     fn session(&self, header: SessionHeader) -> Result<Session, ChannelError> {
-        let is_too_dear = self.settings.price_max.is_some_and(|most| header.price > most);
+        let is_too_expensive = self.settings.price_max.is_some_and(|most| header.price > most);
         // The order that opens a session names no asset, so the owner of the service can change it while the order is in flight.
         let is_other_asset = !self.asset.allows(&header.asset);
         let terms = self.channel.terms(&header.id)?;
@@ -174,7 +174,7 @@ impl Shared {
             let offer = self.channel.offer_of(&header.service, account)?;
             let piece = offer.as_deref().and_then(Piece::of_offer);
             let lane = SessionSupplier::new(self.supplier(account), numbers, piece);
-            if is_too_dear || is_other_asset {
+            if is_too_expensive || is_other_asset {
                 lane.leave();
             }
             if terms.is_sampled() {
@@ -327,8 +327,8 @@ impl Shared {
             let is_there = supplier.base().is_some() && !supplier.is_lost() && !supplier.is_left();
             supplier.is_trusted() && is_there && !unwilling.contains(&supplier.account)
         });
-        let rests = |supplier: &Arc<Supplier>| supplier.weight().is_none();
-        let (resting, well): (Vec<_>, Vec<_>) = allowed.into_iter().partition(rests);
+        let is_paused = |supplier: &Arc<Supplier>| supplier.weight().is_none();
+        let (resting, well): (Vec<_>, Vec<_>) = allowed.into_iter().partition(is_paused);
         let mut chosen = if well.is_empty() { resting } else { well };
         chosen.shuffle(&mut rand::rng());
         chosen.truncate(self.settings.suppliers_max);

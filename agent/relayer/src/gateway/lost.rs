@@ -31,19 +31,19 @@ impl Shared {
                 supplier.account
             );
         }
-        let looking = Arc::clone(self).look_for(Arc::clone(supplier), pause);
-        self.tasks.spawn(looking);
+        let probing = Arc::clone(self).probe_until_reachable(Arc::clone(supplier), pause);
+        self.tasks.spawn(probing);
     }
 
     /// Probes the supplier until it responds or all its sessions have ended.
-    async fn look_for(self: Arc<Self>, supplier: Arc<Supplier>, pause: Duration) {
-        let looking = async {
+    async fn probe_until_reachable(self: Arc<Self>, supplier: Arc<Supplier>, pause: Duration) {
+        let probing = async {
             sleep(pause).await;
             while self.is_needed(&supplier) && !self.can_reach(&supplier).await {
                 sleep(pause).await;
             }
         };
-        if self.over.run_until_cancelled(looking).await.is_some() {
+        if self.over.run_until_cancelled(probing).await.is_some() {
             supplier.find();
             self.sessions.send_modify(|_| {}); // requests waiting for a session can now use this supplier
         }
@@ -76,14 +76,14 @@ impl Shared {
 
     /// Probes the suppliers and returns those that respond. The others are paused.
     pub(super) async fn reachable(&self, suppliers: Vec<Arc<Supplier>>) -> Vec<Arc<Supplier>> {
-        let looks = suppliers.into_iter().map(|supplier| async move {
+        let probes = suppliers.into_iter().map(|supplier| async move {
             let is_there = self.can_reach(&supplier).await;
             if !is_there {
                 supplier.failed();
             }
             is_there.then_some(supplier)
         });
-        let looks: Vec<_> = looks.collect();
-        join_all(looks).await.into_iter().flatten().collect()
+        let probes: Vec<_> = probes.collect();
+        join_all(probes).await.into_iter().flatten().collect()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! client ─> Relays: session, supplier, number, signature ─> proxy of a supplier ─> signature checked ─> client
-//!              └── keeper, at each block: the next session in time, and challenges where a claim is too high
+//!              └── keeper, at each block: opens the next session in advance, and challenges excessive claims
 //! ```
 //!
 //! The request body is buffered, since its hash is signed. A small, prompt response is verified before the client sees
@@ -143,7 +143,7 @@ struct Shared {
     /// Number of requests waiting for a session.
     waiting: AtomicUsize,
     wanted: Notify,
-    trouble: watch::Sender<OpenFailure>,
+    open_failure: watch::Sender<OpenFailure>,
     over: Ct,
     tasks: TaskTracker,
 }
@@ -193,7 +193,7 @@ impl Relays {
             suppliers: Mutex::default(),
             waiting: AtomicUsize::new(0),
             wanted: Notify::new(),
-            trouble: watch::Sender::new(OpenFailure {
+            open_failure: watch::Sender::new(OpenFailure {
                 reason: "timed out waiting for a session to open".to_owned(),
                 until: Instant::now(),
             }),
@@ -237,9 +237,9 @@ impl Relays {
                 tried.insert((session.header.id.clone(), lane.supplier.account));
             }
             may_try_again |= matches!(failure, Failure::Again(_));
-            let may_go_on = failure.has_done_nothing() || head.method.is_idempotent();
+            let may_retry = failure.has_done_nothing() || head.method.is_idempotent();
             last = Some(failure);
-            if !may_go_on {
+            if !may_retry {
                 break;
             }
         }
@@ -319,7 +319,7 @@ impl Shared {
         may_wait: bool,
         until: Instant,
     ) -> Result<Option<(Arc<Session>, Arc<SessionSupplier>)>, GatewayError> {
-        let (mut changes, mut trouble) = (self.sessions.subscribe(), self.trouble.subscribe());
+        let (mut changes, mut open_failure) = (self.sessions.subscribe(), self.open_failure.subscribe());
         loop {
             let sessions = changes.borrow_and_update().clone();
             let beat = self.channel.now().beat;
@@ -334,7 +334,7 @@ impl Shared {
             if is_any_open || !may_wait {
                 return Ok(None);
             }
-            let next_try = trouble.borrow().until;
+            let next_try = open_failure.borrow().until;
             if Instant::now() < next_try && self.is_anyone_lost() {
                 return Err(self.no_session()); // the last attempt found no other suppliers
             }
@@ -343,7 +343,7 @@ impl Shared {
             self.wanted.notify_one();
             let is_there = tokio::select! {
                 _ = changes.changed() => true,
-                _ = trouble.changed() => false,
+                _ = open_failure.changed() => false,
                 () = sleep_until(until) => false,
             };
             if !is_there {
@@ -353,7 +353,7 @@ impl Shared {
     }
 
     fn no_session(&self) -> GatewayError {
-        let reason = self.trouble.borrow().reason.clone();
+        let reason = self.open_failure.borrow().reason.clone();
         if self.is_anyone_lost() {
             GatewayError::Lost(reason)
         } else {

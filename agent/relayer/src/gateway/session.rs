@@ -105,12 +105,12 @@ impl SessionSupplier {
     }
 
     fn is_in(&self) -> bool {
-        let rests = self
+        let is_paused = self
             .declined
             .lock()
             .is_some_and(|since| since.elapsed() < REFUSAL_BACKOFF);
         let is_there = self.supplier.base().is_some() && !self.supplier.is_lost() && !self.supplier.is_left();
-        is_there && !rests && !self.is_commitment_overdue() && !self.is_out.load(Ordering::Relaxed)
+        is_there && !is_paused && !self.is_commitment_overdue() && !self.is_out.load(Ordering::Relaxed)
     }
 }
 
@@ -171,8 +171,8 @@ impl Session {
         let used_until = self.used_until.load(Ordering::Relaxed);
         let is_used = used_until > 0 && used_until + beats > beat;
         let is_late = beat + beats > header.session_end;
-        let goes_on = |lane: &Arc<SessionSupplier>| lane.is_in() && !self.is_spent(lane);
-        is_used && (is_late || !self.lanes.iter().any(goes_on))
+        let has_funds = |lane: &Arc<SessionSupplier>| lane.is_in() && !self.is_spent(lane);
+        is_used && (is_late || !self.lanes.iter().any(has_funds))
     }
 
     /// Whether the session has time and funds left.

@@ -34,7 +34,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 pub(super) struct Supplier {
     pub(super) account: Account,
     base: ArcSwapOption<Base>,
-    under_way: AtomicU32,
+    in_flight: AtomicU32,
     is_distrusted: AtomicBool,
     health: Mutex<Health>,
     /// Time origin of the signing allowance.
@@ -48,7 +48,7 @@ struct Health {
     answer_time: f64,
     /// Failures since the last valid response.
     failures: u32,
-    rests_until: Option<Instant>,
+    paused_until: Option<Instant>,
     reach: Reachability,
     allowance: SigningAllowance,
 }
@@ -74,12 +74,12 @@ impl Supplier {
         Self {
             account,
             base: ArcSwapOption::empty(),
-            under_way: AtomicU32::new(0),
+            in_flight: AtomicU32::new(0),
             is_distrusted: AtomicBool::new(false),
             health: Mutex::new(Health {
                 answer_time: ANSWER_TIME,
                 failures: 0,
-                rests_until: None,
+                paused_until: None,
                 reach: Reachability::Good,
                 allowance: SigningAllowance::default(),
             }),
@@ -100,7 +100,7 @@ impl Supplier {
 
     /// Counts a pending request.
     pub(super) fn ask(&self) -> PendingRequest<'_> {
-        self.under_way.fetch_add(1, Ordering::Relaxed);
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
         PendingRequest {
             supplier: self,
             begin: Instant::now(),
@@ -111,9 +111,9 @@ impl Supplier {
     /// paused.
     pub(super) fn weight(&self) -> Option<f64> {
         let health = self.health.lock();
-        let rests = health.rests_until.is_some_and(|until| Instant::now() < until);
-        let waiting = f64::from(self.under_way.load(Ordering::Relaxed) + 1);
-        (!rests).then(|| 1.0 / (waiting * health.answer_time.max(ANSWER_TIME_MIN)))
+        let is_paused = health.paused_until.is_some_and(|until| Instant::now() < until);
+        let waiting = f64::from(self.in_flight.load(Ordering::Relaxed) + 1);
+        (!is_paused).then(|| 1.0 / (waiting * health.answer_time.max(ANSWER_TIME_MIN)))
     }
 
     /// Excludes the supplier from further sessions because of an unsigned response.
@@ -129,7 +129,7 @@ impl Supplier {
     pub(super) fn failed(&self) {
         let mut health = self.health.lock();
         health.failures = health.failures.saturating_add(1);
-        health.rests_until = Some(Instant::now() + BACKOFF.pause_after(health.failures));
+        health.paused_until = Some(Instant::now() + BACKOFF.pause_after(health.failures));
     }
 
     /// Waits until the allowance permits signing a request, which the supplier could claim without serving it. Returns
@@ -204,7 +204,7 @@ impl Supplier {
     /// Records a successful probe.
     pub(super) fn find(&self) {
         let mut health = self.health.lock();
-        (health.reach, health.rests_until) = (Reachability::Found, None);
+        (health.reach, health.paused_until) = (Reachability::Found, None);
     }
 
     /// Marks the supplier as reachable after an accepted request. Ignored while it is unreachable, since that request
@@ -233,13 +233,13 @@ impl PendingRequest<'_> {
         let time = self.begin.elapsed().as_secs_f64();
         let mut health = self.supplier.health.lock();
         health.answer_time += NEWEST * (time - health.answer_time);
-        (health.failures, health.rests_until) = (0, None);
+        (health.failures, health.paused_until) = (0, None);
     }
 }
 
 impl Drop for PendingRequest<'_> {
     fn drop(&mut self) {
-        self.supplier.under_way.fetch_sub(1, Ordering::Relaxed);
+        self.supplier.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -305,9 +305,9 @@ mod tests {
             fast.ask().answered();
         }
         assert!(fast.weight() > slow.weight());
-        let under_way: Vec<_> = (0..100).map(|_| fast.ask()).collect();
+        let in_flight: Vec<_> = (0..100).map(|_| fast.ask()).collect();
         assert!(fast.weight() < slow.weight());
-        drop(under_way);
+        drop(in_flight);
         assert!(fast.weight() > slow.weight());
     }
 

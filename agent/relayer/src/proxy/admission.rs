@@ -109,10 +109,10 @@ impl AdmittedRequest {
     }
 
     fn claim(&mut self, response: &RelayResponse) {
-        if let Some((place, room)) = self.place.take() {
+        if let Some((place, permit)) = self.place.take() {
             place.keep();
             self.admission.counts.served.inc();
-            room.send(Arc::new(relay::relay(&self.request, response)));
+            permit.send(Arc::new(relay::relay(&self.request, response)));
         }
     }
 }
@@ -222,9 +222,9 @@ impl Admission {
         service: Option<&str>,
         request: RelayRequest,
     ) -> Result<AdmittedRequest, RelayError> {
-        let taker = self.served.load_full().ok_or(RelayError::Busy)?;
-        let room = mpsc::Sender::clone(&taker).try_reserve_owned();
-        let room = room.map_err(|_| RelayError::Busy)?;
+        let sender = self.served.load_full().ok_or(RelayError::Busy)?;
+        let permit = mpsc::Sender::clone(&sender).try_reserve_owned();
+        let permit = permit.map_err(|_| RelayError::Busy)?;
         let (session, place) = self.check(&request)?;
         if service.is_some_and(|service| service != session.header.service) {
             return Err(RelayError::Service {
@@ -237,7 +237,7 @@ impl Admission {
             piece: self.meter.piece(&session)?,
             session,
             request,
-            place: Some((place, room)),
+            place: Some((place, permit)),
             has_begun: Arc::default(),
         })
     }
@@ -271,8 +271,8 @@ impl StartStop for Admission {
 
 impl RelayerProxy for Admission {
     fn served_relays(&self) -> RelaysObservable {
-        let (taker, relays) = mpsc::channel(self.waiting_max);
-        self.served.store(Some(Arc::new(taker)));
+        let (sender, relays) = mpsc::channel(self.waiting_max);
+        self.served.store(Some(Arc::new(sender)));
         let relays = unfold(relays, |mut relays| async move {
             let relay = relays.recv().await?;
             Some((relay, relays))

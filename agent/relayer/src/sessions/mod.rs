@@ -1,8 +1,8 @@
 //! The sessions manager of a supplier: stores relays, claims them and proves leaves.
 //!
 //! ```text
-//! relays ─> writer: one sync for all of a moment ─> {session}.log ─> tree ─> claim ─> proofs ─> deleted
-//!                                                                    ^── stage: what is next, at each block
+//! relays ─> writer: one sync per batch of relays ─> {session}.log ─> tree ─> claim ─> proofs ─> deleted
+//!                                                                    ^── stage: the next step, at each block
 //! ```
 //!
 //! Relays are appended to a per-session file rather than the member's store, because an ordered store would rewrite

@@ -21,7 +21,7 @@ use super::text;
 use crate::error::RelayError;
 
 /// TLS handshake timeout.
-const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for idle connections and request headers. Longer than our own clients' idle timeout.
 const HEADER_TIME: Duration = Duration::from_secs(30);
 /// How often TLS files are checked for changes.
@@ -67,7 +67,7 @@ impl Listener {
             listen: settings.listen.to_string(),
             reason,
         };
-        let acceptor = Acceptor::for_http(settings.tls.as_ref(), HANDSHAKE_TIME_MAX)
+        let acceptor = Acceptor::for_http(settings.tls.as_ref(), HANDSHAKE_TIMEOUT)
             .map_err(|error| failed(error.to_string()))?;
         let bounds = Bounds {
             connections: settings.connections_max,

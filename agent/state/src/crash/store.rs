@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The last acknowledged number of each writer.
-type Told = [u64; WRITERS];
+type Acked = [u64; WRITERS];
 
 fn key(writer: usize, name: &str) -> Vec<u8> {
     format!("{writer}/{name}").into_bytes()
@@ -43,33 +43,36 @@ fn batch(writer: usize, number: u64) -> Writes {
 }
 
 /// Writes until all rounds are done or the disk fails.
-async fn write_all(store: &Store) -> Told {
-    let mut told = Told::default();
+async fn write_all(store: &Store) -> Acked {
+    let mut acked = Acked::default();
     for number in 1..=ROUNDS {
         let writes = (0..WRITERS).map(|writer| store.write(batch(writer, number)));
         let written = join_all(writes).await;
-        for (told, written) in zip(&mut told, &written) {
+        for (acked, written) in zip(&mut acked, &written) {
             if written.is_ok() {
-                *told = number;
+                *acked = number;
             }
         }
         if written.iter().any(Result::is_err) {
             break;
         }
     }
-    told
+    acked
 }
 
-fn check(store: &Store, told: Told, cut: u64) {
+fn check(store: &Store, acked: Acked, cut: u64) {
     let view = store.view().unwrap();
-    for (writer, told) in told.into_iter().enumerate() {
+    for (writer, acked) in acked.into_iter().enumerate() {
         let number = |name: &str| {
             let found = view.get(&key(writer, name)).unwrap();
             found.map_or(0, |value| u64::from_be_bytes(value.try_into().unwrap()))
         };
         let found = number("first");
-        assert!(found >= told, "cut {cut}: {told} was kept, and {found} is there");
-        assert!(found <= told + 1, "cut {cut}: nobody has written {found}");
+        assert!(
+            found >= acked,
+            "cut {cut}: {acked} was kept, and {found} is there"
+        );
+        assert!(found <= acked + 1, "cut {cut}: nobody has written {found}");
         assert_eq!(found, number("last"), "cut {cut}: half a batch");
         let pages = view.scan(&key(writer, "page"), &key(writer, "q"), 99).unwrap();
         let pages: Vec<_> = pages.into_iter().map(|(key, _)| key).collect();
@@ -88,13 +91,13 @@ async fn what_was_kept_survives_a_power_cut_and_the_rest_is_there_whole_or_not_a
         let disk = Disk::default();
         let store = open(&disk);
         disk.cut_after(cut);
-        let told = write_all(&store).await;
-        check(&open(&disk.survivor(cut)), told, cut);
+        let acked = write_all(&store).await;
+        check(&open(&disk.survivor(cut)), acked, cut);
         // Cut the power again while the store is being reopened.
         let again = disk.survivor(cut);
         again.cut_after(cut % 16);
         drop(Store::on(again.clone(), "disk".as_ref()));
-        check(&open(&again.survivor(cut + 1)), told, cut);
+        check(&open(&again.survivor(cut + 1)), acked, cut);
     }
 }
 
@@ -114,7 +117,9 @@ async fn what_a_failing_disk_did_not_take_is_written_when_it_is_mended() {
             disk.fail(None);
         };
         let both = async { tokio::join!(store.write(batch(0, 2)), mending) };
-        let (written, ()) = timeout(TIMEOUT, both).await.expect("the store goes on by itself");
+        let (written, ()) = timeout(TIMEOUT, both)
+            .await
+            .expect("the store recovers automatically");
         written.unwrap();
         assert_eq!(store.trouble(), None, "{trouble:?}");
         for store in [&store, &open(&disk.survivor(0))] {

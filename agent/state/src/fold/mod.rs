@@ -146,7 +146,7 @@ impl Fold {
                 claims.extend(found);
             }
         }
-        let checked = Arc::new(judge(claims));
+        let checked = Arc::new(verify_claims(claims));
         for block in blocks {
             block.checked = Arc::clone(&checked);
         }
@@ -245,7 +245,7 @@ impl Run<'_> {
         self.check_store()?;
         match acted {
             Ok(()) => self.keep(None, done),
-            Err(_) => self.tell_failure(None, module),
+            Err(_) => self.emit_failure(None, module),
         }
         Ok(())
     }
@@ -264,7 +264,7 @@ impl Run<'_> {
         let code = judged.unwrap_or(Code::Panic);
         match code {
             Code::Ok => self.keep(Some(place), done),
-            Code::Panic => self.tell_failure(Some(place), module.name()),
+            Code::Panic => self.emit_failure(Some(place), module.name()),
             _ => {}
         }
         Ok(code)
@@ -293,7 +293,7 @@ impl Run<'_> {
         self.folded.events.extend(events);
     }
 
-    fn tell_failure(&mut self, place: Option<usize>, module: &str) {
+    fn emit_failure(&mut self, place: Option<usize>, module: &str) {
         let event = Event {
             module: module.to_owned(),
             kind: "HookFailed".to_owned(),
@@ -321,7 +321,7 @@ impl Run<'_> {
             }
         }
         self.check_store()?;
-        Ok(judge(claims))
+        Ok(verify_claims(claims))
     }
 }
 
@@ -336,7 +336,7 @@ fn claims_of(
     claimed.unwrap_or_default()
 }
 
-fn judge(mut claims: Vec<Claim>) -> Verdicts {
+fn verify_claims(mut claims: Vec<Claim>) -> Verdicts {
     // Group the claims by account, which makes verification cheaper.
     claims.sort_unstable();
     claims.dedup();

@@ -61,13 +61,13 @@ impl Module for Assets {
     }
 
     fn apply(&self, state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) -> Code {
-        let judged = match read(message, block.rules) {
+        let result = match read(message, block.rules) {
             Some(Kind::Issue(issue)) => self::issue(state, &issue, message, block),
             Some(Kind::Transfer(order)) => transfer(state, &order, block),
             Some(Kind::Redeem(order)) => redeem(state, &order, block),
             None => Err(Code::Bad),
         };
-        judged.err().unwrap_or(Code::Ok)
+        result.err().unwrap_or(Code::Ok)
     }
 
     fn claims(&self, _state: &StateTx<'_>, message: &Message, channel: &ChannelTag) -> Vec<Claim> {

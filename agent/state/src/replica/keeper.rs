@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! blocks ──> part: signatures together, then each block ──> one write ─────┐
-//!        └──────────────────> the next part, behind what is not written yet ──> one write
+//!        └──────────────────> the next part, on top of the unwritten changes ──> one write
 //! ```
 //!
 //! | key | record |
@@ -140,7 +140,7 @@ struct Batch<'a> {
     before: &'a Writes,
     writes: Writes,
     /// Events and their index. No rule reads them.
-    told: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    event_writes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
 impl Source for Batch<'_> {
@@ -159,14 +159,14 @@ impl Source for Batch<'_> {
 impl Batch<'_> {
     /// Makes the events so far readable through [`Source`].
     fn include_events(&mut self) {
-        self.writes.extend(self.told.drain(..));
+        self.writes.extend(self.event_writes.drain(..));
     }
 
     /// Returns all pending writes.
     fn into_writes(self) -> Writes {
-        let mut told: Writes = self.told.into_iter().collect();
+        let mut event_writes: Writes = self.event_writes.into_iter().collect();
         let mut writes = self.writes;
-        writes.append(&mut told);
+        writes.append(&mut event_writes);
         writes
     }
 }
@@ -270,7 +270,7 @@ impl BlockApplier {
             stopped: None,
         };
         for part in parts(blocks, self.part_bytes) {
-            let (written, next) = tokio::join!(self.write(&last), self.fold_behind(&last, part));
+            let (written, next) = tokio::join!(self.write(&last), self.fold_after(&last, part));
             written?;
             self.at = last.at;
             last = next?;
@@ -291,7 +291,7 @@ impl BlockApplier {
     }
 
     /// Applies blocks on top of a step that may not be written yet.
-    async fn fold_behind(&self, last: &Step, blocks: Vec<SealedBlock>) -> Result<Step, ReplicaError> {
+    async fn fold_after(&self, last: &Step, blocks: Vec<SealedBlock>) -> Result<Step, ReplicaError> {
         let keeper = Self {
             at: last.at.clone(),
             ..self.clone()
@@ -311,7 +311,7 @@ impl BlockApplier {
             view: &view,
             before,
             writes: Writes::new(),
-            told: Vec::new(),
+            event_writes: Vec::new(),
         };
         let mut read = Vec::with_capacity(blocks.len());
         let mut unreadable = None;
@@ -496,14 +496,14 @@ fn keep_events(
             if let Some(sum) = &mut at.sum {
                 sum.add(&about, &encoded);
             }
-            batch.told.push((about, Some(Vec::new())));
+            batch.event_writes.push((about, Some(Vec::new())));
         }
         if let Some(key) = disputed_swap_channel(&event).map(|id| swap_closing_key(&id))
             && matches!(batch.get(&key), Ok(None))
         {
             batch.writes.insert(key, Some(encoded.clone()));
         }
-        batch.told.push((event_key(number), Some(encoded)));
+        batch.event_writes.push((event_key(number), Some(encoded)));
         at.tip.next_event += 1;
     }
 }

@@ -1,7 +1,7 @@
 //! A replica of a channel's state, kept up to date with its blocks.
 //!
 //! ```text
-//! orderers ──> sdk: verified blocks ──> fold ──> one write ──> Position ──> whoever waits for it
+//! orderers ──> sdk: verified blocks ──> fold ──> one write ──> Position ──> subscribers
 //! ```
 //!
 //! The replica can be deleted and rebuilt from the first block. After a crash, a few blocks are applied again.
@@ -50,7 +50,7 @@ pub use keeper::{BlockApplier, Keeper};
 const TOGETHER_MAX: usize = 64;
 const PAUSE: Duration = Duration::from_secs(1);
 /// The fold counts as behind after a continuous backlog of this duration.
-const BUSY_TIME_MAX: Duration = Duration::from_secs(2);
+const BUSY_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// Why a replica cannot make progress.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -301,13 +301,13 @@ impl Follower {
             Ok(mut blocks) => {
                 self.position
                     .send_if_modified(|position| position.trouble.take().is_some());
-                self.keep_up(&mut blocks).await
+                self.apply_stream(&mut blocks).await
             }
             Err(error) => Ok(error.to_string()),
         }
     }
 
-    async fn keep_up(&mut self, blocks: &mut Blocks) -> Result<String, Switched> {
+    async fn apply_stream(&mut self, blocks: &mut Blocks) -> Result<String, Switched> {
         loop {
             let next = if let Some(next) = blocks.next().now_or_never() {
                 next
@@ -329,7 +329,7 @@ impl Follower {
             self.busy.get_or_insert_with(Instant::now);
             let taken = {
                 let mut taking = std::pin::pin!(self.keeper.take(together));
-                if let Ok(taken) = timeout(BUSY_TIME_MAX, &mut taking).await {
+                if let Ok(taken) = timeout(BUSY_THRESHOLD, &mut taking).await {
                     taken
                 } else {
                     // A full disk can block the write indefinitely, and other components must refute old states in the
@@ -356,7 +356,7 @@ impl Follower {
 
     /// Publishes the current position.
     fn tell(&self, trouble: Option<String>) {
-        let is_busy = self.busy.is_some_and(|since| since.elapsed() > BUSY_TIME_MAX);
+        let is_busy = self.busy.is_some_and(|since| since.elapsed() > BUSY_THRESHOLD);
         let is_behind = is_busy || self.is_stuck;
         let now = Position {
             is_behind,

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! write() ──┐
-//! write() ──┼──> queue ──> one transaction, one sync ──> all of them are answered
-//! write() ──┘                    └── the disk is full: the file is opened again, and the same is written once there is room
+//! write() ──┼──> queue ──> one transaction, one sync ──> all callers are notified
+//! write() ──┘                    └── the disk is full: the file is reopened, and the write is retried until it succeeds
 //! ```
 //!
 //! | module | contents |

@@ -3,7 +3,7 @@
 //! ```text
 //! submit ──> on disk ──> an orderer ──> seen in a block by the replica ──> its code
 //!                ^            └── not seen for two intervals: the same envelope, another orderer
-//!                └── a restart goes on here
+//!                └── a restart resumes here
 //! ```
 //!
 //! An orderer's SUCCESS does not guarantee inclusion. All messages are idempotent, so they can be resent freely.

@@ -47,7 +47,7 @@ impl Submitter {
                 if self.signing_fault().is_some() {
                     sleep(HSM_PAUSE).await;
                 } else {
-                    submission = self.sign_anew(key, submission, progress).await;
+                    submission = self.sign_again(key, submission, progress).await;
                 }
                 continue;
             };
@@ -76,7 +76,7 @@ impl Submitter {
                     *progress.refusal.lock() = Some(error.to_string());
                     self.change_orderer(sent_at);
                     sleep(RETRY_DELAY).await;
-                    submission = self.sign_anew(key, submission, progress).await;
+                    submission = self.sign_again(key, submission, progress).await;
                     continue;
                 }
             }
@@ -98,7 +98,7 @@ impl Submitter {
     }
 
     /// Signs the message again, and keeps tracking any earlier copy that an orderer may have.
-    pub(super) async fn sign_anew(
+    pub(super) async fn sign_again(
         &self,
         key: &[u8],
         mut last: Submission,

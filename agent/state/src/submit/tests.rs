@@ -143,7 +143,7 @@ async fn repeatedly_refused_message_is_signed_with_a_new_certificate() {
         refusal: Mutex::default(),
     };
     assert!(!bank.submitter.is_own(&last.envelope));
-    let signed = bank.submitter.sign_anew(KEY, last.clone(), &progress).await;
+    let signed = bank.submitter.sign_again(KEY, last.clone(), &progress).await;
     assert!(bank.submitter.is_own(&signed.envelope));
     assert_eq!(
         signed.earlier_tx_ids.last(),

@@ -121,8 +121,8 @@ async fn insufficient_stake_for_failover_is_reported_with_advice() {
     market.channel.refuse(Some(Code::Poor));
     let relays = market.relays(|_| {});
     let refused = get(&relays, "/echo").await.unwrap_err();
-    let is_told = matches!(&refused, GatewayError::Lost(why) if why.contains("next: stake more"));
-    assert!(is_told, "{refused}");
+    let has_advice = matches!(&refused, GatewayError::Lost(why) if why.contains("next: stake more"));
+    assert!(has_advice, "{refused}");
 }
 
 #[tokio::test]

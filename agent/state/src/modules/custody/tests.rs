@@ -178,7 +178,7 @@ fn deposit_expired_without_resolution_module_is_credited_later() {
     assert_eq!(chain.send(vec![vote("bank", 1, vec![item])]), [Code::Ok]);
     assert_eq!(leave_out(&mut chain, resolution::NAME), Code::Ok);
     chain.wait_until(EXPIRY + 1);
-    assert!(chain.read(clock::is_needed), "it goes on until then");
+    assert!(chain.read(clock::is_needed), "the clock runs until then");
     chain.wait_until(EXPIRY + 1 + PAUSE);
     assert!(!chain.read(clock::is_needed));
     let back = Setup {

@@ -5,8 +5,8 @@ use smst::Root;
 
 use super::settling::{settle, settle_due};
 use super::{
-    CHALLENGE, CLAIM, ClaimedTree, NAME, PROOF, leaf, said, said_extended, sample, sampling, session, stakes,
-    tell, terms,
+    CHALLENGE, CLAIM, ClaimedTree, NAME, PROOF, decode_signed, decode_signed_extended, leaf, sample,
+    sampling, session, stakes, tell, terms,
 };
 use crate::account::{self, Account, ChannelTag, Purpose};
 use crate::fold::{BlockCtx, Code, StateTx, key};
@@ -74,7 +74,8 @@ pub fn random_path(terms: &SessionTerms) -> Bytes {
 }
 
 pub(super) fn claim(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) -> Result<(), Code> {
-    let (supplier, claim) = said_extended::<Claim, SampledClaim>(&signed.account, &signed.body, block.rules)?;
+    let (supplier, claim) =
+        decode_signed_extended::<Claim, SampledClaim>(&signed.account, &signed.body, block.rules)?;
     let root = Root::from_bytes(&claim.root).ok_or(Code::Bad)?;
     let header = session(state, &claim.session).ok_or(Code::Unknown)?;
     if !header.suppliers.contains(&signed.account) {
@@ -103,7 +104,7 @@ pub(super) fn claim(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'
 
 pub(super) fn challenge(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) -> Result<(), Code> {
     let (_, challenge) =
-        said_extended::<Challenge, SampledChallenge>(&signed.account, &signed.body, block.rules)?;
+        decode_signed_extended::<Challenge, SampledChallenge>(&signed.account, &signed.body, block.rules)?;
     let supplier = Account::from_bytes(&challenge.supplier).map_err(|_| Code::Bad)?;
     if challenge.numbers.len() != NUMBERS {
         return Err(Code::Bad);
@@ -179,7 +180,7 @@ fn read_proof(signed: &Signed, rules: RulesVersion) -> Result<(Account, Proof), 
     if signed.body.len() > PROOF_BYTES_MAX {
         return Err(Code::Bad);
     }
-    let (supplier, proof): (Account, Proof) = said(&signed.account, &signed.body, rules)?;
+    let (supplier, proof): (Account, Proof) = decode_signed(&signed.account, &signed.body, rules)?;
     let is_short = |leaf: &LeafProof| leaf.value.len() <= LEAF_BYTES_MAX;
     let leaves_max = NUMBERS + usize::from(rules >= RulesVersion::V3);
     let is_well_formed =

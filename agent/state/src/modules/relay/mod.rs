@@ -115,7 +115,7 @@ impl Module for Relays {
     }
 
     fn apply(&self, state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) -> Code {
-        let judged = match read(message, block.rules) {
+        let result = match read(message, block.rules) {
             Some(Kind::SetService(order)) => services::set(state, &order, message, block),
             Some(Kind::Offer(order)) => services::offer(state, &order, block),
             Some(Kind::Stake(order)) => stakes::stake(state, &order, block),
@@ -128,7 +128,7 @@ impl Module for Relays {
                 read_commit(message, block.rules).and_then(|signed| sampling::commit(state, &signed, block))
             }
         };
-        judged.err().unwrap_or(Code::Ok)
+        result.err().unwrap_or(Code::Ok)
     }
 
     fn due(&self, state: &mut StateTx<'_>, key: &[u8], block: &BlockCtx<'_>) {
@@ -202,7 +202,7 @@ fn signature(kind: &Kind, channel: &ChannelTag) -> Option<Claim> {
 }
 
 /// Decodes the claimed signer and the body. Callers verify the signature last, since it is the slowest check.
-fn said<M: prost::Message + Default>(
+fn decode_signed<M: prost::Message + Default>(
     account: &Bytes,
     body: &Bytes,
     rules: RulesVersion,
@@ -212,17 +212,17 @@ fn said<M: prost::Message + Default>(
     Ok((account, body))
 }
 
-/// Like [`said`], for a message `New` that extends `Old` from version 3 on. Older rules decode it as `Old`, so the added field
+/// Like [`decode_signed`], for a message `New` that extends `Old` from version 3 on. Older rules decode it as `Old`, so the added field
 /// is unset or rejected, as any unknown field is.
-fn said_extended<Old: prost::Message + Default, New: prost::Message + Default>(
+fn decode_signed_extended<Old: prost::Message + Default, New: prost::Message + Default>(
     account: &Bytes,
     body: &Bytes,
     rules: RulesVersion,
 ) -> Result<(Account, New), Code> {
     if rules >= RulesVersion::V3 {
-        return said(account, body, rules);
+        return decode_signed(account, body, rules);
     }
-    let (account, old): (Account, Old) = said(account, body, rules)?;
+    let (account, old): (Account, Old) = decode_signed(account, body, rules)?;
     let new = New::decode(&old.encode_to_vec()[..]).map_err(|_| Code::Bad)?;
     Ok((account, new))
 }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use super::claims::{again, check_signature};
-use super::{COMMIT, NAME, said, session, terms};
+use super::{COMMIT, NAME, decode_signed, session, terms};
 use crate::account::{Account, AccountKey, ChannelTag, Purpose};
 use crate::fold::{BlockCtx, Code, StateTx, key};
 use crate::wire::relay::{Commit, Relay, Sample, SessionHeader, Signed};
@@ -88,7 +88,7 @@ pub fn uncommitted(state: &StateTx<'_>, supplier: Account, max: usize) -> Vec<Se
 }
 
 pub(super) fn commit(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) -> Result<(), Code> {
-    let (supplier, commit): (Account, Commit) = said(&signed.account, &signed.body, block.rules)?;
+    let (supplier, commit): (Account, Commit) = decode_signed(&signed.account, &signed.body, block.rules)?;
     if commit.commitment.len() != 32 {
         return Err(Code::Bad);
     }

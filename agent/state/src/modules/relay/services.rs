@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{NAME, OFFER, SET_SERVICE, said, said_extended, staked};
+use super::{NAME, OFFER, SET_SERVICE, decode_signed, decode_signed_extended, staked};
 use crate::account::Account;
 use crate::fold::{BlockCtx, Code, Message, StateTx, key};
 use crate::modules::quota::Quota;
@@ -28,7 +28,8 @@ pub(super) fn set(
     message: &Message,
     block: &BlockCtx<'_>,
 ) -> Result<(), Code> {
-    let (owner, set) = said_extended::<SetService, SampledService>(&order.account, &order.body, block.rules)?;
+    let (owner, set) =
+        decode_signed_extended::<SetService, SampledService>(&order.account, &order.body, block.rules)?;
     if !is_name(&set.service) || set.price == 0 || set.bond == 0 || set.difficulty > DIFFICULTY_MAX {
         return Err(Code::Bad);
     }
@@ -55,7 +56,7 @@ pub(super) fn set(
 }
 
 pub(super) fn offer(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>) -> Result<(), Code> {
-    let (supplier, offer): (Account, Offer) = said(&order.account, &order.body, block.rules)?;
+    let (supplier, offer): (Account, Offer) = decode_signed(&order.account, &order.body, block.rules)?;
     if !is_address(&offer.address) {
         return Err(Code::Bad);
     }

@@ -10,7 +10,9 @@ use sha2::{Digest as _, Sha256};
 use super::sampling::uncommitted_key;
 use super::services::is_offered;
 use super::terms::terms_key;
-use super::{NAME, OPEN_SESSION, difficulty, outcome, said_extended, service, staked, stakes, tell, terms};
+use super::{
+    NAME, OPEN_SESSION, decode_signed_extended, difficulty, outcome, service, staked, stakes, tell, terms,
+};
 use crate::account::Account;
 use crate::fold::{BlockCtx, Code, StateTx, key};
 use crate::modules::{RulesVersion, asset, setup};
@@ -64,9 +66,9 @@ pub(super) fn open(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>)
 /// Decodes the order. Version 1 always reserves the entire free stake.
 fn read(order: &Order, rules: RulesVersion) -> Result<(Account, SampledSessionOrder), Code> {
     if rules == RulesVersion::V1 {
-        said_extended::<OpenSession, _>(&order.account, &order.body, rules)
+        decode_signed_extended::<OpenSession, _>(&order.account, &order.body, rules)
     } else {
-        said_extended::<SessionOrder, _>(&order.account, &order.body, rules)
+        decode_signed_extended::<SessionOrder, _>(&order.account, &order.body, rules)
     }
 }
 

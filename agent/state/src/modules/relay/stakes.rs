@@ -1,6 +1,6 @@
 //! Stakes: account funds from which session shares and claim bonds are reserved.
 
-use super::{NAME, STAKE, UNSTAKE, said};
+use super::{NAME, STAKE, UNSTAKE, decode_signed};
 use crate::account::Account;
 use crate::fold::{BlockCtx, Code, StateTx, key};
 use crate::modules::asset;
@@ -8,7 +8,7 @@ use crate::wire::asset::Order;
 use crate::wire::relay::{Stake, Staked, Unstake};
 
 pub(super) fn stake(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>) -> Result<(), Code> {
-    let (account, change): (Account, Stake) = said(&order.account, &order.body, block.rules)?;
+    let (account, change): (Account, Stake) = decode_signed(&order.account, &order.body, block.rules)?;
     if change.amount == 0 {
         return Err(Code::Bad);
     }
@@ -20,7 +20,7 @@ pub(super) fn stake(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>
 }
 
 pub(super) fn unstake(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>) -> Result<(), Code> {
-    let (account, change): (Account, Unstake) = said(&order.account, &order.body, block.rules)?;
+    let (account, change): (Account, Unstake) = decode_signed(&order.account, &order.body, block.rules)?;
     if change.amount == 0 {
         return Err(Code::Bad);
     }

@@ -86,17 +86,17 @@ impl Module for Resolutions {
         };
         let sender = message.claimed_organisation().unwrap_or_default();
         let is_release = matches!(kind, Kind::SignRelease(_) | Kind::SignVoters(_));
-        let judged = match kind {
+        let result = match kind {
             Kind::Vote(vote) => votes::vote(state, &vote, &sender, block),
             Kind::TakeBack(take_back) => votes::take_back(state, &take_back, &sender, block),
             Kind::SignRelease(sign) => release::sign_release(state, &sign, &sender, block),
             Kind::SignVoters(sign) => release::sign_voters(state, &sign, &sender, block),
         };
         if is_release && block.rules > RulesVersion::V1 {
-            return judged.err().unwrap_or(Code::Ok);
+            return result.err().unwrap_or(Code::Ok);
         }
         // Verified last, since it is the slowest check.
-        let signed = judged.and_then(|()| message.organisation(block.config).ok_or(Code::BadSignature));
+        let signed = result.and_then(|()| message.organisation(block.config).ok_or(Code::BadSignature));
         if let Err(code) = signed {
             return code;
         }

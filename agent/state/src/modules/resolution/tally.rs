@@ -58,7 +58,7 @@ fn want_all(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
 }
 
 pub(super) fn end_of_block(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
-    let is_new = voters::look(state, block);
+    let is_new = voters::refresh(state, block);
     if is_new {
         want_all(state, block);
     }

@@ -111,7 +111,7 @@ pub(super) fn write(state: &mut StateTx<'_>, organisation: &str, voter: &VoterRe
 }
 
 /// Applies the voter changes of a new setup or config. Returns whether there was a new setup or config.
-pub(super) fn look(state: &mut StateTx<'_>, block: &BlockCtx<'_>) -> bool {
+pub(super) fn refresh(state: &mut StateTx<'_>, block: &BlockCtx<'_>) -> bool {
     let seen = Seen {
         setup: block.setup.sequence,
         config: block.config.sequence().0,

@@ -58,12 +58,12 @@ pub(super) fn vote(
     if vote.term != voter.term {
         return Err(Code::Late);
     }
-    let judge = |item| vote_for(state, item, (sender, &voter), block);
-    let judged: Vec<_> = vote.items.iter().map(judge).collect();
-    if judged.contains(&Ok(())) {
+    let apply_item = |item| vote_for(state, item, (sender, &voter), block);
+    let results: Vec<_> = vote.items.iter().map(apply_item).collect();
+    if results.contains(&Ok(())) {
         return Ok(());
     }
-    judged.into_iter().next().unwrap_or(Err(Code::Bad))
+    results.into_iter().next().unwrap_or(Err(Code::Bad))
 }
 
 fn voter(state: &StateTx<'_>, sender: &str, block: &BlockCtx<'_>) -> Result<VoterRecord, Code> {

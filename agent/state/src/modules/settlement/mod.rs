@@ -12,7 +12,7 @@
 //! ```text
 //!            Register: a request to close, or a final state           end of the window: Conclude
 //! Open ──> open ──────────────> dispute: newer states replace older ──────────> paid ──> locks decided ──> gone
-//!                                        └── a final state is paid at once ──────^
+//!                                        └── a final state pays immediately ─────^
 //! ```
 //!
 //! Source: `docs/spec/services.md` §2.5.
@@ -112,7 +112,7 @@ impl Module for Settlement {
     }
 
     fn apply(&self, state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) -> Code {
-        let judged = match read(message, block.rules) {
+        let result = match read(message, block.rules) {
             Some(Kind::Open(open)) => self.open(state, &open, block),
             Some(Kind::Register(register)) => register::register(state, &register, block),
             Some(Kind::Move(moved)) => self.force(state, &moved, block),
@@ -120,7 +120,7 @@ impl Module for Settlement {
             Some(Kind::Reveal(reveal)) => self::reveal(state, &reveal, block),
             None => Err(Code::Bad),
         };
-        judged.err().unwrap_or(Code::Ok)
+        result.err().unwrap_or(Code::Ok)
     }
 
     fn end_of_block(&self, state: &mut StateTx<'_>, block: &BlockCtx<'_>) {

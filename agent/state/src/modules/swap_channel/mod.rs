@@ -66,13 +66,13 @@ impl Module for SwapChannels {
             return Code::Unknown;
         }
         let read: Option<SwapChannelMessage> = block.rules.read(&message.data);
-        let judged = match read.and_then(|read| read.kind) {
+        let result = match read.and_then(|read| read.kind) {
             Some(Kind::Open(params)) => open(state, &params, block),
             Some(Kind::Register(shown)) => register(state, shown, message, block),
             Some(Kind::Waive(said)) => waive(state, &said, block),
             None => Err(Code::Bad),
         };
-        judged.err().unwrap_or(Code::Ok)
+        result.err().unwrap_or(Code::Ok)
     }
 
     fn due(&self, state: &mut StateTx<'_>, id: &[u8], _block: &BlockCtx<'_>) {

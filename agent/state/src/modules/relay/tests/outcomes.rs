@@ -270,7 +270,7 @@ fn small_claim_locks_and_forfeits_only_a_small_bond() {
 }
 
 #[test]
-fn rules_version_1_require_the_full_bond() {
+fn rules_version_1_requires_the_full_bond() {
     let mut market = dear(RulesVersion::V1);
     let tree = Tree::of(&market.served(1));
     market.chain.wait_until(8);

@@ -162,7 +162,7 @@ fn expired_resolution_can_be_retried_with_fresh_votes() {
     chain.wait_until(EXPIRY + PAUSE);
     let early = vote("north", 1, vec![next.clone()]);
     assert_eq!(chain.send(vec![early]), [Code::Early]);
-    assert!(chain.read(clock::is_needed), "it goes on until then");
+    assert!(chain.read(clock::is_needed), "the clock runs until then");
     chain.wait_until(EXPIRY + PAUSE + 1);
     assert_eq!(chain.send(vec![vote("north", 1, vec![next.clone()])]), [Code::Ok]);
     let late = vote("south", 1, vec![item]);
