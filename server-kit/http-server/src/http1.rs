@@ -28,7 +28,7 @@ const REQUEST_ID_BYTES_MAX: usize = 128;
 static REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 /// Grace period for in-flight requests during shutdown.
-const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves `router` until `stop`, as [`serve_each`] does.
 pub async fn serve(incoming: Incoming, router: Router, stop: CancellationToken) {
@@ -70,8 +70,8 @@ where
         connections.spawn(over.clone().run_until_cancelled_owned(serve(connection)));
     }
     drop(incoming);
-    if !ended(&connections, DRAIN_TIME_MAX).await {
-        tracing::warn!("aborted in-flight HTTP requests after {DRAIN_TIME_MAX:?}");
+    if !ended(&connections, DRAIN_TIMEOUT).await {
+        tracing::warn!("aborted in-flight HTTP requests after {DRAIN_TIMEOUT:?}");
         over.cancel();
         connections.wait().await;
     }
@@ -127,7 +127,7 @@ pub fn no_such_path() -> Response {
 /// Returns the router for connections that exceed the connection limit.
 fn no_room() -> Router {
     let text =
-        r#"{"error":"this listener has as many connections as it may have (General.Limits.Connections)"}"#;
+        r#"{"error":"this listener has reached its limit of connections (General.Limits.Connections)"}"#;
     let headers = [(CONTENT_TYPE, "application/json"), (CONNECTION, "close")];
     Router::new().fallback(move || async move { (StatusCode::SERVICE_UNAVAILABLE, headers, text) })
 }

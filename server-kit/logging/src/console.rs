@@ -327,13 +327,13 @@ mod tests {
 
     #[test]
     fn invalid_format_is_rejected_with_cause() {
-        let told = |text: &str| Format::parse(text, false).expect_err(text).to_string();
+        let error_of = |text: &str| Format::parse(text, false).expect_err(text).to_string();
         assert_eq!(
-            told("x %{id"),
+            error_of("x %{id"),
             "invalid logging format 'x %{id': '%{id' has no closing brace"
         );
         assert_eq!(
-            told("%{pid}"),
+            error_of("%{pid}"),
             "invalid logging format '%{pid}': unknown verb 'pid'; expected color, id, level, message, \
              module, shortfunc or time"
         );
@@ -346,7 +346,7 @@ mod tests {
             "%{message:.s.s}",
         ] {
             let verb = bad[2..].split(':').next().expect("a verb");
-            let text = told(bad);
+            let text = error_of(bad);
             assert!(text.contains(&format!("' for {verb}: expected")), "{text}");
         }
     }

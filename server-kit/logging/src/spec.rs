@@ -242,21 +242,21 @@ mod tests {
 
     #[test]
     fn invalid_spec_error_names_segment() {
-        let told = |text: &str| Spec::parse(text).expect_err(text).to_string();
+        let error_of = |text: &str| Spec::parse(text).expect_err(text).to_string();
         assert_eq!(
-            told("a=b=c:::"),
+            error_of("a=b=c:::"),
             "invalid logging specification 'a=b=c:::': bad segment 'a=b=c'"
         );
         assert_eq!(
-            told("loud"),
+            error_of("loud"),
             "invalid logging specification 'loud': bad segment 'loud'"
         );
         assert_eq!(
-            told("=info"),
+            error_of("=info"),
             "invalid logging specification '=info': no logger specified in segment '=info'"
         );
         assert_eq!(
-            told("a..b=info"),
+            error_of("a..b=info"),
             "invalid logging specification 'a..b=info': bad logger name 'a..b'"
         );
     }

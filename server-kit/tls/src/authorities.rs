@@ -79,16 +79,17 @@ impl Authorities {
     pub fn check_server(
         &self,
         certificate: &CertificateDer<'_>,
-        behind: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         now: UnixTime,
     ) -> Result<(), Error> {
-        let judge = self.servers.as_ref().ok_or_else(unknown_issuer);
-        let judged = judge.and_then(|judge| judge.verify_server_cert(certificate, behind, name, &[], now));
-        let Err(refusal) = judged else {
+        let verifier = self.servers.as_ref().ok_or_else(unknown_issuer);
+        let verified = verifier
+            .and_then(|verifier| verifier.verify_server_cert(certificate, intermediates, name, &[], now));
+        let Err(refusal) = verified else {
             return Ok(());
         };
-        self.check_as_in_go(certificate, behind, Usage::ServerAuth, now, refusal)?;
+        self.check_as_in_go(certificate, intermediates, Usage::ServerAuth, now, refusal)?;
         check_name(certificate, name)
     }
 
@@ -96,15 +97,16 @@ impl Authorities {
     pub fn check_client(
         &self,
         certificate: &CertificateDer<'_>,
-        behind: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let judge = self.clients.as_ref().ok_or_else(unknown_issuer);
-        let judged = judge.and_then(|judge| judge.verify_client_cert(certificate, behind, now));
-        let Err(refusal) = judged else {
+        let verifier = self.clients.as_ref().ok_or_else(unknown_issuer);
+        let verified =
+            verifier.and_then(|verifier| verifier.verify_client_cert(certificate, intermediates, now));
+        let Err(refusal) = verified else {
             return Ok(());
         };
-        self.check_as_in_go(certificate, behind, Usage::ClientAuth, now, refusal)
+        self.check_as_in_go(certificate, intermediates, Usage::ClientAuth, now, refusal)
     }
 
     /// Returns the CA subjects that a server sends to clients, which use them to select a certificate.
@@ -115,15 +117,15 @@ impl Authorities {
     fn check_as_in_go(
         &self,
         certificate: &CertificateDer<'_>,
-        behind: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         usage: Usage,
         now: UnixTime,
         refusal: Error,
     ) -> Result<(), Error> {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(now.as_secs());
-        let behind = behind.iter().map(AsRef::as_ref);
-        let judged = self.as_in_go.check_shown(certificate, behind, usage, now);
-        judged.map_err(|reason| told(refusal, reason))
+        let intermediates = intermediates.iter().map(AsRef::as_ref);
+        let verified = self.as_in_go.check_shown(certificate, intermediates, usage, now);
+        verified.map_err(|reason| most_precise(refusal, reason))
     }
 }
 
@@ -151,7 +153,7 @@ fn may_issue(certificate: &CertificateDer<'_>) -> bool {
 }
 
 /// Returns the more precise of the two errors. The library derives the TLS alert from it.
-fn told(refusal: Error, reason: TlsCertificateError) -> Error {
+fn most_precise(refusal: Error, reason: TlsCertificateError) -> Error {
     use CertificateError::{ExpiredContext, InvalidPurposeContext, NotValidYetContext};
     let has_details = matches!(
         refusal,

@@ -21,7 +21,7 @@ use crate::view::cluster::Findings;
 /// Maximum number of cached configs. A page of old blocks needs one or two.
 const CONFIGS_MAX: usize = 8;
 /// Timeout for requests that arrive before any node has responded.
-const FIRST_BLOCK_TIME_MAX: Duration = Duration::from_secs(6);
+const FIRST_BLOCK_TIMEOUT: Duration = Duration::from_secs(6);
 
 #[derive(Debug)]
 pub(crate) struct App {
@@ -61,7 +61,7 @@ impl App {
         let mut live = self.live.subscribe();
         let is_known = |live: &LiveState| live.height > 0 || live.error.is_some();
         // A timeout is not an error yet: the nodes are asked again below.
-        let _ = timeout(FIRST_BLOCK_TIME_MAX, live.wait_for(is_known)).await;
+        let _ = timeout(FIRST_BLOCK_TIMEOUT, live.wait_for(is_known)).await;
         let mut live = live.borrow().clone();
         if live.height == 0 {
             live.height = self.source.choose(true).await?.height;

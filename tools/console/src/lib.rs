@@ -61,7 +61,7 @@ use source::Source;
 /// Enough for the browser tabs of a few users. Each tab uses one connection for events and up to five for other
 /// requests.
 const CONNECTIONS_MAX: usize = 256;
-const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Options of a console.
 #[derive(Debug)]
@@ -135,7 +135,7 @@ impl Console {
             return Err(Error::NeedsTls { listen });
         }
         let source = Source::new(&connection, service)?;
-        let acceptor = Acceptor::for_http(tls.as_ref(), HANDSHAKE_TIME_MAX)?;
+        let acceptor = Acceptor::for_http(tls.as_ref(), HANDSHAKE_TIMEOUT)?;
         let bounds = Bounds {
             connections: CONNECTIONS_MAX,
             ..Bounds::default()

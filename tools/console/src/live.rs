@@ -20,7 +20,7 @@ use crate::view::block::BlockLine;
 /// Time without a block after which the other nodes are asked.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Time after which a node that does not order the channel is replaced by another one.
-const STALE_TIME_MAX: Duration = Duration::from_secs(2);
+const STALE_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(1);
 /// Time window of the envelope rate.
 const RATE_TIME: Duration = Duration::from_mins(1);
@@ -153,7 +153,7 @@ async fn receive(app: &App, height: u64, newest: Tip) -> bool {
         let wait = if newest.is_fresh {
             SILENCE_MAX
         } else {
-            STALE_TIME_MAX.saturating_sub(began.elapsed())
+            STALE_TIMEOUT.saturating_sub(began.elapsed())
         };
         if wait.is_zero() {
             return true;

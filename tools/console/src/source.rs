@@ -26,9 +26,9 @@ const CACHE_BLOCKS: usize = 256;
 /// blocks, this bounds memory at 200 MB.
 const FETCHES_MAX: usize = 3;
 /// Timeout for fetching a block.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for all nodes to report their newest block.
-const SURVEY_TIME_MAX: Duration = Duration::from_secs(4);
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Debug)]
 pub(crate) struct Source {
@@ -61,7 +61,7 @@ pub(crate) enum ConfirmError {
     Forged,
     #[error("not verified: {0}")]
     Client(#[from] sdk::Error),
-    #[error("not verified: no node delivered a proof within {} s", ANSWER_TIME_MAX.as_secs())]
+    #[error("not verified: no node delivered a proof within {} s", BLOCK_TIMEOUT.as_secs())]
     Timeout,
 }
 
@@ -148,7 +148,7 @@ impl Source {
             let same = verified.filter(|verified| verified.hash() == block.hash());
             same.map(drop).ok_or(ConfirmError::Forged)
         };
-        timeout(ANSWER_TIME_MAX, compare)
+        timeout(BLOCK_TIMEOUT, compare)
             .await
             .unwrap_or(Err(ConfirmError::Timeout))
     }
@@ -191,7 +191,7 @@ impl Source {
             ..Seek::one(first)
         };
         let timeouts = Timeouts {
-            block: ANSWER_TIME_MAX,
+            block: BLOCK_TIMEOUT,
             retry: Duration::ZERO,
         };
         self.nodes.stream(seek, timeouts)
@@ -214,8 +214,8 @@ impl Source {
     /// Heights of all nodes, in their order.
     pub(crate) async fn survey(&self) -> Vec<Result<Tip, String>> {
         let ask = |node| async move {
-            let tip = timeout(SURVEY_TIME_MAX, self.nodes.tip(node)).await;
-            let tip = tip.map_err(|_| format!("no response within {} s", SURVEY_TIME_MAX.as_secs()))?;
+            let tip = timeout(SURVEY_TIMEOUT, self.nodes.tip(node)).await;
+            let tip = tip.map_err(|_| format!("no response within {} s", SURVEY_TIMEOUT.as_secs()))?;
             tip.map_err(|error| error.to_string())
         };
         join_all(self.nodes.nodes_from(0).map(ask)).await
@@ -224,8 +224,8 @@ impl Source {
     /// Prefers the node with the most blocks among those that are ordering the channel. On the first call, prefers the
     /// fastest to respond.
     pub(crate) async fn choose(&self, is_first: bool) -> Result<Tip, SourceError> {
-        let grace = if is_first { Duration::ZERO } else { SURVEY_TIME_MAX };
-        let best = self.nodes.best_tip(SURVEY_TIME_MAX, grace).await;
+        let grace = if is_first { Duration::ZERO } else { SURVEY_TIMEOUT };
+        let best = self.nodes.best_tip(SURVEY_TIMEOUT, grace).await;
         let (tip, node) = best.map_err(|errors| {
             let texts: Vec<_> = errors.iter().map(|(_, error)| error.to_string()).collect();
             SourceError::Unavailable(texts.join("; "))

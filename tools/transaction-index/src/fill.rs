@@ -17,11 +17,11 @@ const VERSION: u32 = 1;
 /// Maximum number of transactions and blocks per write.
 const BATCH_MAX: usize = 50_000;
 /// Maximum delay before a block is written.
-const BATCH_TIME_MAX: Duration = Duration::from_secs(1);
+const BATCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time without a block after which another node is tried.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Timeout for one block.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(10);
 const NOT_FOUND: i32 = Status::NotFound as i32;
 
 /// The reason why indexing stopped.
@@ -73,7 +73,7 @@ async fn one(reader: &BlockReader, position: Position) -> Result<SealedBlock, De
         best_effort: true,
         ..Seek::one(position)
     };
-    reader.one(seek, ANSWER_TIME_MAX).await
+    reader.one(seek, BLOCK_TIMEOUT).await
 }
 
 /// The first block that the node has.
@@ -247,7 +247,7 @@ impl Batch {
     }
 
     fn is_full(&self) -> bool {
-        self.size >= BATCH_MAX || self.age() >= BATCH_TIME_MAX
+        self.size >= BATCH_MAX || self.age() >= BATCH_TIMEOUT
     }
 
     /// Timeout for the next block.
@@ -255,7 +255,7 @@ impl Batch {
         if self.blocks.is_empty() {
             SILENCE_MAX
         } else {
-            BATCH_TIME_MAX.saturating_sub(self.age())
+            BATCH_TIMEOUT.saturating_sub(self.age())
         }
     }
 

@@ -14,7 +14,7 @@ use super::pings::Pings;
 
 /// Timeout for sending GOAWAY, and then for the client to close the connection. If the server closed it first, the
 /// client might lose unread responses.
-const CLOSING_TIME_MAX: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reason that gRPC clients expect.
 const TOO_MANY_PINGS: &str = "too_many_pings";
@@ -93,7 +93,7 @@ where
     }
 
     fn start_closing(&mut self, reason: &str) {
-        self.deadline = Some(Box::pin(tokio::time::sleep(CLOSING_TIME_MAX)));
+        self.deadline = Some(Box::pin(tokio::time::sleep(CLOSE_TIMEOUT)));
         self.closing = Closing::SendingGoAway {
             frame: go_away(reason),
             sent: 0,
@@ -145,7 +145,7 @@ where
     /// Waits for the client to close the connection.
     fn await_client_close(&mut self) {
         self.closing = Closing::AwaitingClient;
-        self.deadline = Some(Box::pin(tokio::time::sleep(CLOSING_TIME_MAX)));
+        self.deadline = Some(Box::pin(tokio::time::sleep(CLOSE_TIMEOUT)));
     }
 
     /// Discards input until the client closes the connection or the deadline expires.

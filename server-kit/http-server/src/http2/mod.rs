@@ -24,7 +24,7 @@ use crate::tls::{Connection, Incoming, Peer};
 pub use call::RequestBody;
 
 /// Grace period for in-flight calls during shutdown.
-const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for rejecting a connection that exceeds the limit.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -77,8 +77,8 @@ pub async fn serve(
         }
     }
     drop(incoming);
-    if !ended(&connections, DRAIN_TIME_MAX).await {
-        tracing::info!("aborted in-flight calls after {DRAIN_TIME_MAX:?}");
+    if !ended(&connections, DRAIN_TIMEOUT).await {
+        tracing::info!("aborted in-flight calls after {DRAIN_TIMEOUT:?}");
     }
 }
 

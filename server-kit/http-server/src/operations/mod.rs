@@ -49,7 +49,7 @@ use watchdog::Watchdog;
 
 const THREAD: &str = "operations";
 /// Grace period for in-flight requests after the application has stopped.
-const STOP_TIME_MAX: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Renders all metrics: content type and text. May block.
 pub type Exposition = Arc<dyn Fn() -> (&'static str, Bytes) + Send + Sync>;
@@ -229,7 +229,7 @@ impl Operations {
     pub fn stop(self) {
         self.stop.cancel();
         // The channel is closed when the thread ends.
-        let _ = self.ended.recv_timeout(STOP_TIME_MAX);
+        let _ = self.ended.recv_timeout(STOP_TIMEOUT);
     }
 }
 
@@ -250,11 +250,11 @@ async fn spawn(
         .enable_all()
         .build()
         .map_err(StartError::Thread)?;
-    let (told, opened) = oneshot::channel();
+    let (bound_address, opened) = oneshot::channel();
     let (alive, ended) = mpsc::channel::<()>();
     let work = move || {
         let _alive = alive;
-        runtime.block_on(serve(options, acceptor, shared, stop, told));
+        runtime.block_on(serve(options, acceptor, shared, stop, bound_address));
         // Do not wait for blocking tasks, such as a disk check that hangs.
         runtime.shutdown_background();
     };
@@ -271,19 +271,19 @@ async fn serve(
     acceptor: Acceptor,
     shared: Arc<Shared>,
     stop: CancellationToken,
-    told: oneshot::Sender<std::io::Result<SocketAddr>>,
+    bound_address: oneshot::Sender<std::io::Result<SocketAddr>>,
 ) {
     match open(&options, acceptor).await {
         Ok(incoming) => {
             // Fails only if the caller is no longer waiting.
-            let _ = told.send(Ok(incoming.local_addr()));
+            let _ = bound_address.send(Ok(incoming.local_addr()));
             if let Some(watchdog) = Watchdog::from_environment(|name| std::env::var(name).ok()) {
                 let shared = Arc::clone(&shared);
                 Task::permanent("watchdog").spawn(watchdog.run(move || shared.failed_checks(Instant::now())));
             }
             http1::serve(incoming, routes::router(shared), stop).await;
         }
-        Err(error) => drop(told.send(Err(error))),
+        Err(error) => drop(bound_address.send(Err(error))),
     }
 }
 

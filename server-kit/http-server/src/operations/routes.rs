@@ -19,7 +19,7 @@ use crate::tls::Peer;
 /// Maximum size of a logging spec request body.
 const SPEC_BYTES_MAX: usize = 64 * 1024;
 /// Timeout for receiving the request body.
-const BODY_TIME_MAX: Duration = Duration::from_secs(10);
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 type SharedState = State<Arc<Shared>>;
 
@@ -98,7 +98,7 @@ async fn logspec(State(shared): SharedState, method: Method, request: Request) -
 async fn set_logspec(shared: &Shared, request: Request) -> Response {
     let who = peer(&request).map_or_else(|| "unknown".to_owned(), |peer| peer.remote_addr.to_string());
     let reading = axum::body::to_bytes(request.into_body(), SPEC_BYTES_MAX);
-    let body = match tokio::time::timeout(BODY_TIME_MAX, reading).await {
+    let body = match tokio::time::timeout(BODY_TIMEOUT, reading).await {
         Ok(Ok(body)) => body,
         Ok(Err(error)) => {
             let reason = format!("cannot read the body (at most {SPEC_BYTES_MAX} bytes): {error}");
@@ -106,7 +106,7 @@ async fn set_logspec(shared: &Shared, request: Request) -> Response {
         }
         Err(_) => {
             return reply::bad_request(&format!(
-                "timed out after {BODY_TIME_MAX:?} waiting for the request body"
+                "timed out after {BODY_TIMEOUT:?} waiting for the request body"
             ));
         }
     };

@@ -32,7 +32,7 @@ const BACKLOG: i32 = 1024;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long the OS may keep the ports of a process that was killed just before this one started.
-const RELEASE_TIME_MAX: Duration = Duration::from_secs(3);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const RELEASE_POLL: Duration = Duration::from_millis(50);
 /// Resource exhaustion persists, and would otherwise be logged twenty times per second.
 const ACCEPT_LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -83,7 +83,7 @@ pub struct Incoming {
 /// Listens on `listen`. A wildcard address covers IPv4 and, if the system has it, IPv6. An address in use is retried for
 /// a few seconds.
 pub async fn bind(listen: &Listen) -> io::Result<TcpListener> {
-    let deadline = Instant::now() + RELEASE_TIME_MAX;
+    let deadline = Instant::now() + RELEASE_TIMEOUT;
     loop {
         match bind_once(listen).await {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => {
@@ -172,7 +172,7 @@ async fn accept_all(
 ) {
     let handshakes = Arc::new(Semaphore::new(bounds.handshakes.min(Semaphore::MAX_PERMITS)));
     let slots = ConnectionSlots::new(&bounds);
-    let said = Arc::<ClientErrorLimiter>::default();
+    let log_limiter = Arc::<ClientErrorLimiter>::default();
     let failures = LogLimiter::new(1, ACCEPT_LOG_INTERVAL);
     loop {
         let Ok(permit) = Arc::clone(&handshakes).acquire_owned().await else {
@@ -186,7 +186,7 @@ async fn accept_all(
                         stream,
                         acceptor.clone(),
                         ready.clone(),
-                        Arc::clone(&said),
+                        Arc::clone(&log_limiter),
                         slot,
                     ));
                 }
@@ -246,7 +246,7 @@ async fn shake_hands(
     stream: TcpStream,
     acceptor: Acceptor,
     ready: mpsc::Sender<Connection>,
-    said: Arc<ClientErrorLimiter>,
+    log_limiter: Arc<ClientErrorLimiter>,
     (slot, _shaking): (ConnectionSlot, OwnedSemaphorePermit),
 ) {
     let remote = remote_addr(&stream).ok();
@@ -266,7 +266,7 @@ async fn shake_hands(
         }
         Err(error) => {
             let error = error.to_string();
-            if let Some(more) = said.admit(&host, &error) {
+            if let Some(more) = log_limiter.admit(&host, &error) {
                 tracing::warn!("TLS handshake failed with error {error} remoteaddress={remote}{more}");
             }
         }

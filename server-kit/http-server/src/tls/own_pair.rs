@@ -181,13 +181,13 @@ mod tests {
     fn version_1_certificate_is_rejected_with_explanation() {
         let files = Files::new(&Authority::new("ca").issue_version_1("server"));
         let refused = OwnPair::of_listener(&files.settings(false, &[])).unwrap_err();
-        let told = refused.to_string();
+        let message = refused.to_string();
         for part in [
             "server.crt: the certificate is X.509 version 1",
             "no subjectAltName",
             "openssl",
         ] {
-            assert!(told.contains(part), "{part} in {told}");
+            assert!(message.contains(part), "{part} in {message}");
         }
     }
 }

@@ -387,7 +387,7 @@ fn errors_name_the_invalid_file() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let settings = files.settings(false, &[]);
-    let told = || {
+    let message = || {
         Acceptor::for_grpc(Some(&settings), LIMIT)
             .expect_err("bad files")
             .to_string()
@@ -395,12 +395,12 @@ fn errors_name_the_invalid_file() {
 
     files.write("server.key", "nothing of the kind");
     assert!(
-        told().ends_with("server.key holds no private key in PEM form"),
+        message().ends_with("server.key holds no private key in PEM form"),
         "{}",
-        told()
+        message()
     );
     std::fs::remove_file(files.path().join("server.crt")).expect("removed");
-    assert!(told().starts_with("cannot read "), "{}", told());
+    assert!(message().starts_with("cannot read "), "{}", message());
 }
 
 #[tokio::test]
@@ -417,8 +417,8 @@ async fn client_rejecting_server_certificate_is_reported() {
             .await
     });
     assert!(greeted.is_err());
-    let told = accepted.expect_err("refused").to_string();
-    assert!(told.contains("tls: bad certificate"), "{told}");
+    let message = accepted.expect_err("refused").to_string();
+    assert!(message.contains("tls: bad certificate"), "{message}");
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use super::Network;
 /// Largest UDP packet: an Ethernet frame, less some bytes for tunnels.
 const PACKET_BYTES_MAX: usize = 1400;
 /// Timeout for connecting and sending.
-const TIME_MAX: Duration = Duration::from_secs(5);
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to the server, opened on demand and after each failure.
 #[derive(Debug)]
@@ -45,11 +45,11 @@ impl Connection {
         if self.socket.as_ref().is_some_and(Socket::is_lost) {
             self.socket = None;
         }
-        let sent = match tokio::time::timeout(TIME_MAX, self.try_send(lines)).await {
+        let sent = match tokio::time::timeout(SEND_TIMEOUT, self.try_send(lines)).await {
             Ok(sent) => sent,
             Err(_) => Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("timed out after {TIME_MAX:?}"),
+                format!("timed out after {SEND_TIMEOUT:?}"),
             )),
         };
         if sent.is_err() {

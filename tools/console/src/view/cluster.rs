@@ -21,7 +21,7 @@ use crate::refusal::Refusal;
 /// Lifetime of cached findings, which need a connection to each consenter.
 const FINDINGS_TTL: Duration = Duration::from_secs(30);
 /// Timeout for querying the node's version. Short, because the page waits for it.
-const PROGRAM_TIME_MAX: Duration = Duration::from_millis(500);
+const VERSION_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -269,7 +269,7 @@ pub(crate) async fn program(app: &App) -> Option<String> {
             Err(_) => None,
         }
     };
-    timeout(PROGRAM_TIME_MAX, ask).await.ok()?
+    timeout(VERSION_TIMEOUT, ask).await.ok()?
 }
 
 #[cfg(test)]

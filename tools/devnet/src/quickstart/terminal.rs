@@ -158,15 +158,15 @@ async fn redraw_table(lines: Vec<ProgressBar>, mut status: watch::Receiver<Clust
 /// Prints leader and availability changes immediately, and heights periodically.
 async fn print_changes(terminal: Terminal, mut status: watch::Receiver<ClusterStatus>) {
     let has_leader = status.wait_for(|status| status.leader().is_some());
-    let mut goes_on = has_leader.await.is_ok();
-    while goes_on {
+    let mut is_running = has_leader.await.is_ok();
+    while is_running {
         let now = status.borrow_and_update().clone();
         terminal.print(&table::line(&now));
         let is_urgent = |status: &ClusterStatus| table::leader_and_up(status) != table::leader_and_up(&now);
         let urgent = timeout(LINE_INTERVAL, status.wait_for(is_urgent)).await;
         let urgent = urgent.map(|changed| changed.is_ok());
-        goes_on = match urgent {
-            Ok(goes_on) => goes_on,
+        is_running = match urgent {
+            Ok(is_running) => is_running,
             Err(_) => status.wait_for(|status| *status != now).await.is_ok(),
         };
     }

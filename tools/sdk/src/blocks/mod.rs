@@ -30,7 +30,7 @@ pub use source::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, T
 /// Maximum number of blocks to read ahead. With typical settings, a block is at most 10 MB and usually far smaller.
 const AHEAD_MAX: usize = 4;
 /// Maximum wait for a block after a quorum has acknowledged one of its envelopes.
-const BLOCK_TIME_MAX: Duration = Duration::from_millis(500);
+const BLOCK_TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The first block to deliver.
@@ -102,8 +102,8 @@ impl Blocks {
             stream: None,
             followed_since: followed_since.clone(),
             is_stale: is_stale.clone(),
-            looked: Instant::now(),
-            told: Instant::now(),
+            checked_at: Instant::now(),
+            stale_reported_at: Instant::now(),
         };
         let (sender, ahead) = mpsc::channel(AHEAD_MAX);
         let mut task = JoinSet::new();
@@ -192,7 +192,7 @@ async fn other_source(channel: &Arc<Channel>, own: usize, next: BlockNumber) -> 
             (newest.number() >= next).then_some(())
         }
     };
-    let mut pauses = Backoff::new(BLOCK_TIME_MAX, channel.options.silence);
+    let mut pauses = Backoff::new(BLOCK_TIMEOUT, channel.options.silence);
     loop {
         pauses.wait().await;
         let others = (1..count).map(|step| (own + step) % count);
@@ -226,9 +226,9 @@ struct Reader {
     followed_since: FollowedSince,
     is_stale: Arc<AtomicBool>,
     /// When the other orderers were last checked.
-    looked: Instant,
+    checked_at: Instant,
     /// When the channel stopped ordering, or when that was last reported to the caller.
-    told: Instant,
+    stale_reported_at: Instant,
 }
 
 impl Reader {
@@ -269,7 +269,7 @@ impl Reader {
             self.open_stream().await?;
         } else if self.rotation.best_effort() {
             // Check periodically even if blocks keep arriving: another orderer may have resumed ordering.
-            wait_max = wait_max.saturating_sub(self.looked.elapsed());
+            wait_max = wait_max.saturating_sub(self.checked_at.elapsed());
         }
         let Some(stream) = &mut self.stream else {
             return Ok(StreamEvent::Silence);
@@ -356,7 +356,7 @@ impl Reader {
         };
         let signer = self.channel.signer.clone();
         self.stream = Some(DeliverStream::new(&connection, signer, seek, Resume::NEVER));
-        self.looked = Instant::now();
+        self.checked_at = Instant::now();
         if seek.best_effort {
             self.set_stale(true);
         }
@@ -365,15 +365,16 @@ impl Reader {
 
     fn set_stale(&mut self, is_stale: bool) {
         if !self.is_stale.swap(is_stale, Ordering::Relaxed) {
-            self.told = Instant::now();
+            self.stale_reported_at = Instant::now();
         }
     }
 
     /// Returns an error if no orderer has been ordering the channel for too long.
     fn overdue(&mut self) -> Option<Error> {
-        let is_due = self.rotation.best_effort() && self.told.elapsed() >= self.channel.options.patience;
+        let is_due =
+            self.rotation.best_effort() && self.stale_reported_at.elapsed() >= self.channel.options.patience;
         is_due.then(|| {
-            self.told = Instant::now();
+            self.stale_reported_at = Instant::now();
             let reason = "no orderer is currently ordering the channel; all available blocks have been read";
             Error::Unavailable {
                 reason: reason.to_owned(),
@@ -400,7 +401,7 @@ impl Reader {
         if !best_effort || !self.switch_to_first(nodes(0), false, last).await {
             self.switch_to_first(nodes(1), best_effort, self.next).await;
         }
-        self.looked = Instant::now();
+        self.checked_at = Instant::now();
     }
 
     /// Switches to the first of these orderers that has block `number`. Returns false if none has it.

@@ -33,7 +33,7 @@ use transport::Transport;
 /// Timeout for the TCP and TLS handshakes combined.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the first byte from a plaintext server.
-const FIRST_ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Flow control window of a stream: a few large blocks, so that fetching does not wait for acknowledgements.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// Flow control window of a connection.
@@ -237,7 +237,7 @@ impl Target {
     /// Detects servers that use another protocol or reject this client's certificate, whose connections would fail
     /// repeatedly. A server that does not respond in time is accepted.
     async fn check(&self, first_answer: oneshot::Receiver<io::Result<u8>>) -> Result<(), ConnectError> {
-        let answer = tokio::time::timeout(FIRST_ANSWER_TIME_MAX, first_answer).await;
+        let answer = tokio::time::timeout(FIRST_BYTE_TIMEOUT, first_answer).await;
         let address = self.address.clone();
         match answer {
             Ok(Ok(Ok(byte))) => transport::fault(byte).map_or(Ok(()), |fault| {
@@ -462,13 +462,13 @@ mod tests {
     #[tokio::test]
     async fn tls_and_http1_servers_are_detected_immediately() {
         let (alert, line): (&[u8], &[u8]) = (&[0x15, 3, 3, 0, 2, 2, 70], b"HTTP/1.1 400 Bad Request\r\n\r\n");
-        for (answer, told) in [
+        for (answer, expected) in [
             (alert, "the server requires TLS"),
             (line, "the server uses HTTP/1"),
         ] {
             let error = connect_to(answer).await.unwrap_err().to_string();
             assert!(
-                error.starts_with("cannot establish HTTP/2 with 127.0.0.1:") && error.ends_with(told),
+                error.starts_with("cannot establish HTTP/2 with 127.0.0.1:") && error.ends_with(expected),
                 "{error}"
             );
         }

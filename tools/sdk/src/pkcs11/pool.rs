@@ -18,13 +18,13 @@ use super::Pkcs11Error;
 use super::token::Token;
 
 /// Timeout for one signature, including connection and login.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+const SIGN_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The delay increases after this many retries, because a cloud library consumes quota each time it is initialised.
 const QUICK_RETRIES: u32 = 30;
 const LATE_RETRY_PAUSE: Duration = Duration::from_secs(10);
 /// Timeout for the threads to close their sessions. A library can crash if the process exits during a call.
-const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The message signed to probe the token. Not a valid message in any protocol.
 pub(super) const PROBE: &[u8] = b"does the token sign?";
 
@@ -130,7 +130,7 @@ impl Drop for SessionPool {
         let has_threads = |state: &mut State| state.workers > 0 || state.is_recovering;
         self.0
             .changed
-            .wait_while_for(&mut state, has_threads, CLOSE_TIME_MAX);
+            .wait_while_for(&mut state, has_threads, CLOSE_TIMEOUT);
     }
 }
 
@@ -152,7 +152,7 @@ impl Shared {
         let mut signatures = vec![Vec::new(); messages.len()];
         let mut missing = messages.len();
         while missing > 0 {
-            if let Ok((index, signed)) = answers.recv_timeout(ANSWER_TIME_MAX) {
+            if let Ok((index, signed)) = answers.recv_timeout(SIGN_TIMEOUT) {
                 signatures[index] = self.token.verified(messages[index], signed?)?;
                 missing -= 1;
                 continue;
@@ -162,7 +162,7 @@ impl Shared {
             if before == taken || before >= all_taken {
                 return Err(Pkcs11Error::Timeout {
                     label: self.token.label().to_owned(),
-                    time: ANSWER_TIME_MAX,
+                    time: SIGN_TIMEOUT,
                 });
             }
         }

@@ -306,11 +306,11 @@ impl Verdicts {
                 rest: lost(reason),
             };
         };
-        let behind = "the stream ended because another envelope was rejected";
+        let skipped = "the stream ended because another envelope was rejected";
         if status != Status::ServiceUnavailable as i32 {
             return Self {
                 first: Answer::Refused { status, reason: info },
-                rest: Answer::NotTaken(behind.to_owned()),
+                rest: Answer::NotTaken(skipped.to_owned()),
             };
         }
         if NOT_TAKEN.iter().any(|words| info.starts_with(words)) {
@@ -327,7 +327,7 @@ impl Verdicts {
         }
         Self {
             first: lost(info),
-            rest: lost(behind.to_owned()),
+            rest: lost(skipped.to_owned()),
         }
     }
 }

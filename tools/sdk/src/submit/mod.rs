@@ -153,7 +153,7 @@ impl Submissions {
             }
         };
         let outcome = timeout(self.channel.options.patience, work).await;
-        self.judge(outcome.ok(), progress, tx_id)?;
+        self.check_accepted(outcome.ok(), progress, tx_id)?;
         Ok(tx_id)
     }
 
@@ -169,7 +169,7 @@ impl Submissions {
         };
         let work = self.hand_over(&self.accepted, signed, &mut progress);
         let outcome = timeout(self.channel.options.patience, work).await;
-        self.judge(outcome.ok(), progress, signed.tx_id)
+        self.check_accepted(outcome.ok(), progress, signed.tx_id)
     }
 
     pub(crate) fn change_orderer(&self) {
@@ -177,7 +177,7 @@ impl Submissions {
     }
 
     /// Returns an error unless the envelope was accepted. `outcome` is `None` after a timeout.
-    fn judge(
+    fn check_accepted(
         &self,
         outcome: Option<Result<Outcome, Error>>,
         progress: Progress,

@@ -49,8 +49,8 @@ impl Process {
         let Some(node) = *node else {
             return false;
         };
-        let look = || nobody_listens(&channel.targets[node], channel.options.connect);
-        *has_ended.get_or_init(look).await
+        let probe = || nobody_listens(&channel.targets[node], channel.options.connect);
+        *has_ended.get_or_init(probe).await
     }
 }
 

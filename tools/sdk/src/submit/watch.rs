@@ -44,7 +44,7 @@ impl Watch {
         let blocks = Blocks::open(channel, FirstBlock::Next, StaleReads::Never).await?;
         let (waiting, followed_since) = (Waiters::default(), blocks.followed_since());
         let mut task = JoinSet::new();
-        task.spawn(look(blocks, waiting.clone()));
+        task.spawn(scan_blocks(blocks, waiting.clone()));
         Ok(Self {
             waiting,
             followed_since,
@@ -108,17 +108,17 @@ impl Drop for WatchGuard<'_> {
     }
 }
 
-async fn look(mut blocks: Blocks, waiting: Waiters) {
+async fn scan_blocks(mut blocks: Blocks, waiting: Waiters) {
     loop {
         match blocks.next().await {
-            Ok(Some(block)) => tell(&block, &waiting),
+            Ok(Some(block)) => notify_waiters(&block, &waiting),
             Ok(None) => return,
             Err(_) => {} // the error is transient, or the waiters time out
         }
     }
 }
 
-fn tell(block: &SealedBlock, waiting: &Waiters) {
+fn notify_waiters(block: &SealedBlock, waiting: &Waiters) {
     let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
     if waiting.is_empty() {
         return;

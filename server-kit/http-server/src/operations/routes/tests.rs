@@ -17,9 +17,9 @@ use crate::operations::health::Health;
 use crate::operations::{Exposition, Loggers, Program, Version};
 
 /// A [`Loggers`] stub that only stores the spec.
-struct Spoken(Mutex<Spec>);
+struct StubLoggers(Mutex<Spec>);
 
-impl Loggers for Spoken {
+impl Loggers for StubLoggers {
     fn spec(&self) -> String {
         self.0.lock().to_string()
     }
@@ -53,7 +53,7 @@ impl Program for Unready {
 }
 
 /// The router of the test program.
-struct World {
+struct Fixture {
     router: Router,
     shared: Arc<Shared>,
 }
@@ -64,7 +64,7 @@ struct Answer {
     body: String,
 }
 
-impl World {
+impl Fixture {
     fn new(is_tls: bool, exposition: Option<Exposition>) -> Self {
         let shared = Shared {
             is_tls,
@@ -72,7 +72,7 @@ impl World {
             is_stopping: AtomicBool::new(false),
             task_failure: OnceLock::new(),
             program: Arc::new(Unready),
-            loggers: Arc::new(Spoken(Mutex::new(Spec::parse("").unwrap()))),
+            loggers: Arc::new(StubLoggers(Mutex::new(Spec::parse("").unwrap()))),
             exposition: OnceLock::new(),
         };
         if let Some(exposition) = exposition {
@@ -127,8 +127,8 @@ fn answer(status: u16, body: &str) -> (u16, String) {
 
 #[tokio::test]
 async fn unready_program_is_still_healthy() {
-    let world = World::new(false, None);
-    let alive = world.ask("GET", "/healthz", "", &[]).await;
+    let fixture = Fixture::new(false, None);
+    let alive = fixture.ask("GET", "/healthz", "", &[]).await;
     assert_eq!(alive.status, 200);
     assert_eq!(alive.content_type, "application/json");
     assert!(
@@ -136,13 +136,13 @@ async fn unready_program_is_still_healthy() {
         "{}",
         alive.body
     );
-    let asked = world.plain("GET", "/readyz?one=two", "").await;
+    let asked = fixture.plain("GET", "/readyz?one=two", "").await;
     assert_eq!(asked, answer(503, "\"one=two\"\n"));
 }
 
 #[tokio::test]
 async fn unsupported_methods_are_rejected_as_in_fabric() {
-    let world = World::new(false, None);
+    let fixture = Fixture::new(false, None);
     for (method, path, expected) in [
         ("POST", "/healthz", answer(405, "")),
         ("POST", "/readyz", answer(405, "")),
@@ -158,22 +158,22 @@ async fn unsupported_methods_are_rejected_as_in_fabric() {
         ),
         ("GET", "/elsewhere", answer(404, "404 page not found\n")),
     ] {
-        assert_eq!(world.plain(method, path, "").await, expected, "{method} {path}");
+        assert_eq!(fixture.plain(method, path, "").await, expected, "{method} {path}");
     }
 }
 
 #[tokio::test]
 async fn version_response_matches_fabric() {
-    let world = World::new(true, None);
+    let fixture = Fixture::new(true, None);
     let expected = answer(200, r#"{"CommitSHA":"abc","Version":"1.2.3"}"#);
-    assert_eq!(world.plain("GET", "/version", "").await, expected);
+    assert_eq!(fixture.plain("GET", "/version", "").await, expected);
 }
 
 #[tokio::test]
 async fn logging_spec_is_read_back_normalized() {
-    let world = World::new(false, None);
+    let fixture = Fixture::new(false, None);
     let spec = |text: &str| answer(200, &format!("{{\"spec\":\"{text}\"}}\n"));
-    assert_eq!(world.plain("GET", "/logspec", "").await, spec("info"));
+    assert_eq!(fixture.plain("GET", "/logspec", "").await, spec("info"));
     for (body, shown) in [
         (
             r#"{"spec":"info:orderer.common.cluster=warn"}"#,
@@ -185,18 +185,18 @@ async fn logging_spec_is_read_back_normalized() {
         ("{}", "info"),
     ] {
         assert_eq!(
-            world.plain("PUT", "/logspec", body).await,
+            fixture.plain("PUT", "/logspec", body).await,
             answer(204, ""),
             "{body}"
         );
-        assert_eq!(world.plain("GET", "/logspec", "").await, spec(shown), "{body}");
+        assert_eq!(fixture.plain("GET", "/logspec", "").await, spec(shown), "{body}");
     }
 }
 
 #[tokio::test]
 async fn invalid_logging_spec_is_rejected_and_old_spec_kept() {
-    let world = World::new(false, None);
-    world.plain("PUT", "/logspec", r#"{"spec":"warn"}"#).await;
+    let fixture = Fixture::new(false, None);
+    fixture.plain("PUT", "/logspec", r#"{"spec":"warn"}"#).await;
     for (body, reason) in [
         (
             r#"{"spec":"a=b=c:::"}"#,
@@ -207,14 +207,14 @@ async fn invalid_logging_spec_is_rejected_and_old_spec_kept() {
         (r#"{"spec":5}"#, "spec must be a string, got 5"),
         ("{", "EOF"),
     ] {
-        let (status, told) = world.plain("PUT", "/logspec", body).await;
+        let (status, message) = fixture.plain("PUT", "/logspec", body).await;
         assert_eq!(status, 400, "{body}");
         assert!(
-            told.starts_with("{\"error\":\"") && told.contains(reason),
-            "{told}"
+            message.starts_with("{\"error\":\"") && message.contains(reason),
+            "{message}"
         );
     }
-    let (_, spec) = world.plain("GET", "/logspec", "").await;
+    let (_, spec) = fixture.plain("GET", "/logspec", "").await;
     assert_eq!(spec, "{\"spec\":\"warn\"}\n");
 }
 
@@ -222,10 +222,10 @@ async fn invalid_logging_spec_is_rejected_and_old_spec_kept() {
 async fn oversized_logging_spec_is_refused_with_the_limit() {
     let request = Request::builder().method("PUT").uri("/logspec");
     let request = request.body(Body::from(" ".repeat(65_537))).unwrap();
-    let world = World::new(false, None);
+    let fixture = Fixture::new(false, None);
     let largest = Request::put("/logspec").body(Body::from(" ".repeat(65_536 - 15) + r#"{"spec":"warn"}"#));
     assert_eq!(
-        world
+        fixture
             .router
             .clone()
             .oneshot(largest.unwrap())
@@ -234,7 +234,7 @@ async fn oversized_logging_spec_is_refused_with_the_limit() {
             .status(),
         204
     );
-    let reply = world.router.oneshot(request).await.unwrap();
+    let reply = fixture.router.oneshot(request).await.unwrap();
     assert_eq!(reply.status(), 400);
     let body = reply.into_body().collect().await.unwrap().to_bytes();
     assert!(String::from_utf8_lossy(&body).contains("at most 65536 bytes"));
@@ -245,8 +245,8 @@ async fn stalled_logging_spec_body_times_out() {
     let never = futures::stream::pending::<Result<Bytes, std::io::Error>>();
     let request = Request::builder().method("PUT").uri("/logspec");
     let request = request.body(Body::from_stream(never)).unwrap();
-    let world = World::new(false, None);
-    let reply = world.router.oneshot(request).await.unwrap();
+    let fixture = Fixture::new(false, None);
+    let reply = fixture.router.oneshot(request).await.unwrap();
     assert_eq!(reply.status(), 400);
     let body = reply.into_body().collect().await.unwrap().to_bytes();
     assert_eq!(
@@ -258,7 +258,7 @@ async fn stalled_logging_spec_body_times_out() {
 #[tokio::test]
 async fn sensitive_routes_require_certificate_with_tls() {
     let exposition: Exposition = Arc::new(|| ("text/plain", Bytes::from_static(b"up 1\n")));
-    let world = World::new(true, Some(exposition));
+    let fixture = Fixture::new(true, Some(exposition));
     for (path, alone, known) in [
         ("/healthz", 200, 200),
         ("/version", 200, 200),
@@ -267,39 +267,39 @@ async fn sensitive_routes_require_certificate_with_tls() {
         ("/logspec", 401, 200),
         ("/metrics", 401, 200),
     ] {
-        let answer = world.ask("GET", path, "", &[]).await;
+        let answer = fixture.ask("GET", path, "", &[]).await;
         assert_eq!(answer.status, alone, "{path} without a certificate");
-        let answer = world.ask("GET", path, "", &[b"a certificate"]).await;
+        let answer = fixture.ask("GET", path, "", &[b"a certificate"]).await;
         assert_eq!(answer.status, known, "{path} with one");
     }
     let body = r#"{"spec":"debug"}"#;
-    assert_eq!(world.plain("PUT", "/logspec", body).await, answer(401, ""));
+    assert_eq!(fixture.plain("PUT", "/logspec", body).await, answer(401, ""));
 }
 
 #[tokio::test]
 async fn metrics_are_served_for_any_method_once_exposed() {
     let exposition: Exposition = Arc::new(|| ("text/plain; version=0.0.4", Bytes::from_static(b"up 1\n")));
-    let world = World::new(false, Some(exposition));
+    let fixture = Fixture::new(false, Some(exposition));
     for method in ["GET", "POST"] {
-        let answer = world.ask(method, "/metrics", "", &[]).await;
+        let answer = fixture.ask(method, "/metrics", "", &[]).await;
         assert_eq!((answer.status, answer.body.as_str()), (200, "up 1\n"));
         assert_eq!(answer.content_type, "text/plain; version=0.0.4");
     }
-    let world = World::new(false, None);
+    let fixture = Fixture::new(false, None);
     assert_eq!(
-        world.plain("GET", "/metrics", "").await,
+        fixture.plain("GET", "/metrics", "").await,
         answer(404, "404 page not found\n")
     );
 }
 
 #[tokio::test]
 async fn failed_background_task_fails_healthz_during_shutdown() {
-    let world = World::new(false, None);
-    world.shared.stopping(Some(&supervisor::TaskFailure {
+    let fixture = Fixture::new(false, None);
+    fixture.shared.stopping(Some(&supervisor::TaskFailure {
         task: "repair".to_owned(),
         cause: supervisor::Cause::Panicked("secret".to_owned()),
     }));
-    let (status, body) = world.plain("GET", "/healthz", "").await;
+    let (status, body) = fixture.plain("GET", "/healthz", "").await;
     assert_eq!(status, 503);
     assert!(
         body.contains(r#""component":"repair""#) && !body.contains("secret"),

@@ -81,9 +81,17 @@ async fn invalid_server_certificate_is_explained_on_both_sides() {
         (&good, &ours.pem(), "localhost", "fine", "fine"),
     ] {
         let acceptor = grpc(&Files::new(server).settings(false, &[]));
-        let said = told(&acceptor, &caller(trusted, None), host).await;
-        assert!(said.0.contains(client_says), "{client_says} in {}", said.0);
-        assert!(said.1.starts_with(server_says), "{server_says} in {}", said.1);
+        let messages = told(&acceptor, &caller(trusted, None), host).await;
+        assert!(
+            messages.0.contains(client_says),
+            "{client_says} in {}",
+            messages.0
+        );
+        assert!(
+            messages.1.starts_with(server_says),
+            "{server_says} in {}",
+            messages.1
+        );
     }
 }
 
@@ -116,9 +124,17 @@ async fn invalid_client_certificate_is_explained_on_both_sides() {
         ),
         (Some(ours.issue("member")), "fine", "fine"),
     ] {
-        let said = told(&acceptor, &caller(&ours.pem(), shown.as_ref()), "localhost").await;
-        assert!(said.0.starts_with(client_says), "{client_says} in {}", said.0);
-        assert!(said.1.starts_with(server_says), "{server_says} in {}", said.1);
+        let messages = told(&acceptor, &caller(&ours.pem(), shown.as_ref()), "localhost").await;
+        assert!(
+            messages.0.starts_with(client_says),
+            "{client_says} in {}",
+            messages.0
+        );
+        assert!(
+            messages.1.starts_with(server_says),
+            "{server_says} in {}",
+            messages.1
+        );
     }
 }
 
@@ -127,16 +143,16 @@ async fn protocol_mismatch_is_reported() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let http = Acceptor::for_http(Some(&files.settings(false, &[])), LIMIT).expect("good files");
-    let said = told(&http, &caller(&ours.pem(), None), "localhost").await;
+    let messages = told(&http, &caller(&ours.pem(), None), "localhost").await;
     assert!(
-        said.0.starts_with("the server uses another protocol"),
+        messages.0.starts_with("the server uses another protocol"),
         "{}",
-        said.0
+        messages.0
     );
     assert!(
-        said.1.starts_with("the client uses another protocol"),
+        messages.1.starts_with("the client uses another protocol"),
         "{}",
-        said.1
+        messages.1
     );
 }
 

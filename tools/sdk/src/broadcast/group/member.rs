@@ -18,14 +18,14 @@ use crate::broadcast::{self, BroadcastError, BroadcastOptions, OUTCOME_UNKNOWN};
 use crate::connection::Connection;
 
 /// Time without a connection after which an orderer counts as unreachable.
-const REACH_TIME_MAX: Duration = Duration::from_secs(5);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delays between connection attempts.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Delay after a stream breaks, or after an orderer closes it because it temporarily cannot accept an envelope.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Sending to an orderer pauses when it has not responded for this long. If it has stalled, it would later process
 /// envelopes that the others have committed and no longer deduplicate, and they would be ordered twice.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Suffixes of rejections from BFT orderers that already have the envelope in their pool or in a block
 /// (`docs/spec/bft.md` §3.2).
 const HAS_IT: [&str; 2] = ["request already exists", "request already processed"];
@@ -67,7 +67,7 @@ impl Member {
                     self.send(&connection).await;
                 }
                 Err(error) => {
-                    if lost.get_or_insert(begun).elapsed() >= REACH_TIME_MAX {
+                    if lost.get_or_insert(begun).elapsed() >= UNREACHABLE_TIMEOUT {
                         self.pass_over(&error.to_string()).await;
                     }
                     pauses.wait().await;
@@ -115,7 +115,7 @@ impl Member {
         let end = loop {
             let oldest = unanswered.front();
             let has_room = unanswered.len() < self.options.in_flight_max
-                && oldest.is_none_or(|(_, sent)| sent.elapsed() < ANSWER_TIME_MAX);
+                && oldest.is_none_or(|(_, sent)| sent.elapsed() < RESPONSE_TIMEOUT);
             tokio::select! {
                 answer = answers.next() => match answer {
                     Ok(Some(_)) => {

@@ -118,13 +118,13 @@ impl Tally {
 
     /// Returns the response for the oldest pending envelope, if it is decided.
     pub(super) fn next_answer(&mut self) -> Option<BroadcastResponse> {
-        let answer = self.judge(self.open.front()?)?;
+        let answer = self.decide(self.open.front()?)?;
         self.open.pop_front();
         self.first += 1;
         Some(answer)
     }
 
-    fn judge(&self, votes: &Votes) -> Option<BroadcastResponse> {
+    fn decide(&self, votes: &Votes) -> Option<BroadcastResponse> {
         if votes.accepted >= self.needed {
             return Some(BroadcastResponse {
                 status: Status::Success as i32,
