@@ -23,7 +23,7 @@ use state::wire::settlement::{LedgerState, SubState};
 pub struct LateRefutation {
     /// Number of the payment channel's first event after the window.
     pub event: u64,
-    /// Version of the state that counts.
+    /// Version of the enforced state.
     pub enforced: u64,
     /// Version of the newest state.
     pub published: u64,
@@ -48,7 +48,7 @@ impl From<LateRefutation> for WatchError {
 /// An event for a client, the error that ends its subscription, or the event and then the error.
 pub(crate) type Report = (Option<AdjudicatorEvent>, Option<LateRefutation>);
 
-/// Checks the dispute of one payment channel or sub-channel.
+/// Checks the dispute of one payment channel or sub-channel for a late refutation.
 pub(super) struct LateCheck {
     pub(super) events: Arc<dyn EventSubscriber>,
     pub(super) id: PaymentChannelId,
@@ -125,7 +125,7 @@ impl LateCheck {
         None
     }
 
-    /// None if the events cannot be read.
+    /// Returns the registered version of a sub-channel, or `None` if the events cannot be read.
     async fn registered_version(&self, sub: PaymentChannelId) -> Option<u64> {
         let mut events = self.events.subscribe(Ct::new(), sub).await.ok()?;
         // A past event is ready immediately.

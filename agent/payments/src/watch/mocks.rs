@@ -1,6 +1,6 @@
-//! Doubles of the watcher's traits, for tests.
+//! Mock implementations of the watcher's traits, for tests.
 //!
-//! Clones of a double share everything, so a test keeps one and gives away another.
+//! Clones of a mock share their state, so a test can keep one clone and pass another to the code under test.
 
 use std::collections::BTreeMap;
 
@@ -13,21 +13,21 @@ use super::{
     SignedState, StatesPub, SubmitError, Transaction, WatchError,
 };
 
-/// A channel whose events the test makes.
+/// A mock channel whose events the test supplies.
 #[derive(Clone, Default)]
 pub struct EventSubscriber(watch::Sender<Log>);
 
 #[derive(Default)]
 struct Log {
     events: Vec<AdjudicatorEvent>,
-    /// How often the streams have been broken.
+    /// Number of times that the streams have been broken.
     breaks: u64,
-    /// Nobody can subscribe.
+    /// New subscriptions fail.
     is_broken: bool,
 }
 
 impl Log {
-    /// The first event about `id` from number `next` on.
+    /// Returns the first event for `id` whose number is at least `next`.
     fn find(&self, id: &PaymentChannelId, next: u64) -> Option<AdjudicatorEvent> {
         let mut events = self.events.iter();
         let event = events.find(|event| event.id == *id && event.number >= next);
@@ -36,7 +36,7 @@ impl Log {
 }
 
 impl EventSubscriber {
-    /// Something happens to `id`, which belongs to `family`.
+    /// Emits an event for `id`, which belongs to `family`.
     pub fn push(
         &self,
         id: &PaymentChannelId,
@@ -57,7 +57,7 @@ impl EventSubscriber {
         });
     }
 
-    /// Ends all streams. There are new ones after [`mend`](Self::mend).
+    /// Ends all streams. New subscriptions fail until [`mend`](Self::mend) is called.
     pub fn break_off(&self) {
         self.0.send_modify(|log| {
             log.breaks += 1;
@@ -65,7 +65,7 @@ impl EventSubscriber {
         });
     }
 
-    /// The channel can be followed again.
+    /// Allows new subscriptions again.
     pub fn mend(&self) {
         self.0.send_modify(|log| log.is_broken = false);
     }
@@ -79,7 +79,9 @@ impl EventSubscriber {
         let (next, breaks) = {
             let log = seen.borrow();
             if log.is_broken {
-                return Err(WatchError::Subscription("the test has broken it off".to_owned()));
+                return Err(WatchError::Subscription(
+                    "injected subscription failure".to_owned(),
+                ));
             }
             let past = log.events.iter().rev().find(|event| event.id == id);
             let newest = past.map_or(0, |event| event.number);
@@ -140,7 +142,7 @@ impl super::EventSubscriber for EventSubscriber {
     }
 }
 
-/// Keeps what it is to register.
+/// A mock that records the states that it is asked to register.
 #[derive(Clone, Default)]
 pub struct Registerer {
     asked: watch::Sender<usize>,
@@ -150,28 +152,28 @@ pub struct Registerer {
 }
 
 impl Registerer {
-    /// Fails the next so many times, and works then.
+    /// Makes the next `times` calls fail.
     pub fn fail(&self, times: usize) {
         self.failures.send_replace(times);
     }
 
-    /// From now on calls last until this is taken back.
+    /// Makes calls block while `is_silent` is set.
     pub fn be_silent(&self, is_silent: bool) {
         self.is_silent.send_replace(is_silent);
     }
 
-    /// Waits until there were so many calls, whatever has become of them.
+    /// Waits until `calls` calls have been made, regardless of their results.
     pub async fn wait_until_asked(&self, calls: usize) {
         let mut asked = self.asked.subscribe();
-        let _ = asked.wait_for(|asked| *asked >= calls).await; // this end is still there
+        let _ = asked.wait_for(|asked| *asked >= calls).await; // `self` keeps the sender alive
     }
 
-    /// What was registered so far.
+    /// Returns the states registered so far.
     pub fn registered(&self) -> Vec<Vec<SignedState>> {
         self.registered.borrow().clone()
     }
 
-    /// Waits until there were so many calls that did not fail.
+    /// Waits until `calls` calls have succeeded.
     pub async fn wait_for(&self, calls: usize) -> Vec<Vec<SignedState>> {
         let mut registered = self.registered.subscribe();
         let registered = registered.wait_for(|registered| registered.len() >= calls).await;
@@ -196,23 +198,23 @@ impl super::Registerer for Registerer {
             fails
         });
         if fails {
-            return Err(SubmitError::Failed("the test has it fail".to_owned()));
+            return Err(SubmitError::Failed("injected registration failure".to_owned()));
         }
         self.registered.send_modify(|registered| registered.push(family));
         Ok(())
     }
 }
 
-/// A guard that keeps all that it is given, in order.
+/// A mock guard that records everything that it receives, in order.
 #[derive(Clone, Default)]
 pub struct Watcher {
     kept: watch::Sender<BTreeMap<PaymentChannelId, Kept>>,
     is_away: watch::Sender<bool>,
-    /// What the clients of this watcher are told.
+    /// The events delivered to this watcher's clients.
     pub events: EventSubscriber,
 }
 
-/// What a [`Watcher`] was given for a payment channel or sub-channel.
+/// The data that a [`Watcher`] received for a payment channel or sub-channel.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Kept {
     /// Complete states.
@@ -223,17 +225,17 @@ pub struct Kept {
 }
 
 impl Watcher {
-    /// As if it could not be reached: calls last until it is back, or until their callers end them.
+    /// Simulates an unreachable guard: calls block until it is back or they are cancelled.
     pub fn be_away(&self, is_away: bool) {
         self.is_away.send_replace(is_away);
     }
 
-    /// What it was given for `id`.
+    /// Returns the data received for `id`.
     pub fn kept(&self, id: &PaymentChannelId) -> Kept {
         self.kept.borrow().get(id).cloned().unwrap_or_default()
     }
 
-    /// False if the caller ends the call before the guard is there.
+    /// Waits until the guard is reachable. Returns false if the call is cancelled first.
     async fn is_there(&self, ct: &Ct) -> bool {
         let mut away = self.is_away.subscribe();
         let back = away.wait_for(|is_away| !is_away);

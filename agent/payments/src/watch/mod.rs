@@ -1,4 +1,5 @@
-//! Guards: they store the newest states of payment channels, and answer outdated ones while the member is offline.
+//! Guards (watchtowers) store the latest states of payment channels and refute outdated states while the member is
+//! offline.
 //!
 //! ```text
 //! client ──states, preimages──> Watcher: on disk ──> an old state stands: Register ──> ordering channel
@@ -6,17 +7,17 @@
 //!    └────────────── events, from where this client stopped reading ─────────────────────────┘
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`local`] | the watcher of this agent |
-//! | [`remote`] | the same with an agent elsewhere, and what that one serves |
-//! | [`guard`] | the loop that compares what is kept with the channel's state |
-//! | [`duties`] | what is due for a payment channel: pure |
-//! | [`channel`] | how a watcher follows a real channel, and registers there |
+//! | [`remote`] | the client and server for a watcher in another agent |
+//! | [`guard`] | the loop that compares the stored states with the channel's state |
+//! | [`duties`] | a pure function that computes the due messages for a payment channel |
+//! | [`channel`] | event subscription and registration on a real channel |
 //! | `late` | refutations that came too late |
-//! | `mocks` | doubles of the traits below, for tests; other crates get them with the feature `mocks` |
+//! | `mocks` | mocks of the traits below; available to other crates with the `mocks` feature |
 //!
-//! Guards have no keys of accounts. Source: `docs/spec/services.md` §2.
+//! Guards do not hold account keys. See `docs/spec/services.md` §2.
 
 pub mod channel;
 pub mod duties;
@@ -59,7 +60,7 @@ pub type Transaction = Signed;
 /// A complete state with its payment channel.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SignedState {
-    /// Of the payment channel. A sub-channel has those of its parent.
+    /// The payment channel's params. A sub-channel uses those of its parent.
     pub params: Params,
     /// Set for a sub-channel.
     pub sub: Option<Sub>,
@@ -86,16 +87,16 @@ pub struct MultiLedgerState {
 }
 
 impl MultiLedgerState {
-    /// The checked params, which have the channel's id. None if they are malformed.
+    /// Returns the validated params, which include the channel's ID, or `None` if they are malformed.
     pub fn agreement(&self) -> Option<Agreement> {
         Agreement::read(&self.params.encode_to_vec().into())
     }
 }
 
-/// Stores the newest states of payment channels, and answers older ones.
+/// Stores the latest states of payment channels and refutes older ones.
 #[async_trait]
 pub trait Watcher: Send + Sync {
-    /// Starts watching a payment channel. No effect after an error.
+    /// Starts watching a payment channel. Has no effect on error.
     async fn start_watching_ledger_channel(
         &self,
         ct: Ct,
@@ -138,7 +139,7 @@ pub trait Registerer: Send + Sync {
 /// Subscribes to events of payment channels.
 #[async_trait]
 pub trait EventSubscriber: Send + Sync {
-    /// The newest past event of `id`, then all new ones. The stream ends only if the ordering channel cannot be
+    /// Streams the latest past event of `id`, then all new ones. The stream ends only if the ordering channel cannot be
     /// followed.
     async fn subscribe(
         &self,
@@ -210,47 +211,50 @@ impl AdjudicatorSub {
         &mut self.events
     }
 
-    /// Why the stream has ended. None if it was stopped. A [`LateRefutation`] is reported as [`WatchError::Failed`].
+    /// Returns the error that ended the stream, or `None` if watching was stopped. A [`LateRefutation`] is reported as
+    /// [`WatchError::Failed`].
     pub fn err(&self) -> Option<WatchError> {
         self.error.lock().clone()
     }
 }
 
-/// Why a payment channel is not watched.
+/// An error from watching a payment channel.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
     /// Already watched, perhaps since before a restart.
-    #[error("it is watched already; `resume` gives its client both ends again")]
+    #[error("the payment channel is already watched; call `resume` to get new handles")]
     AlreadyWatching,
     /// The ordering channel cannot be followed.
-    #[error("the ordering channel cannot be followed: {0}")]
+    #[error("cannot follow the ordering channel: {0}")]
     Subscription(String),
     /// The params name an ordering channel that this watcher does not follow.
-    #[error("it names an ordering channel that this watcher does not follow; use a watcher that does")]
+    #[error("the params name an ordering channel that this watcher does not follow; use a watcher that does")]
     MultiLedger,
     /// The parent is not watched.
-    #[error("its parent is not watched; start with that one")]
+    #[error("the parent payment channel is not watched; start watching it first")]
     UnknownParent,
     /// Only one level of sub-channels is possible.
-    #[error("its parent is a sub-channel itself, and those have none")]
+    #[error("the parent is itself a sub-channel, and sub-channels cannot be nested")]
     ParentIsSub,
     /// The params are not those of the parent.
-    #[error("it is a sub-channel of another payment channel")]
+    #[error("the sub-channel belongs to another payment channel")]
     Virtual,
-    /// Nobody watches it.
-    #[error("it is not watched, or not any more")]
+    /// The payment channel or sub-channel is not watched.
+    #[error("the payment channel is not watched")]
     Unknown,
     /// Sub-channels have to be stopped first.
-    #[error("{0} of its sub-channels are still watched; stop those first")]
+    #[error("{0} of the payment channel's sub-channels are still watched; stop watching them first")]
     SubChannelsPresent(usize),
-    /// The state cannot be one of this payment channel, or a signature is missing.
-    #[error("the state does not fit the payment channel, or lacks a valid signature of one of its two parts")]
+    /// The state is invalid for this payment channel, or a signature is missing.
+    #[error(
+        "the state is invalid for the payment channel, or lacks a valid signature from one of the two parties"
+    )]
     NotComplete,
-    /// The guard's disk, its limits, the connection to it, or a [`LateRefutation`].
+    /// A disk error, exceeded limit or connection error at the guard, or a [`LateRefutation`].
     #[error("{0}")]
     Failed(String),
-    /// Cancelled by the caller. What was durable by then stays.
-    #[error("the call was ended by its caller")]
+    /// Cancelled by the caller. Changes that are already durable are kept.
+    #[error("the call was cancelled by the caller")]
     Cancelled,
 }
 
@@ -258,36 +262,38 @@ pub enum WatchError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PublishError {
     /// A newer state is stored.
-    #[error("a newer state is kept already")]
+    #[error("a newer state is already stored")]
     Stale,
     /// Another complete state of the same version is stored.
-    #[error("another complete state of the same version is kept; close the payment channel")]
+    #[error("a different complete state with the same version is already stored; close the payment channel")]
     Conflict,
-    /// It cannot be a state of this payment channel, or a signature is missing.
-    #[error("the state does not fit the payment channel, or lacks a valid signature of one of its two parts")]
+    /// The state is invalid for this payment channel, or a signature is missing.
+    #[error(
+        "the state is invalid for the payment channel, or lacks a valid signature from one of the two parties"
+    )]
     NotComplete,
     /// Watching was stopped, or `resume` has replaced this handle.
-    #[error("the payment channel is not watched any more through this end")]
+    #[error("the payment channel is no longer watched through this handle")]
     Closed,
-    /// The guard's disk, or the connection to it.
+    /// The guard's disk or the connection to the guard failed.
     #[error("{0}")]
     Failed(String),
-    /// The caller has ended the call. What was durable by then stays.
-    #[error("the call was ended by its caller")]
+    /// Cancelled by the caller. Changes that are already durable are kept.
+    #[error("the call was cancelled by the caller")]
     Cancelled,
 }
 
-/// Why states are not registered.
+/// An error from registering states.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
-    /// Rejected by the ordering channel; another try has the same result.
-    #[error("the ordering channel has answered {0}")]
+    /// Rejected by the ordering channel. A retry would have the same result.
+    #[error("the ordering channel rejected the message with code {0}")]
     Refused(Code),
-    /// Temporary; another try may succeed.
+    /// A temporary failure. A retry may succeed.
     #[error("{0}")]
     Failed(String),
     /// Cancelled by the caller. The states may still be registered.
-    #[error("the call was ended by its caller")]
+    #[error("the call was cancelled by the caller")]
     Cancelled,
 }
 

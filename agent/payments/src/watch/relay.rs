@@ -1,4 +1,5 @@
-//! Delivers events to a client from its own stored cursor, so a slow client misses nothing and delays no other.
+//! Delivers events to each client from its own stored cursor, so a slow client misses nothing and does not delay
+//! others.
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -66,7 +67,7 @@ impl Relay {
 
     async fn next_news(&mut self) -> Result<AdjudicatorEvent, WatchError> {
         if self.is_ahead {
-            // Asking for the next event acknowledges the last one.
+            // Polling for the next event acknowledges the previous one.
             let write = Writes::from([(self.record.clone(), Some(self.cursor.encode_to_vec()))]);
             self.store.write(write).await?;
             self.is_ahead = false;
@@ -76,7 +77,8 @@ impl Relay {
                 return Err(late.into());
             }
             let Some((event, late)) = self.events.next().await else {
-                let reason = "its events have ended; `resume` goes on where they did".to_owned();
+                let reason =
+                    "the event stream ended; call `resume` to continue from the last event".to_owned();
                 return Err(WatchError::Subscription(reason));
             };
             self.late = late;
@@ -88,7 +90,7 @@ impl Relay {
     }
 }
 
-/// Advances the cursor. False if the client knows the registered state or a newer one.
+/// Advances the cursor. Returns false if the client already knows the registered state or a newer one.
 fn is_news(cursor: &mut Cursor, event: &AdjudicatorEvent) -> bool {
     cursor.next = event.number + 1;
     if !matches!(event.kind, AdjudicatorEventKind::Registered { .. }) {
@@ -109,7 +111,7 @@ mod tests {
     use state::wire::settlement::Balances;
 
     #[test]
-    fn a_registered_state_is_news_if_it_is_newer_and_all_else_always() {
+    fn only_outdated_registrations_are_filtered_out() {
         let registered = || AdjudicatorEventKind::Registered {
             state: None,
             sub: None,

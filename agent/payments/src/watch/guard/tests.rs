@@ -1,4 +1,4 @@
-//! Disputes by example, beat by beat, with a guard and nobody at home.
+//! Example disputes, beat by beat, with a guard and an offline member.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use state::store::Store;
 use state::testing::Chain;
 use state::wire::settlement::{LedgerState, Params, Part, PaymentChannel, ShownSub, Sub};
 
-/// In beats.
+/// The inclusion delay, in beats.
 const D: u64 = 2;
 
 fn kept(pair: &Pair, ledger: &LedgerState) -> Watched {
@@ -35,7 +35,7 @@ fn look(chain: &Chain, watched: &Watched) -> Duties {
     chain.read(|state| duties(watched, state, clock::beat(state), D))
 }
 
-/// Does what is due. Returns how the channel answers.
+/// Submits the due messages and returns their result codes.
 fn defend(chain: &mut Chain, watched: &Watched) -> Vec<Code> {
     let due = look(chain, watched).due;
     due.into_iter().map(|kind| say(chain, kind)).collect()
@@ -46,7 +46,7 @@ fn balances(chain: &Chain) -> [u64; 2] {
 }
 
 #[test]
-fn an_old_state_is_answered_once_and_the_money_paid_out_while_the_member_is_away() {
+fn guard_refutes_once_and_concludes_for_offline_member() {
     let (mut chain, pair) = opened();
     let watched = kept(&pair, &pair.state(10, 5, 15));
     assert_eq!(look(&chain, &watched), Duties::default(), "nothing happens");
@@ -65,7 +65,7 @@ fn an_old_state_is_answered_once_and_the_money_paid_out_while_the_member_is_away
 }
 
 #[test]
-fn an_old_sub_state_is_answered_also_where_none_was_shown_at_all() {
+fn old_or_missing_sub_state_is_refuted() {
     for is_shown in [true, false] {
         let (mut chain, pair) = opened();
         let sub = Sub {
@@ -98,7 +98,7 @@ fn an_old_sub_state_is_answered_also_where_none_was_shown_at_all() {
 }
 
 #[test]
-fn a_preimage_is_revealed_at_the_last_moment_and_not_before() {
+fn preimage_is_revealed_only_at_last_beat() {
     let (mut chain, pair) = opened();
     let mut ledger = pair.state(2, 6, 10);
     ledger.locks.push(lock(Part::Leader, 4, [7; 32], 40));
@@ -118,7 +118,7 @@ fn a_preimage_is_revealed_at_the_last_moment_and_not_before() {
     chain.wait_until(last);
     assert_eq!(defend(&mut chain, &watched), [Code::Ok]);
     assert_eq!(defend(&mut chain, &watched), []);
-    // Without the preimage there is nothing to look at, and the clock still has to go on.
+    // Without the preimage no check is scheduled, but the clock must keep running.
     let without = Watched {
         preimages: Vec::new(),
         ..watched
@@ -128,7 +128,7 @@ fn a_preimage_is_revealed_at_the_last_moment_and_not_before() {
 }
 
 #[test]
-fn a_lock_counts_also_in_a_state_that_only_the_partner_has_shown() {
+fn lock_in_partners_registered_state_is_defended() {
     let (mut chain, pair) = opened();
     let watched = Watched {
         preimages: vec![Bytes::copy_from_slice(&[7; 32])],
@@ -150,7 +150,7 @@ fn a_lock_counts_also_in_a_state_that_only_the_partner_has_shown() {
 }
 
 #[test]
-fn what_is_left_after_the_payment_is_concluded_when_it_is_decided() {
+fn remaining_lock_is_concluded_once_decided() {
     let (mut chain, pair) = opened();
     let mut ledger = pair.state(2, 6, 10);
     ledger.locks.push(lock(Part::Leader, 4, [7; 32], 40));
@@ -166,7 +166,7 @@ fn what_is_left_after_the_payment_is_concluded_when_it_is_decided() {
 }
 
 #[test]
-fn a_signed_open_needs_the_clock_until_it_stands_or_is_too_late() {
+fn signed_open_needs_clock_until_opened_or_expired() {
     let (mut chain, pair) = signed();
     let watched = Watched {
         params: Some(pair.params.clone()),
@@ -189,7 +189,7 @@ fn a_signed_open_needs_the_clock_until_it_stands_or_is_too_late() {
 }
 
 #[test]
-fn the_clock_is_kept_going_for_the_last_lock_with_few_messages() {
+fn clock_runs_until_last_lock_with_few_messages() {
     let mut chain = Chain::new(Rules::default());
     let farthest = chain.read(|state| beats(&setup::current(state), clock::wake_max(RulesVersion::NEWEST)));
     let wanted = |chain: &Chain, until| {
@@ -209,16 +209,16 @@ fn the_clock_is_kept_going_for_the_last_lock_with_few_messages() {
 }
 
 #[test]
-fn a_guard_closes_nothing() {
+fn guard_never_initiates_a_close() {
     let (chain, pair) = opened();
     let mut last = pair.state(5, 12, 8);
     last.r#final = true;
     assert_eq!(look(&chain, &kept(&pair, &last)).due, []);
 }
 
-/// Store, states and agenda as they are in an agent; only the channel is not there.
+/// Uses the real store, states and agenda, but no ordering channel.
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_payment_channels_are_looked_at_once_and_cost_a_quiet_block_nothing() {
+async fn idle_channels_are_checked_once_not_per_block() {
     const COUNT: usize = 10_000;
     let store = Store::on(InMemoryBackend::new(), Path::new("guard")).unwrap();
     let tag = ChannelTag([7; 32]);
@@ -273,9 +273,9 @@ async fn ten_thousand_payment_channels_are_looked_at_once_and_cost_a_quiet_block
     assert_eq!(agenda.due(u64::MAX), [], "nobody is looked at without a reason");
 }
 
-/// The kinds of message that a guard may send at all.
+/// Covers every kind of message that a guard can send.
 #[test]
-fn each_message_has_a_key_that_says_what_it_is_for() {
+fn submission_key_names_the_message_kind() {
     let (_, pair) = opened();
     let register = crate::watch::duties::register(&kept(&pair, &pair.state(3, 10, 10)), pair.id());
     let message = SettlementMessage {

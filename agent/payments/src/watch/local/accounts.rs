@@ -1,7 +1,8 @@
 //! Records that a guard keeps for one account of an organisation.
 //!
-//! Both parts of a payment channel may belong to one organisation. With a common record, a state from one part would look to the
-//! other like proof of a rollback. Earlier versions stored one record for each organisation; an account starts with a copy of it.
+//! Both parties to a payment channel may belong to one organisation. With a shared record, a state from one party would
+//! look like proof of a rollback to the other. Earlier versions stored one record per organisation, so each account
+//! starts with a copy of that record.
 
 use state::account::Account;
 use state::modules::settlement::states::channel_id;
@@ -18,7 +19,7 @@ use crate::wire::guard::Watched;
 pub(in crate::watch) struct AccountRecords {
     pub(in crate::watch) watcher: Watcher,
     account: Account,
-    /// Has the records that earlier versions stored for the whole organisation.
+    /// Holds the records that earlier versions stored for the whole organisation.
     legacy: Watcher,
     /// The guard's own account, if its organisation is the same. Its records have the same keys as legacy records.
     colleague: Option<Account>,
@@ -67,8 +68,8 @@ impl AccountRecords {
         Ok(())
     }
 
-    /// Whether the partner cannot need a legacy record: it has its own copy, or the payment channel has ended. The record does
-    /// not say which parts have used it.
+    /// Returns whether the partner no longer needs a legacy record, because it has its own copy or the payment channel
+    /// has ended. The record does not show which parties have used it.
     async fn is_obsolete(&self, id: &PaymentChannelId, legacy: &Watched) -> bool {
         let Some(params) = &legacy.params else {
             return false;

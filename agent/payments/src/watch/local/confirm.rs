@@ -17,13 +17,13 @@ use state::wire::settlement::Params;
 /// How long a confirmation waits for the gate, which needs one block after a start.
 const GATE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long the replica may take to reach the payout that a client has seen already.
+/// How long to wait for the replica to reach a payout that a client has already seen.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a state or preimage is not confirmed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Undefended {
-    #[error("the watching agent cannot defend it at the moment: {0}; try again later")]
+    #[error("the watching agent cannot currently defend the payment channel: {0}; try again later")]
     Closed(#[from] Closed),
     #[error(
         "the payment channel is paid out, or its dispute window has ended or is about to; do not rely on this state"
@@ -39,7 +39,7 @@ pub(super) struct Confirmer {
 }
 
 impl Confirmer {
-    /// Whether the agent would see a dispute in time, and could still register a state.
+    /// Checks that the agent would detect a dispute in time and could still register a state.
     pub(super) async fn confirm_state(&self, params: &Params) -> Result<(), Undefended> {
         self.pass_gate(params.window).await?;
         let id = channel_id(params);
@@ -71,7 +71,7 @@ impl Confirmer {
     }
 }
 
-/// Passes the gate for a dispute window, and waits briefly if it is closed.
+/// Checks the gate for a dispute window, waiting briefly if it is closed.
 pub(crate) async fn pass_gate(gate: &Gate, window: u64) -> Result<(), Closed> {
     if timeout(GATE_TIMEOUT, gate.opened_within(window)).await.is_err() {
         gate.check_within(window)?;
@@ -79,9 +79,9 @@ pub(crate) async fn pass_gate(gate: &Gate, window: u64) -> Result<(), Closed> {
     Ok(())
 }
 
-/// The beats until a dispute window ends at `end`. None if they are too few for a message.
+/// Returns the number of beats until the dispute window ends at `end`, or `None` if too few remain to submit a message.
 pub(crate) fn beats_left(state: &StateTx<'_>, window: u64, end: u64) -> Option<u64> {
-    // A message needs up to D. Windows are at least four times as long, except in tests.
+    // A message needs up to D beats (`delay`). Windows are at least four times as long, except in tests.
     let needed = delay(state).min(window / 4);
     end.checked_sub(clock::beat(state)).filter(|left| *left >= needed)
 }

@@ -1,10 +1,10 @@
-//! The stored states of a payment channel and its sub-channels, and the answer to an event, without I/O.
+//! The stored states of a payment channel and its sub-channels, and the response to each event. Performs no I/O.
 //!
-//! | comes | follows |
+//! | input | effect |
 //! |---|---|
-//! | a newer complete state | it replaces the last one |
-//! | an event with an older state | one Register with all newest states; a second one only when there are newer states again |
-//! | a stop of a sub-channel that its parent still locks | its newest state stays, in the archive |
+//! | a newer complete state | replaces the stored state |
+//! | an event with an older state | one Register with all latest states, repeated only if newer states arrive |
+//! | a stop of a sub-channel that its parent still locks | its latest state is archived |
 
 use std::cmp::Ordering;
 
@@ -22,9 +22,10 @@ use state::modules::settlement::states::{
 };
 use state::wire::settlement::{Balances, LedgerState, Params, ShownSub, Signed, SubState};
 
-/// Most watched sub-channels: more than can be open at a time, since settled ones are stopped a little later.
+/// Maximum number of watched sub-channels. Exceeds the limit on open ones, because watching stops shortly after
+/// settlement.
 const WATCHED_SUBS_MAX: usize = 4 * SUBS_MAX;
-/// Most preimages: those of all locks, and as many for locks of the next states.
+/// Maximum number of preimages: one for each lock, and as many again for locks in upcoming states.
 const PREIMAGES_MAX: usize = 2 * LOCKS_MAX;
 
 /// The newest states of a payment channel and its sub-channels.
@@ -38,12 +39,12 @@ pub(crate) struct Family {
     ledger: LedgerState,
     /// The last submitted states.
     answered: Option<Vec<SignedState>>,
-    /// There was an event of a dispute.
+    /// A dispute event has been seen.
     is_disputed: bool,
 }
 
 impl Family {
-    /// Starts with a payment channel of the ordering channel `channel`.
+    /// Creates a family for a payment channel on the ordering channel `channel`.
     pub(crate) fn new(channel: &ChannelTag, first: SignedState) -> Result<Self, WatchError> {
         let SignedState { params, sub, state } = first;
         if params.channel != channel.0[..] {
@@ -104,7 +105,8 @@ impl Family {
             after.record.archived.retain(|archived| *archived != id);
         } else if after.record.subs.len() >= WATCHED_SUBS_MAX {
             let reason = format!(
-                "a payment channel has at most {WATCHED_SUBS_MAX} watched sub-channels; stop those that are settled"
+                "a payment channel can have at most {WATCHED_SUBS_MAX} watched sub-channels; stop watching \
+                 the settled ones"
             );
             return Err(WatchError::Failed(reason));
         } else {
@@ -137,7 +139,7 @@ impl Family {
         Ok(false)
     }
 
-    /// Stores a complete state of `id`. False if it is there already.
+    /// Stores a complete state of `id`. Returns false if it is already stored.
     pub(crate) fn publish(&mut self, id: &PaymentChannelId, state: Signed) -> Result<bool, PublishError> {
         if *id == self.id {
             self.publish_ledger(state)
@@ -202,7 +204,7 @@ impl Family {
         Ok(is_news)
     }
 
-    /// Stores the preimage of an incoming lock. False if it is there already.
+    /// Stores the preimage of an incoming lock. Returns false if it is already stored.
     pub(crate) fn add_preimage(&mut self, preimage: [u8; 32]) -> bool {
         let preimage = Bytes::copy_from_slice(&preimage);
         if self.record.preimages.contains(&preimage) {
@@ -219,8 +221,7 @@ impl Family {
         true
     }
 
-    /// The states to submit after an event: all newest ones, if the event has an older one and they were not submitted
-    /// yet.
+    /// Returns all latest states if the event has an older state and they have not been submitted yet.
     pub(crate) fn answer(&mut self, event: &AdjudicatorEvent) -> Option<Vec<SignedState>> {
         self.is_disputed = true;
         let AdjudicatorEventKind::Registered { .. } = event.kind else {
@@ -240,7 +241,8 @@ impl Family {
         }
     }
 
-    /// Takes over a changed copy after it was stored. Events, and states of the agent's own member, may have arrived during the write.
+    /// Adopts a modified copy after it was stored, merging any events and local member states that arrived during the
+    /// write.
     pub(crate) fn replace(&mut self, stored: Self) {
         let live = std::mem::replace(self, stored);
         self.answered = live.answered;
@@ -259,12 +261,12 @@ impl Family {
         }
     }
 
-    /// Whether the guard need not check it after a new state: there is no known dispute and no lock.
+    /// Returns whether the guard can skip its check after a new state, because there is no known dispute and no lock.
     pub(crate) fn is_quiet(&self) -> bool {
         !self.is_disputed && self.ledger.locks.is_empty()
     }
 
-    /// All newest states, marked as submitted.
+    /// Returns all latest states and marks them as submitted.
     pub(crate) fn show(&mut self) -> Vec<SignedState> {
         let states = self.states();
         self.answered = Some(states.clone());

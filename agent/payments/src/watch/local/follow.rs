@@ -1,4 +1,4 @@
-//! The task of each watched payment channel and sub-channel, which answers outdated states.
+//! The task that refutes outdated states for one watched payment channel or sub-channel.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::watch::{AdjudicatorEvent, PaymentChannelId, SignedState, SubmitError,
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
-/// Runs until it is dropped, or the agent stops. `events`: an existing subscription, if any.
+/// Runs until it is dropped or the agent stops. `events` is an existing subscription, if any.
 pub(super) async fn follow(
     shared: Arc<Shared>,
     at: FamilyId,
@@ -33,14 +33,14 @@ pub(super) async fn follow(
                     backoff.reset();
                     answer(&shared, &at, &event).await;
                 }
-                "its events have ended".to_owned()
+                "the event stream ended".to_owned()
             }
             Err(WatchError::Cancelled) => return, // the agent is stopping
             Err(error) => error.to_string(),
         };
         if backoff.failures() == 0 {
             let id = hex::encode(&id);
-            tracing::warn!("payment channel {id} cannot be followed, and is tried again: {trouble}");
+            tracing::warn!("cannot follow payment channel {id}, retrying: {trouble}");
         }
         backoff.wait().await;
     }
@@ -57,18 +57,22 @@ async fn answer(shared: &Shared, at: &FamilyId, event: &AdjudicatorEvent) {
         let trouble = match shared.registerer.register(shared.over.clone(), shown).await {
             Ok(()) | Err(SubmitError::Cancelled) => return,
             Err(SubmitError::Refused(code)) => {
-                tracing::warn!("{event}: the channel has answered the newer state that is kept with {code}");
+                tracing::warn!(
+                    "{event}: the ordering channel rejected the newer stored state with code {code}"
+                );
                 return;
             }
             Err(error) => error.to_string(),
         };
-        tracing::warn!("{event}: a newer state is kept, and is sent again until it is in a block: {trouble}");
+        tracing::warn!(
+            "{event}: cannot register the newer stored state, retrying until it is in a block: {trouble}"
+        );
         backoff.wait().await;
         states = newest(shared, at);
     }
 }
 
-/// Read again before each try, since there may be newer ones.
+/// Returns the latest states. Called before each attempt, because newer states may have arrived.
 fn newest(shared: &Shared, at: &FamilyId) -> Option<Vec<SignedState>> {
     let family = shared.slots.family(at);
     family.map(|family| family.lock().show())

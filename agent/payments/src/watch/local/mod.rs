@@ -1,13 +1,13 @@
-//! The watcher of this agent: for its own organisation, and for others that it guards.
+//! The local watcher, which serves this agent's organisation and the other organisations that it guards.
 //!
 //! | key | record |
 //! |---|---|
 //! | `watch/{ordering channel}{payment channel}{owner}` | [`Watched`]: the newest states of a family |
-//! | `event/{ordering channel}{payment channel}{owner}` | [`Cursor`]: what its client has read |
+//! | `event/{ordering channel}{payment channel}{owner}` | [`Cursor`]: its client's read position |
 //!
-//! Changes are durable when a call returns, and take effect in memory afterwards; only states of the agent's own
-//! member are stored by that member. A cancelled call still completes its write. No lock is held during external calls,
-//! except for the first subscription.
+//! Changes are durable when a call returns, and are applied in memory after the write. The exception is the local
+//! member's states, which that member stores itself. A cancelled call still completes its write. No lock is held during
+//! external calls, except for the first subscription.
 
 mod accounts;
 mod confirm;
@@ -53,20 +53,20 @@ pub(super) use slots::FamilyId;
 /// The handles of a client.
 type Handles = (StatesPub, AdjudicatorSub);
 
-/// Watches payment channels of one ordering channel for one organisation. Cheap to clone; its tasks end with the last
-/// handle.
+/// Watches payment channels of one ordering channel for one organisation. Cheap to clone; its tasks stop when the last
+/// handle is dropped.
 #[derive(Clone)]
 pub struct Watcher {
     shared: Arc<Shared>,
     owner: Arc<str>,
-    /// Of the agent's own member.
+    /// The account of the agent's own member.
     account: Option<Account>,
     confirmer: Option<Arc<Confirmer>>,
     _life: Arc<DropGuard>,
 }
 
 impl Watcher {
-    /// Resumes all stored payment channels of the ordering channel `channel`. To be called on a runtime.
+    /// Resumes all stored payment channels of the ordering channel `channel`. Must be called within a runtime.
     pub fn open(
         store: Store,
         channel: ChannelTag,
@@ -96,7 +96,7 @@ impl Watcher {
         Ok(watcher)
     }
 
-    /// The same watcher for another organisation, with separate payment channels.
+    /// Returns a handle for another organisation, which has its own set of payment channels.
     #[must_use]
     pub fn of(&self, organisation: &str) -> Self {
         Self {
@@ -105,15 +105,15 @@ impl Watcher {
         }
     }
 
-    /// Names the account of the agent's own member, so that guarded members of its organisation cannot use its records.
+    /// Sets the account of the agent's own member, so that guarded members of its organisation cannot use its records.
     #[must_use]
     pub fn with_account(mut self, account: Account) -> Self {
         self.account = Some(account);
         self
     }
 
-    /// The same watcher for clients that rely on its confirmation. Publishing fails while `gate` is closed, and once the dispute
-    /// window has ended. The state is stored and used to refute all the same.
+    /// Returns a handle for clients that rely on confirmations. Publishing fails while `gate` is closed, and once the
+    /// dispute window has ended. The state is still stored and used for refutations.
     #[must_use]
     pub fn confirming(&self, replica: &Replica, gate: &Gate) -> Self {
         let (replica, gate) = (replica.clone(), gate.clone());
@@ -138,7 +138,7 @@ impl Watcher {
             if let Some(watched) = self.watched(&at) {
                 return Some(watched);
             }
-            last = at.channel; // it was stopped meanwhile
+            last = at.channel; // watching stopped in the meantime
         }
         None
     }
@@ -209,22 +209,22 @@ impl Watcher {
         self.shared.slots.all()
     }
 
-    /// The entries of one payment channel, one for each organisation that has it watched.
+    /// Returns the entries of one payment channel, one for each organisation that it is watched for.
     pub(super) fn families_of(&self, channel: &PaymentChannelId) -> Vec<FamilyId> {
         self.shared.slots.of_channel(channel)
     }
 
-    /// Those whose states or preimages have changed since the last call.
+    /// Returns the payment channels whose states or preimages have changed since the last call.
     pub(super) fn take_changed(&self) -> BTreeSet<FamilyId> {
         self.shared.slots.take_changed()
     }
 
-    /// Waits for such a change.
+    /// Waits until the states or preimages of a payment channel change.
     pub(super) async fn changed(&self) {
         self.shared.slots.changed().await;
     }
 
-    /// The record of a payment channel, also while a newer one waits for the disk.
+    /// Returns the record of a payment channel, even while a newer record is waiting for the disk.
     pub(super) fn watched(&self, at: &FamilyId) -> Option<Watched> {
         let family = self.shared.slots.family(at)?;
         let record = family.lock().record().clone();
@@ -274,7 +274,7 @@ impl Watcher {
         verdict.map_err(|reason| WatchError::Failed(reason.to_string()))
     }
 
-    /// Starts watching `id`, which was added to `family`. Removed again after an error.
+    /// Starts watching `id`, which was added to `family`. Has no effect on error.
     async fn begin(
         &self,
         ct: Ct,
@@ -305,7 +305,7 @@ impl Watcher {
                 *empty = Some(Entry { family, running });
             }
         }
-        // Its task needs the states.
+        // Start the task last, because it needs the states.
         shared.follow(at, &id, &running, Some(for_watcher));
         shared.slots.note_change(at);
         Ok(ends)

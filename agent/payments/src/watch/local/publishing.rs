@@ -1,4 +1,4 @@
-//! Handles to publish states, and calls that complete after they were cancelled.
+//! Handles for publishing states, and calls that run to completion even if cancelled.
 
 use async_trait::async_trait;
 
@@ -26,8 +26,8 @@ pub(super) async fn complete<T: Send + 'static>(
 }
 
 impl Watcher {
-    /// Takes over complete states of this agent's own member, without waiting for the disk or for a pending write. The member has
-    /// checked the signatures, stores the states, and publishes them again after a restart.
+    /// Adopts complete states of this agent's own member, without waiting for the disk or for a pending write. The
+    /// member verifies the signatures, stores the states, and republishes them after a restart.
     pub(crate) fn publish_own(
         &self,
         id: &PaymentChannelId,

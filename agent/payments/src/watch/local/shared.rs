@@ -27,7 +27,7 @@ pub(super) struct Shared {
     pub(super) events: Arc<dyn EventSubscriber>,
     pub(super) registerer: Arc<dyn Registerer>,
     pub(super) slots: Slots,
-    /// Cancelled with the last handle.
+    /// Cancelled when the last handle is dropped.
     pub(super) over: Ct,
 }
 
@@ -43,7 +43,7 @@ impl Shared {
             })
         };
         let read = |(key, value): (Vec<u8>, Vec<u8>)| {
-            let id = id(&key).ok_or_else(|| self.store.unreadable(&key, &"its key is none"))?;
+            let id = id(&key).ok_or_else(|| self.store.unreadable(&key, &"invalid key"))?;
             Ok((id, self.store.decode(&key, &value)?))
         };
         self.store.scan_prefix(&prefix)?.into_iter().map(read).collect()
@@ -72,7 +72,7 @@ impl Shared {
         self.store.write(writes).await
     }
 
-    /// Subscribes to events of `id`: the newest past one and all new ones, or those from a number on.
+    /// Subscribes to the events of `id`, starting at number `first` or else at the latest past event.
     pub(super) async fn subscribe(
         &self,
         ct: &Ct,
@@ -111,7 +111,7 @@ impl Shared {
         }
     }
 
-    /// Starts the task that answers events of `id`.
+    /// Starts the task that responds to the events of `id`.
     pub(super) fn follow(
         self: &Arc<Self>,
         at: &FamilyId,
@@ -119,7 +119,7 @@ impl Shared {
         running: &TaskTokens,
         events: Option<BoxStream<'static, AdjudicatorEvent>>,
     ) {
-        // Boxed, since the future would reserve its space three times.
+        // Boxed, because the future would otherwise take three times its size.
         let following = Box::pin(follow(Arc::clone(self), at.clone(), id.clone(), events));
         let following = supervisor::Task::scoped("payment channel watcher").run(following);
         tokio::spawn(running.stopped.clone().run_until_cancelled_owned(following));

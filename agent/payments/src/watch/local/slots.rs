@@ -33,7 +33,7 @@ pub(super) type SharedFamily = Arc<Mutex<Family>>;
 /// A payment channel with its tasks.
 pub(super) struct Entry {
     pub(super) family: SharedFamily,
-    /// Of the payment channel and each watched sub-channel.
+    /// Task tokens of the payment channel and each watched sub-channel.
     pub(super) running: BTreeMap<PaymentChannelId, TaskTokens>,
 }
 
@@ -42,11 +42,11 @@ pub(super) struct Entry {
 pub(super) struct TaskTokens {
     /// Cancelled when watching stops.
     pub(super) stopped: Ct,
-    /// Cancelled also when its client gets new handles.
+    /// Cancelled when watching stops or the client gets new handles.
     pub(super) ends: Ct,
 }
 
-/// None if it is not watched.
+/// Holds `None` if the payment channel is not watched.
 type Slot = Arc<tokio::sync::Mutex<Option<Entry>>>;
 
 #[derive(Default)]
@@ -59,7 +59,7 @@ pub(super) struct Slots {
 #[derive(Default)]
 struct SlotTable {
     slots: BTreeMap<FamilyId, Slot>,
-    /// Of the slots that are not empty.
+    /// The families of the non-empty slots.
     families: BTreeMap<FamilyId, SharedFamily>,
     /// The number of `families` of each organisation.
     counts: BTreeMap<Arc<str>, usize>,
@@ -70,7 +70,7 @@ struct SlotTable {
 }
 
 impl Slots {
-    /// The key of the payment channel that `id` is, or belongs to.
+    /// Returns the key of payment channel `id`, or of its parent if `id` is a sub-channel.
     pub(super) fn family_of(&self, id: &PaymentChannelId, owner: &Arc<str>) -> FamilyId {
         let itself = FamilyId {
             channel: id.clone(),
@@ -124,7 +124,7 @@ impl Slots {
         self.open.lock().slots.insert(id.clone(), slot);
     }
 
-    /// Shows a payment channel to readers, until its slot is empty.
+    /// Makes a payment channel visible to readers until its slot is emptied.
     pub(super) fn show(&self, id: &FamilyId, family: &SharedFamily) {
         let mut open = self.open.lock();
         if open.families.insert(id.clone(), Arc::clone(family)).is_none() {
@@ -151,7 +151,7 @@ impl Slots {
         self.open.lock().slots.keys().cloned().collect()
     }
 
-    /// The keys of all organisations that have this payment channel watched.
+    /// Returns the keys of all organisations for which this payment channel is watched.
     pub(super) fn of_channel(&self, channel: &PaymentChannelId) -> Vec<FamilyId> {
         let first = FamilyId {
             channel: channel.clone(),

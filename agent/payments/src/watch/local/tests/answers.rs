@@ -1,4 +1,4 @@
-//! What the watcher shows to the channel after each event, as tables.
+//! Table-driven tests of the states that the watcher registers after each event.
 
 use bytes::Bytes;
 
@@ -19,7 +19,7 @@ enum Who {
 use Who::{Ledger, Sub as SubChannel};
 
 enum Comes {
-    /// From the client.
+    /// The client publishes a state.
     Published(Who, u64),
     Registered(Who, u64),
     Progressed(u64),
@@ -28,7 +28,7 @@ enum Comes {
 
 use Comes::{Concluded, Progressed, Published, Registered};
 
-/// Versions of the two that are shown then, if anything is.
+/// The ledger and sub-channel versions that the watcher registers, if any.
 type Shown = Option<(u64, u64)>;
 
 fn check(name: &str, with_sub: bool, table: &[(Comes, Shown)]) {
@@ -79,7 +79,7 @@ fn check(name: &str, with_sub: bool, table: &[(Comes, Shown)]) {
 }
 
 #[test]
-fn without_sub_channels_an_older_state_is_answered_once() {
+fn older_state_is_refuted_once_without_sub_channels() {
     check("newest", false, &[(Registered(Ledger, 5), None)]);
     check("newer", false, &[(Registered(Ledger, 6), None)]);
     check("older", false, &[(Registered(Ledger, 4), Some((5, 0)))]);
@@ -93,7 +93,7 @@ fn without_sub_channels_an_older_state_is_answered_once() {
 }
 
 #[test]
-fn with_sub_channels_the_family_is_shown_together() {
+fn sub_channel_states_are_registered_with_their_parent() {
     let newest = [(Registered(Ledger, 5), None), (Registered(SubChannel, 5), None)];
     check("newest for both", true, &newest);
     let newer = [(Registered(Ledger, 6), None), (Registered(SubChannel, 7), None)];
@@ -122,7 +122,7 @@ fn with_sub_channels_the_family_is_shown_together() {
 }
 
 #[test]
-fn a_published_state_replaces_older_ones_alone() {
+fn published_state_replaces_only_older_states() {
     let case = States::new();
     let mut family = Family::new(&TAG, case.first(None)).unwrap();
     let mut publish = |state| family.publish(&case.id(), state);
@@ -142,9 +142,9 @@ fn a_published_state_replaces_older_ones_alone() {
     );
 }
 
-/// The newest preimages stay, and all that a lock needs.
+/// The newest preimages are retained, as are all that a lock needs.
 #[test]
-fn preimages_go_with_their_locks_and_are_bounded() {
+fn preimages_are_bounded_and_removed_with_their_locks() {
     let case = States::new();
     let mut family = Family::new(&TAG, case.first(None)).unwrap();
     let with_lock = |version| {

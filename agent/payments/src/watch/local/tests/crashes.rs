@@ -1,4 +1,4 @@
-//! Power cuts at every write: what a client was told is kept is there afterwards.
+//! Cuts power at every write and checks that acknowledged data survives.
 
 use super::*;
 use state::crash::cuts;
@@ -9,16 +9,16 @@ use state::wire::settlement::LedgerState;
 const VERSIONS: u64 = 6;
 const CUTS_MAX: u64 = 100;
 
-/// What the guard has said that it keeps.
+/// The data that the guard has acknowledged.
 #[derive(Default)]
 struct Told {
-    /// None: it does not watch at all.
+    /// `None` if watching never started.
     version: Option<u64>,
     preimages: Vec<[u8; 32]>,
     is_stopped: bool,
 }
 
-/// Publishes for as long as the disk works, and after that in vain.
+/// Publishes all states, continuing after the disk has failed.
 async fn publish_all(case: &Case) -> Told {
     let mut told = Told::default();
     let first = case.first(Some(case.ledger(1)));
@@ -42,7 +42,7 @@ async fn publish_all(case: &Case) -> Told {
 
 async fn check(case: &Case, told: &Told) {
     let Some(kept) = case.watcher.kept(&case.id()).await else {
-        // The stop may have reached the disk before the power went, without an answer.
+        // The stop may have reached the disk before the power failed, without being acknowledged.
         assert!(
             told.version.is_none_or(|version| version == VERSIONS),
             "forgotten"
@@ -50,20 +50,20 @@ async fn check(case: &Case, told: &Told) {
         return;
     };
     assert!(!told.is_stopped, "it was stopped");
-    let ledger = kept.ledger.expect("a state");
+    let ledger = kept.ledger.expect("a state should be stored");
     let state: LedgerState = canonical(&ledger.body).unwrap();
     assert!(Some(state.version) >= told.version, "an older state");
     assert_eq!(ledger, case.ledger(state.version));
     for preimage in &told.preimages {
         assert!(kept.preimages.iter().any(|kept| kept[..] == preimage[..]));
     }
-    // It defends the payment channel with that.
+    // The watcher defends the payment channel with the recovered state.
     case.registered(&case.id(), 0);
     assert_eq!(case.shown(1).await, [[Some(ledger)]]);
 }
 
 #[tokio::test]
-async fn what_was_published_is_defended_after_a_power_cut_at_any_write() {
+async fn published_state_is_defended_after_any_power_cut() {
     let disk = Disk::default();
     let case = Case::on(disk.clone());
     let begin = disk.steps();

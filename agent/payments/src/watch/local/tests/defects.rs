@@ -1,4 +1,4 @@
-//! What other watchers have done wrong.
+//! Tests for common watcher pitfalls.
 
 use std::sync::{Condvar, Mutex};
 
@@ -8,19 +8,19 @@ use redb::BackendError;
 use super::*;
 
 #[tokio::test]
-async fn a_stop_waits_for_no_registration() {
+async fn stop_does_not_wait_for_pending_registration() {
     let case = Case::new();
     let _ends = case.start(5).await;
     case.registerer.be_silent(true);
     case.registered(&case.id(), 1);
     let asked = timeout(TIMEOUT, case.registerer.wait_until_asked(1)).await;
-    asked.expect("it is to be registered");
+    asked.expect("a registration should be attempted");
     let stopped = timeout(TIMEOUT, case.stop(case.id())).await;
-    assert_eq!(stopped.expect("it does not wait"), Ok(()));
+    assert_eq!(stopped.expect("the stop should not block"), Ok(()));
 }
 
 #[tokio::test]
-async fn after_a_stop_that_was_refused_the_next_one_succeeds() {
+async fn stop_succeeds_after_earlier_stop_was_refused() {
     let case = Case::new();
     let (states, mut events) = case.start(5).await;
     drop(case.start_sub(5).await);
@@ -35,7 +35,7 @@ async fn after_a_stop_that_was_refused_the_next_one_succeeds() {
 }
 
 #[tokio::test]
-async fn a_client_that_stops_reading_holds_up_nobody() {
+async fn stalled_client_does_not_block_others() {
     let case = Case::new();
     let (states, _unread) = case.start(5).await;
     let (sub_states, mut sub_events) = case.start_sub(5).await;
@@ -49,11 +49,13 @@ async fn a_client_that_stops_reading_holds_up_nobody() {
         states.publish(Ct::new(), case.ledger(6)).await.unwrap();
         sub_states.publish(Ct::new(), case.sub_state(6)).await.unwrap();
     };
-    timeout(TIMEOUT, both).await.expect("nothing is in the way");
+    timeout(TIMEOUT, both)
+        .await
+        .expect("the stalled client should not block anything");
 }
 
 #[tokio::test]
-async fn a_broken_subscription_is_told_and_made_again() {
+async fn broken_subscription_is_reported_and_renewed() {
     let case = Case::new();
     let (_states, mut events) = case.start(5).await;
     case.events.break_off();
@@ -75,14 +77,14 @@ async fn a_broken_subscription_is_told_and_made_again() {
 }
 
 #[tokio::test]
-async fn a_failed_registration_is_repeated_and_its_event_told_at_once() {
+async fn failed_registration_is_retried_without_delaying_event() {
     let case = Case::new();
     let (states, mut events) = case.start(5).await;
     case.registerer.fail(usize::MAX);
     case.registered(&case.id(), 1);
     assert_eq!(versions(&mut events).await, [1]);
     let asked = timeout(TIMEOUT, case.registerer.wait_until_asked(2)).await;
-    asked.expect("it is repeated");
+    asked.expect("the registration should be retried");
     states.publish(Ct::new(), case.ledger(6)).await.unwrap();
     case.registerer.fail(0);
     let shown = case.shown(1).await;
@@ -90,7 +92,7 @@ async fn a_failed_registration_is_repeated_and_its_event_told_at_once() {
 }
 
 #[test]
-fn a_window_is_open_at_its_last_beat_and_closed_after_it() {
+fn window_is_open_through_its_last_beat() {
     let event = AdjudicatorEvent {
         number: 0,
         id: Bytes::new(),
@@ -105,7 +107,7 @@ fn a_window_is_open_at_its_last_beat_and_closed_after_it() {
     );
 }
 
-/// A disk whose syncs last while the gate is closed.
+/// A disk whose syncs block while the gate is closed.
 #[derive(Debug, Default)]
 struct Gated {
     disk: InMemoryBackend,
@@ -151,7 +153,7 @@ impl StorageBackend for Gated {
 }
 
 #[tokio::test]
-async fn a_publish_ends_with_its_caller_however_long_the_disk_takes() {
+async fn cancelled_publish_returns_despite_slow_disk() {
     let disk = Gated::default();
     let gate = Arc::clone(&disk.gate);
     let case = Case::on(disk);
@@ -172,7 +174,7 @@ async fn a_publish_ends_with_its_caller_however_long_the_disk_takes() {
         Err(PublishError::Cancelled)
     );
     gate.close(false);
-    // The first one was on its way, and has arrived.
+    // The first write was in flight and has completed.
     assert_eq!(states.publish(Ct::new(), case.ledger(2)).await, Ok(()));
     assert_eq!(
         states.publish(Ct::new(), case.settled(2)).await,

@@ -32,7 +32,7 @@ async fn payout_of_an_old_state_is_an_error_even_after_a_stop() {
 }
 
 #[tokio::test]
-async fn refutation_in_time_is_no_error() {
+async fn timely_refutation_is_not_an_error() {
     let case = Case::new();
     let (_states, mut events) = case.start(5).await;
     let _sub = case.start_sub(2).await;

@@ -1,4 +1,4 @@
-//! Starting, stopping and answering (`docs/spec/services.md` §2.1, §2.2), trouble (§2.4), and power cuts (§2.3).
+//! Tests starting, stopping and refuting (`docs/spec/services.md` §2.1, §2.2), failures (§2.4), and power cuts (§2.3).
 
 mod answers;
 mod crashes;
@@ -20,10 +20,10 @@ use crate::watch::testing::{States, TAG, registered};
 use crate::watch::{Watcher as _, mocks};
 use state::wire::settlement::Signed;
 
-/// Within this time everything that is to happen has happened.
+/// Timeout for any expected event.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// States of a payment channel and its sub-channel, with a watcher over doubles.
+/// States of a payment channel and its sub-channel, with a watcher backed by mocks.
 struct Case {
     states: States,
     store: Store,
@@ -57,7 +57,7 @@ impl Case {
         }
     }
 
-    /// The agent ends, and starts again on the same disk.
+    /// Restarts the watcher on the same disk.
     fn restart(&mut self) {
         let (events, registerer) = (self.events.clone(), self.registerer.clone());
         self.watcher = Watcher::open(self.store.clone(), TAG, "north", events, registerer).unwrap();
@@ -85,25 +85,32 @@ impl Case {
         self.events.push(id, &self.id(), version, registered());
     }
 
-    /// What was shown to the channel, once there were so many calls.
+    /// Waits for `calls` registrations and returns their states.
     async fn shown(&self, calls: usize) -> Vec<Vec<Option<Signed>>> {
         let shown = timeout(TIMEOUT, self.registerer.wait_for(calls)).await;
         let states = |family: Vec<SignedState>| family.into_iter().map(|shown| shown.state).collect();
-        shown.expect("it is registered").into_iter().map(states).collect()
+        shown
+            .expect("the states should be registered")
+            .into_iter()
+            .map(states)
+            .collect()
     }
 }
 
-/// The next event that a client is told; none after the end.
+/// Returns the client's next event, or `None` at the end of the stream.
 async fn next(events: &mut AdjudicatorSub) -> Option<AdjudicatorEvent> {
     let next = timeout(TIMEOUT, events.event_stream().next()).await;
-    next.expect("an event, or the end")
+    next.expect("the stream should yield an event or end")
 }
 
-/// Versions of the next events, as many as are expected.
+/// Returns the versions of the next `N` events.
 async fn versions<const N: usize>(events: &mut AdjudicatorSub) -> [u64; N] {
     let mut versions = [0; N];
     for version in &mut versions {
-        *version = next(events).await.expect("an event").version;
+        *version = next(events)
+            .await
+            .expect("the stream should yield an event")
+            .version;
     }
     versions
 }

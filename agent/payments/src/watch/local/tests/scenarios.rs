@@ -1,4 +1,4 @@
-//! The scenarios, with clients that read and publish.
+//! Watcher scenarios with clients that read events and publish states.
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -8,7 +8,7 @@ use crate::watch::testing::concluded;
 use state::fold::Source as _;
 
 #[tokio::test]
-async fn a_start_is_refused_while_it_is_watched_or_without_a_parent() {
+async fn start_fails_if_already_watched_or_parent_missing() {
     let case = Case::new();
     let watcher = &case.watcher;
     let start = || watcher.start_watching_ledger_channel(Ct::new(), case.first(Some(case.ledger(1))));
@@ -32,7 +32,7 @@ async fn a_start_is_refused_while_it_is_watched_or_without_a_parent() {
 }
 
 #[tokio::test]
-async fn a_start_is_refused_for_what_belongs_elsewhere() {
+async fn start_fails_for_foreign_channel_or_state() {
     let case = Case::new();
     let start = |first| case.watcher.start_watching_ledger_channel(Ct::new(), first);
     let mut first = case.first(None);
@@ -60,7 +60,7 @@ async fn a_start_is_refused_for_what_belongs_elsewhere() {
 }
 
 #[tokio::test]
-async fn an_older_state_is_answered_and_every_event_is_relayed() {
+async fn older_state_is_refuted_and_events_are_relayed() {
     let case = Case::new();
     let (_states, mut events) = case.start(5).await;
     case.registered(&case.id(), 5);
@@ -77,7 +77,7 @@ async fn an_older_state_is_answered_and_every_event_is_relayed() {
 }
 
 #[tokio::test]
-async fn the_newest_past_event_comes_first_and_is_answered() {
+async fn latest_past_event_is_delivered_first_and_refuted() {
     let case = Case::new();
     case.registered(&case.id(), 1);
     case.registered(&case.id(), 2);
@@ -88,7 +88,7 @@ async fn the_newest_past_event_comes_first_and_is_answered() {
 }
 
 #[tokio::test]
-async fn an_older_state_of_a_sub_channel_alone_is_answered_with_the_family() {
+async fn old_sub_state_is_refuted_with_whole_family() {
     let case = Case::new();
     let (states, _events) = case.start(5).await;
     let (sub_states, mut sub_events) = case.start_sub(5).await;
@@ -105,7 +105,7 @@ async fn an_older_state_of_a_sub_channel_alone_is_answered_with_the_family() {
 }
 
 #[tokio::test]
-async fn a_stop_ends_both_ends_and_there_is_one_for_each_start() {
+async fn stop_closes_both_handles_once_per_start() {
     let case = Case::new();
     let (states, mut events) = case.start(1).await;
     let stops = (0..50).map(|_| case.stop(case.id()));
@@ -121,14 +121,14 @@ async fn a_stop_ends_both_ends_and_there_is_one_for_each_start() {
     assert_eq!(events.err(), None);
     let published = states.publish(Ct::new(), case.ledger(2)).await;
     assert_eq!(published, Err(PublishError::Closed));
-    // Another start does not bring the old ends back.
+    // Starting again does not revive the old handles.
     let _ends = case.start(1).await;
     let published = states.publish(Ct::new(), case.ledger(2)).await;
     assert_eq!(published, Err(PublishError::Closed));
 }
 
 #[tokio::test]
-async fn many_starts_at_once_have_one_that_succeeds() {
+async fn exactly_one_concurrent_start_succeeds() {
     let case = Case::new();
     let start = |_| {
         case.watcher
@@ -139,12 +139,12 @@ async fn many_starts_at_once_have_one_that_succeeds() {
 }
 
 #[tokio::test]
-async fn a_parent_is_stopped_after_its_sub_channels() {
+async fn parent_stops_only_after_its_sub_channels() {
     let case = Case::new();
     let (states, _events) = case.start(1).await;
     let _sub = case.start_sub(1).await;
     assert_eq!(case.stop(case.id()).await, Err(WatchError::SubChannelsPresent(1)));
-    // Nothing has changed by that.
+    // The failed stop had no effect.
     states.publish(Ct::new(), case.settled(2)).await.unwrap();
     case.stop(case.sub_id()).await.unwrap();
     assert_eq!(case.stop(case.sub_id()).await, Err(WatchError::Unknown));
@@ -155,7 +155,7 @@ async fn a_parent_is_stopped_after_its_sub_channels() {
 }
 
 #[tokio::test]
-async fn a_stopped_sub_channel_is_defended_while_its_parent_locks_it() {
+async fn stopped_sub_channel_is_defended_until_settled() {
     let mut case = Case::new();
     drop(case.start(5).await);
     drop(case.start_sub(5).await);
@@ -174,7 +174,7 @@ async fn a_stopped_sub_channel_is_defended_while_its_parent_locks_it() {
 }
 
 #[tokio::test]
-async fn a_sub_channel_comes_back_from_the_archive_with_its_newest_state() {
+async fn archived_sub_channel_resumes_with_latest_state() {
     let case = Case::new();
     let _ends = case.start(5).await;
     let _sub = case.start_sub(5).await;
@@ -185,7 +185,7 @@ async fn a_sub_channel_comes_back_from_the_archive_with_its_newest_state() {
 }
 
 #[tokio::test]
-async fn a_restart_goes_on_from_where_the_client_stopped_reading() {
+async fn restart_resumes_events_at_client_cursor() {
     let mut case = Case::new();
     let (states, mut events) = case.start(1).await;
     states.preimage(Ct::new(), [9; 32]).await.unwrap();
@@ -193,7 +193,7 @@ async fn a_restart_goes_on_from_where_the_client_stopped_reading() {
     for version in [8, 9, 10] {
         case.registered(&case.id(), version);
     }
-    // The second one is in the client's hands, and it has not asked for more.
+    // The client has received the second event but has not acknowledged it by polling again.
     assert_eq!(versions(&mut events).await, [8, 9]);
     drop((states, events));
     case.restart();
@@ -208,7 +208,7 @@ async fn a_restart_goes_on_from_where_the_client_stopped_reading() {
     );
     let kept = case.watcher.kept(&case.id()).await.unwrap();
     assert_eq!(kept.preimages, [Bytes::copy_from_slice(&[9; 32])]);
-    // New ends take the place of the old ones.
+    // New handles replace the old ones.
     let (_new, _events) = case.watcher.resume(Ct::new(), case.id()).await.unwrap();
     assert_eq!(next(&mut events).await, None);
     let published = states.publish(Ct::new(), case.ledger(9)).await;
@@ -216,7 +216,7 @@ async fn a_restart_goes_on_from_where_the_client_stopped_reading() {
 }
 
 #[tokio::test]
-async fn organisations_see_nothing_of_each_other() {
+async fn organisations_are_isolated_from_each_other() {
     let case = Case::new();
     let _ends = case.start(5).await;
     let south = case.watcher.of("south");
