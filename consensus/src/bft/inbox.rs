@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use bytes::Bytes;
 use protos::{ConsenterId, Envelope};
@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 
 use super::fields::first_field;
 use crate::chain::ReceiveError;
+use crate::shell::lock;
 use crate::transport::ClusterMessage;
 
 /// Most bytes of consensus messages that wait from one member. One larger message is accepted on top.
@@ -68,7 +69,7 @@ impl Inbox {
         if let ClusterMessage::Consensus { payload, .. } = &message {
             check(payload)?;
         }
-        self.lock().put(from, message)?;
+        lock(&self.waiting).put(from, message)?;
         self.arrived.notify_one();
         Ok(())
     }
@@ -91,20 +92,20 @@ impl Inbox {
 
     /// Waits for messages; envelopes count only if they are `wanted`.
     pub(super) async fn ready(&self, wanted: bool) {
-        while self.lock().is_empty(wanted) {
+        while lock(&self.waiting).is_empty(wanted) {
             self.arrived.notified().await;
         }
     }
 
     /// Moves some consensus messages of each member to `taken`.
     pub(super) fn take_messages(&self, taken: &mut Vec<(ConsenterId, Bytes)>) {
-        take(&mut self.lock().messages, MESSAGES_TAKEN_MAX, taken);
+        take(&mut lock(&self.waiting).messages, MESSAGES_TAKEN_MAX, taken);
     }
 
     /// Takes about `count` envelopes, as many of each member.
     pub(super) fn take_envelopes(&self, count: usize) -> Vec<(ConsenterId, Envelope)> {
         let mut taken = Vec::new();
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.waiting);
         let senders = waiting.envelopes.len();
         if senders > 0 {
             take(&mut waiting.envelopes, count.div_ceil(senders), &mut taken);
@@ -115,16 +116,11 @@ impl Inbox {
 
     /// Drops what waits: its senders keep what matters.
     pub(super) fn close(&self) {
-        *self.lock() = PeerQueues {
+        *lock(&self.waiting) = PeerQueues {
             is_closed: true,
             ..PeerQueues::default()
         };
         self.emptied.notify_waiters();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PeerQueues> {
-        // Counts could only be off after a panic in here, where nothing panics.
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

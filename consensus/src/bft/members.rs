@@ -14,7 +14,14 @@ use crate::requirements::Requirements;
 impl Membership for BftValidator {
     /// The config has the ids, so blocks need not be looked at.
     fn members(&self, config: &Bundle, _: &ConsenterMetadata) -> Result<Option<Vec<Member>>, String> {
-        members(config).map(Some)
+        let orderer = config.orderer();
+        match consenters_of(orderer).map_err(|error| error.to_string())? {
+            Consenters::Bft(_) => Ok(Some(Member::listed(config))),
+            Consenters::Solo | Consenters::Raft(_) => {
+                let kind = &orderer.consensus_type.kind;
+                Err(format!("the channel's consensus type is {kind}"))
+            }
+        }
     }
 
     fn requirements(&self) -> Requirements {
@@ -72,18 +79,4 @@ impl Membership for BftValidator {
 fn read(ConsenterMetadata(metadata): &ConsenterMetadata) -> Option<ViewMetadata> {
     let read = ViewMetadata::decode(metadata.clone()).ok();
     read.filter(|_| !metadata.is_empty())
-}
-
-/// The members of a BFT channel, in the order of its config.
-///
-/// # Errors
-/// In words: it has another consensus type, or none.
-pub(super) fn members(config: &Bundle) -> Result<Vec<Member>, String> {
-    match consenters_of(config.orderer()).map_err(|error| error.to_string())? {
-        Consenters::Bft(_) => Ok(Member::listed(config)),
-        Consenters::Solo | Consenters::Raft(_) => {
-            let kind = &config.orderer().consensus_type.kind;
-            Err(format!("the channel's consensus type is {kind}"))
-        }
-    }
 }

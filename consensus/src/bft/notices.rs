@@ -1,8 +1,6 @@
 //! Process log of a BFT chain. Scripts search for these texts, so logger, level, text and the last field follow
 //! `docs/spec/bft.md` §7.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use configtx::duration::GoDuration;
 use protos::{ChannelId, ConsenterId};
@@ -10,7 +8,6 @@ use tokio::time::Instant;
 
 use self::messages::describe;
 use super::core::Notice;
-use super::request::RequestInfo;
 use crate::block_log_limiter::BlockLogLimiter;
 
 mod messages;
@@ -21,27 +18,21 @@ const CHAIN: &str = "orderer.consensus.smartbft.chain";
 const CONSENSUS: &str = "orderer.consensus.smartbft.consensus";
 const VERIFIER: &str = "orderer.consensus.smartbft.verifier";
 
-/// Logs for one channel.
+/// The logger of one channel.
 #[derive(Debug)]
 pub(super) struct Notices {
     channel: ChannelId,
     own: u64,
-    began: Instant,
+    started_at: Instant,
     decisions: BlockLogLimiter,
-    /// The sequence that was asked for last, and whether it is logged.
+    /// The most recent sequence, and whether it is logged.
     sequence: Option<(u64, bool)>,
 }
 
-macro_rules! say {
-    ($level:ident, $logger:ident, $notices:expr, $($text:tt)+) => {
-        tracing::$level!(target: $logger, channel = %$notices.channel, $($text)+)
-    };
-}
-
-/// With the function that scripts expect before the text.
-macro_rules! say_in {
-    ($function:literal, $level:ident, $logger:ident, $notices:expr, $($text:tt)+) => {
-        tracing::$level!(target: $logger, function = $function, channel = %$notices.channel, $($text)+)
+/// Logs one line. `in "name"` sets the function name that scripts expect before the text.
+macro_rules! log {
+    ($notices:ident $level:ident $logger:ident $(in $function:literal)?: $($text:tt)+) => {
+        tracing::$level!(target: $logger, $(function = $function,)? channel = %$notices.channel, $($text)+)
     };
 }
 
@@ -50,136 +41,75 @@ impl Notices {
         Self {
             channel,
             own: own.0,
-            began: Instant::now(),
+            started_at: Instant::now(),
             decisions: BlockLogLimiter::default(),
             sequence: None,
         }
     }
 
     pub(super) fn serving(&self) {
-        say!(info, CHAIN, self, "SmartBFT-v3 is now servicing chain");
+        log!(self info CHAIN: "SmartBFT-v3 is now servicing chain");
     }
 
-    pub(super) fn notice(&mut self, notice: &Notice) {
-        match notice {
-            Notice::Proposing { .. }
-            | Notice::ConfigAdvanced { .. }
-            | Notice::Prepared { .. }
-            | Notice::QuorumPrepared { .. }
-            | Notice::Decided { .. }
-            | Notice::Delivering { .. }
-            | Notice::BadProposal { .. } => self.decision(notice),
-            Notice::ViewStarted { .. }
-            | Notice::LeaderSilent { .. }
-            | Notice::ViewChangeStarted { .. }
-            | Notice::ViewChangeTimedOut { .. }
-            | Notice::ViewChanged { .. }
-            | Notice::ViewLearned { .. } => self.view(notice),
-            Notice::RequestsRemoved(_)
-            | Notice::ForwardingLate { .. }
-            | Notice::RequestTimedOut { .. }
-            | Notice::Dropped { .. }
-            | Notice::GivenUp { .. }
-            | Notice::TakenUp { .. } => self.requests(notice),
-            Notice::SyncStarted
-            | Notice::SyncFinished { .. }
-            | Notice::Evicted { .. }
-            | Notice::TypeChanged { .. }
-            | Notice::Refused { .. }
-            | Notice::Silent { .. }
-            | Notice::VotesAgain => self.membership(notice),
-        }
-    }
-
-    /// A channel may decide hundreds of blocks a second: only some of them are logged, each with all of its lines.
+    /// A channel may decide hundreds of blocks per second. Only some are logged, each with all of its lines.
     fn logs_sequence(&mut self, sequence: u64) -> bool {
         if let Some((last, is_logged)) = self.sequence
             && last == sequence
         {
             return is_logged;
         }
-        let suppressed = self.decisions.admit(self.began.elapsed());
+        let suppressed = self.decisions.admit(self.started_at.elapsed());
         if let Some(count) = suppressed.filter(|count| *count > 0) {
-            say!(
-                info,
-                CONSENSUS,
-                self,
-                "{count} more decisions since the last one that is logged"
-            );
+            log!(self info CONSENSUS: "{count} more decisions since the last one that is logged");
         }
-        let is_logged = suppressed.is_some();
-        self.sequence = Some((sequence, is_logged));
-        is_logged
+        self.sequence = Some((sequence, suppressed.is_some()));
+        suppressed.is_some()
     }
 
-    fn decision(&mut self, notice: &Notice) {
+    pub(super) fn notice(&mut self, notice: &Notice) {
+        let is_logged = match notice {
+            Notice::Prepared { sequence }
+            | Notice::QuorumPrepared { sequence }
+            | Notice::Decided { sequence } => self.logs_sequence(*sequence),
+            Notice::Delivering { .. } => self.sequence.is_none_or(|(_, is_logged)| is_logged),
+            _ => true,
+        };
+        if is_logged {
+            self.write(notice);
+        }
+    }
+
+    fn write(&self, notice: &Notice) {
+        let own = self.own;
         match notice {
             Notice::Proposing { view, sequence } => {
-                say!(
-                    debug,
-                    CONSENSUS,
-                    self,
-                    "Proposing proposal sequence {sequence} in view {view}"
-                );
+                log!(self debug CONSENSUS: "Proposing proposal sequence {sequence} in view {view}");
             }
-            Notice::ConfigAdvanced { from, to } => say!(
-                info,
-                CONSENSUS,
-                self,
-                "Skipping verifying prev commit signatures due to verification sequence advancing from {from} to {to}"
-            ),
-            Notice::Prepared { sequence } if self.logs_sequence(*sequence) => {
-                say!(info, CONSENSUS, self, "Processed proposal with seq {sequence}");
+            Notice::ConfigAdvanced { from, to } => log!(self info CONSENSUS:
+                "Skipping verifying prev commit signatures due to verification sequence advancing from {from} to {to}"),
+            Notice::Prepared { sequence } => {
+                log!(self info CONSENSUS: "Processed proposal with seq {sequence}");
             }
-            Notice::QuorumPrepared { sequence } if self.logs_sequence(*sequence) => {
-                say!(
-                    info,
-                    CONSENSUS,
-                    self,
-                    "Processed prepares for proposal with seq {sequence}"
-                );
+            Notice::QuorumPrepared { sequence } => {
+                log!(self info CONSENSUS: "Processed prepares for proposal with seq {sequence}");
             }
-            Notice::Decided { sequence } if self.logs_sequence(*sequence) => {
-                let own = self.own;
-                say!(
-                    info,
-                    CONSENSUS,
-                    self,
-                    "{own} processed commits for proposal with seq {sequence}"
-                );
-                say!(info, CONSENSUS, self, "Deciding on seq {sequence}");
-                let next = sequence.saturating_add(1);
-                say!(info, CONSENSUS, self, "Sequence: {sequence}-->{next}");
+            Notice::Decided { sequence } => {
+                log!(self info CONSENSUS: "{own} processed commits for proposal with seq {sequence}");
+                log!(self info CONSENSUS: "Deciding on seq {sequence}");
+                log!(self info CONSENSUS: "Sequence: {sequence}-->{}", sequence.saturating_add(1));
             }
             Notice::Delivering {
                 number,
                 transactions,
                 metadata_bytes,
                 signers,
-            } if self.sequence.is_none_or(|(_, is_logged)| is_logged) => say!(
-                info,
-                CHAIN,
-                self,
+            } => log!(self info CHAIN:
                 "Delivering proposal, writing block {number} with {transactions} transactions and metadata of total \
-                 size {metadata_bytes} with signatures from {} to the ledger, node id {}",
-                list(signers),
-                self.own
-            ),
+                 size {metadata_bytes} with signatures from [{}] to the ledger, node id {own}",
+                signers.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(" ")),
             Notice::BadProposal { from, reason } => {
-                say!(
-                    warn,
-                    CONSENSUS,
-                    self,
-                    "{} received bad proposal from {from}: {reason}",
-                    self.own
-                );
+                log!(self warn CONSENSUS: "{own} received bad proposal from {from}: {reason}");
             }
-            _ => {}
-        }
-    }
-
-    fn view(&self, notice: &Notice) {
-        match notice {
             Notice::ViewStarted {
                 view,
                 sequence,
@@ -188,202 +118,85 @@ impl Notices {
                 leads,
             } => {
                 let role = if *leads { "leader" } else { "follower" };
-                say!(
-                    info,
-                    CONSENSUS,
-                    self,
-                    "Changing to {role} role, current view: {view}, current leader: {leader}"
-                );
-                say_in!(
-                    "startView",
-                    info,
-                    CONSENSUS,
-                    self,
-                    "Starting view with number {view}, sequence {sequence}, and decisions {decisions}"
-                );
+                log!(self info CONSENSUS: "Changing to {role} role, current view: {view}, current leader: {leader}");
+                log!(self info CONSENSUS in "startView":
+                    "Starting view with number {view}, sequence {sequence}, and decisions {decisions}");
             }
             Notice::LeaderSilent { leader, timeout } => {
-                let timeout = go_duration(*timeout);
-                say!(
-                    warn,
-                    CONSENSUS,
-                    self,
-                    "Heartbeat timeout ({timeout}) from {leader} expired; it has sent nothing since"
-                );
-                say!(
-                    warn,
-                    CONSENSUS,
-                    self,
-                    "Heartbeat timeout expired, complaining about leader: {leader}"
-                );
+                let timeout = GoDuration::from_nanos(i64::try_from(timeout.as_nanos()).unwrap_or(i64::MAX));
+                log!(self warn CONSENSUS:
+                    "Heartbeat timeout ({timeout}) from {leader} expired; it has sent nothing since");
+                log!(self warn CONSENSUS: "Heartbeat timeout expired, complaining about leader: {leader}");
             }
-            Notice::ViewChangeStarted { last_view } => say!(
-                debug,
-                CONSENSUS,
-                self,
-                "Node {} started view change, last view is {last_view}",
-                self.own
-            ),
-            Notice::ViewChangeTimedOut { view } => say!(
-                debug,
-                CONSENSUS,
-                self,
-                "Node {} got a view change timeout, the current view is {view}",
-                self.own
-            ),
-            Notice::ViewChanged { view } => {
-                say!(debug, CONSENSUS, self, "ViewChanged, the new view is {view}");
+            Notice::ViewChangeStarted { last_view } => {
+                log!(self debug CONSENSUS: "Node {own} started view change, last view is {last_view}");
             }
+            Notice::ViewChangeTimedOut { view } => {
+                log!(self debug CONSENSUS: "Node {own} got a view change timeout, the current view is {view}");
+            }
+            Notice::ViewChanged { view } => log!(self debug CONSENSUS: "ViewChanged, the new view is {view}"),
             Notice::ViewLearned { view } => {
-                say!(
-                    debug,
-                    CONSENSUS,
-                    self,
-                    "Node {} was informed of a new view {view}",
-                    self.own
-                );
+                log!(self debug CONSENSUS: "Node {own} was informed of a new view {view}");
             }
-            _ => {}
-        }
-    }
-
-    fn requests(&self, notice: &Notice) {
-        match notice {
-            Notice::RequestsRemoved(requests) => self.removed(requests),
-            Notice::ForwardingLate { request, to } => say!(
-                info,
-                CONSENSUS,
-                self,
-                "Request {request} timeout expired, forwarding request to leader: {to}"
-            ),
-            Notice::RequestTimedOut { request, leader } => say!(
-                warn,
-                CONSENSUS,
-                self,
-                "Request {request} leader-forwarding timeout expired, complaining about leader: {leader}"
-            ),
+            Notice::RequestsRemoved(requests) => {
+                for request in requests {
+                    log!(self debug CONSENSUS in "deleteRequest": "Removed request {request} from request pool");
+                }
+            }
+            Notice::ForwardingLate { request, to } => log!(self info CONSENSUS:
+                "Request {request} timeout expired, forwarding request to leader: {to}"),
+            Notice::RequestTimedOut { request, leader } => log!(self warn CONSENSUS:
+                "Request {request} leader-forwarding timeout expired, complaining about leader: {leader}"),
             Notice::Dropped { count, reason } => {
-                say!(warn, CHAIN, self, "{count} submissions dropped: {reason}");
+                log!(self warn CHAIN: "{count} submissions dropped: {reason}");
             }
-            Notice::GivenUp { count, reason } => say!(
-                warn,
-                CHAIN,
-                self,
-                "Gave up on {count} accepted envelopes that are in no block known to this node: {reason}"
-            ),
-            Notice::TakenUp { waiting } => say!(
-                info,
-                CHAIN,
-                self,
-                "Resuming with {waiting} envelopes that were accepted before the last stop"
-            ),
-            _ => {}
-        }
-    }
-
-    fn removed(&self, requests: &[RequestInfo]) {
-        for request in requests {
-            say_in!(
-                "deleteRequest",
-                debug,
-                CONSENSUS,
-                self,
-                "Removed request {request} from request pool"
-            );
-        }
-    }
-
-    fn membership(&self, notice: &Notice) {
-        match notice {
-            Notice::SyncStarted => say!(debug, CHAIN, self, "BFT Sync initiated"),
-            Notice::SyncFinished { fetched, first, last } => say!(
-                info,
-                CHAIN,
-                self,
+            Notice::GivenUp { count, reason } => log!(self warn CHAIN:
+                "Gave up on {count} accepted envelopes that are in no block known to this node: {reason}"),
+            Notice::TakenUp { waiting } => log!(self info CHAIN:
+                "Resuming with {waiting} envelopes that were accepted before the last stop"),
+            Notice::SyncStarted => log!(self debug CHAIN: "BFT Sync initiated"),
+            Notice::SyncFinished { fetched, first, last } => log!(self info CHAIN:
                 "Finished synchronizing with cluster, fetched {fetched} blocks, starting from block [{first}], up until \
-                 and including block [{last}]"
-            ),
+                 and including block [{last}]"),
             Notice::Evicted { number } => {
-                say!(info, CONSENSUS, self, "Evicted in reconfiguration, shutting down");
-                say!(
-                    warn,
-                    CHAIN,
-                    self,
-                    "Block [{number}] has removed this node from the consenters"
-                );
+                log!(self info CONSENSUS: "Evicted in reconfiguration, shutting down");
+                log!(self warn CHAIN: "Block [{number}] has removed this node from the consenters");
             }
-            Notice::TypeChanged { number, kind } => say!(
-                info,
-                CHAIN,
-                self,
-                "Block [{number}] changes the consensus type to {kind}: this chain ends"
-            ),
+            Notice::TypeChanged { number, kind } => log!(self info CHAIN:
+                "Block [{number}] changes the consensus type to {kind}: this chain ends"),
             Notice::Refused { from, reason } => {
-                say!(
-                    debug,
-                    CONSENSUS,
-                    self,
-                    "Refused a message of consenter {from}: {reason}"
-                );
+                log!(self debug CONSENSUS: "Refused a message of consenter {from}: {reason}");
             }
-            Notice::Silent { until } => say!(
-                warn,
-                CHAIN,
-                self,
+            Notice::Silent { until } => log!(self warn CHAIN:
                 "This member has no usable log and may have forgotten votes: it votes again once the others have \
                  decided sequence {until} or changed the view. On an idle channel, send envelopes until then. If the others \
-                 have no quorum, see `orderer ledger accept-copy --help`"
-            ),
-            Notice::VotesAgain => say!(info, CHAIN, self, "This member votes again"),
-            _ => {}
+                 have no quorum, see `orderer ledger accept-copy --help`"),
+            Notice::VotesAgain => log!(self info CHAIN: "This member votes again"),
         }
     }
 
-    /// A consensus message of another member.
     pub(super) fn received(&self, from: ConsenterId, payload: &Bytes) {
-        say!(debug, CHAIN, self, "Message from {from}");
-        // Described only if the line is written.
-        say!(
-            debug,
-            CONSENSUS,
-            self,
-            "{} got message from {from}: {}",
-            self.own,
-            describe(payload)
-        );
+        log!(self debug CHAIN: "Message from {from}");
+        // `describe` runs only if the level is enabled.
+        log!(self debug CONSENSUS: "{} got message from {from}: {}", self.own, describe(payload));
     }
 
-    /// An envelope that another member forwarded.
     pub(super) fn received_request(&self, from: ConsenterId) {
-        say!(debug, CHAIN, self, "HandleRequest from {from}");
+        log!(self debug CHAIN: "HandleRequest from {from}");
     }
 
-    /// An envelope, forwarded or in a proposal, that the channel does not take.
+    /// Logs why a forwarded or proposed envelope is invalid.
     pub(super) fn invalid_entry(&self, reason: &str) {
-        say!(debug, VERIFIER, self, "{reason}");
+        log!(self debug VERIFIER: "{reason}");
     }
 
-    /// Envelopes that are saved at the end of the chain.
+    /// Logs that pending envelopes were saved at the end of the chain.
     pub(super) fn left(&self, waiting: usize, when: &str) {
-        say!(
-            warn,
-            CHAIN,
-            self,
-            "{waiting} accepted envelopes are not in a block yet: the node keeps them and orders them {when}"
-        );
+        log!(self warn CHAIN:
+            "{waiting} accepted envelopes are not in a block yet: the node keeps them and orders them {when}");
     }
 
     pub(super) fn stopped(&self) {
-        say!(info, CHAIN, self, "BFT chain stopped");
+        log!(self info CHAIN: "BFT chain stopped");
     }
-}
-
-fn go_duration(duration: Duration) -> GoDuration {
-    GoDuration::from_nanos(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX))
-}
-
-/// `[1 2 3]`
-fn list(ids: &[ConsenterId]) -> String {
-    let ids: Vec<_> = ids.iter().map(|id| id.0.to_string()).collect();
-    format!("[{}]", ids.join(" "))
 }

@@ -4,11 +4,14 @@
 //! from its node is silent until the others have decided what it may have voted for (`docs/spec/bft.md` §3.11). It stays a member.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::time::Duration;
 
 use configtx::Bundle;
-use configtx::consensus_metadata::{BFT, Consenters, consenters_of};
-use protos::block::{header_hash, is_config_block, last_config};
+use configtx::bft::BftOptionsError;
+use configtx::bundle::BundleError;
+use configtx::consensus_metadata::{BFT, ConsensusMetadataError, Consenters, consenters_of};
+use protos::block::{MetadataError, header_hash, is_config_block, last_config};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
@@ -16,16 +19,15 @@ use super::core::{Start, Tip};
 use super::ledger_only::{
     self, VoteHistory, is_marked_lost, is_truncated, kept, mark_incomplete, next_record,
 };
-use super::members::members;
 use super::options::BftConfig;
-use super::proposal::Decision;
+use super::proposal::{BadProposal, Decision};
 use super::request::{Request, RequestId};
 use crate::chain::Submission;
 use crate::consenter::HandleChainError;
 use crate::member::Member;
 use crate::requirements::HistoryWindow;
 use crate::support::{ConsenterSupport, read_block};
-use crate::wal::{EnvelopeState, LogState, LogWrite, SavedEnvelopes, Wal};
+use crate::wal::{EnvelopeState, LogError, LogState, LogWrite, SavedEnvelopes, Wal};
 
 /// How long what was taken in may take when the chain is halted and others can go on.
 const HALT_TIME_MAX: Duration = Duration::from_secs(2);
@@ -43,13 +45,11 @@ pub(super) fn open(
     log: &dyn Wal,
     seed: u64,
 ) -> Result<InitialState, HandleChainError> {
-    let unusable = |reason: String| HandleChainError::Unusable { reason };
-    let newest = newest_block(support).map_err(unusable)?;
-    let config = config_in_force(support).map_err(|error| unusable(error.to_string()))?;
+    let newest = newest_block(support)?;
+    let config = config_in_force(support)?;
     let id = config.own_id.ok_or(HandleChainError::NotMember)?;
-    let tip = tip_of(&newest, &config).map_err(unusable)?;
-    let found = log.load(support.channel_id());
-    let found = found.map_err(|error| unusable(error.to_string()))?;
+    let tip = tip_of(&newest, &config)?;
+    let found = log.load(support.channel_id()).map_err(OpenError::Log)?;
     let newest_blocks = newest_blocks(support);
     let kept = kept(&found);
     let has_lost_votes = config.members.len() > 1
@@ -68,9 +68,7 @@ pub(super) fn open(
         VoteHistory::Copy => true,
         VoteHistory::Nothing if config.members.len() == 1 => false,
         // Before its first block as a member it has signed none. If it has lost its blocks too, the core finds the signatures.
-        VoteHistory::Nothing => {
-            is_marked_lost(&found) || was_member_before(support, &newest).map_err(unusable)?
-        }
+        VoteHistory::Nothing => is_marked_lost(&found) || was_member_before(support, &newest)?,
     };
     let new_log = new_log(&found, &kept, id);
     let start = Start {
@@ -101,20 +99,19 @@ fn new_log(found: &LogState, kept: &VoteHistory, id: ConsenterId) -> Option<LogW
 }
 
 /// Whether this node was a member already when the newest block was decided.
-fn was_member_before(support: &dyn ConsenterSupport, newest: &Block) -> Result<bool, String> {
+fn was_member_before(support: &dyn ConsenterSupport, newest: &Block) -> Result<bool, OpenError> {
     if !is_config_block(newest) {
         return Ok(true);
     }
     let Some(before) = number_of(newest).0.checked_sub(1) else {
         return Ok(false);
     };
-    let before = read_block(support, BlockNumber(before))?;
-    let config = read_block(support, newest_config(&before)?)?;
-    let config = Bundle::from_block(&config).map_err(|error| error.to_string())?;
-    let place = match consenters_of(config.orderer()).map_err(|error| error.to_string())? {
+    let before = read(support, BlockNumber(before))?;
+    let config = Bundle::from_block(&read(support, newest_config(&before)?)?)?;
+    let place = match consenters_of(config.orderer())? {
         Consenters::Solo => None,
         Consenters::Raft(consenters) => support.own_place(&Member::from_raft_entries(&consenters)),
-        Consenters::Bft(_) => support.own_place(&members(&config)?),
+        Consenters::Bft(_) => support.own_place(&Member::listed(&config)),
     };
     Ok(place.is_some())
 }
@@ -190,50 +187,74 @@ fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Vec<Request>
     waiting.into_iter().map(|(_, request)| request).collect()
 }
 
-/// Why a BFT chain cannot work with the config in force.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum NoConfig {
+/// Why a BFT chain cannot use the ledger, the current config or the log.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OpenError {
     #[error("its consensus type is {0}")]
     OtherType(String),
-    #[error("{0}")]
-    Unusable(String),
+    #[error("the ledger is empty")]
+    EmptyLedger,
+    #[error(transparent)]
+    Read(Box<dyn Error + Send + Sync>),
+    #[error("block {0} has no header")]
+    NoHeader(BlockNumber),
+    #[error("block {0}: {1}")]
+    Decision(BlockNumber, #[source] BadProposal),
+    #[error("block {0}: {1}")]
+    LastConfig(BlockNumber, #[source] MetadataError),
+    #[error(transparent)]
+    Bundle(#[from] BundleError),
+    #[error(transparent)]
+    Consenters(#[from] ConsensusMetadataError),
+    #[error(transparent)]
+    Options(#[from] BftOptionsError),
+    #[error(transparent)]
+    Log(LogError),
+}
+
+impl From<OpenError> for HandleChainError {
+    fn from(error: OpenError) -> Self {
+        let reason = error.to_string();
+        Self::Unusable { reason }
+    }
 }
 
 /// The config in force, as the core needs it.
-pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<BftConfig, NoConfig> {
+pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<BftConfig, OpenError> {
     let bundle = support.config();
     let kind = &bundle.orderer().consensus_type.kind;
     if kind != BFT {
-        return Err(NoConfig::OtherType(kind.clone()));
+        return Err(OpenError::OtherType(kind.clone()));
     }
-    let last_config = newest_block(support).and_then(|block| newest_config(&block));
-    let last_config = last_config.map_err(NoConfig::Unusable)?;
-    let members = members(&bundle).map_err(NoConfig::Unusable)?;
+    let last_config = newest_config(&newest_block(support)?)?;
+    consenters_of(bundle.orderer())?; // fails if the config lists no consenters
+    let members = Member::listed(&bundle);
     let own = support.own_place(&members).map(|place| members[place].id);
-    let config = BftConfig::new(&bundle, last_config, members, own);
-    config.map_err(|error| NoConfig::Unusable(error.to_string()))
+    Ok(BftConfig::new(&bundle, last_config, members, own)?)
 }
 
 /// The ledger's tip; `config` is the one in force after it.
-pub(super) fn tip(support: &dyn ConsenterSupport, config: &BftConfig) -> Result<Tip, String> {
+pub(super) fn tip(support: &dyn ConsenterSupport, config: &BftConfig) -> Result<Tip, OpenError> {
     tip_of(&newest_block(support)?, config)
 }
 
-fn tip_of(newest: &Block, config: &BftConfig) -> Result<Tip, String> {
+fn tip_of(newest: &Block, config: &BftConfig) -> Result<Tip, OpenError> {
     let number = number_of(newest);
-    let header = newest.header.as_ref();
-    let header = header.ok_or_else(|| format!("block {number} has no header"))?;
+    let header = newest.header.as_ref().ok_or(OpenError::NoHeader(number))?;
     let decision = Decision::of_block(newest, config.sequence);
     Ok(Tip {
         number,
         hash: header_hash(header),
-        decision: decision.map_err(|error| format!("block {number}: {error}"))?,
+        decision: decision.map_err(|error| OpenError::Decision(number, error))?,
     })
 }
 
-fn newest_block(support: &dyn ConsenterSupport) -> Result<Block, String> {
-    let tip = support.height().tip().ok_or("the ledger is empty")?;
-    read_block(support, tip)
+fn newest_block(support: &dyn ConsenterSupport) -> Result<Block, OpenError> {
+    read(support, support.height().tip().ok_or(OpenError::EmptyLedger)?)
+}
+
+fn read(support: &dyn ConsenterSupport, number: BlockNumber) -> Result<Block, OpenError> {
+    read_block(support, number).map_err(|error| OpenError::Read(error.into()))
 }
 
 fn number_of(block: &Block) -> BlockNumber {
@@ -241,10 +262,10 @@ fn number_of(block: &Block) -> BlockNumber {
 }
 
 /// The block of the config that is in force after `block`.
-fn newest_config(block: &Block) -> Result<BlockNumber, String> {
+fn newest_config(block: &Block) -> Result<BlockNumber, OpenError> {
     let number = number_of(block);
     if is_config_block(block) {
         return Ok(number);
     }
-    last_config(block).map_err(|error| format!("block {number}: {error}"))
+    last_config(block).map_err(|error| OpenError::LastConfig(number, error))
 }

@@ -2,9 +2,10 @@
 //! here later than into a block is not, since it has done nothing wrong (`docs/spec/bft.md` §3.2).
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use super::request::RequestId;
+use crate::shell::lock;
 
 /// Programs read this text.
 pub(super) const ALREADY_PROCESSED: &str = "failed to submit request: request already processed";
@@ -23,7 +24,7 @@ struct RecentRequests {
 
 impl OrderedRequests {
     pub(super) fn add(&self, request: RequestId) {
-        let mut remembered = self.lock();
+        let mut remembered = lock(&self.0);
         if !remembered.known.insert(request) {
             return;
         }
@@ -36,12 +37,7 @@ impl OrderedRequests {
     }
 
     pub(super) fn contains(&self, request: &RequestId) -> bool {
-        self.lock().known.contains(request)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, RecentRequests> {
-        // It is whole between any two of its changes.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).known.contains(request)
     }
 }
 

@@ -14,6 +14,25 @@ use crate::bft::options::BftConfig;
 use crate::bft::proposal::{self, Decision};
 use crate::support::Keys;
 
+/// Why a block signature or signed view data is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SignatureError {
+    #[error("block signature is of consenter {0}")]
+    NotFromSender(u64),
+    #[error("signed parts of the block signature do not decode")]
+    Malformed,
+    #[error("block signature names another signer")]
+    SignerMismatch,
+    #[error("block signature is of another block")]
+    WrongBlock,
+    #[error("signer {0} is not a member")]
+    NotMember(ConsenterId),
+    #[error("signature of consenter {0} is not valid")]
+    Invalid(ConsenterId),
+    #[error("view data does not decode: {0}")]
+    ViewData(#[from] prost::DecodeError),
+}
+
 /// Signs the block that a proposal becomes. `nonce` must be new for each signature. None while the HSM fails.
 ///
 /// The proposal must have been checked: of another one the signature is worth nothing.
@@ -41,29 +60,25 @@ pub fn sign_block(
 }
 
 /// Checks the signature of a Commit, or of a last decision.
-///
-/// # Errors
-/// In words.
 pub fn check_block_signature(
     signature: &Signature,
     sender: ConsenterId,
     proposal: &Proposal,
     config: &BftConfig,
     keys: &dyn Keys,
-) -> Result<(), String> {
+) -> Result<(), SignatureError> {
     let signer = signature.signer;
     if signer != sender.0 {
-        return Err(format!("block signature is of consenter {signer}"));
+        return Err(SignatureError::NotFromSender(signer));
     }
-    let covered =
-        SignedMessage::read(&signature.msg).ok_or("signed parts of the block signature do not decode")?;
+    let covered = SignedMessage::read(&signature.msg).ok_or(SignatureError::Malformed)?;
     if covered.identifier() != Some(signer) {
-        return Err("block signature names another signer".to_owned());
+        return Err(SignatureError::SignerMismatch);
     }
     let is_of_proposal = covered.block_header == proposal.header
         && proposal::signed_value(proposal).is_ok_and(|value| value == covered.orderer_metadata);
     if !is_of_proposal {
-        return Err("block signature is of another block".to_owned());
+        return Err(SignatureError::WrongBlock);
     }
     check(sender, &covered.message(), &signature.value, config, keys)
 }
@@ -101,14 +116,11 @@ pub fn sign_view_data(data: &ViewData, own: ConsenterId, keys: &dyn Keys) -> Opt
 }
 
 /// Checks that view data is signed by the member that it names, and decodes it.
-///
-/// # Errors
-/// In words.
 pub fn check_view_data(
     signed: &SignedViewData,
     config: &BftConfig,
     keys: &dyn Keys,
-) -> Result<ViewData, String> {
+) -> Result<ViewData, SignatureError> {
     check(
         ConsenterId(signed.signer),
         &signed.raw_view_data,
@@ -120,9 +132,8 @@ pub fn check_view_data(
 }
 
 /// The same without the signature.
-pub(super) fn read_view_data(signed: &SignedViewData) -> Result<ViewData, String> {
-    let data = ViewData::decode(signed.raw_view_data.clone());
-    data.map_err(|error| format!("view data does not decode: {error}"))
+pub(super) fn read_view_data(signed: &SignedViewData) -> Result<ViewData, SignatureError> {
+    Ok(ViewData::decode(signed.raw_view_data.clone())?)
 }
 
 fn check(
@@ -131,13 +142,13 @@ fn check(
     signature: &[u8],
     config: &BftConfig,
     keys: &dyn Keys,
-) -> Result<(), String> {
+) -> Result<(), SignatureError> {
     let identity = config.member(signer).and_then(|member| member.identity.as_ref());
-    let identity = identity.ok_or_else(|| format!("signer {signer} is not a member"))?;
+    let identity = identity.ok_or(SignatureError::NotMember(signer))?;
     if keys.verify(identity, message, signature) {
         Ok(())
     } else {
-        Err(format!("signature of consenter {signer} is not valid"))
+        Err(SignatureError::Invalid(signer))
     }
 }
 

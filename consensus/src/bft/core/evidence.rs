@@ -6,20 +6,64 @@
 //! the entries that count, one per signer.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use protos::wire::smartbftprotos::{NewView, Proposal, SignedViewData, ViewData};
 use protos::{BlockNumber, ConsenterId, block};
 
 use super::in_flight::{InFlight, in_flight, sole_prepared};
 use crate::bft::options::BftConfig;
-use crate::bft::proposal::{self, Decision, ExpectedBlock, view_metadata};
-use crate::bft::signature::{check_view_data, distinct_valid, read_view_data};
+use crate::bft::proposal::{self, BadProposal, Decision, ExpectedBlock, view_metadata};
+use crate::bft::signature::{SignatureError, check_view_data, distinct_valid, read_view_data};
 use crate::support::Keys;
+
+/// Why view data, a `NewView` or its in-flight proposal is refused.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum EvidenceError {
+    #[error(transparent)]
+    Signature(#[from] SignatureError),
+    #[error(transparent)]
+    Proposal(#[from] BadProposal),
+    #[error("view data is signed by consenter {0}")]
+    NotFromSender(u64),
+    #[error("view data is for view {found}, not {expected}")]
+    WrongView { found: u64, expected: u64 },
+    #[error("view data has no last decision")]
+    NoDecision,
+    #[error("last decision in view data is of view {0}")]
+    DecisionView(u64),
+    #[error("last decision in view data is {found}, here it is {own}")]
+    DecisionSequence { found: u64, own: u64 },
+    #[error("last decision of consenter {0} is not the one here")]
+    DecisionMismatch(u64),
+    #[error("last decision of consenter {0} is not the parent of the last block")]
+    NotParent(u64),
+    #[error("last decision in view data is not signed by {0} members")]
+    Unproved(usize),
+    #[error("header of the own last decision does not decode")]
+    OwnHeader,
+    #[error("proposal in flight in view data has sequence {0}")]
+    InFlightSequence(u64),
+    #[error("the proposal in flight is of view {view}, expected a view in {expected:?}")]
+    InFlightView { view: u64, expected: Range<u64> },
+    #[error("the proposal in flight is not the one that was decided here")]
+    InFlightMismatch,
+    #[error("it reports several prepared proposals")]
+    SeveralPrepared,
+    #[error("it has no view data")]
+    Empty,
+    #[error("it has valid view data of {found} members, needs {quorum}: {source}")]
+    NoQuorum {
+        found: usize,
+        quorum: usize,
+        source: Box<Self>,
+    },
+}
 
 /// What a new leader does with the view data of a member.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ViewDataVerdict {
-    Refused(String),
+    Refused(EvidenceError),
     /// It counts for the quorum.
     Counts(ViewData),
     /// Its last decision is the next block here, with a quorum of valid signatures: deliver it, then judge again.
@@ -29,7 +73,7 @@ pub enum ViewDataVerdict {
 /// What a member does with a `NewView`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NewViewVerdict {
-    Refused(String),
+    Refused(EvidenceError),
     /// A member has decided more than the next block: fetch blocks.
     Sync,
     /// The next block here, as above: deliver it, then judge the whole message again.
@@ -49,12 +93,11 @@ pub fn judge_view_data(
     config: &BftConfig,
     keys: &dyn Keys,
 ) -> ViewDataVerdict {
-    let judged = if signed.signer == sender.0 {
-        Entry::read(signed, next_view, own).and_then(|entry| entry.judge_for_leader(own, config, keys))
-    } else {
-        Err(format!("view data is signed by consenter {}", signed.signer))
-    };
-    judged.unwrap_or_else(ViewDataVerdict::Refused)
+    if signed.signer != sender.0 {
+        return ViewDataVerdict::Refused(EvidenceError::NotFromSender(signed.signer));
+    }
+    let verdict = Entry::read(signed, next_view, own, config, keys).and_then(Entry::verify_for_leader);
+    verdict.unwrap_or_else(ViewDataVerdict::Refused)
 }
 
 /// The message must be from the leader of `next_view`. `own` is the last decision of this node.
@@ -67,34 +110,36 @@ pub fn judge_new_view(
 ) -> NewViewVerdict {
     let mut signers = BTreeSet::new();
     let mut valid = Vec::new();
-    let mut refusal = "it has no view data".to_owned();
+    let mut refusal = EvidenceError::Empty;
     for signed in &message.signed_view_data {
         if !signers.insert(signed.signer) {
             continue;
         }
-        let entry = Entry::read(signed, next_view, own);
-        match entry.and_then(|entry| entry.judge_for_member(own, config, keys)) {
+        match Entry::read(signed, next_view, own, config, keys).and_then(Entry::verify_for_member) {
             Ok(EntryVerdict::Counts(data)) => valid.push(data),
             Ok(EntryVerdict::Decides(verdict)) => return verdict,
-            Err(reason) => refusal = reason,
+            Err(error) => refusal = error,
         }
     }
     let (found, quorum) = (valid.len(), config.quorum());
     if found < quorum {
-        let reason = format!("it has valid view data of {found} members, needs {quorum}: {refusal}");
-        return NewViewVerdict::Refused(reason);
+        let source = Box::new(refusal);
+        return NewViewVerdict::Refused(EvidenceError::NoQuorum {
+            found,
+            quorum,
+            source,
+        });
     }
-    let refused = |reason: &str| NewViewVerdict::Refused(reason.to_owned());
     let (proposal, is_vouched) = match (in_flight(&valid, config.members.len()), sole_prepared(&valid)) {
         (InFlight::Nothing, _) => return NewViewVerdict::Start(InFlight::Nothing),
         (InFlight::Finish(proposal), _) => (proposal, true),
         (InFlight::Undecided, Some(proposal)) => (proposal.clone(), false),
-        (InFlight::Undecided, None) => return refused("it reports several prepared proposals"),
+        (InFlight::Undecided, None) => return NewViewVerdict::Refused(EvidenceError::SeveralPrepared),
     };
     if proposal == own.proposal {
         NewViewVerdict::Start(InFlight::Nothing)
     } else if view_metadata(&proposal).latest_sequence != next_sequence(own) {
-        refused("the proposal in flight is not the one that was decided here")
+        NewViewVerdict::Refused(EvidenceError::InFlightMismatch)
     } else if is_vouched {
         NewViewVerdict::Start(InFlight::Finish(proposal))
     } else {
@@ -102,21 +147,16 @@ pub fn judge_new_view(
     }
 }
 
-/// View data whose form is good, and its place against the last decision here.
+/// Well-formed view data, with the local state that it is verified against.
 struct Entry<'a> {
     signed: &'a SignedViewData,
     data: ViewData,
     last: Proposal,
-    place: RelativePosition,
-}
-
-/// Where a member's last decision is, seen from the own one.
-#[derive(Clone, Copy, PartialEq)]
-enum RelativePosition {
-    Behind,
-    Same,
-    Next,
-    Ahead,
+    /// The sequence of `last`.
+    sequence: u64,
+    own: &'a Decision,
+    config: &'a BftConfig,
+    keys: &'a dyn Keys,
 }
 
 enum EntryVerdict {
@@ -125,163 +165,115 @@ enum EntryVerdict {
 }
 
 impl<'a> Entry<'a> {
-    fn read(signed: &'a SignedViewData, next_view: u64, own: &Decision) -> Result<Self, String> {
+    fn read(
+        signed: &'a SignedViewData,
+        next_view: u64,
+        own: &'a Decision,
+        config: &'a BftConfig,
+        keys: &'a dyn Keys,
+    ) -> Result<Self, EvidenceError> {
         let data = read_view_data(signed)?;
-        if data.next_view != next_view {
-            return Err(format!(
-                "view data is for view {}, not {next_view}",
-                data.next_view
-            ));
+        let (found, expected) = (data.next_view, next_view);
+        if found != expected {
+            return Err(EvidenceError::WrongView { found, expected });
         }
-        let last = data
-            .last_decision
-            .clone()
-            .ok_or("view data has no last decision")?;
+        let last = data.last_decision.clone().ok_or(EvidenceError::NoDecision)?;
         let metadata = view_metadata(&last);
         if metadata.view_id >= next_view {
-            return Err(format!(
-                "last decision in view data is of view {}",
-                metadata.view_id
-            ));
+            return Err(EvidenceError::DecisionView(metadata.view_id));
         }
-        let (sequence, own) = (metadata.latest_sequence, own.sequence());
-        let place = match sequence.checked_sub(own) {
-            None => RelativePosition::Behind,
-            Some(0) => RelativePosition::Same,
-            Some(1) => RelativePosition::Next,
-            Some(_) => RelativePosition::Ahead,
-        };
         Ok(Self {
             signed,
             data,
             last,
-            place,
+            sequence: metadata.latest_sequence,
+            own,
+            config,
+            keys,
         })
     }
 
-    fn judge_for_leader(
-        self,
-        own: &Decision,
-        config: &BftConfig,
-        keys: &dyn Keys,
-    ) -> Result<ViewDataVerdict, String> {
-        match self.place {
-            RelativePosition::Behind | RelativePosition::Ahead => {
-                let sequence = view_metadata(&self.last).latest_sequence;
-                let own = own.sequence();
-                Err(format!(
-                    "last decision in view data is {sequence}, here it is {own}"
-                ))
+    fn verify_for_leader(self) -> Result<ViewDataVerdict, EvidenceError> {
+        let (found, own) = (self.sequence, self.own.sequence());
+        match found.checked_sub(own) {
+            Some(0) => {
+                self.check_in_flight()?;
+                self.same_decision().map(ViewDataVerdict::Counts)
             }
-            RelativePosition::Next => Ok(ViewDataVerdict::BringsDecision(
-                self.next_decision(own, config, keys)?,
-            )),
-            RelativePosition::Same => {
-                self.check_in_flight(own)?;
-                Ok(ViewDataVerdict::Counts(self.same_decision(own, config, keys)?))
-            }
+            Some(1) => self.next_decision().map(ViewDataVerdict::BringsDecision),
+            _ => Err(EvidenceError::DecisionSequence { found, own }),
         }
     }
 
-    fn judge_for_member(
-        self,
-        own: &Decision,
-        config: &BftConfig,
-        keys: &dyn Keys,
-    ) -> Result<EntryVerdict, String> {
-        Ok(match self.place {
-            RelativePosition::Ahead => EntryVerdict::Decides(NewViewVerdict::Sync),
-            RelativePosition::Next => {
-                let decision = self.next_decision(own, config, keys)?;
-                EntryVerdict::Decides(NewViewVerdict::BringsDecision(decision))
-            }
-            RelativePosition::Same => EntryVerdict::Counts(self.same_decision(own, config, keys)?),
-            RelativePosition::Behind => EntryVerdict::Counts(self.previous_decision(own, config, keys)?),
+    fn verify_for_member(self) -> Result<EntryVerdict, EvidenceError> {
+        Ok(match self.sequence.checked_sub(self.own.sequence()) {
+            None => EntryVerdict::Counts(self.previous_decision()?),
+            Some(0) => EntryVerdict::Counts(self.same_decision()?),
+            Some(1) => EntryVerdict::Decides(NewViewVerdict::BringsDecision(self.next_decision()?)),
+            Some(_) => EntryVerdict::Decides(NewViewVerdict::Sync),
         })
     }
 
-    /// What is in flight must be the proposal after the last decision.
-    fn check_in_flight(&self, own: &Decision) -> Result<(), String> {
-        let sequence = self.data.in_flight_proposal.as_ref();
-        let sequence = sequence.map(|proposal| view_metadata(proposal).latest_sequence);
-        match sequence {
-            Some(sequence) if sequence != next_sequence(own) => {
-                Err(format!("proposal in flight in view data has sequence {sequence}"))
-            }
+    /// The in-flight proposal must follow the last decision.
+    fn check_in_flight(&self) -> Result<(), EvidenceError> {
+        let proposal = self.data.in_flight_proposal.as_ref();
+        match proposal.map(|proposal| view_metadata(proposal).latest_sequence) {
+            Some(found) if found != next_sequence(self.own) => Err(EvidenceError::InFlightSequence(found)),
             _ => Ok(()),
         }
     }
 
-    fn same_decision(self, own: &Decision, config: &BftConfig, keys: &dyn Keys) -> Result<ViewData, String> {
-        check_view_data(self.signed, config, keys)?;
+    fn same_decision(self) -> Result<ViewData, EvidenceError> {
+        check_view_data(self.signed, self.config, self.keys)?;
         // Members may encode the payload of a genesis block differently. Its header identifies the chain.
-        let is_same_start = self.last.metadata.is_empty() && self.last.header == own.proposal.header;
-        if self.last == own.proposal || is_same_start {
+        let is_same_start = self.last.metadata.is_empty() && self.last.header == self.own.proposal.header;
+        if self.last == self.own.proposal || is_same_start {
             return Ok(self.data);
         }
-        let signer = self.signed.signer;
-        Err(format!("last decision of consenter {signer} is not the one here"))
+        Err(EvidenceError::DecisionMismatch(self.signed.signer))
     }
 
     /// A signer that left its view one block ago has not voted for the next block in any earlier view. Older decisions do not
-    /// count: only the parent's hash is at hand to show that they belong to this chain.
-    fn previous_decision(
-        self,
-        own: &Decision,
-        config: &BftConfig,
-        keys: &dyn Keys,
-    ) -> Result<ViewData, String> {
-        check_view_data(self.signed, config, keys)?;
-        let headers =
-            block::read_header_bytes(&self.last.header).zip(block::read_header_bytes(&own.proposal.header));
+    /// count: only the parent's hash is available to prove that a decision belongs to this chain.
+    fn previous_decision(self) -> Result<ViewData, EvidenceError> {
+        check_view_data(self.signed, self.config, self.keys)?;
+        let own = block::read_header_bytes(&self.own.proposal.header);
+        let headers = block::read_header_bytes(&self.last.header).zip(own);
         if headers.is_some_and(|(last, own)| own.previous_hash[..] == block::header_hash(&last)) {
             return Ok(self.data);
         }
-        let signer = self.signed.signer;
-        Err(format!(
-            "last decision of consenter {signer} is not the parent of the last block"
-        ))
+        Err(EvidenceError::NotParent(self.signed.signer))
     }
 
-    /// The last decision, if it is the next block here, and each of its signatures that of another member, a quorum
-    /// together.
-    fn next_decision(self, own: &Decision, config: &BftConfig, keys: &dyn Keys) -> Result<Decision, String> {
+    /// Returns the last decision if it is this node's next block, and its signatures are all valid, distinct and a quorum.
+    fn next_decision(self) -> Result<Decision, EvidenceError> {
+        let (config, keys) = (self.config, self.keys);
         let decision = Decision {
             proposal: self.last,
             signatures: self.data.last_decision_signatures,
         };
-        let expected =
-            next_block(&decision, own, config).ok_or("header of the own last decision does not decode")?;
-        proposal::check_block(&decision.proposal, &expected).map_err(|error| error.to_string())?;
+        let header = block::read_header_bytes(&self.own.proposal.header).ok_or(EvidenceError::OwnHeader)?;
+        let expected = ExpectedBlock {
+            number: BlockNumber(header.number).next(),
+            previous_hash: block::header_hash(&header),
+            last_config: config.last_config,
+            config_seq: config.sequence,
+            metadata: decision.metadata(), // proved by the signatures
+            count_max: usize::MAX,
+            bytes_max: usize::MAX,
+        };
+        proposal::check_block(&decision.proposal, &expected)?;
         let (signatures, quorum) = (decision.signatures.len(), config.quorum());
         let is_proved = (quorum..=config.members.len()).contains(&signatures)
             && distinct_valid(&decision, config, keys) == signatures;
-        if is_proved {
-            Ok(decision)
-        } else {
-            Err(format!(
-                "last decision in view data is not signed by {quorum} members"
-            ))
-        }
+        is_proved
+            .then_some(decision)
+            .ok_or(EvidenceError::Unproved(quorum))
     }
 }
 
 fn next_sequence(own: &Decision) -> u64 {
     own.sequence().saturating_add(1)
-}
-
-/// What the block after the own last one must agree with. Its view metadata is what the signatures prove.
-fn next_block(decision: &Decision, own: &Decision, config: &BftConfig) -> Option<ExpectedBlock> {
-    let header = block::read_header_bytes(&own.proposal.header)?;
-    Some(ExpectedBlock {
-        number: BlockNumber(header.number).next(),
-        previous_hash: block::header_hash(&header),
-        last_config: config.last_config,
-        config_seq: config.sequence,
-        metadata: decision.metadata(),
-        count_max: usize::MAX,
-        bytes_max: usize::MAX,
-    })
 }
 
 #[cfg(test)]

@@ -14,20 +14,20 @@ use crate::requirements::{HISTORY_BYTES, data_bytes};
 
 /// The requests of one block.
 #[derive(Clone, Debug)]
-pub(super) struct OrderedRequests {
+pub(super) struct BlockRequests {
     pub(super) number: BlockNumber,
     pub(super) ids: Vec<RequestId>,
     bytes: usize,
 }
 
-impl OrderedRequests {
-    pub(super) fn of(block: &Block) -> Self {
+impl BlockRequests {
+    pub(super) fn from_block(block: &Block) -> Self {
         let entries = block.data.as_ref().map_or(&[][..], |data| &data.data);
-        Self::known(block, RequestId::of_all(entries))
+        Self::new(block, RequestId::of_all(entries))
     }
 
     /// The same without hashing, where the requests in the block are known.
-    pub(super) fn known(block: &Block, ids: Vec<RequestId>) -> Self {
+    pub(super) fn new(block: &Block, ids: Vec<RequestId>) -> Self {
         Self {
             number: BlockNumber(block.header.as_ref().map_or(0, |header| header.number)),
             ids,
@@ -40,7 +40,7 @@ impl OrderedRequests {
 pub(super) struct RequestHistory {
     newest: BTreeMap<RequestId, BlockNumber>,
     /// Oldest first.
-    blocks: VecDeque<OrderedRequests>,
+    blocks: VecDeque<BlockRequests>,
     bytes: usize,
 }
 
@@ -50,7 +50,7 @@ impl RequestHistory {
         self.newest.get(id).copied()
     }
 
-    pub(super) fn add(&mut self, block: OrderedRequests) {
+    pub(super) fn add(&mut self, block: BlockRequests) {
         self.newest.extend(block.ids.iter().map(|id| (*id, block.number)));
         self.bytes += block.bytes;
         self.blocks.push_back(block);
@@ -79,12 +79,12 @@ impl RequestHistory {
 mod tests {
     use super::*;
 
-    fn block(number: u64, ids: &[u8], bytes: usize) -> OrderedRequests {
+    fn block(number: u64, ids: &[u8], bytes: usize) -> BlockRequests {
         let id = |byte: &u8| RequestId {
             client: [0; 32],
             id: [*byte; 32],
         };
-        OrderedRequests {
+        BlockRequests {
             number: BlockNumber(number),
             ids: ids.iter().map(id).collect(),
             bytes,

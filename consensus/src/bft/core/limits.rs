@@ -29,6 +29,20 @@ const COMMIT: u32 = 3;
 const VIEW_DATA: u32 = 5;
 const NEW_VIEW: u32 = 6;
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MessageError {
+    #[error(transparent)]
+    Decode(#[from] prost::DecodeError),
+    #[error("it has {bytes} bytes, at most {max} are allowed")]
+    TooLarge { bytes: usize, max: usize },
+    #[error("it has too many parts")]
+    TooManyFields,
+    #[error("it is of an unknown kind")]
+    UnknownKind,
+    #[error("it lacks a part, or has too many")]
+    Malformed,
+}
+
 /// What the members of a channel may send each other.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
@@ -48,20 +62,17 @@ impl Limits {
     }
 
     /// Reads a serialized `smartbftprotos.Message`.
-    ///
-    /// # Errors
-    /// It does not decode, or is larger than members need.
-    pub(super) fn read(&self, payload: &Bytes) -> Result<Content, String> {
-        let tag = first_field(payload).map_err(|error| error.to_string())?;
+    pub(super) fn read(&self, payload: &Bytes) -> Result<Content, MessageError> {
+        let tag = first_field(payload)?;
         let (bytes, max) = (payload.len(), self.bytes_max(tag));
         if bytes > max {
-            return Err(format!("it has {bytes} bytes, at most {max} are allowed"));
+            return Err(MessageError::TooLarge { bytes, max });
         }
         if !has_fields_up_to(1, payload.clone()) || !self.may_decode(inner(payload)) {
-            return Err("it has too many parts".to_owned());
+            return Err(MessageError::TooManyFields);
         }
-        let message = Message::decode(payload.clone()).map_err(|error| error.to_string())?;
-        let content = message.content.ok_or("it is of an unknown kind")?;
+        let message = Message::decode(payload.clone())?;
+        let content = message.content.ok_or(MessageError::UnknownKind)?;
         self.check(&content)?;
         Ok(content)
     }
@@ -90,7 +101,7 @@ impl Limits {
         }
     }
 
-    fn check(&self, content: &Content) -> Result<(), String> {
+    fn check(&self, content: &Content) -> Result<(), MessageError> {
         let is_good = match content {
             Content::PrePrepare(message) => message
                 .proposal
@@ -105,11 +116,7 @@ impl Limits {
             }
             _ => true,
         };
-        if is_good {
-            Ok(())
-        } else {
-            Err("it lacks a part, or has too many".to_owned())
-        }
+        is_good.then_some(()).ok_or(MessageError::Malformed)
     }
 
     /// Whether a message has no more fields than members need.

@@ -1,81 +1,253 @@
-//! What a member writes to its log before it sends messages that depend on it (`docs/spec/bft.md` §3.11).
+//! The write-ahead log. A record is durable before any message that depends on it is sent (`docs/spec/bft.md` §3.11).
 
-use super::{Action, BftCore, StepContext};
+use protos::ConsenterId;
+use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, ViewMetadata};
+
+use super::Action;
+use super::accepted::{AcceptedProposal, Lock};
+use super::step::{Snapshot, Step};
+use super::votes::Position;
+use crate::bft::ledger_only::mark_incomplete;
 use crate::bft::reach::LogReach;
 use crate::bft::records::Record;
+use crate::bft::signature::made_for;
 use crate::wal::{EntryKind, Identity, LogEntry, LogWrite};
 
-/// Log writes, by number.
-#[derive(Debug)]
+/// Writes are numbered from 1. Number 0 stands for the contents at startup.
+#[derive(Debug, Default)]
 pub(super) struct Log {
-    /// Index of the next entry.
     next_entry: u64,
     issued: u64,
     durable: u64,
-    /// Nothing on disk counts: the first record replaces it.
-    pub(super) is_new: bool,
-    pub(super) reach: LogReach,
-    /// The write that shows a later start that this member has forgotten nothing. Blocks are fetched after it, since without it
-    /// they would be evidence of forgotten votes.
-    pub(super) begun_by: u64,
+    /// The contents on disk are void, and the next record replaces them.
+    is_new: bool,
+    reach: LogReach,
+    /// The highest decided sequence that the log showed at startup.
+    decided_at_start: u64,
+    /// The write that initializes an empty log.
+    first_write: u64,
+    /// The write which records that the running view was left.
+    view_change_write: u64,
 }
 
 impl Log {
-    pub(super) fn new(next_entry: u64, is_new: bool, reach: LogReach) -> Self {
+    pub(super) fn new(next_entry: u64, is_new: bool, reach: LogReach, decided_at_start: u64) -> Self {
         Self {
             next_entry: next_entry.max(1),
-            issued: 0,
-            durable: 0,
             is_new: is_new || next_entry <= 1,
             reach,
-            begun_by: 0,
+            decided_at_start,
+            ..Self::default()
         }
     }
 
-    /// The writes through `number` are durable.
-    pub(super) fn note_durable(&mut self, number: u64) {
-        self.durable = self.durable.max(number);
+    pub(super) fn reach(&self) -> LogReach {
+        self.reach
     }
 
-    /// Whether the write of this number is durable. 0 stands for what was there at the start.
-    pub(super) fn is_durable(&self, number: u64) -> bool {
-        self.durable >= number
+    pub(super) fn decided_at_start(&self) -> u64 {
+        self.decided_at_start
     }
-}
 
-impl BftCore {
-    /// Asks for a write. Returns its number.
-    pub(super) fn write_log(&mut self, write: LogWrite, ctx: &mut StepContext<'_>) -> u64 {
-        self.log.issued += 1;
-        let number = self.log.issued;
+    pub(super) fn note_durable(&mut self, write: u64) {
+        self.durable = self.durable.max(write);
+    }
+
+    pub(super) fn is_durable(&self, write: u64) -> bool {
+        self.durable >= write
+    }
+
+    /// Blocks are fetched only after this: at the next start, blocks without a log would be evidence of forgotten votes.
+    pub(super) fn is_initialized(&self) -> bool {
+        self.is_durable(self.first_write)
+    }
+
+    pub(super) fn is_view_change_durable(&self) -> bool {
+        self.is_durable(self.view_change_write)
+    }
+
+    /// Returns the number of the write.
+    pub(super) fn write(&mut self, write: LogWrite, ctx: &mut Step<'_>) -> u64 {
+        self.issued += 1;
+        let number = self.issued;
         ctx.push(Action::Persist { number, write });
         number
     }
 
-    /// Appends records, which become durable together. `is_whole`: they say all that a restart needs, and the older ones
-    /// may go.
-    pub(super) fn record(&mut self, records: &[Record], is_whole: bool, ctx: &mut StepContext<'_>) -> u64 {
+    /// Appends records atomically. With `compacts`, they hold all that a restart needs, and older records are dropped.
+    pub(super) fn append(
+        &mut self,
+        state: Snapshot,
+        records: &[Record],
+        compacts: bool,
+        ctx: &mut Step<'_>,
+    ) -> u64 {
         for record in records {
-            self.log.reach.extend(record);
+            self.reach.extend(record);
         }
-        let first = self.log.next_entry;
+        let first = self.next_entry;
+        self.next_entry += records.len() as u64;
         let entries = (first..).zip(records).map(|(index, record)| LogEntry {
             index,
-            term: self.view.number,
+            term: state.running,
             kind: EntryKind::Normal,
             data: record.encode(),
         });
-        let entries: Vec<_> = entries.collect();
-        self.log.next_entry += entries.len() as u64;
-        let is_new = std::mem::take(&mut self.log.is_new);
-        let identity = Identity::new(self.own);
+        let is_new = std::mem::take(&mut self.is_new);
+        let identity = Identity::new(state.own);
         let write = LogWrite {
             identity: is_new.then_some(identity),
             resets: is_new,
-            entries,
-            compact_below: (is_whole && !is_new).then_some(first),
+            entries: entries.collect(),
+            compact_below: (compacts && !is_new).then_some(first),
             ..LogWrite::default()
         };
-        self.write_log(write, ctx)
+        self.write(write, ctx)
+    }
+
+    pub(super) fn initialize(&mut self, state: Snapshot, ctx: &mut Step<'_>) {
+        self.first_write = self.record_new_view(state, state.running, true, ctx);
+    }
+
+    /// A silent member writes nothing, so that its next start does not mistake the log for a complete one.
+    pub(super) fn record_new_view(
+        &mut self,
+        state: Snapshot,
+        view: u64,
+        compacts: bool,
+        ctx: &mut Step<'_>,
+    ) -> u64 {
+        if state.is_silent {
+            return 0;
+        }
+        self.append(state, &[self.new_view_record(state, view)], compacts, ctx)
+    }
+
+    /// Records that the views below `state.current` were left.
+    pub(super) fn record_view_change(&mut self, state: Snapshot, has_accepted: bool, ctx: &mut Step<'_>) {
+        self.view_change_write = if has_accepted {
+            self.append(state, &[view_change_record(state)], false, ctx)
+        } else {
+            self.rewrite(state, None, ctx)
+        };
+    }
+
+    /// Records that an earlier view is the running one again.
+    pub(super) fn record_fallback(
+        &mut self,
+        state: Snapshot,
+        accepted: Option<&AcceptedProposal>,
+        ctx: &mut Step<'_>,
+    ) {
+        if !state.is_silent {
+            self.view_change_write = self.rewrite(state, accepted, ctx);
+        }
+    }
+
+    /// Replaces the log of a member that is between views.
+    pub(super) fn rewrite(
+        &mut self,
+        state: Snapshot,
+        accepted: Option<&AcceptedProposal>,
+        ctx: &mut Step<'_>,
+    ) -> u64 {
+        let mut records = vec![self.new_view_record(state, state.running)];
+        records.extend(accepted.into_iter().flat_map(AcceptedProposal::records));
+        records.push(view_change_record(state));
+        self.append(state, &records, true, ctx)
+    }
+
+    pub(super) fn mark_incomplete(&mut self, own: ConsenterId, ctx: &mut Step<'_>) {
+        self.is_new = true;
+        self.write(mark_incomplete(own), ctx);
+    }
+
+    pub(super) fn new_view_record(&self, state: Snapshot, view: u64) -> Record {
+        Record::NewView(ViewMetadata {
+            view_id: view,
+            latest_sequence: state.decided.max(self.decided_at_start),
+            ..ViewMetadata::default()
+        })
+    }
+}
+
+fn view_change_record(state: Snapshot) -> Record {
+    let next_view = state.current.saturating_sub(1);
+    Record::ViewChange { next_view }
+}
+
+/// The state that the log restores at startup.
+#[derive(Debug, Default)]
+pub(super) struct Replay {
+    /// The last view known to have started for the sequence after the last block.
+    pub(super) running: u64,
+    /// The member must not vote in a lower view.
+    pub(super) current: u64,
+    /// The highest sequence known to be decided.
+    pub(super) decided: u64,
+    pub(super) accepted: Option<AcceptedProposal>,
+    last_block_sequence: u64,
+}
+
+impl Replay {
+    /// `last` is the metadata of the last block.
+    pub(super) fn new(records: Vec<Record>, last: &ViewMetadata) -> Self {
+        let mut replay = Self {
+            running: last.view_id,
+            current: last.view_id,
+            last_block_sequence: last.latest_sequence,
+            ..Self::default()
+        };
+        let mut earlier = None;
+        for record in records {
+            match record {
+                Record::Proposed { pre_prepare, prepare } if pre_prepare.proposal.is_none() => {
+                    earlier = Some(prepare);
+                }
+                Record::Proposed { pre_prepare, prepare } => {
+                    replay.accept(pre_prepare, &prepare, earlier.take());
+                }
+                Record::Commit(commit) => replay.lock(commit),
+                Record::NewView(started) => {
+                    replay.enter(started.view_id, started.latest_sequence);
+                    // The view started without the proposal, so it was not decided.
+                    replay.accepted.take_if(|one| one.at.view < started.view_id);
+                }
+                // The next view may not have started.
+                Record::ViewChange { next_view: left } => {
+                    replay.current = replay.current.max(left.saturating_add(1));
+                }
+            }
+        }
+        replay
+    }
+
+    fn enter(&mut self, view: u64, decided: u64) {
+        // If there is a later block, its view counts: see `ViewChanger::fall_back`.
+        if decided >= self.last_block_sequence {
+            self.running = self.running.max(view);
+        }
+        self.current = self.current.max(view);
+        self.decided = self.decided.max(decided);
+    }
+
+    fn accept(&mut self, message: PrePrepare, prepare: &Prepare, earlier: Option<Prepare>) {
+        self.enter(message.view, message.seq.saturating_sub(1));
+        let at = Position::new(message.view, message.seq);
+        self.accepted = message.proposal.map(|proposal| AcceptedProposal {
+            earlier,
+            ..AcceptedProposal::new(at, prepare.view, proposal)
+        });
+    }
+
+    fn lock(&mut self, commit: Commit) {
+        let accepted = self.accepted.as_mut();
+        if let Some(accepted) = accepted.filter(|accepted| accepted.digest == commit.digest) {
+            let signed_for = commit.signature.as_ref().and_then(made_for);
+            let view = signed_for.unwrap_or(commit.view);
+            // Version 0.1.0 logged no Prepare for the view that finishes a proposal.
+            accepted.for_view = accepted.for_view.max(view);
+            accepted.lock = Some(Lock::new(commit, view));
+        }
     }
 }

@@ -10,91 +10,82 @@
 //! CatchUp ──> Pulled, CaughtUp: blocks and views of the others
 //! ```
 //!
-//! | module | holds |
-//! |---|---|
-//! | [`event`] | input: events and initial state |
-//! | [`action`] | output: actions and notices |
-//! | `open` | startup, from the last block and the log |
-//! | `pool`, `intake` | requests until they are in a block; forwarding and their timeouts |
-//! | `history` | requests of the newest blocks |
-//! | `propose` | the leader: when a block is proposed |
-//! | `view`, `votes` | the normal case: from a proposal to a decision |
-//! | `repeat` | votes that are sent again |
-//! | `delivery` | decided blocks on their way into the ledger |
-//! | `log`, `promises` | records that are durable before messages are sent |
-//! | `monitor` | heartbeats: whether the leader is alive, and who is behind |
-//! | `view_change`, `new_view` | giving up a leader, and starting the next view |
-//! | `collected`, [`evidence`], [`in_flight`] | what members prove to each other on the way there |
-//! | `finish`, `lock` | the proposal that a new view finishes; locks on prepared proposals |
-//! | `sync` | blocks and views of the other members |
-//! | `config` | new members and options |
-//! | `silence` | a member that may have forgotten votes |
-//! | `receive`, `limits`, `send` | messages of and to other members |
-//! | `halt`, `status` | the end of the core; its status for operators |
+//! Each field of [`BftCore`] is a part with private state in its own module. A part can modify another part only through a
+//! `&mut` parameter. `BftCore` coordinates the parts in four files:
 //!
-//! Nothing that another member sends is trusted before it is checked, and every buffer is bounded by the number of members and
-//! by what the config allows.
+//! | module | coordinates |
+//! |---|---|
+//! | this one | startup, events, ticks, new blocks and configs |
+//! | `receive` | messages from other members |
+//! | `advance` | the protocol steps that an event has enabled |
+//! | `status` | read-only queries |
+//!
+//! Every message from another member is verified before it is trusted. Every buffer is bounded by the number of members and
+//! by the config.
 
 use std::time::Duration;
 
-use protos::ConsenterId;
-use protos::wire::smartbftprotos::ViewMetadata;
+use protos::BlockNumber;
+use protos::wire::common::Block;
 
+mod accepted;
 pub mod action;
-mod collected;
-mod config;
-mod delivery;
+mod advance;
+mod batcher;
 pub mod event;
 pub mod evidence;
-mod finish;
-mod halt;
+mod forwarder;
 mod history;
 pub mod in_flight;
-mod intake;
+mod ledger;
 mod limits;
-mod lock;
 mod log;
+mod membership;
 mod monitor;
 mod new_view;
 mod nonces;
-mod open;
 mod pool;
-mod promises;
-mod propose;
+mod queue;
 mod receive;
-mod repeat;
-mod send;
+mod round;
+mod shutdown;
 mod silence;
 mod status;
+mod step;
 mod sync;
 #[cfg(test)]
 mod tests;
-mod view;
+mod verifier;
 mod view_change;
 mod votes;
 
 pub use action::{Action, Notice};
 pub use event::{Event, Start, Tip};
+pub use status::ViewStatus;
 
 use crate::bft::options::BftConfig;
+use crate::bft::reach::LogReach;
+use crate::bft::request::Request;
+use crate::block_source::MAYBE_PRUNED;
+use crate::chain::Ended;
 use crate::meter::BftCounts;
 use crate::support::Keys;
-use crate::ticket::{Outcome, TicketId};
-use delivery::PendingBlock;
-use halt::RunState;
-use history::RequestHistory;
-use intake::Intake;
-use log::Log;
-use monitor::Monitor;
-use nonces::Nonces;
+use batcher::Batcher;
+use forwarder::Forwarder;
+use history::BlockRequests;
+use ledger::Ledger;
+use log::{Log, Replay};
+use membership::Membership;
+use monitor::{Monitor, send_heartbeat};
+use new_view::NewViewExchange;
 use pool::Pool;
-use propose::BatchState;
-use repeat::LastVotes;
+use round::Round;
+use shutdown::{RunState, Shutdown};
 use silence::Silence;
-use sync::SyncState;
-use view::{AcceptedProposal, View};
-use view_change::ViewChange;
-use votes::Votes;
+use step::Step;
+use sync::Synchronizer;
+use verifier::Verifier;
+use view_change::{Complaints, ViewChanger};
 
 /// Interval of [`Event::Tick`].
 pub const TICK: Duration = Duration::from_millis(250);
@@ -102,149 +93,340 @@ pub const TICK: Duration = Duration::from_millis(250);
 /// A member of one BFT channel.
 #[derive(Debug)]
 pub struct BftCore {
-    own: ConsenterId,
-    /// Ticks since the start.
-    now: u64,
-    config: BftConfig,
-    /// The newest durable block.
-    tip: Tip,
-    /// Its place in the protocol.
-    last: ViewMetadata,
-    writing: Option<PendingBlock>,
+    members: Membership,
+    ledger: Ledger,
     log: Log,
-    /// The highest decided sequence that the log showed at the start.
-    decided_by_log: u64,
-    nonces: Nonces,
     pool: Pool,
-    history: RequestHistory,
-    intake: Intake,
-    batching: BatchState,
-    view: View,
-    accepted: Option<AcceptedProposal>,
-    voted: Option<LastVotes>,
-    votes: Votes,
-    change: ViewChange,
+    forwarder: Forwarder,
+    batcher: Batcher,
+    verifier: Verifier,
+    round: Round,
+    views: ViewChanger,
+    new_view: NewViewExchange,
     monitor: Monitor,
-    sync: SyncState,
+    sync: Synchronizer,
     silence: Option<Silence>,
+    shutdown: Shutdown,
+    // These three carry the fields of `Step` from one step to the next.
+    now: u64,
     counts: BftCounts,
-    run: RunState,
-    halt_time: Duration,
-    /// Tick at which a graceful shutdown ends.
-    halt_at: Option<u64>,
-}
-
-/// The view that a member works in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ViewStatus {
-    pub view: u64,
-    /// The next sequence to decide.
-    pub sequence: u64,
-    /// Decisions in this view so far.
-    pub decisions: u64,
-    pub leader: ConsenterId,
-    /// It votes for no proposals, since it waits for the next view, or may have forgotten votes.
-    pub is_stopped: bool,
-}
-
-/// Keys of the config in force, and the actions of one step.
-struct StepContext<'a> {
-    keys: &'a dyn Keys,
-    actions: &'a mut Vec<Action>,
-}
-
-impl StepContext<'_> {
-    fn push(&mut self, action: Action) {
-        self.actions.push(action);
-    }
-
-    fn notice(&mut self, notice: Notice) {
-        self.push(Action::Notice(notice));
-    }
-
-    fn resolve(&mut self, tickets: Vec<TicketId>, outcome: Outcome) {
-        if !tickets.is_empty() {
-            self.push(Action::Resolve { tickets, outcome });
-        }
-    }
+    heartbeat_at: u64,
 }
 
 impl BftCore {
-    /// Handles an event and appends the resulting actions. `keys` are those of the config in force.
+    /// Opens a core from the last block and the log (`docs/spec/bft.md` §3.11), and returns its first actions.
+    pub fn open(start: Start, keys: &dyn Keys) -> (Self, Vec<Action>) {
+        let ledger = Ledger::new(start.tip);
+        let has_records = !start.records.is_empty();
+        let reach = LogReach::from_records(&start.records, ledger.last().latest_sequence.saturating_add(1));
+        let replay = Replay::new(start.records, ledger.last());
+        let mut core = Self {
+            members: Membership::new(start.config),
+            ledger,
+            log: Log::new(start.next_record, start.may_have_forgotten, reach, replay.decided),
+            pool: Pool::default(),
+            forwarder: Forwarder::default(),
+            batcher: Batcher::default(),
+            verifier: Verifier::default(),
+            round: Round::new(replay.accepted, start.seed),
+            views: ViewChanger::new(replay.running, replay.current),
+            new_view: NewViewExchange::default(),
+            monitor: Monitor::default(),
+            sync: Synchronizer::default(),
+            silence: start.may_have_forgotten.then(Silence::default),
+            shutdown: Shutdown::new(start.halt_time),
+            now: 0,
+            counts: BftCounts::default(),
+            heartbeat_at: 0,
+        };
+        for block in &start.newest_blocks {
+            core.pool.remember(BlockRequests::from_block(block));
+        }
+        let mut actions = Vec::new();
+        core.run(keys, &mut actions, |core, ctx| {
+            if core.members.is_evicted() {
+                core.shutdown.end(Ended::NotMember, ctx);
+            } else {
+                core.resume(has_records, start.waiting, ctx);
+            }
+        });
+        (core, actions)
+    }
+
+    /// Handles an event and appends the resulting actions. `keys` belong to the current config.
     pub fn step(&mut self, event: Event, keys: &dyn Keys, actions: &mut Vec<Action>) {
-        if self.run.is_active() {
-            let ctx = &mut StepContext { keys, actions };
-            self.take(event, ctx);
-            self.settle(ctx);
+        if self.shutdown.is_active() {
+            self.now += u64::from(matches!(event, Event::Tick));
+            self.run(keys, actions, |core, ctx| core.handle(event, ctx));
         }
     }
 
-    fn take(&mut self, event: Event, ctx: &mut StepContext<'_>) {
+    fn run(
+        &mut self,
+        keys: &dyn Keys,
+        actions: &mut Vec<Action>,
+        input: impl FnOnce(&mut Self, &mut Step<'_>),
+    ) {
+        let ctx = &mut Step {
+            keys,
+            actions,
+            now: self.now,
+            counts: self.counts,
+            heartbeat_at: self.heartbeat_at,
+        };
+        input(self, ctx);
+        self.advance(ctx);
+        (self.counts, self.heartbeat_at) = (ctx.counts, ctx.heartbeat_at);
+    }
+
+    fn resume(&mut self, has_records: bool, saved: Vec<Request>, ctx: &mut Step<'_>) {
+        let state = self.snapshot();
+        ctx.push(Action::SetPeers(self.members.peers()));
+        if !has_records {
+            self.log.initialize(state, ctx);
+        }
+        self.round.prune_decided(state.decided);
+        if self.members.config().syncs_on_start || state.lacks_blocks || state.is_silent || !saved.is_empty()
+        {
+            self.sync.schedule();
+        }
+        self.pool.restore(saved, &mut self.log, ctx);
+        if state.is_silent {
+            self.sync.request_states(&self.members, ctx);
+        }
+        if state.is_in_view() {
+            self.start_view(ctx);
+        }
+    }
+
+    fn handle(&mut self, event: Event, ctx: &mut Step<'_>) {
         match event {
             Event::Tick => self.tick(ctx),
-            Event::BatchTimerFired { token } => self.batch_timer_fired(token),
-            Event::Submitted { ticket, request } => self.submitted(ticket, request, ctx),
-            Event::Forwarded { from, request } => self.forwarded(from, request, ctx),
-            Event::Received { from, payload } => self.received(from, &payload, ctx),
+            Event::BatchTimerFired { token } => self.batcher.timer_fired(token),
+            Event::Submitted { ticket, request } => {
+                let id = request.id;
+                if self.pool.submit(ticket, request, &self.members, ctx) {
+                    self.forwarder.enqueue([id]);
+                }
+            }
+            Event::Forwarded { from, request } => self.receive_request(from, request, ctx),
+            Event::Received { from, payload } => self.receive(from, &payload, ctx),
             Event::Persisted { number } => self.log.note_durable(number),
-            Event::Judged { token, result } => self.judged(token, result, ctx),
-            Event::Written { number } => self.written(number, ctx),
-            Event::ConfigApplied { number, config } => self.config_applied(number, config, ctx),
-            Event::TypeChanged { number, kind } => self.type_changed(number, kind, ctx),
-            Event::WriteFailed(error) => self.fail(error, ctx),
-            Event::Pulled { block } => self.pulled(&block, ctx),
-            Event::CaughtUp { tip, config } => self.caught_up(tip, config, ctx),
-            Event::CaughtUpToOtherType => self.end(crate::chain::Ended::OtherType, ctx),
-            Event::Halt => self.halt(),
-            Event::AllSubmitted => self.run = RunState::Halting,
+            Event::Judged { token, result } => match (self.verifier.finish(token), result) {
+                (Some(proposal), Ok(requests)) => self.on_valid_proposal(proposal, requests, ctx),
+                (Some(proposal), Err(reason)) => self.on_invalid_proposal(&proposal, reason, ctx),
+                (None, _) => {}
+            },
+            Event::Written { number } => self.on_written(number, ctx),
+            Event::ConfigApplied { number, config } => {
+                self.on_written(number, ctx);
+                self.reconfigure(config, ctx);
+            }
+            Event::TypeChanged { number, kind } => {
+                self.on_written(number, ctx);
+                ctx.notice(Notice::TypeChanged { number, kind });
+                self.shutdown.end(Ended::OtherType, ctx);
+            }
+            Event::WriteFailed(error) => self.shutdown.fail(Action::Errored(error), ctx),
+            Event::Pulled { block } => self.on_fetched(&block, ctx),
+            Event::CaughtUp { tip, config } => self.on_synced(tip, config, ctx),
+            Event::CaughtUpToOtherType => self.shutdown.end(Ended::OtherType, ctx),
+            Event::Halt => self.shutdown.begin(self.members.config().members.len(), ctx.now),
+            Event::AllSubmitted => self.shutdown.drain(),
         }
     }
 
-    fn tick(&mut self, ctx: &mut StepContext<'_>) {
-        self.now += 1;
-        self.end_if_late(ctx);
-        if !self.run.is_active() {
+    fn tick(&mut self, ctx: &mut Step<'_>) {
+        self.shutdown.check_deadline(ctx);
+        if !self.shutdown.is_active() {
             return;
         }
-        self.tick_requests(ctx);
+        let state = self.snapshot();
+        self.forwarder.tick(state, &mut self.pool, &self.members, ctx);
         self.tick_silence(ctx);
         self.tick_view_change(ctx);
-        self.tick_states(ctx);
-        self.sync_if_behind();
-        self.resend_votes(ctx);
-        self.send_heartbeat(ctx);
-    }
-
-    /// Does all that can be done now.
-    fn settle(&mut self, ctx: &mut StepContext<'_>) {
-        while self.run.is_active() && self.advance(ctx) {}
-        if self.run.is_active() {
-            self.forward_requests(ctx);
-            self.end_if_finished(ctx);
+        let (state, members, config) = (self.snapshot(), &self.members, self.members.config());
+        self.sync
+            .tick(state, self.monitor.is_leader_late(config, ctx.now), members, ctx);
+        let is_idle = !self.ledger.is_writing() && !self.verifier.is_pending();
+        let is_stalled = is_idle
+            && self
+                .monitor
+                .is_stalled(state, self.round.votes(), config, ctx.now);
+        if self.monitor.take_lag_timeout(ctx.now) || is_stalled {
+            self.sync.schedule();
+        }
+        if !self.ledger.is_writing() && self.round.resend(state, members, ctx) {
+            self.sync.request_states(members, ctx); // the others may have continued without this member
+        }
+        // A leader that cannot order a request stops its heartbeats, so that it is replaced.
+        if !self.forwarder.has_overdue() {
+            send_heartbeat(state, members, ctx);
         }
     }
 
-    /// Does one thing. Returns false if there is nothing to do before the next event.
-    fn advance(&mut self, ctx: &mut StepContext<'_>) -> bool {
-        self.leave_view_if_asked(ctx)
-            || self.advance_view_change(ctx)
-            || self.advance_view(ctx)
-            || self.take_up_restored(ctx)
-            || self.propose(ctx)
-            || self.start_sync(ctx)
+    fn tick_silence(&mut self, ctx: &mut Step<'_>) {
+        let (state, Some(silence)) = (self.snapshot(), &mut self.silence) else {
+            return;
+        };
+        if self.round.votes().committed_from(state.sequence()) > self.members.config().faulty_max() {
+            self.sync.schedule();
+        }
+        if silence.tick(state, &self.members, &self.views, &mut self.sync, ctx) {
+            self.silence = None;
+            self.record_new_view(state.running, ctx);
+            ctx.notice(Notice::VotesAgain);
+        }
     }
 
-    /// Whether requests may be submitted: there is room in the pool, and more may follow.
-    pub fn accepts(&self) -> bool {
-        self.run == RunState::Running
-            && self.pool.has_room(self.own, &self.config)
-            && self.load().pending < self.config.pool_size as u64
-            && self.pool.has_ticket_room(&self.config)
+    fn tick_view_change(&mut self, ctx: &mut Step<'_>) {
+        let (state, members) = (self.snapshot(), &self.members);
+        if state.is_silent {
+            return;
+        }
+        let complaints = Complaints {
+            is_leader_timed_out: self.monitor.is_leader_timed_out(members.config(), ctx.now),
+            has_overdue_request: self.forwarder.has_overdue(),
+            is_handing_over: *self.shutdown.state() == RunState::HandingOver,
+        };
+        self.views.review_leader(state, complaints, members, ctx);
+        if self.views.resend_if_due(members, ctx) {
+            self.round.repeat_prepares(state, members, ctx);
+            self.new_view.resend_interval_passed();
+        }
+        if self.views.check_timeout(members, ctx) {
+            self.sync.schedule();
+        }
     }
-}
 
-/// Converts to ticks, rounded up. Sums of a few never overflow.
-fn ticks_of(time: Duration) -> u64 {
-    let ticks = time.as_nanos().div_ceil(TICK.as_nanos());
-    u32::try_from(ticks).unwrap_or(u32::MAX).max(1).into()
+    fn on_written(&mut self, number: BlockNumber, ctx: &mut Step<'_>) {
+        if let Some((tip, requests)) = self.ledger.finish_write(number) {
+            self.pool.remove_ordered(requests, ctx);
+            self.set_tip(tip, ctx);
+            self.views.note_decision();
+            self.enter_view_of_tip(ctx);
+        }
+    }
+
+    fn on_fetched(&mut self, block: &Block, ctx: &mut Step<'_>) {
+        let (requests, tip) = (BlockRequests::from_block(block), self.ledger.tip().number);
+        if requests.number <= tip {
+            return;
+        }
+        if self.sync.note_fetched(requests.number, tip) {
+            self.pool.give_up_all(MAYBE_PRUNED, ctx);
+        }
+        self.detect_lost_votes(block, ctx);
+        self.pool.remove_fetched(requests, ctx);
+    }
+
+    fn on_synced(&mut self, tip: Tip, config: BftConfig, ctx: &mut Step<'_>) {
+        let old_tip = self.ledger.tip().number;
+        self.sync.finish(old_tip, tip.number, ctx);
+        if tip.number > old_tip {
+            self.set_tip(tip, ctx);
+            self.views.clear_decision();
+        }
+        self.new_view.reverify();
+        self.reconfigure(config, ctx);
+        if self.shutdown.is_active() {
+            self.enter_view_of_tip(ctx);
+            self.sync.request_states_now(&self.members, ctx);
+        }
+    }
+
+    fn set_tip(&mut self, tip: Tip, ctx: &mut Step<'_>) {
+        self.ledger.set_tip(tip);
+        let last = self.ledger.last();
+        self.round.prune_decided(last.latest_sequence);
+        self.verifier.cancel();
+        self.new_view.reset();
+        self.monitor.note_block(ctx.now);
+        if last.view_id < self.views.running() && last.latest_sequence > self.log.decided_at_start() {
+            self.views.fall_back(last.view_id, ctx.now);
+            self.log
+                .record_fallback(self.snapshot(), self.round.accepted(), ctx);
+        }
+    }
+
+    /// A block of a later view proves that the view has started.
+    fn enter_view_of_tip(&mut self, ctx: &mut Step<'_>) {
+        let view = self.ledger.last().view_id;
+        if view > self.views.running() && view >= self.views.current() {
+            ctx.notice(Notice::ViewLearned { view });
+            self.enter_view(view, ctx);
+        }
+    }
+
+    /// Starts a silence if a block proves that the log lacks votes, as after a join with a new disk. Restarts the silence if the
+    /// block proves that its goal is too low.
+    fn detect_lost_votes(&mut self, block: &Block, ctx: &mut Step<'_>) {
+        let silence = self.silence.as_ref();
+        let reach = silence.map_or(Some(self.log.reach()), Silence::reach);
+        let (Some(reach), Some(own)) = (reach, self.members.config().member(self.members.own())) else {
+            return;
+        };
+        let is_lost = reach.lacks_vote_for(block, own, |signer, message, signature| {
+            ctx.keys.verify(signer, message, signature)
+        });
+        if is_lost && self.silence.replace(Silence::new(self.sync.finished())).is_none() {
+            self.round.forget_own_votes();
+            self.verifier.cancel();
+            self.log.mark_incomplete(own.id, ctx);
+        }
+    }
+
+    fn reconfigure(&mut self, config: BftConfig, ctx: &mut Step<'_>) {
+        if config == *self.members.config() {
+            return;
+        }
+        let restarts_view = self.members.reconfigure(config, ctx);
+        if self.members.is_evicted() {
+            let number = self.ledger.tip().number;
+            ctx.notice(Notice::Evicted { number });
+            return self.shutdown.end(Ended::NotMember, ctx);
+        }
+        self.round.retain_members(&self.members);
+        self.monitor.retain_members(&self.members);
+        self.sync.retain_members(&self.members);
+        self.views.retain_members(&self.members);
+        self.new_view.retain_members(&self.members);
+        self.pool.revalidate_all(&self.members, ctx);
+        self.new_view.reset();
+        if restarts_view {
+            ctx.counts.reconfigured += 1;
+            self.views.clear_decision();
+            self.start_view(ctx);
+        }
+    }
+
+    fn record_new_view(&mut self, view: u64, ctx: &mut Step<'_>) {
+        self.round.abandon_before(view);
+        let compacts = self.round.accepted().is_none();
+        self.log.record_new_view(self.snapshot(), view, compacts, ctx);
+    }
+
+    fn enter_view(&mut self, view: u64, ctx: &mut Step<'_>) {
+        self.views.enter(view);
+        self.verifier.cancel();
+        self.new_view.enter(view);
+        self.round.abandon_before(view);
+        self.round.prune_views(view);
+        self.start_view(ctx);
+    }
+
+    /// Resets the state that refers to the leader, which may have changed.
+    fn start_view(&mut self, ctx: &mut Step<'_>) {
+        let state = self.snapshot();
+        self.monitor.restart(ctx.now);
+        self.views.clear_resignation();
+        self.forwarder.restart(state.own, &mut self.pool, ctx.now);
+        ctx.notice(Notice::ViewStarted {
+            view: state.running,
+            sequence: state.sequence(),
+            decisions: self.ledger.next_metadata(state.running).decisions_in_view,
+            leader: state.leader,
+            leads: state.leads(),
+        });
+    }
 }

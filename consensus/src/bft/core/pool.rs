@@ -1,218 +1,286 @@
-//! `Pool`: requests that are in no block yet (`docs/spec/bft.md` §3.2).
-
-use std::collections::BTreeMap;
+//! The request pool: admission, deduplication and revalidation of requests until they are in a block (`docs/spec/bft.md` §3.2).
 
 use protos::ConsenterId;
+use protos::wire::smartbftprotos::Proposal;
 
+use super::Notice;
+use super::history::{BlockRequests, RequestHistory};
+use super::log::Log;
+use super::membership::Membership;
+use super::queue::{RequestQueue, TimedRequest};
+use super::step::Step;
 use crate::bft::options::BftConfig;
+use crate::bft::proposal::into_block;
 use crate::bft::request::{Request, RequestId};
-use crate::chain::SubmissionKind;
-use crate::ticket::TicketId;
-
-/// Bytes of waiting requests that each member may bring at least.
-const SHARE_BYTES_MIN: usize = 16 << 20;
-
-/// Position in order of arrival. Never reused.
-type Arrival = u64;
+use crate::chain::{Submission, SubmissionKind};
+use crate::support::RevalidateError;
+use crate::ticket::{TicketError, TicketId};
+use crate::wal::LogWrite;
 
 #[derive(Debug, Default)]
 pub(super) struct Pool {
-    pending: BTreeMap<Arrival, Pending>,
-    by_id: BTreeMap<RequestId, Arrival>,
-    next: Arrival,
-    bytes: usize,
-    /// What each member has brought, this one included. So none fills the pool for the others.
-    shares: BTreeMap<ConsenterId, Share>,
-    tickets: usize,
+    queue: RequestQueue,
+    history: RequestHistory,
+    /// Requests of the previous run. They are admitted after a sync, once `restore_write` is durable.
+    restored: Vec<Request>,
+    /// The log write that clears the saved requests, so that none is restored twice.
+    restore_write: u64,
+    /// Number of requests dropped because of config changes.
+    dropped: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
-struct Share {
-    count: usize,
-    bytes: usize,
-}
-
-#[derive(Debug)]
-pub(super) struct Pending {
-    pub(super) request: Request,
-    /// Those of this node's clients that wait for it.
-    pub(super) tickets: Vec<TicketId>,
-    /// The member whose client brought it.
-    pub(super) origin: ConsenterId,
-    /// Tick from which its timeouts count.
-    pub(super) since: u64,
-    /// Tick at which it was last forwarded to the present leader.
-    pub(super) forwarded_at: Option<u64>,
-    /// The leader did not order it in time, and the other members were given it.
-    pub(super) is_overdue: bool,
-}
-
-impl Pending {
-    fn size(&self) -> usize {
-        self.request.submission.envelope.size()
-    }
-
-    fn is_config(&self) -> bool {
-        self.request.submission.kind == SubmissionKind::Config
-    }
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RequestError {
+    #[error("the envelope has {bytes} bytes, the channel takes at most {max}")]
+    TooLarge { bytes: usize, max: usize },
+    #[error(transparent)]
+    Invalid(#[from] RevalidateError),
 }
 
 impl Pool {
-    pub(super) fn len(&self) -> usize {
-        self.pending.len()
+    pub(super) fn queue(&self) -> &RequestQueue {
+        &self.queue
     }
 
-    /// How many requests have come since the start.
-    pub(super) fn added(&self) -> u64 {
-        self.next
+    pub(super) fn timers(&mut self) -> impl Iterator<Item = TimedRequest<'_>> {
+        self.queue.timers()
     }
 
-    /// Count and bytes of this member's requests.
-    pub(super) fn share_of(&self, origin: ConsenterId) -> (usize, usize) {
-        self.shares
-            .get(&origin)
-            .map_or((0, 0), |share| (share.count, share.bytes))
+    pub(super) fn timer(&mut self, id: &RequestId) -> Option<TimedRequest<'_>> {
+        self.queue.timer(id)
     }
 
-    /// Whether `origin` may bring another request.
-    pub(super) fn has_room(&self, origin: ConsenterId, config: &BftConfig) -> bool {
-        let share = self.shares.get(&origin).copied().unwrap_or_default();
-        let bytes_max = SHARE_BYTES_MIN.max(config.batch_bytes_max.saturating_mul(2));
-        share.count < config.pool_size && share.bytes < bytes_max
+    pub(super) fn restored(&self) -> &[Request] {
+        &self.restored
     }
 
-    /// Whether another client of this node may wait. Several may wait for one request.
-    pub(super) fn has_ticket_room(&self, config: &BftConfig) -> bool {
-        self.tickets < config.pool_size
+    pub(super) fn dropped(&self) -> u64 {
+        self.dropped
     }
 
-    /// Whether requests of this member wait.
-    pub(super) fn has_any_of(&self, origin: ConsenterId) -> bool {
-        self.shares.get(&origin).is_some_and(|share| share.count > 0)
+    pub(super) fn knows(&self, id: &RequestId) -> bool {
+        self.queue.contains(id) || self.history.block_of(id).is_some()
     }
 
-    pub(super) fn contains(&self, id: &RequestId) -> bool {
-        self.by_id.contains_key(id)
-    }
-
-    /// Adds a request that is not there yet.
-    pub(super) fn add(&mut self, request: Request, origin: ConsenterId, now: u64) {
-        let pending = Pending {
-            request,
-            tickets: Vec::new(),
-            origin,
-            since: now,
-            forwarded_at: None,
-            is_overdue: false,
+    /// Adds a request of this node's client. Returns whether it is pending now.
+    pub(super) fn submit(
+        &mut self,
+        ticket: TicketId,
+        request: Request,
+        members: &Membership,
+        ctx: &mut Step<'_>,
+    ) -> bool {
+        let id = request.id;
+        let outcome = match self.history.block_of(&id) {
+            Some(number) => Ok(number),
+            None => match self.admit(request, members.own(), members, ctx) {
+                Ok(()) => {
+                    self.queue.add_ticket(&id, ticket);
+                    return true;
+                }
+                Err(error) => Err(TicketError::Dropped {
+                    reason: error.to_string(),
+                }),
+            },
         };
-        let share = self.shares.entry(origin).or_default();
-        share.count += 1;
-        share.bytes += pending.size();
-        self.bytes += pending.size();
-        self.by_id.insert(pending.request.id, self.next);
-        self.pending.insert(self.next, pending);
-        self.next += 1;
+        ctx.resolve(vec![ticket], outcome);
+        false
     }
 
-    /// Lets a client wait for a request that is there.
-    pub(super) fn wait_for(&mut self, id: &RequestId, ticket: TicketId) {
-        let place = self.by_id.get(id);
-        if let Some(pending) = place.and_then(|place| self.pending.get_mut(place)) {
-            pending.tickets.push(ticket);
-            self.tickets += 1;
+    /// Adds a forwarded request, and returns whether it did. A follower keeps it too, because it may be the next leader.
+    pub(super) fn add_forwarded(
+        &mut self,
+        from: ConsenterId,
+        request: Request,
+        members: &Membership,
+        ctx: &mut Step<'_>,
+    ) -> Result<bool, RequestError> {
+        if self.knows(&request.id) || !self.queue.has_capacity(from, members.config()) {
+            return Ok(false);
         }
+        self.admit(request, from, members, ctx).map(|()| true)
     }
 
-    /// A request that another member has brought now counts as one of this member's.
-    pub(super) fn adopt(&mut self, id: &RequestId, own: ConsenterId) {
-        let place = self.by_id.get(id);
-        let Some(pending) = place.and_then(|place| self.pending.get_mut(place)) else {
-            return;
-        };
-        let (from, size) = (std::mem::replace(&mut pending.origin, own), pending.size());
-        if let Some(share) = self.shares.get_mut(&from) {
-            share.count -= 1;
-            share.bytes -= size;
+    fn admit(
+        &mut self,
+        request: Request,
+        origin: ConsenterId,
+        members: &Membership,
+        ctx: &mut Step<'_>,
+    ) -> Result<(), RequestError> {
+        let id = request.id;
+        if !self.queue.contains(&id) {
+            ctx.counts.too_large += u64::from(check_size(&request, members.config()).is_err());
+            self.queue.add(check(request, members, ctx)?, origin, ctx.now);
         }
-        let share = self.shares.entry(own).or_default();
-        share.count += 1;
-        share.bytes += size;
-    }
-
-    pub(super) fn remove(&mut self, id: &RequestId) -> Option<Pending> {
-        let place = self.by_id.remove(id)?;
-        let pending = self.pending.remove(&place)?;
-        self.bytes -= pending.size();
-        self.tickets -= pending.tickets.len();
-        if let Some(share) = self.shares.get_mut(&pending.origin) {
-            share.count -= 1;
-            share.bytes -= pending.size();
+        if origin == members.own() {
+            self.queue.adopt(&id, origin);
         }
-        Some(pending)
+        Ok(())
     }
 
-    /// Replaces a request by its revalidated form.
-    pub(super) fn renew(&mut self, renewed: Request) {
-        let place = self.by_id.get(&renewed.id);
-        let Some(pending) = place.and_then(|place| self.pending.get_mut(place)) else {
-            return;
-        };
-        let before = pending.size();
-        pending.request = renewed;
-        let after = pending.size();
-        self.bytes = self.bytes - before + after;
-        if let Some(share) = self.shares.get_mut(&pending.origin) {
-            share.bytes = share.bytes - before + after;
+    /// Removes the requests of a new block, and resolves their tickets.
+    pub(super) fn remove_ordered(&mut self, block: BlockRequests, ctx: &mut Step<'_>) {
+        let (mut tickets, mut removed) = (Vec::new(), Vec::new());
+        for pending in block.ids.iter().filter_map(|id| self.queue.remove(id)) {
+            removed.push(pending.request.info());
+            tickets.extend(pending.tickets);
         }
-    }
-
-    /// Oldest first.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Pending> {
-        self.pending.values()
-    }
-
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Pending> {
-        self.pending.values_mut()
-    }
-
-    pub(super) fn get(&self, id: &RequestId) -> Option<&Pending> {
-        self.pending.get(self.by_id.get(id)?)
-    }
-
-    pub(super) fn get_mut(&mut self, id: &RequestId) -> Option<&mut Pending> {
-        self.pending.get_mut(self.by_id.get(id)?)
-    }
-
-    /// Starts the timeouts of all requests again: there is a new leader, which has none of them.
-    pub(super) fn restart_timeouts(&mut self, now: u64) {
-        for pending in self.iter_mut() {
-            pending.since = now;
-            pending.forwarded_at = None;
-            pending.is_overdue = false;
+        tickets.sort_unstable();
+        ctx.resolve(tickets, Ok(block.number));
+        if !removed.is_empty() {
+            ctx.notice(Notice::RequestsRemoved(removed));
         }
+        self.history.add(block);
     }
 
-    /// Whether a batch need not wait for more requests.
-    pub(super) fn fills_batch(&self, config: &BftConfig) -> bool {
-        self.len() >= config.batch_count_max || self.bytes >= config.batch_bytes_max
+    /// A fetched block may also contain requests of the previous run.
+    pub(super) fn remove_fetched(&mut self, block: BlockRequests, ctx: &mut Step<'_>) {
+        self.restored.retain(|request| !block.ids.contains(&request.id));
+        self.remove_ordered(block, ctx);
     }
 
-    /// The requests of the next block: the oldest ones within the limits, up to the first config request. That is alone in
-    /// its block.
-    pub(super) fn next_batch(&self, config: &BftConfig) -> Vec<&Request> {
-        let mut batch = Vec::new();
-        let mut bytes = 0;
-        for pending in self.iter() {
-            bytes += pending.size();
-            let is_alone = pending.is_config() && !batch.is_empty();
-            if is_alone || batch.len() >= config.batch_count_max || bytes > config.batch_bytes_max {
-                break;
-            }
-            batch.push(&pending.request);
-            if pending.is_config() {
-                break;
+    pub(super) fn revalidate_all(&mut self, members: &Membership, ctx: &mut Step<'_>) {
+        let requests: Vec<_> = self.queue.iter().map(|pending| pending.request.clone()).collect();
+        let mut invalid = Vec::new();
+        for request in requests {
+            let id = request.id;
+            match check(request, members, ctx) {
+                Ok(renewed) => self.queue.replace(&id, renewed),
+                Err(error) => invalid.push((id, error.to_string())),
             }
         }
-        batch
+        self.drop_invalid(invalid, ctx);
     }
+
+    /// Handles the rejection of this leader's own proposal: drops the requests that fail revalidation, or all if none does.
+    pub(super) fn drop_batch(
+        &mut self,
+        proposal: &Proposal,
+        reason: &str,
+        members: &Membership,
+        ctx: &mut Step<'_>,
+    ) {
+        let block = into_block(proposal, &[]);
+        let ids = block.map_or(Vec::new(), |block| BlockRequests::from_block(&block).ids);
+        let invalid = ids.iter().filter_map(|id| {
+            let submission = &self.queue.get(id)?.request.submission;
+            Some((*id, revalidate(submission, members, ctx).err()?.reason))
+        });
+        let mut invalid: Vec<_> = invalid.collect();
+        if invalid.is_empty() {
+            invalid = ids.into_iter().map(|id| (id, reason.to_owned())).collect();
+        }
+        self.drop_invalid(invalid, ctx);
+    }
+
+    fn drop_invalid(&mut self, invalid: Vec<(RequestId, String)>, ctx: &mut Step<'_>) {
+        let (count, Some((_, reason))) = (invalid.len(), invalid.first().cloned()) else {
+            return;
+        };
+        for (id, reason) in invalid {
+            if let Some(pending) = self.queue.remove(&id) {
+                ctx.resolve(pending.tickets, Err(TicketError::Dropped { reason }));
+            }
+        }
+        self.dropped += count as u64;
+        ctx.notice(Notice::Dropped { count, reason });
+    }
+
+    /// Removes requests whose outcome is unknown.
+    pub(super) fn give_up(&mut self, ids: &[RequestId], reason: &str, ctx: &mut Step<'_>) {
+        for pending in ids.iter().filter_map(|id| self.queue.remove(id)) {
+            let reason = reason.to_owned();
+            ctx.resolve(pending.tickets, Err(TicketError::Unknown { reason }));
+        }
+        if !ids.is_empty() {
+            let (count, reason) = (ids.len(), reason.to_owned());
+            ctx.notice(Notice::GivenUp { count, reason });
+        }
+    }
+
+    pub(super) fn give_up_all(&mut self, reason: &str, ctx: &mut Step<'_>) {
+        let restored = std::mem::take(&mut self.restored);
+        let requests = self.queue.iter().map(|pending| &pending.request).chain(&restored);
+        let ids: Vec<_> = requests.map(|request| request.id).collect();
+        self.give_up(&ids, reason, ctx);
+    }
+
+    pub(super) fn remember(&mut self, block: BlockRequests) {
+        self.history.add(block);
+    }
+
+    /// Takes over the saved requests of the previous run.
+    pub(super) fn restore(&mut self, requests: Vec<Request>, log: &mut Log, ctx: &mut Step<'_>) {
+        self.restored = requests;
+        if !self.restored.is_empty() {
+            let clear = LogWrite {
+                saved: Some(Box::default()),
+                ..LogWrite::default()
+            };
+            self.restore_write = log.write(clear, ctx);
+        }
+    }
+
+    /// Admits the restored requests, if any are ready, and returns the ids that are pending now.
+    pub(super) fn admit_restored(
+        &mut self,
+        members: &Membership,
+        log: &Log,
+        ctx: &mut Step<'_>,
+    ) -> Option<Vec<RequestId>> {
+        let waiting = self.restored.len();
+        if waiting == 0 || !log.is_durable(self.restore_write) {
+            return None;
+        }
+        ctx.notice(Notice::TakenUp { waiting });
+        let (mut admitted, mut invalid) = (Vec::new(), Vec::new());
+        for request in std::mem::take(&mut self.restored) {
+            let id = request.id;
+            if self.history.block_of(&id).is_none() {
+                match self.admit(request, members.own(), members, ctx) {
+                    Ok(()) => admitted.push(id),
+                    Err(error) => invalid.push((id, error.to_string())),
+                }
+            }
+        }
+        self.drop_invalid(invalid, ctx);
+        Some(admitted)
+    }
+}
+
+fn check_size(request: &Request, config: &BftConfig) -> Result<(), RequestError> {
+    let bytes = request.submission.envelope.size();
+    let max = config.request_bytes_max.min(config.batch_bytes_max);
+    if bytes > max {
+        return Err(RequestError::TooLarge { bytes, max });
+    }
+    Ok(())
+}
+
+/// Checks the size, and revalidates the request if the config has changed since its last validation.
+fn check(mut request: Request, members: &Membership, ctx: &Step<'_>) -> Result<Request, RequestError> {
+    check_size(&request, members.config())?;
+    if request.submission.config_seq != members.config().sequence {
+        request.submission = revalidate(&request.submission, members, ctx)?;
+        request.is_renewed = true;
+    }
+    Ok(request)
+}
+
+fn revalidate(
+    submission: &Submission,
+    members: &Membership,
+    ctx: &Step<'_>,
+) -> Result<Submission, RevalidateError> {
+    let envelope = &submission.envelope;
+    let checked = match submission.kind {
+        SubmissionKind::Normal => ctx.keys.revalidate_normal(envelope).map(|()| envelope.clone()),
+        SubmissionKind::Config => ctx.keys.revalidate_config(envelope, &members.summary(ctx.now)),
+    };
+    Ok(Submission {
+        envelope: checked?,
+        kind: submission.kind,
+        config_seq: members.config().sequence,
+    })
 }

@@ -1,114 +1,160 @@
-//! Messages of other members (`docs/spec/bft.md` §3.6). Only their sender is known; anything else may be wrong.
+//! Dispatches messages from other members (`docs/spec/bft.md` §3.6). Only the sender is authenticated.
 
 use bytes::Bytes;
 use protos::ConsenterId;
 use protos::wire::smartbftprotos::message::Content;
-use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare};
+use protos::wire::smartbftprotos::{SignedViewData, StateTransferResponse};
 
-use super::limits::Limits;
+use super::step::Step;
 use super::votes::Position;
-use super::{BftCore, StepContext};
-use crate::bft::signature::made_for;
+use super::{BftCore, Notice};
+use crate::bft::proposal::view_metadata;
+use crate::bft::request::Request;
 
 impl BftCore {
-    pub(super) fn received(&mut self, from: ConsenterId, payload: &Bytes, ctx: &mut StepContext<'_>) {
-        if from == self.own || self.config.member(from).is_none() {
+    pub(super) fn receive_request(&mut self, from: ConsenterId, request: Request, ctx: &mut Step<'_>) {
+        let id = request.id;
+        match self.pool.add_forwarded(from, request, &self.members, ctx) {
+            Ok(true) if from == self.members.own() => self.forwarder.enqueue([id]),
+            Ok(_) => {}
+            Err(error) => self.members.refuse(from, &error, ctx),
+        }
+    }
+
+    pub(super) fn receive(&mut self, from: ConsenterId, payload: &Bytes, ctx: &mut Step<'_>) {
+        if from == self.members.own() || !self.members.contains(from) {
             return;
         }
-        self.monitor.heard(from, self.now);
-        match self.limits().read(payload) {
-            Ok(content) => self.take_message(from, content, ctx),
-            Err(reason) => self.refuse(from, reason, ctx),
+        self.members.note_message(from, ctx.now);
+        match self.ledger.limits(self.members.config()).read(payload) {
+            Ok(content) => self.dispatch(from, content, ctx),
+            Err(error) => self.members.refuse(from, &error, ctx),
         }
     }
 
-    /// The size of the largest consensus message that members can send under the current config.
-    pub fn message_bytes_max(&self) -> usize {
-        self.limits().message_bytes_max()
-    }
-
-    pub(super) fn limits(&self) -> Limits {
-        Limits::new(&self.config, self.tip.decision.proposal.payload.len())
-    }
-
-    fn take_message(&mut self, from: ConsenterId, content: Content, ctx: &mut StepContext<'_>) {
-        if let Some(view) = view_of(&content)
-            && from == self.leader()
-        {
-            self.hear_leader(view, ctx);
+    fn dispatch(&mut self, from: ConsenterId, content: Content, ctx: &mut Step<'_>) {
+        let (state, config) = (self.snapshot(), self.members.config());
+        // The leader's vote or proposal serves as a heartbeat. In a later view, it suggests that the running view has ended.
+        match active_view(&content).filter(|_| from == state.leader) {
+            Some(view) if view == state.running => self.monitor.note_leader_alive(ctx.now),
+            Some(view) if view > state.current => self.sync.request_states(&self.members, ctx),
+            _ => {}
         }
         match content {
-            Content::PrePrepare(message) => self.receive_proposal(from, message),
-            Content::Prepare(vote) => self.receive_prepare(from, vote, ctx),
-            Content::Commit(vote) => self.receive_commit(from, vote, ctx),
-            Content::ViewChange(ask) => self.asked_for_view(from, ask.next_view, ctx),
-            Content::ViewData(signed) => self.view_data(from, signed, ctx),
-            Content::NewView(message) => self.new_view(from, message, ctx),
-            Content::HeartBeat(heartbeat) => self.heartbeat(from, heartbeat, ctx),
-            Content::HeartBeatResponse(response) => self.heartbeat_response(from, response.view, ctx),
+            Content::PrePrepare(message) => {
+                if from == config.leader(message.view) {
+                    let bytes_max = self.ledger.limits(config).proposal_bytes.saturating_mul(2);
+                    self.round.receive_proposal(state, message, bytes_max);
+                }
+            }
+            Content::Prepare(vote) => {
+                let (at, is_assist) = (Position::new(vote.view, vote.seq), vote.assist);
+                self.note_dissent(from, at, Some(&vote.digest));
+                if !self.round.receive_prepare(state, from, vote) && !is_assist {
+                    self.assist(from, at, ctx);
+                }
+            }
+            Content::Commit(vote) => {
+                let (at, is_assist) = (Position::new(vote.view, vote.seq), vote.assist);
+                if !self.round.receive_commit(state, from, vote) && !is_assist {
+                    self.assist(from, at, ctx);
+                }
+            }
+            Content::ViewChange(request) => {
+                let has_resigned = self.views.receive_request(state, from, request.next_view, ctx);
+                // Members that stop together start no view change, which they would have to finish after their restart.
+                if has_resigned && !self.shutdown.has_deadline() && !state.is_silent {
+                    self.views.accept_resignation(&self.members, ctx);
+                }
+            }
+            Content::ViewData(signed) => self.receive_view_data(from, signed, ctx),
+            Content::NewView(message) => {
+                if let Err(error) = self.new_view.receive_new_view(state, from, message, config) {
+                    self.members.refuse(from, &error, ctx);
+                }
+            }
+            Content::HeartBeat(heartbeat) => {
+                let (members, sync) = (&self.members, &mut self.sync);
+                self.monitor
+                    .receive_heartbeat(state, from, heartbeat, members, sync, ctx);
+            }
+            Content::HeartBeatResponse(response) => {
+                if self.monitor.receive_response(state, from, response.view, config) {
+                    self.sync.request_states(&self.members, ctx);
+                }
+            }
             Content::StateTransferRequest(_) => self.send_state(from, ctx),
-            Content::StateTransferResponse(response) => self.state_response(from, response, ctx),
+            Content::StateTransferResponse(response) => {
+                self.receive_state(from, Position::new(response.view_num, response.sequence), ctx);
+            }
         }
     }
 
-    /// A vote or proposal of the running view's leader shows that it is alive. One of a later view shows that this view is
-    /// over; one of an earlier view is merely late.
-    fn hear_leader(&mut self, view: u64, ctx: &mut StepContext<'_>) {
-        if view == self.view.number {
-            self.monitor.leader_is_alive(self.now);
-        } else if view > self.change.view {
-            self.ask_for_states(ctx);
+    fn note_dissent(&mut self, from: ConsenterId, at: Position, digest: Option<&str>) {
+        let (state, faulty_max) = (self.snapshot(), self.members.config().faulty_max());
+        if self.round.note_dissent(state, from, at, digest, faulty_max) {
+            self.new_view.resend();
         }
     }
 
-    /// Keeps the proposals of the leader of this view, and of the next one.
-    fn receive_proposal(&mut self, from: ConsenterId, mut message: PrePrepare) {
-        let at = position(message.view, message.seq);
-        let next = self.change.view;
-        let is_of_leader = from == self.config.leader(at.view);
-        let is_expected = at.view == next || at.view == next.saturating_add(1);
-        let is_accepted = self.accepted.as_ref().is_some_and(|accepted| accepted.at == at);
-        let is_new = at.sequence > self.last.latest_sequence && !is_accepted;
-        if is_of_leader && is_expected && is_new {
-            // Without leader rotation they mean nothing.
-            message.prev_commit_signatures.clear();
-            let bytes_max = self.limits().proposal_bytes.saturating_mul(2);
-            self.votes.add_proposal(message, bytes_max);
+    fn assist(&mut self, from: ConsenterId, at: Position, ctx: &mut Step<'_>) {
+        if self.members.may_assist(from, at, ctx.now) {
+            self.round.assist(self.snapshot(), from, at, ctx);
         }
     }
 
-    fn receive_prepare(&mut self, from: ConsenterId, vote: Prepare, ctx: &mut StepContext<'_>) {
-        let (at, is_answer) = (position(vote.view, vote.seq), vote.assist);
-        self.note_dissent(from, at, Some(&vote.digest));
-        let is_open = at.sequence > self.last.latest_sequence && at.view >= self.change.view;
-        let is_new = is_open && self.votes.add_prepare(from, vote);
-        if !is_new && !is_answer {
-            self.assist(from, at, ctx);
-        }
-    }
-
-    fn receive_commit(&mut self, from: ConsenterId, vote: Commit, ctx: &mut StepContext<'_>) {
-        let (at, is_answer) = (position(vote.view, vote.seq), vote.assist);
-        // Members of the reference do not say what it was made for.
-        let unsaid = if self.is_in_view() {
-            vote.view
-        } else {
-            self.change.view
+    fn receive_view_data(&mut self, from: ConsenterId, signed: SignedViewData, ctx: &mut Step<'_>) {
+        let (state, config) = (self.snapshot(), self.members.config());
+        let last = match self.new_view.receive_view_data(state, from, signed, config, ctx) {
+            Ok(Some(data)) => data
+                .last_decision
+                .map_or(0, |last| view_metadata(&last).latest_sequence),
+            Ok(None) => return,
+            Err(error) => return self.members.refuse(from, &error, ctx),
         };
-        let for_view = vote.signature.as_ref().and_then(made_for).unwrap_or(unsaid);
-        let is_new = at.sequence > self.last.latest_sequence && self.votes.add_commit(from, vote, for_view);
-        if !is_new && !is_answer {
-            self.assist(from, at, ctx);
+        // View data counts only with the same last decision as the leader's, so the lagging side must fetch blocks.
+        if last > state.sequence() {
+            self.sync.schedule();
+        } else if last < state.decided {
+            self.send_state(from, ctx);
+        }
+    }
+
+    fn send_state(&self, to: ConsenterId, ctx: &mut Step<'_>) {
+        let state = self.snapshot();
+        // The running view belongs to a later sequence than the one that this member could report.
+        if state.lacks_blocks {
+            return;
+        }
+        let (view_num, sequence) = (state.running, state.reported_sequence);
+        let response = StateTransferResponse { view_num, sequence };
+        ctx.send(to, Content::StateTransferResponse(response));
+        self.round.send_last_commit(state, to, ctx);
+    }
+
+    fn receive_state(&mut self, from: ConsenterId, reported: Position, ctx: &mut Step<'_>) {
+        let state = self.snapshot();
+        self.note_dissent(from, reported, None);
+        if let Some(silence) = &mut self.silence {
+            silence.receive_state(state, from, reported, &self.sync);
+        }
+        let config = self.members.config();
+        let attested = self.sync.receive_state(state, from, reported, config, ctx.now);
+        let later = attested.filter(|view| *view > state.running && *view >= state.current);
+        // A member must not enter a view for which it is finishing a proposal until that proposal is decided.
+        if let Some(view) = later.filter(|view| *view > state.current || !self.round.is_finishing(state)) {
+            ctx.notice(Notice::ViewLearned { view });
+            self.record_new_view(view, ctx);
+            self.enter_view(view, ctx);
+            self.sync.schedule(); // the others may have decided the sequence that they report
+        } else if !state.is_in_view() && reported.sequence > state.sequence() {
+            self.sync.schedule(); // a single member may have the last decided block
         }
     }
 }
 
-fn position(view: u64, sequence: u64) -> Position {
-    Position { view, sequence }
-}
-
-/// The view of a vote or proposal. Answers and repetitions have none: members send them also after they have left the view.
-fn view_of(content: &Content) -> Option<u64> {
+/// The view of a vote or proposal. Assists have none, because members also send them after they have left the view.
+fn active_view(content: &Content) -> Option<u64> {
     match content {
         Content::PrePrepare(message) => Some(message.view),
         Content::Prepare(vote) if !vote.assist => Some(vote.view),

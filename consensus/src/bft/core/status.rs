@@ -1,131 +1,199 @@
-//! Status of a member for operators.
+//! Read-only queries on the core.
 
-use super::view::Stage;
-use super::{BftCore, ViewStatus};
-use crate::chain::ClusterStatus;
+use protos::ConsenterId;
+
+use super::BftCore;
+use super::accepted::Phase;
+use super::shutdown::RunState;
+use super::step::Snapshot;
+use crate::bft::request::RequestId;
+use crate::chain::{ClusterStatus, Ended, Submission};
 use crate::consenter::Members;
 use crate::meter::{BftCounts, BftState, ChainLoad};
+use crate::wal::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes};
+
+/// The running view of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ViewStatus {
+    pub view: u64,
+    /// The next sequence to decide.
+    pub sequence: u64,
+    /// Decisions in this view so far.
+    pub decisions: u64,
+    pub leader: ConsenterId,
+    /// The member does not vote, because it waits for the next view or may have forgotten votes.
+    pub is_stopped: bool,
+}
 
 impl BftCore {
+    pub(super) fn snapshot(&self) -> Snapshot {
+        let decided = self.ledger.last().latest_sequence;
+        Snapshot {
+            own: self.members.own(),
+            running: self.views.running(),
+            current: self.views.current(),
+            decided,
+            reported_sequence: decided.saturating_add(u64::from(!self.views.has_decided())),
+            leader: self.members.config().leader(self.views.running()),
+            is_silent: self.silence.is_some(),
+            lacks_blocks: decided < self.log.decided_at_start(),
+        }
+    }
+
+    /// Whether a request may be submitted now.
+    pub fn accepts(&self) -> bool {
+        let (queue, config) = (self.pool.queue(), self.members.config());
+        *self.shutdown.state() == RunState::Running
+            && queue.has_capacity(self.members.own(), config)
+            && self.load().pending < config.pool_size as u64
+            && queue.has_ticket_capacity(config)
+    }
+
+    /// Whether a request is pending or in a recent block, so that forwarding it to this member has no effect.
+    pub fn knows(&self, id: &RequestId) -> bool {
+        self.pool.knows(id)
+    }
+
+    /// The size of the largest consensus message that members can send under the current config.
+    pub fn message_bytes_max(&self) -> usize {
+        self.ledger.limits(self.members.config()).message_bytes_max()
+    }
+
     pub fn status(&self) -> ClusterStatus {
-        let active = self.members().active;
+        let (state, Members { ids, active }) = (self.snapshot(), self.members());
         ClusterStatus {
-            id: self.own,
-            members: self.members().ids,
-            quorum: self.config.quorum(),
-            term: self.view.number,
-            leader: self.is_in_view().then(|| self.leader()),
-            answering: (!self.is_in_view()).then_some(active.len()),
+            id: state.own,
+            quorum: self.members.config().quorum(),
+            term: state.running,
+            leader: state.is_in_view().then_some(state.leader),
+            answering: (!state.is_in_view()).then_some(active.len()),
+            trouble: self.diagnose(active.len()),
+            members: ids,
             active,
-            trouble: self.trouble(),
         }
     }
 
-    /// Why this member cannot vote, or the channel does not order.
-    fn trouble(&self) -> Option<String> {
-        if self.silence.is_some() {
-            return Some(self.silence_advice());
+    /// Explains why this member cannot vote, or why the channel does not order.
+    fn diagnose(&self, active: usize) -> Option<String> {
+        let (state, config) = (self.snapshot(), self.members.config());
+        let (all, quorum) = (config.members.len(), config.quorum());
+        if state.is_silent {
+            return Some(silence_advice(all, quorum));
         }
-        if self.is_in_view() {
-            return self.lacks_quorum();
+        if !state.is_in_view() {
+            let (view, leader) = (state.current, self.next_leader());
+            return Some(format!(
+                "waiting for consenter {leader} to start view {view}, for which it needs {quorum} consenters"
+            ));
         }
-        let (view, leader) = (self.change.view, self.config.leader(self.change.view));
-        Some(format!(
-            "waiting for consenter {leader} to start view {view}, for which it needs {} consenters",
-            self.config.quorum()
-        ))
-    }
-
-    fn silence_advice(&self) -> String {
-        const CAUSE: &str = "this member has no complete log of its own and may have forgotten votes";
-        const VOUCH: &str = "stop this node, run `orderer ledger accept-copy`, and start it again";
-        let (members, quorum) = (self.config.members.len(), self.config.quorum());
-        if members == quorum {
-            return format!(
-                "{CAUSE}, and the channel has no quorum without it; next: if no member has or had more blocks, {VOUCH}"
-            );
-        }
-        format!(
-            "{CAUSE}: it votes again once the others have ordered more blocks, usually one or two; next: start members that \
-             are down, and on an idle channel send envelopes (ordain broadcast) until this message is gone. Do not stop or move \
-             another member before. If fewer than {quorum} members can vote, wait until all have the same height, then {VOUCH}"
-        )
-    }
-
-    fn lacks_quorum(&self) -> Option<String> {
-        let (members, quorum) = (self.members(), self.config.quorum());
-        let (active, all) = (members.active.len(), members.ids.len());
-        // Right after the start no member has been heard yet.
-        let is_known = self.now > self.activity_ticks();
+        // Right after the start, no member has been heard yet.
+        let is_known = self.now > self.members.activity_ticks();
         (is_known && active < quorum)
             .then(|| format!("{active} of {all} consenters answer, {quorum} are needed"))
     }
 
-    /// Member ids in the order of the config in force, and those known to be active.
+    /// Member ids in the order of the current config, and the members known to be active.
     pub fn members(&self) -> Members {
-        let ids: Vec<_> = self.config.members.iter().map(|member| member.id).collect();
-        let within = self.activity_ticks();
-        let is_active = |id| id == self.own || self.monitor.has_heard(id, self.now, within);
-        Members {
-            active: ids.iter().copied().filter(|id| is_active(*id)).collect(),
-            ids,
-        }
+        self.members.summary(self.now)
     }
 
     pub fn load(&self) -> ChainLoad {
-        let (pending, pending_bytes) = self.pool.share_of(self.own);
+        let own = self.pool.queue().share_of(self.members.own());
         ChainLoad {
             mailbox_bytes: 0,
-            pending: (pending + self.intake.restored.len()) as u64,
-            pending_bytes: pending_bytes as u64,
-            behind: u64::from(self.writing.is_some()),
+            pending: (own.count + self.pool.restored().len()) as u64,
+            pending_bytes: own.bytes as u64,
+            behind: u64::from(self.ledger.is_writing()),
         }
     }
 
     /// Accepted requests dropped since the start because of config changes.
     pub fn dropped(&self) -> u64 {
-        self.intake.dropped
+        self.pool.dropped()
     }
 
     pub fn state(&self) -> BftState {
-        let next = self.next_metadata();
+        let (state, view) = (self.snapshot(), self.view());
+        let accepted = self.round.accepted_at(state.position());
         BftState {
-            view: next.view_id,
-            leader: self.leader().0,
-            sequence: next.latest_sequence,
-            decisions: next.decisions_in_view,
-            phase: self.phase(),
-            committed_view: self.change.view,
-            asked_view: self.change.asked_view(),
-            proposed: self.view.proposed as u64,
-            waiting: self.pool.len() as u64,
+            view: view.view,
+            leader: view.leader.0,
+            sequence: view.sequence,
+            decisions: view.decisions,
+            phase: match accepted.map(|accepted| accepted.phase) {
+                _ if !state.is_in_view() => 3,
+                None => 0,
+                Some(Phase::LoggingProposal(_) | Phase::Preparing) => 1,
+                Some(Phase::LoggingCommit(_) | Phase::Committing) => 2,
+            },
+            committed_view: state.current,
+            asked_view: self.views.requested(),
+            proposed: self.round.batch_size() as u64,
+            waiting: self.pool.queue().len() as u64,
             counts: BftCounts {
-                requests: self.pool.added(),
+                requests: self.pool.queue().added(),
                 ..self.counts
             },
         }
     }
 
-    /// [`BftState::phase`]
-    fn phase(&self) -> u64 {
-        let accepted = self.accepted.as_ref();
-        let accepted = accepted.filter(|accepted| accepted.at == self.position());
-        match accepted.map(|accepted| accepted.stage) {
-            _ if !self.is_in_view() => 3,
-            None => 0,
-            Some(Stage::LoggingProposal(_) | Stage::Preparing) => 1,
-            Some(Stage::LoggingCommit(_) | Stage::Committing) => 2,
+    pub fn view(&self) -> ViewStatus {
+        let state = self.snapshot();
+        ViewStatus {
+            view: state.running,
+            sequence: state.sequence(),
+            decisions: self.ledger.next_metadata(state.running).decisions_in_view,
+            leader: state.leader,
+            is_stopped: !state.is_in_view() || state.is_silent,
         }
     }
 
-    pub fn view(&self) -> ViewStatus {
-        let next = self.next_metadata();
-        ViewStatus {
-            view: next.view_id,
-            sequence: next.latest_sequence,
-            decisions: next.decisions_in_view,
-            leader: self.leader(),
-            is_stopped: !self.is_in_view() || self.silence.is_some(),
-        }
+    /// The write after [`Action::End`](super::Action::End). It saves the accepted requests that are in no block, because their
+    /// clients have received SUCCESS. `rest` was accepted but never submitted to the core.
+    pub fn last_write(&self, rest: Vec<Submission>) -> Option<LogWrite> {
+        let RunState::Ended(Ended::Halted | Ended::NotMember | Ended::LostLog { .. }) = self.shutdown.state()
+        else {
+            return None; // the state of the ledger is unknown, or the log is not used again
+        };
+        // The driver waits for the block that is being written.
+        let (written, tip) = (self.ledger.writing_requests(), self.ledger.tip().number);
+        let pending = self.pool.queue().iter();
+        let own =
+            pending.filter(|one| one.origin == self.members.own() && !written.contains(&one.request.id));
+        let accepted = own.map(|one| &one.request).chain(self.pool.restored());
+        let accepted = accepted.map(|request| request.submission.clone());
+        let envelopes = accepted.chain(rest).map(|submission| SavedEnvelope {
+            envelope: submission.envelope,
+            kind: submission.kind,
+            config_seq: submission.config_seq,
+            number: None,
+            forwarded_at: Some(tip), // later blocks may contain it
+            state: EnvelopeState::Pending,
+        });
+        let saved = SavedEnvelopes {
+            term: self.views.running(),
+            seen: tip,
+            envelopes: envelopes.collect(),
+            ..SavedEnvelopes::default()
+        };
+        (saved.waiting() > 0).then(|| LogWrite {
+            saved: Some(Box::new(saved)),
+            ..LogWrite::default()
+        })
     }
+}
+
+fn silence_advice(members: usize, quorum: usize) -> String {
+    const CAUSE: &str = "this member has no complete log of its own and may have forgotten votes";
+    const VOUCH: &str = "stop this node, run `orderer ledger accept-copy`, and start it again";
+    if members == quorum {
+        return format!(
+            "{CAUSE}, and the channel has no quorum without it; next: if no member has or had more blocks, {VOUCH}"
+        );
+    }
+    format!(
+        "{CAUSE}: it votes again once the others have ordered more blocks, usually one or two; next: start members that \
+         are down, and on an idle channel send envelopes (ordain broadcast) until this message is gone. Do not stop or move \
+         another member before. If fewer than {quorum} members can vote, wait until all have the same height, then {VOUCH}"
+    )
 }

@@ -17,6 +17,12 @@ pub(super) struct Position {
     pub(super) sequence: u64,
 }
 
+impl Position {
+    pub(super) fn new(view: u64, sequence: u64) -> Self {
+        Self { view, sequence }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Votes {
     /// Each from the leader of its view.
@@ -40,24 +46,20 @@ trait Vote {
 
 impl Vote for PrePrepare {
     fn position(&self) -> Position {
-        position(self.view, self.seq)
+        Position::new(self.view, self.seq)
     }
 }
 
 impl Vote for Prepare {
     fn position(&self) -> Position {
-        position(self.view, self.seq)
+        Position::new(self.view, self.seq)
     }
 }
 
 impl Vote for CommitVote {
     fn position(&self) -> Position {
-        position(self.commit.view, self.commit.seq)
+        Position::new(self.commit.view, self.commit.seq)
     }
-}
-
-fn position(view: u64, sequence: u64) -> Position {
-    Position { view, sequence }
 }
 
 impl Votes {
@@ -111,7 +113,7 @@ impl Votes {
     ///
     /// Members of Fabric and of version 0.1.0 finish a proposal without a Prepare. Their Commit stands in for it.
     pub(super) fn prepared(&self, (at, for_view): (Position, u64), digest: &str) -> usize {
-        let voted_at = position(for_view, at.sequence);
+        let voted_at = Position::new(for_view, at.sequence);
         let is_prepare = |vote: &Prepare| vote.position() == voted_at && vote.digest == digest;
         let is_commit = |vote: &CommitVote| {
             at.view < for_view
@@ -119,17 +121,8 @@ impl Votes {
                 && vote.for_view == for_view
                 && vote.commit.digest == digest
         };
-        let prepared = self
-            .prepares
-            .iter()
-            .filter(|(_, votes)| votes.iter().any(is_prepare));
-        let committed = self
-            .commits
-            .iter()
-            .filter(|(_, votes)| votes.iter().any(is_commit));
-        let members: BTreeSet<_> = prepared
-            .map(|(from, _)| from)
-            .chain(committed.map(|(from, _)| from))
+        let members: BTreeSet<_> = voters(&self.prepares, is_prepare)
+            .chain(voters(&self.commits, is_commit))
             .collect();
         members.len()
     }
@@ -210,6 +203,15 @@ impl Votes {
         self.prepares.retain(|from, _| is_member(*from));
         self.commits.retain(|from, _| is_member(*from));
     }
+}
+
+/// The members that have sent a matching vote.
+fn voters<T>(
+    votes: &BTreeMap<ConsenterId, VecDeque<T>>,
+    matches: impl Fn(&T) -> bool,
+) -> impl Iterator<Item = ConsenterId> {
+    let matching = votes.iter().filter(move |(_, votes)| votes.iter().any(&matches));
+    matching.map(|(from, _)| *from)
 }
 
 fn payload_bytes(message: &PrePrepare) -> usize {

@@ -6,23 +6,37 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesOrdered, FuturesUnordered, StreamExt};
 use protos::ConsenterId;
 use protos::wire::smartbftprotos::Proposal;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinError, spawn_blocking};
 
 use crate::bft::core::Event;
-use crate::bft::proposal::{self, ExpectedBlock};
+use crate::bft::proposal::{self, BadProposal, ExpectedBlock};
 use crate::bft::request::{Request, RequestId};
-use crate::chain::{Submission, SubmissionKind};
+use crate::chain::SubmissionKind;
 use crate::consenter::Members;
-use crate::support::ConsenterSupport;
+use crate::support::{ConsenterSupport, RevalidateError};
 
 /// Most forwarded envelopes that are checked at once.
 const FORWARDED_MAX: usize = 256;
+
+/// Why a proposal or a forwarded envelope is rejected.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CheckError {
+    #[error(transparent)]
+    Proposal(#[from] BadProposal),
+    /// The error of [`ConsenterSupport::check_entries`].
+    #[error("{0}")]
+    Entry(String),
+    #[error(transparent)]
+    Intake(#[from] RevalidateError),
+    #[error(transparent)]
+    Task(#[from] JoinError),
+}
 
 pub(super) struct Checks {
     support: Arc<dyn ConsenterSupport>,
     proposals: FuturesUnordered<BoxFuture<'static, Event>>,
     /// In the order of their arrival.
-    forwarded: FuturesOrdered<BoxFuture<'static, Result<Event, String>>>,
+    forwarded: FuturesOrdered<BoxFuture<'static, Result<Event, CheckError>>>,
 }
 
 impl Checks {
@@ -36,6 +50,7 @@ impl Checks {
 
     pub(super) fn judge(&self, token: u64, proposal: Proposal, expected: ExpectedBlock, members: Members) {
         let result = judge(Arc::clone(&self.support), proposal, expected, members);
+        let result = result.map(|result| result.map_err(|error| error.to_string()));
         let event = result.map(move |result| Event::Judged { token, result });
         self.proposals.push(event.boxed());
     }
@@ -52,15 +67,22 @@ impl Checks {
         let checked = self.support.check_entries(vec![entry], members.clone());
         let support = Arc::clone(&self.support);
         let event = async move {
-            checked.await?;
-            check_at_intake(support, request.submission.clone(), members).await?;
+            checked.await.map_err(CheckError::Entry)?;
+            let envelope = request.submission.envelope.clone();
+            match request.submission.kind {
+                // Cheap: the creator's identity is cached by now, and the signature is not verified again.
+                SubmissionKind::Normal => support.revalidate_normal(&envelope)?,
+                SubmissionKind::Config => {
+                    spawn_blocking(move || support.revalidate_config(&envelope, &members)).await??;
+                }
+            }
             Ok(Event::Forwarded { from, request })
         };
         self.forwarded.push_back(event.boxed());
     }
 
     /// The next result; an error for a forwarded envelope that the channel does not take. Pending while nothing is checked.
-    pub(super) async fn next(&mut self) -> Result<Event, String> {
+    pub(super) async fn next(&mut self) -> Result<Event, CheckError> {
         tokio::select! {
             Some(judged) = self.proposals.next() => Ok(judged),
             Some(request) = self.forwarded.next() => request,
@@ -69,33 +91,15 @@ impl Checks {
     }
 }
 
-async fn check_at_intake(
-    support: Arc<dyn ConsenterSupport>,
-    submission: Submission,
-    members: Members,
-) -> Result<(), String> {
-    let envelope = submission.envelope;
-    let checked = match submission.kind {
-        // Cheap: the creator's identity is cached by now, and the signature is not verified again.
-        SubmissionKind::Normal => support.revalidate_normal(&envelope),
-        SubmissionKind::Config => {
-            let checked = spawn_blocking(move || support.revalidate_config(&envelope, &members)).await;
-            checked.map_err(|error| error.to_string())?.map(drop)
-        }
-    };
-    checked.map_err(|error| error.reason)
-}
-
 async fn judge(
     support: Arc<dyn ConsenterSupport>,
     proposal: Proposal,
     expected: ExpectedBlock,
     members: Members,
-) -> Result<Vec<RequestId>, String> {
-    let checked = spawn_blocking(move || proposal::check(&proposal, &expected)).await;
+) -> Result<Vec<RequestId>, CheckError> {
     // A panic would be our own bug, and no reason to vote.
-    let checked = checked.map_err(|error| error.to_string())?;
-    let checked = checked.map_err(|error| error.to_string())?;
-    support.check_entries(checked.entries, members).await?;
+    let checked = spawn_blocking(move || proposal::check(&proposal, &expected)).await??;
+    let entries = support.check_entries(checked.entries, members);
+    entries.await.map_err(CheckError::Entry)?;
     Ok(checked.requests)
 }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Driver;
 use crate::batch_timer::BatchTimer;
 use crate::bft::core::{Action, Event, Notice};
-use crate::bft::opening::{NoConfig, config_in_force};
+use crate::bft::opening::{OpenError, config_in_force};
 use crate::chain::ChainFailure;
 use crate::lifecycle::DriverExit;
 use crate::meter::BftStep;
@@ -56,9 +56,7 @@ impl Driver {
             Action::Resolve { tickets, outcome } => self.resolve(&tickets, &outcome),
             Action::Notice(notice) => self.notice(&notice),
             Action::Errored(error) => self.io.fail(ChainFailure::Write(error)),
-            Action::Broken { reason } => {
-                self.io.fail(ChainFailure::Broken { reason });
-            }
+            Action::Broken { reason } => self.io.fail(ChainFailure::Broken { reason }),
             Action::End(ended) => self.io.exit = Some(DriverExit::Ended(ended)),
         }
     }
@@ -130,10 +128,10 @@ impl Driver {
 fn config_applied(support: &dyn ConsenterSupport, number: BlockNumber) -> Event {
     match config_in_force(support) {
         Ok(config) => Event::ConfigApplied { number, config },
-        Err(NoConfig::OtherType(kind)) => Event::TypeChanged { number, kind },
-        Err(NoConfig::Unusable(reason)) => Event::WriteFailed(WriteError {
+        Err(OpenError::OtherType(kind)) => Event::TypeChanged { number, kind },
+        Err(error) => Event::WriteFailed(WriteError {
             number,
-            reason: format!("it is written, but a BFT chain cannot use its config: {reason}"),
+            reason: format!("it is written, but a BFT chain cannot use its config: {error}"),
         }),
     }
 }

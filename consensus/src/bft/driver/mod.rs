@@ -29,7 +29,7 @@ use protos::ConsenterId;
 use tokio::task::yield_now;
 use tokio::time::{Instant, Interval};
 
-use self::checks::Checks;
+use self::checks::{CheckError, Checks};
 use self::forwards::Forwards;
 use self::pull::Pull;
 use super::chain::BftProtocol;
@@ -141,18 +141,17 @@ impl Driver {
         }
     }
 
-    fn checked(&mut self, event: Result<Event, String>) {
+    fn checked(&mut self, event: Result<Event, CheckError>) {
         match event {
             Ok(event) => {
-                if let Event::Judged {
-                    result: Err(reason), ..
-                } = &event
+                if let Event::Judged { result, .. } = &event
+                    && let Err(reason) = result
                 {
                     self.notices.invalid_entry(reason);
                 }
                 self.step(event);
             }
-            Err(reason) => self.notices.invalid_entry(&reason),
+            Err(error) => self.notices.invalid_entry(&error.to_string()),
         }
     }
 

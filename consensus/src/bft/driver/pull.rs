@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::bft::core::Event;
-use crate::bft::opening::{NoConfig, config_in_force, tip};
+use crate::bft::opening::{OpenError, config_in_force, tip};
 use crate::block_source::{BlockSource, read_pulled};
 use crate::meter::BftStep;
 use crate::support::{ConsenterSupport, WriteError};
@@ -117,13 +117,13 @@ impl Pull {
 
     fn caught_up(&self) -> Event {
         let caught_up = config_in_force(&*self.support).and_then(|config| {
-            let tip = tip(&*self.support, &config).map_err(NoConfig::Unusable)?;
+            let tip = tip(&*self.support, &config)?;
             Ok(Event::CaughtUp { tip, config })
         });
         match caught_up {
             Ok(event) => event,
-            Err(NoConfig::OtherType(_)) => Event::CaughtUpToOtherType,
-            Err(NoConfig::Unusable(reason)) => self.failed(reason),
+            Err(OpenError::OtherType(_)) => Event::CaughtUpToOtherType,
+            Err(error) => self.failed(error.to_string()),
         }
     }
 

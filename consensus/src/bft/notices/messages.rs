@@ -20,26 +20,19 @@ pub(super) fn describe(payload: &Bytes) -> String {
     if !has_fields_up_to(1, payload.clone()) || !has_fields_up_to(PARTS_MAX, inner(payload)) {
         return "<too many parts>".to_owned();
     }
-    let Ok(Message {
-        content: Some(content),
-    }) = Message::decode(payload.clone())
-    else {
+    let Ok(Some(content)) = Message::decode(payload.clone()).map(|message| message.content) else {
         return "<unreadable>".to_owned();
     };
-    match content {
+    let vote =
+        |kind, view, seq, digest| format!("{kind}:{{view:{view} seq:{seq} digest:{:?}}}", short(digest));
+    match &content {
         Content::PrePrepare(message) => {
-            let bytes = message.proposal.map_or(0, |proposal| proposal.payload.len());
+            let bytes = message.proposal.as_ref().map_or(0, |one| one.payload.len());
             let (view, seq) = (message.view, message.seq);
             format!("<PrePrepare with view: {view}, seq: {seq}, payload of {bytes} bytes>")
         }
-        Content::Prepare(message) => {
-            let (view, seq, digest) = (message.view, message.seq, short(&message.digest));
-            format!("prepare:{{view:{view} seq:{seq} digest:{digest:?}}}")
-        }
-        Content::Commit(message) => {
-            let (view, seq, digest) = (message.view, message.seq, short(&message.digest));
-            format!("commit:{{view:{view} seq:{seq} digest:{digest:?}}}")
-        }
+        Content::Prepare(message) => vote("prepare", message.view, message.seq, &message.digest),
+        Content::Commit(message) => vote("commit", message.view, message.seq, &message.digest),
         Content::ViewChange(message) => format!("view_change:{{next_view:{}}}", message.next_view),
         Content::ViewData(message) => format!("view_data:{{signer:{}}}", message.signer),
         Content::NewView(message) => {

@@ -1,5 +1,7 @@
 //! Texts that scripts search for.
 
+use std::time::Duration;
+
 use prost::Message as _;
 use protos::BlockNumber;
 use protos::wire::common::HeaderType;
@@ -9,6 +11,7 @@ use protos::wire::smartbftprotos::{
 };
 
 use super::*;
+use crate::bft::request::RequestInfo;
 use crate::bft::testing::entry;
 use crate::testing::logged;
 

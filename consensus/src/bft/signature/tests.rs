@@ -8,7 +8,7 @@ fn a_block_signature_is_one_of_its_sender_over_this_block() {
     let other = decide(&genesis(), "b", &[]).proposal;
     let refusal = |signature: &Signature, sender| {
         let result = check_block_signature(signature, ConsenterId(sender), &proposal, &config, &TestKeys(1));
-        result.err().unwrap_or_default()
+        result.err().map(|error| error.to_string()).unwrap_or_default()
     };
     let good = sign(&proposal, 2);
     assert_eq!(refusal(&good, 2), "");

@@ -7,15 +7,12 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use protos::wire::smartbftprotos::{
-    Commit, NewView, PrePrepare, Prepare, Proposal, SignedViewData, StateTransferResponse, ViewChange,
-    ViewData,
-};
+use protos::wire::smartbftprotos::{Commit, NewView, Prepare, Proposal, SignedViewData, ViewData};
 
 use super::super::nonces::Nonces;
+use super::forging::{ask, commit, pre_prepare, proposal, state};
 use super::world::*;
-use crate::bft::proposal::ExpectedBlock;
-use crate::bft::signature::{made_for, read_view_data, sign_block, sign_view_data};
+use crate::bft::signature::{made_for, read_view_data, sign_view_data};
 use crate::bft::testing::TestKeys;
 
 const CHAOS_TICKS: u64 = 40 * SECOND;
@@ -150,7 +147,7 @@ impl Run {
             hidden: 0,
         };
         for id in self.correct.clone() {
-            let is_locked = self.world.core(id).own_view_data().in_flight_prepared;
+            let is_locked = self.world.own_view_data(id).in_flight_prepared;
             if is_targeted && is_locked && self.chance(75) {
                 faults.hidden |= 1 << id;
             }
@@ -198,12 +195,8 @@ impl Run {
     fn interfere(&mut self) {
         for from in self.byzantine.clone() {
             let to = self.some_correct();
-            let view = self.world.core(to).change.view;
-            let ask = ViewChange {
-                next_view: view + 1,
-                ..ViewChange::default()
-            };
-            self.world.forge(from, to, Content::ViewChange(ask));
+            let view = self.world.core(to).views.current();
+            self.world.forge(from, to, ask(view + 1));
             let leader = self.world.core(to).next_leader().0;
             let signed = self.invented_view_data(from, to);
             self.world.forge(from, leader, Content::ViewData(signed));
@@ -218,7 +211,7 @@ impl Run {
         }
         let leader = self.world.core(to).next_leader().0;
         if self.byzantine.contains(&leader) && self.chance(40) {
-            let message = if self.world.core(to).is_in_view() {
+            let message = if self.world.core(to).snapshot().is_in_view() {
                 self.pre_prepare(to)
             } else {
                 self.new_view(to)
@@ -230,9 +223,11 @@ impl Run {
         for from in self.byzantine.clone() {
             let core = self.world.core(to);
             let mut messages = Vec::new();
-            if let Some(accepted) = &core.accepted {
+            if let Some(accepted) = core.round.accepted() {
                 messages.extend(prepares.then(|| Content::Prepare(accepted.prepare())));
-                messages.extend(commits.then(|| commit(accepted, from)));
+                messages.extend(
+                    commits.then(|| Content::Commit(commit(&accepted.proposal, from, accepted.for_view))),
+                );
             }
             if lies {
                 messages.extend(dissent(core));
@@ -244,18 +239,13 @@ impl Run {
     }
 
     fn pre_prepare(&mut self, to: u64) -> Content {
-        let at = self.world.core(to).position();
-        Content::PrePrepare(PrePrepare {
-            view: at.view,
-            seq: at.sequence,
-            proposal: Some(self.invented_proposal(to, at.view)),
-            prev_commit_signatures: Vec::new(),
-        })
+        let view = self.world.core(to).views.running();
+        Content::PrePrepare(pre_prepare(&self.invented_proposal(to, view)))
     }
 
     /// A random quorum of real and invented view data.
     fn new_view(&mut self, to: u64) -> Content {
-        let view = self.world.core(to).change.view;
+        let view = self.world.core(to).views.current();
         let mut entries = self.view_data.get(&view).cloned().unwrap_or_default();
         entries.sort_by_cached_key(|signed| (FAULTS.get().hides(signed.signer), self.random.number()));
         for from in self.byzantine.clone() {
@@ -271,7 +261,7 @@ impl Run {
 
     /// View data of `from` that fits the view and the last block of member `like`.
     fn invented_view_data(&mut self, from: u64, like: u64) -> SignedViewData {
-        let own = self.world.core(like).own_view_data();
+        let own = self.world.own_view_data(like);
         let in_flight_proposal = match self.index(4) {
             0 => None,
             1 => {
@@ -280,7 +270,7 @@ impl Run {
             }
             _ => {
                 let other = self.some_correct();
-                self.world.core(other).own_view_data().in_flight_proposal
+                self.world.own_view_data(other).in_flight_proposal
             }
         };
         let data = ViewData {
@@ -294,15 +284,8 @@ impl Run {
     /// One of three proposals for the next sequence of member `like`. The last one has a request twice, and is invalid.
     fn invented_proposal(&mut self, like: u64, view: u64) -> Proposal {
         let names: &[&str] = [&["a"][..], &["b"], &["c", "c"]][self.index(3)];
-        let entries = names
-            .iter()
-            .map(|name| request(name).submission.envelope.into_entry());
-        let core = self.world.core(like);
-        let expected = ExpectedBlock {
-            metadata: core.metadata_in(view),
-            ..core.expected()
-        };
-        build(&expected, entries.collect())
+        let requests = names.iter().copied().map(request).collect();
+        proposal(&self.world, like, view, requests)
     }
 
     /// Collects the messages of the correct members, and checks their signatures for a fork.
@@ -337,31 +320,16 @@ impl Run {
     }
 }
 
-fn commit(accepted: &AcceptedProposal, from: u64) -> Content {
-    let nonce = configtx::bft::nonce(accepted.for_view, 0);
-    Content::Commit(Commit {
-        view: accepted.at.view,
-        seq: accepted.at.sequence,
-        digest: accepted.digest.clone(),
-        signature: sign_block(&accepted.proposal, ConsenterId(from), nonce, &TestKeys(from)),
-        assist: false,
-    })
-}
-
 /// Claims that would release the lock of this member, if enough members made them.
 fn dissent(core: &BftCore) -> [Content; 2] {
-    let (view, sequence) = (core.change.view + 1, core.sequence());
+    let (view, sequence) = (core.views.current() + 1, core.view().sequence);
     let prepare = Prepare {
         view,
         seq: sequence,
         digest: "0".repeat(64),
         assist: true,
     };
-    let state = StateTransferResponse {
-        view_num: view,
-        sequence,
-    };
-    [Content::Prepare(prepare), Content::StateTransferResponse(state)]
+    [Content::Prepare(prepare), state(view, sequence)]
 }
 
 fn run_seeds(seeds: std::ops::Range<u64>) {

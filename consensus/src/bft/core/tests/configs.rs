@@ -1,5 +1,6 @@
 //! Members that are added and removed, and other consensus types before and after.
 
+use super::forging::ask;
 use super::world::*;
 
 #[test]
@@ -18,9 +19,7 @@ fn a_removed_member_ends_and_the_others_go_on() {
 
 #[test]
 fn removed_member_cannot_vote_in_new_view() {
-    use protos::wire::smartbftprotos::{
-        Commit, NewView, PrePrepare, Prepare, Proposal, ViewChange, ViewData,
-    };
+    use protos::wire::smartbftprotos::{Commit, NewView, PrePrepare, Prepare, Proposal, ViewData};
 
     use crate::bft::signature::sign_view_data;
     use crate::bft::testing::{TestKeys, sign};
@@ -46,11 +45,7 @@ fn removed_member_cannot_vote_in_new_view() {
 
     world.ticks(5 * SECOND);
     for to in [3, 4] {
-        let ask = ViewChange {
-            next_view: 1,
-            ..ViewChange::default()
-        };
-        world.forge(2, to, Content::ViewChange(ask));
+        world.forge(2, to, ask(1));
     }
     world.run();
     let of_4 = world.node(4).sent.iter().find_map(|sent| match sent {

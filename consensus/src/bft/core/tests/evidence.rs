@@ -1,23 +1,10 @@
 //! Evidence that is outdated or invented. Messages of the Byzantine member are forged.
 
 use protos::wire::common::BlockHeader;
-use protos::wire::smartbftprotos::{
-    NewView, Proposal, SignedViewData, StateTransferResponse, ViewChange, ViewData,
-};
+use protos::wire::smartbftprotos::{NewView, Proposal, SignedViewData, ViewData};
 
 use super::forging::*;
 use super::world::*;
-
-fn ask(next_view: u64) -> Content {
-    Content::ViewChange(ViewChange {
-        next_view,
-        ..ViewChange::default()
-    })
-}
-
-fn state(view_num: u64, sequence: u64) -> Content {
-    Content::StateTransferResponse(StateTransferResponse { view_num, sequence })
-}
 
 fn last_view_data(world: &World, id: u64) -> SignedViewData {
     let signed = world.nodes[&id].sent.iter().rev().find_map(|sent| match sent {
@@ -35,7 +22,7 @@ fn send(world: &mut World, from: u64, receivers: &[u64], content: &Content) {
 }
 
 fn accepted_by(world: &World, id: u64) -> Proposal {
-    world.core(id).accepted.as_ref().unwrap().proposal.clone()
+    world.core(id).round.accepted().unwrap().proposal.clone()
 }
 
 /// The Byzantine leader of `view` proposes another block, and votes for it.
@@ -185,7 +172,7 @@ fn member_that_lost_blocks_releases_no_lock() {
     world.crash(1);
     world.node(1).blocks.truncate(1);
     world.start(1);
-    assert!(world.core(1).lacks_blocks());
+    assert!(world.core(1).snapshot().lacks_blocks);
     world.cut.clear();
     world.loses = |_, _, _| false;
     world.ticks(2 * SECOND);
@@ -208,7 +195,7 @@ fn view_data_replaced_during_validation_does_not_stop_leader() {
     let invented = view_data(&world, 2, 1, 4, Some(&invalid));
     send(&mut world, 2, &[1], &Content::ViewData(invented));
     world.ticks(2 * SECOND);
-    assert!(world.core(1).judges_are_busy());
+    assert!(world.core(1).verifier.is_busy());
 
     let replaced = view_data(&world, 2, 1, 4, None);
     send(&mut world, 2, &[1], &Content::ViewData(replaced));

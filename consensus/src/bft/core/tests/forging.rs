@@ -1,6 +1,8 @@
 //! Messages and log records that tests make in a member's name.
 
-use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Proposal, SignedViewData, ViewData};
+use protos::wire::smartbftprotos::{
+    Commit, PrePrepare, Prepare, Proposal, SignedViewData, StateTransferResponse, ViewChange, ViewData,
+};
 
 use super::world::*;
 use crate::bft::proposal::{ExpectedBlock, view_metadata};
@@ -8,10 +10,21 @@ use crate::bft::signature::{sign_block, sign_view_data};
 use crate::bft::testing::TestKeys;
 use crate::wal::{EntryKind, LogEntry};
 
+pub(super) fn ask(next_view: u64) -> Content {
+    Content::ViewChange(ViewChange {
+        next_view,
+        ..ViewChange::default()
+    })
+}
+
+pub(super) fn state(view_num: u64, sequence: u64) -> Content {
+    Content::StateTransferResponse(StateTransferResponse { view_num, sequence })
+}
+
 /// A proposal for the next block of member `id`.
 pub(super) fn proposal(world: &World, id: u64, view: u64, requests: Vec<Request>) -> Proposal {
     let expected = ExpectedBlock {
-        metadata: world.core(id).metadata_in(view),
+        metadata: world.core(id).ledger.next_metadata(view),
         ..world.core(id).expected()
     };
     let entries = requests
@@ -62,7 +75,7 @@ pub(super) fn view_data(
         next_view,
         in_flight_proposal: prepared.cloned(),
         in_flight_prepared: prepared.is_some(),
-        ..world.core(like).own_view_data()
+        ..world.own_view_data(like)
     };
     sign_view_data(&data, ConsenterId(signer), &TestKeys(signer)).unwrap()
 }

@@ -73,12 +73,12 @@ fn started_view_releases_an_older_lock_after_restarts() {
     restart_with(&mut world, 1, locked(&old, 1, 0), 7);
     restart_with(&mut world, 2, locked(&new, 2, 3), 7);
     // Member 3 prepared the new proposal too, but started view 5 after that and so forgot it.
-    let started = world.core(3).view_started(5);
+    let started = world.core(3).log.new_view_record(world.core(3).snapshot(), 5);
     restart_with(&mut world, 3, vec![started], 7);
     // It leaves a view, which rewrites its log, before anybody hears of view 5.
     world.loses = |_, _, content| matches!(content, Content::StateTransferResponse(_));
     world.ticks(25 * SECOND);
-    assert_eq!(world.core(3).change.view, 8);
+    assert_eq!(world.core(3).views.current(), 8);
     world.crash(3);
     world.start(3);
     world.loses = |_, _, _| false;
@@ -126,9 +126,9 @@ fn one_dissenter_does_not_release_a_lock() {
     }
     world.forge(2, 1, Content::Prepare(prepare(&own, 1)));
     world.forge(3, 1, Content::Prepare(prepare(&other, 0)));
-    assert!(world.core(1).own_view_data().in_flight_prepared);
+    assert!(world.own_view_data(1).in_flight_prepared);
     world.forge(3, 1, Content::Prepare(prepare(&other, 2)));
-    assert!(!world.core(1).own_view_data().in_flight_prepared);
+    assert!(!world.own_view_data(1).in_flight_prepared);
 }
 
 #[test]

@@ -165,7 +165,7 @@ fn a_member_that_missed_blocks_fetches_them() {
 fn a_decided_block_waits_for_no_orderer_that_is_silent() {
     let mut world = World::running(1..=4);
     world.node(4).is_fetching_slow = true;
-    world.node(4).core.as_mut().unwrap().want_sync();
+    world.node(4).core.as_mut().unwrap().sync.schedule();
     world.step(4, Event::Tick);
     let ticket = world.submit(4, request("a"));
     world.run();
@@ -177,7 +177,7 @@ fn a_decided_block_waits_for_no_orderer_that_is_silent() {
 fn the_block_being_decided_may_come_by_a_sync() {
     let mut world = World::running(1..=4);
     world.node(4).is_fetching_slow = true;
-    world.node(4).core.as_mut().unwrap().want_sync();
+    world.node(4).core.as_mut().unwrap().sync.schedule();
     world.step(4, Event::Tick);
     world.loses = |_, to, content| to == 4 && matches!(content, Content::Commit(_));
     let ticket = world.submit(4, request("a"));

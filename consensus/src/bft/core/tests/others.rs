@@ -123,11 +123,11 @@ fn a_member_that_hears_too_few_others_says_so_although_its_leader_is_alive() {
 #[test]
 fn equal_members_name_the_sequence_by_one_rule() {
     let mut world = World::running(1..=4);
-    assert_eq!(world.core(1).told_sequence(), 1);
+    assert_eq!(world.core(1).snapshot().reported_sequence, 1);
     world.submit(1, request("a"));
     world.run();
-    assert_eq!(world.core(1).told_sequence(), 1);
+    assert_eq!(world.core(1).snapshot().reported_sequence, 1);
     world.crash(2);
     world.start(2);
-    assert_eq!(world.core(2).told_sequence(), 2);
+    assert_eq!(world.core(2).snapshot().reported_sequence, 2);
 }

@@ -1,7 +1,8 @@
 //! Members that start on what is left of an earlier run.
 
-use protos::wire::smartbftprotos::{PrePrepare, StateTransferResponse};
+use protos::wire::smartbftprotos::PrePrepare;
 
+use super::forging::{pre_prepare, state};
 use super::world::*;
 
 #[test]
@@ -66,13 +67,7 @@ fn a_member_that_has_left_a_view_votes_in_it_no_more() {
     assert!(world.core(3).view().is_stopped);
     world.crash(3);
     world.start(3);
-    let message = PrePrepare {
-        view: 0,
-        seq: 1,
-        proposal: Some(proposal),
-        prev_commit_signatures: Vec::new(),
-    };
-    world.forge(1, 3, Content::PrePrepare(message));
+    world.forge(1, 3, Content::PrePrepare(pre_prepare(&proposal)));
     world.ticks(1);
     assert!(world.core(3).view().is_stopped);
     assert!(world.node(3).votes(1).is_empty());
@@ -251,12 +246,7 @@ fn signed_by_4(count: usize) -> World {
 fn proposal_for_4(world: &World, name: &'static str) -> Content {
     let expected = world.core(4).expected();
     let entry = request(name).submission.envelope.into_entry();
-    Content::PrePrepare(PrePrepare {
-        view: expected.metadata.view_id,
-        seq: expected.metadata.latest_sequence,
-        proposal: Some(build(&expected, vec![entry])),
-        prev_commit_signatures: Vec::new(),
-    })
+    Content::PrePrepare(pre_prepare(&build(&expected, vec![entry])))
 }
 
 /// Member 4 loses its log, and all blocks from `height` on.
@@ -377,10 +367,6 @@ fn false_state_neither_shortens_nor_prolongs_silence() {
         order_two_blocks(&mut world);
         assert!(!world.core(4).view().is_stopped, "{claimed}");
     }
-}
-
-fn state(view_num: u64, sequence: u64) -> Content {
-    Content::StateTransferResponse(StateTransferResponse { view_num, sequence })
 }
 
 #[test]

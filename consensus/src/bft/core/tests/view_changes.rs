@@ -1,7 +1,8 @@
 //! Leaders that are silent or lie, and what the next view does.
 
-use protos::wire::smartbftprotos::{HeartBeat, PrePrepare, Prepare, ViewChange};
+use protos::wire::smartbftprotos::{HeartBeat, PrePrepare, Prepare};
 
+use super::forging::{ask, pre_prepare, prepare};
 use super::world::*;
 
 #[test]
@@ -170,11 +171,7 @@ fn view_data_from_other_channel_is_rejected() {
     };
     let of_2 = sign_view_data(&data, ConsenterId(2), &TestKeys(2)).unwrap();
     for to in [3, 4] {
-        let ask = ViewChange {
-            next_view: 1,
-            ..ViewChange::default()
-        };
-        world.forge(2, to, Content::ViewChange(ask));
+        world.forge(2, to, ask(1));
         let signed_view_data = vec![of_2.clone(), of_3.clone(), of_4.clone()];
         world.forge(2, to, Content::NewView(NewView { signed_view_data }));
     }
@@ -231,13 +228,7 @@ fn a_member_votes_for_one_proposal_of_a_lying_leader() {
         build(&expected, vec![entry])
     });
     for proposal in &proposals {
-        let message = PrePrepare {
-            view: 0,
-            seq: 1,
-            proposal: Some(proposal.clone()),
-            prev_commit_signatures: Vec::new(),
-        };
-        world.forge(1, 2, Content::PrePrepare(message));
+        world.forge(1, 2, Content::PrePrepare(pre_prepare(proposal)));
         world.run();
     }
     let votes = world.node(2).votes(1);
@@ -253,20 +244,8 @@ fn a_leader_that_proposed_two_things_cannot_keep_the_next_view_from_starting() {
     for (name, to) in [("a", 2), ("a", 3), ("b", 4)] {
         let entry = request(name).submission.envelope.into_entry();
         let proposal = build(&expected, vec![entry]);
-        let vote = Prepare {
-            view: 0,
-            seq: 1,
-            digest: digest(&proposal),
-            assist: false,
-        };
-        let message = PrePrepare {
-            view: 0,
-            seq: 1,
-            proposal: Some(proposal),
-            prev_commit_signatures: Vec::new(),
-        };
-        world.forge(1, to, Content::PrePrepare(message));
-        world.forge(1, to, Content::Prepare(vote));
+        world.forge(1, to, Content::PrePrepare(pre_prepare(&proposal)));
+        world.forge(1, to, Content::Prepare(prepare(&proposal, 0)));
     }
     world.run();
     assert_eq!([2, 3, 4].map(|id| world.node(id).votes(1).len()), [2, 2, 1]);
@@ -317,13 +296,11 @@ fn a_bad_proposal_makes_members_complain_and_stops_none_of_them() {
     let mut expected = world.core(2).expected();
     expected.number = BlockNumber(7);
     let entry = request("a").submission.envelope.into_entry();
-    let message = PrePrepare {
-        view: 0,
-        seq: 1,
-        proposal: Some(build(&expected, vec![entry])),
-        prev_commit_signatures: Vec::new(),
-    };
-    world.forge(1, 2, Content::PrePrepare(message));
+    world.forge(
+        1,
+        2,
+        Content::PrePrepare(pre_prepare(&build(&expected, vec![entry]))),
+    );
     world.run();
     world.ticks(1);
     assert!(
@@ -462,11 +439,7 @@ fn members_in_different_views_converge() {
     fn pass(world: &mut World, seconds: u64) {
         for _ in 0..seconds * SECOND {
             for (from, to) in [(1, 3), (1, 4), (1, 5), (2, 3), (2, 4), (2, 5)] {
-                let ask = ViewChange {
-                    next_view: u64::MAX,
-                    ..ViewChange::default()
-                };
-                world.forge(from, to, Content::ViewChange(ask));
+                world.forge(from, to, ask(u64::MAX));
             }
             world.ticks(1);
         }
@@ -486,7 +459,7 @@ fn members_in_different_views_converge() {
         world.cut.clear();
         pass(&mut world, 800); // fifty more
 
-        let views = [3, 4, 5, 6, 7].map(|id| world.core(id).change.view);
+        let views = [3, 4, 5, 6, 7].map(|id| world.core(id).views.current());
         assert!(
             views.iter().all(|view| *view == views[0]),
             "honest members are in views {views:?}, with speed_up_view_change: {speeds_up_view_change}"
@@ -507,11 +480,7 @@ fn one_liar_cannot_call_for_a_view_change_or_a_sync() {
     world.ticks(1);
     world.node(2).notices.clear();
     for next_view in [1, 2, u64::MAX] {
-        let ask = ViewChange {
-            next_view,
-            ..ViewChange::default()
-        };
-        world.forge(4, 2, Content::ViewChange(ask));
+        world.forge(4, 2, ask(next_view));
         let heartbeat = HeartBeat {
             view: next_view,
             seq: u64::MAX,

@@ -7,7 +7,7 @@ use prost::Message as _;
 use protos::block::header_hash;
 use protos::envelope::header_type;
 use protos::wire::common::{Block, ConfigEnvelope, Envelope as WireEnvelope, HeaderType, Payload};
-use protos::wire::smartbftprotos::Message;
+use protos::wire::smartbftprotos::{Message, ViewData};
 pub(super) use protos::{BlockNumber, ConsenterId};
 use protos::{ConfigSeq, Envelope};
 
@@ -202,6 +202,11 @@ impl World {
 
     pub(super) fn core(&self, id: u64) -> &BftCore {
         self.nodes[&id].core.as_ref().unwrap()
+    }
+
+    pub(super) fn own_view_data(&self, id: u64) -> ViewData {
+        let core = self.core(id);
+        new_view::own_view_data(core.snapshot(), core.members.config(), &core.ledger, &core.round)
     }
 
     /// Nobody reaches anybody.

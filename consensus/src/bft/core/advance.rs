@@ -1,0 +1,301 @@
+//! Takes the protocol steps that an event has enabled (`docs/spec/bft.md` §3.3 to §3.5, §3.8).
+//!
+//! A function that returns `bool` takes at most one step, and returns whether it did.
+
+use protos::ConsenterId;
+use protos::wire::smartbftprotos::Proposal;
+
+use super::evidence::{EvidenceError, NewViewVerdict, ViewDataVerdict};
+use super::in_flight::InFlight;
+use super::ledger::DeliverError;
+use super::new_view::own_view_data;
+use super::shutdown::RunState;
+use super::step::Step;
+use super::{Action, BftCore, Notice};
+use crate::bft::proposal::{self, Decision, ExpectedBlock, view_metadata};
+use crate::bft::request::RequestId;
+
+impl BftCore {
+    pub(super) fn advance(&mut self, ctx: &mut Step<'_>) {
+        while self.shutdown.is_active() && self.advance_once(ctx) {}
+        if !self.shutdown.is_active() {
+            return;
+        }
+        let state = self.snapshot();
+        self.forwarder.flush(state, &mut self.pool, ctx);
+        let has_requests = self.pool.queue().has_any_of(state.own) || !self.pool.restored().is_empty();
+        // The others may need this member's votes for the proposal in flight.
+        let is_busy =
+            self.ledger.is_writing() || self.round.accepted().is_some() || self.verifier.is_pending();
+        if !has_requests && !is_busy && self.shutdown.advance(state, ctx) {
+            self.views.request_next_view(&self.members, ctx);
+        }
+    }
+
+    fn advance_once(&mut self, ctx: &mut Step<'_>) -> bool {
+        self.leave_view(ctx)
+            || self.advance_agreement(ctx)
+            || self.admit_restored(ctx)
+            || self.propose(ctx)
+            || self.log.is_initialized() && !self.ledger.is_writing() && self.sync.start_if_due(ctx)
+    }
+
+    fn may_vote(&self) -> bool {
+        let state = self.snapshot();
+        !self.ledger.is_writing() && !state.is_silent && !state.lacks_blocks
+    }
+
+    fn advance_agreement(&mut self, ctx: &mut Step<'_>) -> bool {
+        let state = self.snapshot();
+        if !self.may_vote() {
+            return false;
+        }
+        if !state.is_in_view() {
+            return self.log.is_view_change_durable() && self.advance_view_change(ctx);
+        }
+        if self.round.accepted_at(state.position()).is_some() {
+            return self.advance_round(ctx);
+        }
+        if !self.verifier.is_busy()
+            && let Some(proposal) = self.round.take_proposal(state.position())
+        {
+            self.verifier.start(proposal, self.expected(), ctx);
+            return true;
+        }
+        false
+    }
+
+    fn admit_restored(&mut self, ctx: &mut Step<'_>) -> bool {
+        if self.sync.finished() == 0 || self.sync.is_fetching() {
+            return false;
+        }
+        let admitted = self.pool.admit_restored(&self.members, &self.log, ctx);
+        admitted.map(|ids| self.forwarder.enqueue(ids)).is_some()
+    }
+
+    fn propose(&mut self, ctx: &mut Step<'_>) -> bool {
+        let state = self.snapshot();
+        let is_idle = !self.verifier.is_busy() && self.round.accepted_at(state.position()).is_none();
+        // A leader that is shutting down leaves other members' requests to its successor.
+        let has_work = *self.shutdown.state() == RunState::Running || self.pool.queue().has_any_of(state.own);
+        if !(state.leads() && self.may_vote() && is_idle && has_work) {
+            return false;
+        }
+        let batch = self.batcher.next_batch(self.pool.queue(), self.members.config());
+        if batch.is_empty() {
+            return false;
+        }
+        let entries = batch.iter().map(|one| one.submission.envelope.entry().clone());
+        let proposal = proposal::build(&self.expected(), entries.collect());
+        let (view, sequence) = (state.running, state.sequence());
+        ctx.notice(Notice::Proposing { view, sequence });
+        if batch.iter().all(|request| request.is_checked()) {
+            let requests = batch.iter().map(|request| request.id).collect();
+            self.on_valid_proposal(proposal, requests, ctx);
+        } else {
+            self.verifier.start(proposal, self.expected(), ctx);
+        }
+        self.batcher.arm_timer(self.members.config(), ctx);
+        true
+    }
+
+    pub(super) fn expected(&self) -> ExpectedBlock {
+        self.ledger.expected(self.views.running(), self.members.config())
+    }
+
+    pub(super) fn on_valid_proposal(
+        &mut self,
+        proposal: Proposal,
+        requests: Vec<RequestId>,
+        ctx: &mut Step<'_>,
+    ) {
+        let state = self.snapshot();
+        if !state.is_in_view() {
+            if self.next_leader() == state.own {
+                self.new_view.announce(&self.members, ctx);
+            }
+            return self.round.finish(state, proposal, &mut self.log, ctx);
+        }
+        let from = self.ledger.tip().decision.proposal.verification_sequence;
+        let to = proposal.verification_sequence;
+        if from != to {
+            ctx.notice(Notice::ConfigAdvanced { from, to });
+        }
+        self.round.accept(state, proposal, requests, &mut self.log, ctx);
+    }
+
+    /// The position stays open: a correct leader whose proposal was wrongly rejected may send it again.
+    pub(super) fn on_invalid_proposal(&mut self, proposal: &Proposal, reason: String, ctx: &mut Step<'_>) {
+        let state = self.snapshot();
+        if !state.is_in_view() {
+            return self.reject_in_flight(reason, ctx);
+        }
+        if state.is_leader() {
+            self.pool.drop_batch(proposal, &reason, &self.members, ctx);
+        } else {
+            self.views.note_bad_proposal(state.position());
+        }
+        let from = state.leader;
+        ctx.notice(Notice::BadProposal { from, reason });
+    }
+
+    fn advance_round(&mut self, ctx: &mut Step<'_>) -> bool {
+        self.round
+            .vote(self.snapshot(), &self.members, &mut self.log, ctx)
+            || self.decide(ctx)
+    }
+
+    fn decide(&mut self, ctx: &mut Step<'_>) -> bool {
+        if self.sync.is_cancelled() {
+            return false;
+        }
+        let Some((decision, accepted)) = self.round.decision(self.members.config(), ctx.keys) else {
+            return false;
+        };
+        if self.sync.is_fetching() {
+            self.sync.cancel(ctx); // the fetch may be writing the same block
+            return false;
+        }
+        let (sequence, requests) = (accepted.at.sequence, accepted.requests.clone());
+        ctx.notice(Notice::Decided { sequence });
+        if let Err(error) = self.deliver(decision, requests, ctx) {
+            let reason = format!("the block of sequence {sequence} cannot be made: {error}");
+            self.shutdown.fail(Action::Broken { reason }, ctx);
+        }
+        true
+    }
+
+    fn deliver(
+        &mut self,
+        decision: Decision,
+        requests: Vec<RequestId>,
+        ctx: &mut Step<'_>,
+    ) -> Result<(), DeliverError> {
+        let (block, tip) = self.ledger.next_block(decision)?;
+        self.detect_lost_votes(&block, ctx);
+        self.ledger.write(block, tip, requests, ctx);
+        Ok(())
+    }
+
+    /// Leaves the view once a quorum requests a later one.
+    fn leave_view(&mut self, ctx: &mut Step<'_>) -> bool {
+        if self.silence.is_some() {
+            return false;
+        }
+        let Some(has_requested) = self.views.leave_if_requested(self.members.config(), ctx.now) else {
+            return false;
+        };
+        let state = self.snapshot();
+        self.log
+            .record_view_change(state, self.round.accepted().is_some(), ctx);
+        self.new_view.reset();
+        self.new_view.await_view(state.current);
+        self.verifier.cancel();
+        self.round.prune_views(state.current);
+        if !has_requested {
+            self.views.send_request(&self.members, ctx);
+        }
+        true
+    }
+
+    pub(super) fn next_leader(&self) -> ConsenterId {
+        self.members.config().leader(self.views.current())
+    }
+
+    fn advance_view_change(&mut self, ctx: &mut Step<'_>) -> bool {
+        let state = self.snapshot();
+        if self.round.is_finishing(state) {
+            return self.advance_round(ctx);
+        }
+        // A logged Prepare is sent before any view data, so that repeating it later is not a new vote.
+        if self.round.send_prepare(state, &self.members, &self.log, ctx) {
+            return true;
+        }
+        if self.verifier.is_busy() {
+            return false;
+        }
+        if self.process_new_view(ctx) || self.next_leader() == state.own && self.process_view_data(ctx) {
+            return true;
+        }
+        let own_data = || own_view_data(state, self.members.config(), &self.ledger, &self.round);
+        self.new_view.send(state.current, own_data, &self.members, ctx)
+    }
+
+    fn process_view_data(&mut self, ctx: &mut Step<'_>) -> bool {
+        let (view, last) = (self.views.current(), &self.ledger.tip().decision);
+        let config = self.members.config();
+        match self.new_view.verify_view_data(view, last, config, ctx.keys) {
+            None => return false,
+            Some((_, ViewDataVerdict::Counts(_))) => {}
+            Some((from, ViewDataVerdict::Refused(error))) => self.members.refuse(from, &error, ctx),
+            Some((from, ViewDataVerdict::BringsDecision(decision))) => {
+                self.deliver_received(from, decision, ctx);
+            }
+        }
+        true
+    }
+
+    fn process_new_view(&mut self, ctx: &mut Step<'_>) -> bool {
+        let (view, last) = (self.views.current(), &self.ledger.tip().decision);
+        let config = self.members.config();
+        let Some(verdict) = self.new_view.verify_new_view(view, last, config, ctx.keys) else {
+            return false;
+        };
+        let leader = self.next_leader();
+        match verdict {
+            NewViewVerdict::Refused(error) => self.members.refuse(leader, &error, ctx),
+            NewViewVerdict::Sync => self.sync.schedule(),
+            NewViewVerdict::BringsDecision(decision) => self.deliver_received(leader, decision, ctx),
+            // A Byzantine member may have invented this proposal.
+            NewViewVerdict::Unvouched(proposal) => match self.expected_in_flight(&proposal) {
+                Ok(expected) => self.verifier.start(proposal, expected, ctx),
+                Err(error) => self.reject_in_flight(error.to_string(), ctx),
+            },
+            NewViewVerdict::Start(InFlight::Finish(proposal)) => match self.check_vouched(&proposal) {
+                Ok(()) => self.round.finish(self.snapshot(), proposal, &mut self.log, ctx),
+                Err(error) => self.reject_in_flight(error.to_string(), ctx),
+            },
+            NewViewVerdict::Start(_) => {
+                self.new_view.consume(leader, self.members.own());
+                ctx.notice(Notice::ViewChanged { view });
+                self.record_new_view(view, ctx);
+                self.enter_view(view, ctx);
+            }
+        }
+        true
+    }
+
+    /// Delivers a decision from view data. During a fetch, the message is verified again afterwards instead.
+    fn deliver_received(&mut self, from: ConsenterId, decision: Decision, ctx: &mut Step<'_>) {
+        if self.sync.is_fetching() {
+            self.sync.cancel(ctx);
+        } else if let Err(error) = self.deliver(decision, Vec::new(), ctx) {
+            self.members.refuse(from, &error, ctx);
+        }
+    }
+
+    /// f+1 members report this proposal, so a correct member has validated its requests and its view metadata.
+    fn check_vouched(&self, proposal: &Proposal) -> Result<(), EvidenceError> {
+        let mut expected = self.expected_in_flight(proposal)?;
+        expected.metadata = view_metadata(proposal);
+        proposal::check_block(proposal, &expected)?;
+        Ok(())
+    }
+
+    fn expected_in_flight(&self, proposal: &Proposal) -> Result<ExpectedBlock, EvidenceError> {
+        let view = view_metadata(proposal).view_id;
+        let expected = self.ledger.last().view_id..self.views.current();
+        if !expected.contains(&view) {
+            return Err(EvidenceError::InFlightView { view, expected });
+        }
+        Ok(self.ledger.expected(view, self.members.config()))
+    }
+
+    fn reject_in_flight(&mut self, reason: String, ctx: &mut Step<'_>) {
+        let from = self.next_leader();
+        if from == self.members.own() {
+            self.new_view.discredit_reporters(from);
+        }
+        ctx.notice(Notice::BadProposal { from, reason });
+    }
+}

@@ -1,0 +1,131 @@
+//! The current config, and the activity and rate limits of each member (`docs/spec/bft.md` §3.10).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
+
+use protos::ConsenterId;
+
+use super::step::{Step, ticks};
+use super::votes::Position;
+use super::{Action, Notice};
+use crate::bft::options::BftConfig;
+use crate::consenter::Members;
+use crate::member::Member;
+
+/// Minimum ticks between two notices about refused messages of one member.
+const REFUSAL_NOTICE_TICKS: u64 = 40;
+/// Maximum positions per tick for which one member is sent votes again.
+const ASSISTS_MAX: usize = 8;
+
+#[derive(Debug)]
+pub(super) struct Membership {
+    own: ConsenterId,
+    config: BftConfig,
+    peers: BTreeMap<ConsenterId, Activity>,
+}
+
+#[derive(Debug, Default)]
+struct Activity {
+    heard_at: Option<u64>,
+    refused_at: Option<u64>,
+    /// Tick and position of recent assists.
+    assists: BTreeSet<(u64, Position)>,
+}
+
+impl Membership {
+    pub(super) fn new(config: BftConfig) -> Self {
+        let own = config.own_id.unwrap_or(ConsenterId(0));
+        let peers = BTreeMap::new();
+        Self { own, config, peers }
+    }
+
+    pub(super) fn own(&self) -> ConsenterId {
+        self.own
+    }
+
+    pub(super) fn config(&self) -> &BftConfig {
+        &self.config
+    }
+
+    pub(super) fn contains(&self, id: ConsenterId) -> bool {
+        self.config.member(id).is_some()
+    }
+
+    pub(super) fn others(&self) -> impl Iterator<Item = ConsenterId> {
+        member_ids(&self.config).filter(|id| *id != self.own)
+    }
+
+    pub(super) fn peers(&self) -> Vec<Member> {
+        let members = self.config.members.iter();
+        members.filter(|member| member.id != self.own).cloned().collect()
+    }
+
+    /// All member ids, and the members that were recently active.
+    pub(super) fn summary(&self, now: u64) -> Members {
+        let window = self.activity_ticks();
+        let heard_at = |id| self.peers.get(&id)?.heard_at;
+        let is_active =
+            |id: &ConsenterId| *id == self.own || heard_at(*id).is_some_and(|at| now - at <= window);
+        Members {
+            ids: member_ids(&self.config).collect(),
+            active: member_ids(&self.config).filter(is_active).collect(),
+        }
+    }
+
+    /// Ticks for which a member counts as active after its last message.
+    pub(super) fn activity_ticks(&self) -> u64 {
+        ticks(self.config.heartbeat_timeout)
+    }
+
+    pub(super) fn note_message(&mut self, from: ConsenterId, now: u64) {
+        self.peers.entry(from).or_default().heard_at = Some(now);
+    }
+
+    /// Limits assists to one per position and tick, so that two members cannot respond to each other endlessly.
+    pub(super) fn may_assist(&mut self, member: ConsenterId, at: Position, now: u64) -> bool {
+        let assists = &mut self.peers.entry(member).or_default().assists;
+        assists.retain(|(tick, _)| *tick == now);
+        assists.len() < ASSISTS_MAX && assists.insert((now, at))
+    }
+
+    /// Reports a refused message, rate-limited per sender.
+    pub(super) fn refuse(&mut self, from: ConsenterId, error: &dyn Error, ctx: &mut Step<'_>) {
+        let refused_at = &mut self.peers.entry(from).or_default().refused_at;
+        if refused_at.is_none_or(|at| ctx.now >= at + REFUSAL_NOTICE_TICKS) {
+            *refused_at = Some(ctx.now);
+            let reason = error.to_string();
+            ctx.notice(Notice::Refused { from, reason });
+        }
+    }
+
+    /// Whether the current config lacks this node, or gives it another id.
+    pub(super) fn is_evicted(&self) -> bool {
+        self.config.own_id != Some(self.own)
+    }
+
+    /// Applies a config, and returns whether it restarts the view.
+    pub(super) fn reconfigure(&mut self, config: BftConfig, ctx: &mut Step<'_>) -> bool {
+        let (restarts_view, old_peers) = (restarts_view(&self.config, &config), self.peers());
+        self.config = config;
+        if !self.is_evicted() && self.peers() != old_peers {
+            ctx.push(Action::SetPeers(self.peers()));
+            self.peers.retain(|id, _| self.config.member(*id).is_some());
+        }
+        restarts_view
+    }
+}
+
+fn member_ids(config: &BftConfig) -> impl Iterator<Item = ConsenterId> {
+    config.members.iter().map(|member| member.id)
+}
+
+/// All members must agree on whether a config restarts the view, because a restart changes the sequence in heartbeats.
+fn restarts_view(old: &BftConfig, new: &BftConfig) -> bool {
+    let options = |config: &BftConfig| BftConfig {
+        sequence: old.sequence,
+        last_config: old.last_config,
+        members: Vec::new(),
+        ..config.clone()
+    };
+    !member_ids(old).eq(member_ids(new)) || options(old) != options(new)
+}

@@ -1,0 +1,215 @@
+//! `RequestQueue`: requests that are in no block yet (`docs/spec/bft.md` §3.2).
+
+use std::collections::BTreeMap;
+
+use protos::ConsenterId;
+
+use crate::bft::options::BftConfig;
+use crate::bft::request::{Request, RequestId};
+use crate::chain::SubmissionKind;
+use crate::ticket::TicketId;
+
+/// Bytes of waiting requests that each member may bring at least.
+const SHARE_BYTES_MIN: usize = 16 << 20;
+
+/// Position in order of arrival. Never reused.
+type Arrival = u64;
+
+#[derive(Debug, Default)]
+pub(super) struct RequestQueue {
+    pending: BTreeMap<Arrival, Pending>,
+    by_id: BTreeMap<RequestId, Arrival>,
+    next: Arrival,
+    /// What each member has brought, this one included. So none fills the pool for the others.
+    shares: BTreeMap<ConsenterId, Share>,
+    tickets: usize,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Share {
+    pub(super) count: usize,
+    pub(super) bytes: usize,
+}
+
+impl Share {
+    fn add(&mut self, pending: &Pending) {
+        self.count += 1;
+        self.bytes += pending.size();
+    }
+
+    fn subtract(&mut self, pending: &Pending) {
+        self.count -= 1;
+        self.bytes -= pending.size();
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Pending {
+    pub(super) request: Request,
+    /// Those of this node's clients that wait for it.
+    pub(super) tickets: Vec<TicketId>,
+    /// The member whose client brought it.
+    pub(super) origin: ConsenterId,
+    timer: Timer,
+}
+
+/// The timeout state of a request. Times are in ticks.
+#[derive(Debug)]
+pub(super) struct Timer {
+    pub(super) since: u64,
+    /// When the request was last forwarded to the current leader.
+    pub(super) forwarded_at: Option<u64>,
+    /// The complain timeout has expired, and the request was sent to the other members.
+    pub(super) is_overdue: bool,
+}
+
+/// A request and its origin, with write access to its timer only.
+pub(super) type TimedRequest<'a> = (&'a Request, ConsenterId, &'a mut Timer);
+
+impl Timer {
+    pub(super) fn new(since: u64) -> Self {
+        Self {
+            since,
+            forwarded_at: None,
+            is_overdue: false,
+        }
+    }
+}
+
+impl Pending {
+    fn timed(&mut self) -> TimedRequest<'_> {
+        (&self.request, self.origin, &mut self.timer)
+    }
+
+    fn size(&self) -> usize {
+        self.request.submission.envelope.size()
+    }
+
+    fn is_config(&self) -> bool {
+        self.request.submission.kind == SubmissionKind::Config
+    }
+}
+
+impl RequestQueue {
+    pub(super) fn len(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// How many requests have come since the start.
+    pub(super) fn added(&self) -> u64 {
+        self.next
+    }
+
+    pub(super) fn share_of(&self, origin: ConsenterId) -> Share {
+        self.shares.get(&origin).copied().unwrap_or_default()
+    }
+
+    /// Whether `origin` may bring another request.
+    pub(super) fn has_capacity(&self, origin: ConsenterId, config: &BftConfig) -> bool {
+        let share = self.share_of(origin);
+        let bytes_max = SHARE_BYTES_MIN.max(config.batch_bytes_max.saturating_mul(2));
+        share.count < config.pool_size && share.bytes < bytes_max
+    }
+
+    /// Whether another client of this node may wait. Several may wait for one request.
+    pub(super) fn has_ticket_capacity(&self, config: &BftConfig) -> bool {
+        self.tickets < config.pool_size
+    }
+
+    /// Whether requests of this member wait.
+    pub(super) fn has_any_of(&self, origin: ConsenterId) -> bool {
+        self.share_of(origin).count > 0
+    }
+
+    pub(super) fn contains(&self, id: &RequestId) -> bool {
+        self.by_id.contains_key(id)
+    }
+
+    /// Adds a request that is not there yet.
+    pub(super) fn add(&mut self, request: Request, origin: ConsenterId, now: u64) {
+        let pending = Pending {
+            request,
+            tickets: Vec::new(),
+            origin,
+            timer: Timer::new(now),
+        };
+        self.shares.entry(origin).or_default().add(&pending);
+        self.by_id.insert(pending.request.id, self.next);
+        self.pending.insert(self.next, pending);
+        self.next += 1;
+    }
+
+    /// Modifies a request, if it is pending, and updates the shares.
+    fn update(&mut self, id: &RequestId, change: impl FnOnce(&mut Pending)) {
+        if let Some(pending) = self.by_id.get(id).and_then(|at| self.pending.get_mut(at)) {
+            self.shares.entry(pending.origin).or_default().subtract(pending);
+            change(pending);
+            self.shares.entry(pending.origin).or_default().add(pending);
+        }
+    }
+
+    /// Lets a client wait for a pending request.
+    pub(super) fn add_ticket(&mut self, id: &RequestId, ticket: TicketId) {
+        self.tickets += usize::from(self.contains(id));
+        self.update(id, |pending| pending.tickets.push(ticket));
+    }
+
+    /// Moves a forwarded request to this member's share.
+    pub(super) fn adopt(&mut self, id: &RequestId, own: ConsenterId) {
+        self.update(id, |pending| pending.origin = own);
+    }
+
+    /// Replaces a request by its revalidated form.
+    pub(super) fn replace(&mut self, id: &RequestId, renewed: Request) {
+        self.update(id, |pending| pending.request = renewed);
+    }
+
+    pub(super) fn remove(&mut self, id: &RequestId) -> Option<Pending> {
+        let pending = self.pending.remove(&self.by_id.remove(id)?)?;
+        self.tickets -= pending.tickets.len();
+        self.shares.entry(pending.origin).or_default().subtract(&pending);
+        Some(pending)
+    }
+
+    /// Oldest first.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Pending> {
+        self.pending.values()
+    }
+
+    pub(super) fn timers(&mut self) -> impl Iterator<Item = TimedRequest<'_>> {
+        self.pending.values_mut().map(Pending::timed)
+    }
+
+    pub(super) fn get(&self, id: &RequestId) -> Option<&Pending> {
+        self.pending.get(self.by_id.get(id)?)
+    }
+
+    pub(super) fn timer(&mut self, id: &RequestId) -> Option<TimedRequest<'_>> {
+        self.pending.get_mut(self.by_id.get(id)?).map(Pending::timed)
+    }
+
+    /// Whether a batch need not wait for more requests.
+    pub(super) fn fills_batch(&self, config: &BftConfig) -> bool {
+        let bytes: usize = self.shares.values().map(|share| share.bytes).sum();
+        self.len() >= config.batch_count_max || bytes >= config.batch_bytes_max
+    }
+
+    /// The requests of the next block: the oldest ones within the limits, up to the first config request. That is alone in
+    /// its block.
+    pub(super) fn next_batch(&self, config: &BftConfig) -> Vec<&Request> {
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        for pending in self.iter() {
+            bytes += pending.size();
+            let is_alone = pending.is_config() && !batch.is_empty();
+            if is_alone || batch.len() >= config.batch_count_max || bytes > config.batch_bytes_max {
+                break;
+            }
+            batch.push(&pending.request);
+            if pending.is_config() {
+                break;
+            }
+        }
+        batch
+    }
+}

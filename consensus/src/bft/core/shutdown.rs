@@ -1,0 +1,94 @@
+//! Graceful shutdown and failure of a core (ADR 023).
+
+use std::time::Duration;
+
+use super::Action;
+use super::step::{Snapshot, Step, ticks};
+use crate::chain::Ended;
+
+/// Maximum ticks that a leader waits for its successor. If all members stop together, there is none.
+const HANDOVER_TICKS: u64 = 3;
+
+#[derive(Debug)]
+pub(super) struct Shutdown {
+    state: RunState,
+    timeout: Duration,
+    /// Tick at which a graceful shutdown ends.
+    deadline: Option<u64>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum RunState {
+    Running,
+    /// Orders the requests of this node's clients, and then ends.
+    Draining,
+    /// A drained leader requests the next view, and ends once that has started.
+    HandingOver,
+    Ended(Ended),
+    Failed,
+}
+
+impl Shutdown {
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self {
+            state: RunState::Running,
+            timeout,
+            deadline: None,
+        }
+    }
+
+    pub(super) fn state(&self) -> &RunState {
+        &self.state
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        !matches!(self.state, RunState::Ended(_) | RunState::Failed)
+    }
+
+    pub(super) fn has_deadline(&self) -> bool {
+        self.deadline.is_some()
+    }
+
+    /// The only member of a channel has no deadline, because no other member could order its requests.
+    pub(super) fn begin(&mut self, members: usize, now: u64) {
+        if members > 1 {
+            self.deadline = Some(now + ticks(self.timeout));
+        }
+    }
+
+    pub(super) fn drain(&mut self) {
+        self.state = RunState::Draining;
+    }
+
+    pub(super) fn check_deadline(&mut self, ctx: &mut Step<'_>) {
+        if self.deadline.is_some_and(|at| ctx.now >= at) {
+            self.end(Ended::Halted, ctx);
+        }
+    }
+
+    /// Advances the shutdown of an idle member. Returns true if it must request the next view: a leader hands over, so that
+    /// the others need not wait for the heartbeat timeout.
+    pub(super) fn advance(&mut self, state: Snapshot, ctx: &mut Step<'_>) -> bool {
+        match self.state {
+            RunState::Draining if state.leads() && !state.is_silent && self.has_deadline() => {
+                self.state = RunState::HandingOver;
+                self.deadline = self.deadline.min(Some(ctx.now + HANDOVER_TICKS));
+                return true;
+            }
+            RunState::Draining => self.end(Ended::Halted, ctx),
+            RunState::HandingOver if state.is_in_view() && !state.leads() => self.end(Ended::Halted, ctx),
+            _ => {}
+        }
+        false
+    }
+
+    pub(super) fn end(&mut self, ended: Ended, ctx: &mut Step<'_>) {
+        self.state = RunState::Ended(ended.clone());
+        ctx.push(Action::End(ended));
+    }
+
+    pub(super) fn fail(&mut self, report: Action, ctx: &mut Step<'_>) {
+        self.state = RunState::Failed;
+        ctx.push(report);
+    }
+}

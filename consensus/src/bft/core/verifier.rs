@@ -1,0 +1,50 @@
+//! Proposal validations that the driver runs for the core (`docs/spec/bft.md` §3.4).
+
+use protos::wire::smartbftprotos::Proposal;
+
+use super::Action;
+use super::step::Step;
+use crate::bft::proposal::ExpectedBlock;
+
+/// Includes cancelled validations, which run to completion.
+const RUNNING_MAX: usize = 2;
+
+#[derive(Debug, Default)]
+pub(super) struct Verifier {
+    /// The proposal of the newest validation, unless that is cancelled or finished.
+    pending: Option<Proposal>,
+    token: u64,
+    running: usize,
+}
+
+impl Verifier {
+    pub(super) fn is_pending(&self) -> bool {
+        self.pending.is_some()
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_pending() || self.running == RUNNING_MAX
+    }
+
+    pub(super) fn start(&mut self, proposal: Proposal, expected: ExpectedBlock, ctx: &mut Step<'_>) {
+        self.token += 1;
+        self.running += 1;
+        self.pending = Some(proposal.clone());
+        let token = self.token;
+        ctx.push(Action::Judge {
+            token,
+            proposal,
+            expected,
+        });
+    }
+
+    pub(super) fn cancel(&mut self) {
+        self.pending = None;
+    }
+
+    /// Returns the proposal, unless its validation was cancelled.
+    pub(super) fn finish(&mut self, token: u64) -> Option<Proposal> {
+        self.running = self.running.saturating_sub(1);
+        self.pending.take_if(|_| token == self.token)
+    }
+}
