@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! first agent <──OtherInstance── partner <──connects── second agent
-//!      └───────Alive──────────^ └──OtherInstance{is_refused}──> ends its connection, and tries again
+//!      └───────Alive──────────^ └──OtherInstance{is_refused}──> disconnects and retries
 //! ```
 
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 //! ```text
 //! pay() ──> task of the payment channel ──> pair: the next state ──> on disk, with the guard ──> the partner
 //!                ^             ^─── links <── its messages and new connections
-//! send_over() ──> routes: what is next for each hash lock
+//! send_over() ──> routes: the next action for each hash lock
 //! ```
 //!
 //! | module | contents |

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! the other member, on each connection ──┐
-//! guards elsewhere, after a start ───────┴──> pair: the highest version stays ──> arbitrator: closes with it
+//! remote guards, after a start ──────────┴──> pair: keeps the highest version ──> arbitrator: closes with it
 //! ```
 //!
 //! States that arrive during the dispute window still take effect, because the local guard submits them.

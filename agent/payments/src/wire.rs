@@ -11,18 +11,18 @@ macro_rules! package {
 }
 
 package!(
-    /// What two members say to each other about their payment channels.
+    /// Messages between two members about their payment channels.
     payments
 );
 package!(
-    /// What members and guards say and keep about swap channels.
+    /// Messages and stored records of members and guards for swap channels.
     swaps
 );
 package!(
-    /// What a guard keeps.
+    /// Stored records and protocol messages of a guard.
     guard
 );
 package!(
-    /// What an arbitrator keeps.
+    /// Stored records of an arbitrator.
     arbitrator
 );

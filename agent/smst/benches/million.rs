@@ -1,5 +1,5 @@
-//! What a session with a million leaves costs: `cargo bench -p smst --bench million`.
-#![expect(clippy::disallowed_methods, reason = "it measures time")]
+//! Measures the cost of a session with a million leaves: `cargo bench -p smst --bench million`.
+#![expect(clippy::disallowed_methods, reason = "the benchmark measures time")]
 
 use std::fs;
 use std::time::Instant;
@@ -19,7 +19,7 @@ fn main() {
             .map(|key| Leaf::new(&key.to_be_bytes(), &VALUE, 5))
             .collect()
     });
-    let tree = timed("root from digests", || SumTree::build(leaves)).expect("a small sum");
+    let tree = timed("root from digests", || SumTree::build(leaves)).expect("the sum should not overflow");
     let proofs = timed("1,000 proofs", || {
         (0..PROOFS).map(|key| prove(&tree, key)).collect::<Vec<_>>()
     });
@@ -37,8 +37,8 @@ fn prove(tree: &SumTree, key: u64) -> (u64, LeafProof) {
     let key = key.to_be_bytes();
     let number = tree
         .number_of(&Leaf::new(&key, &VALUE, 5).path)
-        .expect("a leaf of this tree");
-    let proof = tree.prove(number).expect("a leaf of this tree");
+        .expect("the leaf should be in the tree");
+    let proof = tree.prove(number).expect("the leaf should be in the tree");
     let (key, value) = (key.to_vec(), VALUE.to_vec());
     (
         number,
@@ -62,7 +62,7 @@ fn timed<T>(name: &str, work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Of this process, since it began.
+/// Returns the peak memory use of this process.
 fn peak_memory() -> String {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

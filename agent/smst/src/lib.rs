@@ -1,8 +1,9 @@
-//! Sparse Merkle sum trees: what a supplier claims for a session, and proofs of single leaves.
+//! Sparse Merkle sum trees, used for a supplier's session claims and for proofs of individual leaves.
 //!
-//! A leaf has a key, a value and a weight. The SHA-256 of its key is its path, whose bits say where it lies: 0 is left, 1 is right.
-//! It lies as near to the root as it can, where no other path goes its way. Each node has a hash over all that is below it, with
-//! the sum and the number of the leaves there. So 48 bytes, the [`Root`], stand for all leaves:
+//! A leaf has a key, a value and a weight. The SHA-256 of its key is its path, whose bits determine its position: 0 is
+//! left, 1 is right. A leaf sits at the smallest depth at which no other leaf shares its path prefix. Each node holds a
+//! hash of its subtree, the sum of its weights and its leaf count. The 48-byte [`Root`] therefore commits to all
+//! leaves:
 //!
 //! ```text
 //!                    root: hash, sum 17, 3 leaves
@@ -13,23 +14,23 @@
 //!      leaf 0                 leaf 1
 //! ```
 //!
-//! To show leaf 1, one gives the leaf and what lies beside its way: the roots of leaf 0 and of leaf 2. Whoever has the root hashes
-//! them together and gets the same one. What lies on the left has as many leaves as the number of the leaf that is shown, so
-//! each number below the claimed count has to be one real leaf ([`LeafProof`]).
+//! A proof of leaf 1 contains the leaf and the siblings along its path: the roots of leaf 0 and leaf 2. The verifier
+//! hashes them together and compares the result with the root. The leaf counts of the left siblings add up to the
+//! number of the proven leaf, so each number below the claimed count must correspond to one real leaf ([`LeafProof`]).
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `tree` | [`SumTree`]: a million [`Leaf`]s, their root, and proofs by number |
-//! | `leaf_proof` | [`LeafProof::is_good`] and [`LeafProof::is_closest`]: the checks of a proof |
+//! | `leaf_proof` | [`LeafProof::is_good`] and [`LeafProof::is_closest`]: proof verification |
 //! | `spec` | [`Spec`]: the parameters that roots and proofs depend on |
-//! | `root`, `path` | what is hashed, and where leaves lie |
+//! | `root`, `path` | node hashing and leaf positions |
 //!
-//! Roots and siblings are those of the library `pokt-network/smt`; `tests/vectors` holds its results. Where it lets sums wrap, this
-//! crate refuses. Source: `docs/spec/services.md` §5.
+//! Roots and siblings match those of the library `pokt-network/smt`, whose results are in `tests/vectors`. This crate
+//! rejects overflowing sums, whereas that library wraps them. See `docs/spec/services.md` §5.
 //!
-//! Not here: signatures, prices, sessions, files.
+//! Signatures, prices, sessions and files are outside the scope of this crate.
 
-// A module with parts is NAME/mod.rs.
+// A module with submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 mod leaf_proof;

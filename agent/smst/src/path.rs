@@ -1,18 +1,18 @@
-//! Where a leaf lies: the bits of its path, from the root down.
+//! Paths, whose bits give a leaf's position from the root down.
 
-/// The way from the root to a leaf. Bit 0 is the highest one of the first byte; 0 goes left, 1 goes right.
+/// The path from the root to a leaf. Bit 0 is the most significant bit of the first byte; 0 goes left, 1 goes right.
 pub type Path = [u8; 32];
 
-/// Bits of a path, and so the greatest depth of a leaf.
+/// Number of bits in a path, which is also the maximum depth of a leaf.
 pub(crate) const BITS: usize = 256;
 
-/// Whether the way goes right at `depth`.
+/// Returns whether the path goes right at `depth`.
 pub(crate) fn bit(path: &Path, depth: usize) -> bool {
     let byte = path.get(depth / 8).copied().unwrap_or_default();
     byte >> (7 - depth % 8) & 1 == 1
 }
 
-/// What lies on a way and what lies beside it, of what lies left and right at `depth`. The other way round it is the same.
+/// Reorders `(left, right)` at `depth` to `(on the path, sibling)`. The function is its own inverse.
 pub(crate) fn sides<T>(path: &Path, depth: usize, left: T, right: T) -> (T, T) {
     if bit(path, depth) {
         (right, left)
@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_highest_bit_of_a_byte_comes_first() {
+    fn most_significant_bit_comes_first() {
         let mut path = [0; 32];
         (path[0], path[31]) = (0b0100_0000, 1);
         let set: Vec<_> = (0..BITS + 9).filter(|depth| bit(&path, *depth)).collect();

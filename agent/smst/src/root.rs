@@ -5,7 +5,7 @@
 //! | leaf | 00, path, value, weight, 1 |
 //! | inner | 01, root of the left child, root of the right child, sum, count |
 //!
-//! The root of a node is the SHA-256 of these bytes, followed by their last 16: sum and count.
+//! The root of a node is the SHA-256 of these bytes, followed by their last 16 bytes: the sum and the count.
 
 use sha2::{Digest as _, Sha256};
 
@@ -18,7 +18,7 @@ use crate::path::{Path, sides};
 pub struct Root(pub [u8; 48]);
 
 impl Root {
-    /// That of a tree without leaves.
+    /// The root of an empty tree.
     pub const EMPTY: Self = Self([0; 48]);
 
     /// Reads the 48 bytes of a claim.
@@ -43,7 +43,7 @@ impl Root {
         root
     }
 
-    /// The root of the node with these children. None if their sum or count is above 2^64 - 1.
+    /// Returns the root of the node with these children, or `None` if the sum or count exceeds 2^64 - 1.
     pub(crate) fn of_children(left: &Self, right: &Self) -> Option<Self> {
         let sum = left.sum().checked_add(right.sum())?;
         let count = left.count().checked_add(right.count())?;
@@ -51,7 +51,7 @@ impl Root {
         Some(Self::new(&Sha256::digest(node).into(), sum, count))
     }
 
-    /// The same for a node at `depth` of the way to a leaf: the child that leads there, and its sibling.
+    /// Like `of_children`, for the node at `depth` on `path`, given the child on the path and its sibling.
     pub(crate) fn above(path: &Path, depth: usize, child: &Self, sibling: &Self) -> Option<Self> {
         let (left, right) = sides(path, depth, child, sibling);
         Self::of_children(left, right)
@@ -64,7 +64,7 @@ pub(crate) fn leaf_digest(path: &Path, value: &[u8], weight: u64) -> [u8; 32] {
     Sha256::digest(leaf).into()
 }
 
-/// Sum and count as nodes have them.
+/// Encodes a sum and a count as they appear in a node.
 pub(crate) fn totals(sum: u64, count: u64) -> [u8; 16] {
     (u128::from(sum) << 64 | u128::from(count)).to_be_bytes()
 }
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_root_has_exactly_48_bytes() {
+    fn root_must_be_exactly_48_bytes() {
         let bytes: Vec<u8> = (0..49).collect();
         assert_eq!(Root::from_bytes(&bytes), None);
         assert_eq!(Root::from_bytes(&bytes[..32]), None);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! broadcast, retract ──┐
-//!                      ├──> queue ──> one change after the other, one write for all that wait ──> all are answered
+//!                      ├──> queue ──> changes applied in order, one write per batch ──> responses
 //! voter ───────────────┘
 //! ```
 
@@ -22,11 +22,11 @@ use state::replica::Replica;
 use state::store::{Store, StoreError, View};
 use state::wire::resolution::{Cast, Waiting};
 
-/// Most undecided events: far more than after an outage of some days. Further reports wait.
+/// Maximum number of undecided events, far more than an outage of several days produces. Further reports wait.
 const EVENTS_MAX: usize = 1_000_000;
-/// Queue of changes to write. Further callers wait.
+/// Capacity of the write queue. Further callers wait.
 const QUEUE_MAX: usize = 1024;
-/// Records per read when all are read.
+/// Number of records per read in a full scan.
 const PAGE: usize = 1000;
 const EVENTS: &[u8] = b"ev/";
 
@@ -43,7 +43,7 @@ pub(super) struct Events {
     pub(super) news: Arc<Notify>,
 }
 
-/// A finished event, and whether it was retracted. Ignored if a listener has changed that since.
+/// A finished event, and whether it was retracted. Ignored if a listener has since changed the retraction status.
 pub(super) type FinishedEvent = (Bytes, bool);
 
 struct Job {
@@ -52,9 +52,9 @@ struct Job {
 }
 
 enum Change {
-    /// Reported.
+    /// An event was reported.
     Want(Bytes, Waiting, OwnedSemaphorePermit),
-    /// Retracted.
+    /// An event was retracted.
     TakeBack(Bytes),
     /// Votes to send, and finished events.
     Settle(Vec<(Bytes, Cast)>, Vec<FinishedEvent>),
@@ -77,14 +77,14 @@ fn record(id: &[u8]) -> Vec<u8> {
 fn read(value: &[u8]) -> Result<Waiting, SourceError> {
     let damaged = |error| {
         SourceError(format!(
-            "an event is damaged ({error}); run the version of the program that wrote it"
+            "a stored event is corrupt or has an unknown format ({error}); run the agent version that wrote it"
         ))
     };
     Waiting::decode(value).map_err(damaged)
 }
 
 impl Events {
-    /// Resumes with the events in `store`. To be called on a runtime.
+    /// Resumes with the events in `store`. Must be called within a runtime.
     pub(super) fn open(
         store: Store,
         replica: Replica,
@@ -119,12 +119,12 @@ impl Events {
         EVENTS_MAX.saturating_sub(self.room.available_permits())
     }
 
-    /// Those from the id `from` on, at most `max`, in the order of their ids.
+    /// Returns up to `max` events in ID order, starting at `from`.
     pub(super) fn page(&self, from: &[u8], max: usize) -> Result<Vec<(Bytes, Waiting)>, StoreError> {
         self.scan((&record(from), &after_prefix(EVENTS)), max)
     }
 
-    /// Those whose ids begin with these bytes, at most `max`.
+    /// Returns up to `max` events whose IDs start with these bytes.
     pub(super) fn with(&self, begin: &[u8], max: usize) -> Result<Vec<(Bytes, Waiting)>, StoreError> {
         let from = record(begin);
         self.scan((&from, &after_prefix(&from)), max)
@@ -140,7 +140,7 @@ impl Events {
         events.map_err(|error| self.store.error(error.to_string()))
     }
 
-    /// The events with these ids, as far as they exist.
+    /// Returns the events with these IDs, skipping any that do not exist.
     pub(super) fn find(&self, ids: &[Vec<u8>]) -> Result<Vec<(Bytes, Waiting)>, StoreError> {
         let view = self.store.view()?;
         let mut found = Vec::new();
@@ -222,7 +222,7 @@ async fn write_all(store: Store, room: Arc<Semaphore>, mut queue: mpsc::Receiver
         let (changes, answers): (Vec<_>, Vec<_>) = jobs.drain(..).map(|job| (job.change, job.done)).unzip();
         let written = write(&store, &room, changes).await;
         for answer in answers {
-            let _ = answer.send(written.clone()); // who does not wait any more does not care
+            let _ = answer.send(written.clone()); // the caller may have stopped waiting
         }
     }
 }

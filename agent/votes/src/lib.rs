@@ -3,18 +3,18 @@
 //! ```text
 //! outside ──> listener ──broadcast──> events, on disk ──> voter: a vote for each ──> ordering channel
 //!                ^                        ^                    │ compares them with the state at each block
-//!   manager: starts it, again if need be  └── done: forgotten ─┘
+//!   manager: starts and restarts it       └── done: deleted ───┘
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `registry` | listeners by their names |
-//! | `events` | what was seen and is not decided |
-//! | `pairs` | what a listener keeps for itself |
-//! | `voter` | what to say of an event, and when |
-//! | `manager` | when a listener runs |
-//! | `progress` | how far it is behind what it follows |
-//! | `overview` | what people see of resolutions |
+//! | `registry` | listeners by name |
+//! | `events` | reported events that are not decided yet |
+//! | `pairs` | a listener's private key-value store |
+//! | `voter` | which votes to send, and when |
+//! | `manager` | starts, cancels and restarts listeners |
+//! | `progress` | a listener's lag behind its source |
+//! | `overview` | resolutions for display |
 //!
 //! Source: `docs/spec/services.md` §3.
 
@@ -61,16 +61,16 @@ pub struct Service {
     /// The voting organisation.
     pub organisation: MspId,
     pub replica: Replica,
-    /// For messages of its own, such as signatures for outside contracts.
+    /// Submits the listener's own messages, such as signatures for external contracts.
     pub submitter: Submitter,
     pub progress: Progress,
 }
 
-/// A listener. It runs while the agent is up to date with the channel and its organisation is a voter, and is cancelled
-/// otherwise; then it has to release its resources. It may be called many times.
+/// A listener. It runs while the agent is up to date with the channel and its organisation is a voter. Otherwise it is
+/// cancelled and must release its resources. It may be called many times.
 ///
-/// After it has returned Ok, it is called again only for the next such period. After an error or a panic it is
-/// restarted after a pause.
+/// After returning `Ok`, the listener is not called again until the next such period. After an error or a panic it is
+/// restarted with a delay.
 pub type ListenFunc = Arc<
     dyn Fn(Ct, Service, Arc<dyn EventStore>) -> BoxFuture<'static, Result<(), ListenError>> + Send + Sync,
 >;
@@ -78,7 +78,7 @@ pub type ListenFunc = Arc<
 /// Why a listener has stopped.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ListenError {
-    #[error("it was cancelled")]
+    #[error("the listener was cancelled")]
     Cancelled,
     /// An event or a stored value was rejected.
     #[error(transparent)]
@@ -90,17 +90,17 @@ pub enum ListenError {
 /// Reports events and stores values. Changes are durable when a call returns.
 #[async_trait]
 pub trait EventStore: Send + Sync {
-    /// Reports an external event to be voted into the channel: `event_type` is a type of resolutions, and `data` the
-    /// body of one. Idempotent. Waits while too many events are undecided.
+    /// Reports an external event to be voted into the channel. `event_type` is a resolution type, and `data` is the
+    /// resolution body. Idempotent. Waits while too many events are undecided.
     async fn broadcast(&self, event_type: &str, data: &[u8]) -> Result<(), EventError>;
 
-    /// Retracts an event. This organisation's vote is taken back.
+    /// Retracts an event and withdraws this organisation's vote for it.
     async fn retract(&self, event_type: &str, data: &[u8]) -> Result<(), EventError>;
 
     /// Stores a private value of this listener.
     async fn set(&self, key: &[u8], value: &[u8]) -> Result<(), EventError>;
 
-    /// Deletes a value. No error if there is none.
+    /// Deletes a value. Succeeds even if the value does not exist.
     async fn delete(&self, key: &[u8]) -> Result<(), EventError>;
 
     async fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EventError>;
@@ -109,17 +109,17 @@ pub trait EventStore: Send + Sync {
 /// Why an event or value is rejected.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EventError {
-    /// No module of the channel's setup has this type of resolutions.
-    #[error("the channel has no resolutions of type `{0}`; add the module that brings them to its setup")]
+    /// No module in the channel's setup provides this resolution type.
+    #[error("the channel has no resolutions of type `{0}`; add the module that provides them to its setup")]
     UnknownType(String),
     /// A body, key or value is too long.
-    #[error("{0} bytes are too many; up to {1} are possible")]
+    #[error("size of {0} bytes exceeds the limit of {1} bytes")]
     TooLarge(usize, usize),
     /// Invalid body for this type.
-    #[error("this cannot be the body of a resolution of type `{0}`")]
+    #[error("invalid body for a resolution of type `{0}`")]
     BadBody(String),
-    /// This run of the listener was cancelled. What was durable stays.
-    #[error("it was cancelled")]
+    /// This run of the listener was cancelled. Changes that are already durable are kept.
+    #[error("the listener was cancelled")]
     Cancelled,
     #[error(transparent)]
     Store(#[from] StoreError),

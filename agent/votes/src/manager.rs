@@ -5,7 +5,7 @@
 //! waiting ───────────────────────────> running ─────────┬──────────────────────────┤
 //!    ^                                    ^             │ fails, panics            │
 //!    │                                    └─ later ─ failed                        │
-//!    └────────────────── behind, or no voter any more: cancelled ──────────────────┘
+//!    └────────────────── behind, or no longer a voter: cancelled ──────────────────┘
 //! ```
 
 use std::collections::BTreeMap;
@@ -36,11 +36,11 @@ use state::replica::gate::{Closed, Gate};
 use state::store::{Store, StoreError};
 use state::submit::Submitter;
 
-/// Shortest and longest pause before a failed listener is restarted.
+/// Minimum and maximum delay before a failed listener is restarted.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_mins(5);
 const BACKOFF: Backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
-/// Time limit for a cancelled listener.
+/// How long a cancelled listener has to stop.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The listeners of a member on one channel, and its votes. Cheap to clone.
@@ -67,12 +67,12 @@ struct RunningListener {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListenerState {
-    /// The agent has not caught up with the channel, or its organisation is no voter.
+    /// The agent has not caught up with the channel, or its organisation is not a voter.
     Waiting,
     Running,
-    /// It has returned Ok.
+    /// The listener returned `Ok`.
     Finished,
-    /// It will be restarted after a pause.
+    /// The listener failed and will be restarted after a delay.
     Failed {
         reason: String,
         /// Consecutive failures.
@@ -85,14 +85,14 @@ pub enum ListenerState {
 pub struct ListenerInfo {
     pub name: String,
     pub state: ListenerState,
-    /// How long ago it was up to date with its source. None if it does not run, or follows no source.
+    /// Time since the listener was last up to date with its source. `None` if it is not running or has no source.
     pub behind: Option<Duration>,
-    /// Problems of its source.
+    /// Problems with the listener's source.
     pub warnings: Vec<String>,
 }
 
 impl ListenerState {
-    /// Whether it should be up to date with its source.
+    /// Returns whether the listener is expected to be up to date with its source.
     fn is_reading(&self) -> bool {
         matches!(self, Self::Running | Self::Failed { .. })
     }
@@ -115,14 +115,14 @@ impl fmt::Display for ListenerState {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoListener {
     /// Not registered.
-    #[error("the program has no listener `{0}`; next: name one of these, or register it: {1}")]
+    #[error("unknown listener `{0}`; next: register it, or choose one of: {1}")]
     Unknown(String, String),
-    #[error("the listener `{0}` runs already")]
+    #[error("the listener `{0}` is already running")]
     Running(String),
 }
 
 impl Listeners {
-    /// Starts voting, also on events from before a restart in `store`. To be called on a runtime.
+    /// Starts voting, including on events that were saved in `store` before a restart. Must be called within a runtime.
     pub fn start(
         life: &TaskGroup,
         organisation: &str,
@@ -221,20 +221,20 @@ impl Listeners {
         self.0.events.want(kind, body).await
     }
 
-    /// Takes the vote back, and does not vote for it again.
+    /// Withdraws the vote for a resolution and stops voting for it.
     pub async fn take_back(&self, kind: &str, body: &[u8]) -> Result<(), EventError> {
         self.0.events.take_back(kind, body).await
     }
 
-    /// Open resolutions with votes and missing voters, at most `max`.
+    /// Returns up to `max` open resolutions with their votes and missing voters.
     pub fn open(&self, max: usize) -> Result<Vec<OpenResolution>, StoreError> {
         let Shared { replica, types, .. } = &*self.0;
         let config = Arc::clone(&replica.position().borrow().config);
         replica.read(|state| resolution::open(state, &config, types, max))
     }
 
-    /// Open resolutions, and those that this agent votes for, whose ids begin with these hexadecimal digits, at most
-    /// `max`. A full id also finds closed ones.
+    /// Returns up to `max` resolutions whose IDs start with these hexadecimal digits, among the open ones and those
+    /// that this agent votes for. A full ID also matches a closed resolution.
     pub fn find(&self, digits: &str, max: usize) -> Result<Vec<ResolutionInfo>, StoreError> {
         let Shared {
             replica,
@@ -245,7 +245,7 @@ impl Listeners {
         overview::find((replica, types, events), digits, max)
     }
 
-    /// Runs a listener whenever it may.
+    /// Runs a listener whenever it is allowed to run.
     async fn keep(self, name: String, listener: ListenFunc, settings: Settings) {
         let mut is_ready = self.0.is_ready.clone();
         let mut times = 0;
@@ -261,7 +261,7 @@ impl Listeners {
                 times = 0;
             }
             let pause = match ended {
-                // Cancelled: it is restarted when it may run again.
+                // The listener was cancelled, and restarts once it may run again.
                 None => continue,
                 Some(Ok(())) => {
                     self.set_state(&name, ListenerState::Finished);
@@ -270,7 +270,7 @@ impl Listeners {
                 Some(Err(error)) => {
                     times += 1;
                     let reason = error.to_string();
-                    tracing::warn!("listener {name} has failed, and is called again: {reason}");
+                    tracing::warn!("listener {name} failed and will be restarted: {reason}");
                     self.set_state(&name, ListenerState::Failed { reason, times });
                     Some(BACKOFF.pause_after(times))
                 }
@@ -282,7 +282,7 @@ impl Listeners {
         }
     }
 
-    /// One run. None if it was cancelled.
+    /// Runs the listener once. Returns `None` if it was cancelled.
     async fn call(
         &self,
         name: &str,
@@ -303,12 +303,12 @@ impl Listeners {
             () = until_over(is_ready) => {
                 ct.cancel();
                 if timeout(CANCEL_TIMEOUT, run).await.is_err() {
-                    tracing::warn!("listener {name} was cancelled, and did not end by itself");
+                    tracing::warn!("listener {name} did not stop in time after it was cancelled");
                 }
                 return None;
             }
         };
-        Some(ended.unwrap_or_else(|_| Err(ListenError::Failed("it has panicked".to_owned()))))
+        Some(ended.unwrap_or_else(|_| Err(ListenError::Failed("the listener panicked".to_owned()))))
     }
 
     fn set_state(&self, name: &str, state: ListenerState) {
@@ -326,8 +326,8 @@ async fn until_over(is_ready: &mut watch::Receiver<bool>) {
     }
 }
 
-/// Listeners start once the gate is open, and stop while the replica is known to be behind. They continue while the orderers are
-/// only silent, since their votes wait in the submitter.
+/// Listeners start once the gate is open, and stop while the replica is known to be behind. They keep running if the
+/// orderers are merely unresponsive, because their votes are queued in the submitter.
 async fn follow_gate(gate: Gate, caught_up: watch::Sender<bool>) {
     let mut changes = gate.changes();
     while changes.changed().await.is_ok() {

@@ -13,13 +13,13 @@ use state::replica::Replica;
 use state::store::StoreError;
 use state::wire::resolution::Waiting;
 
-/// A resolution as this agent knows it.
+/// This agent's view of a resolution.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ResolutionInfo {
     pub id: Bytes,
-    /// Its type. Empty if it is not open and this agent does not vote for it.
+    /// The resolution type. Empty if the resolution is not open and this agent does not vote for it.
     pub kind: String,
-    /// Its body, or empty like `kind`.
+    /// The resolution body. Empty whenever `kind` is.
     pub body: Bytes,
     /// Whether this agent votes for it.
     pub is_wanted: bool,
@@ -30,15 +30,15 @@ pub struct ResolutionInfo {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Stage {
-    /// Without votes so far.
+    /// No votes have been cast yet.
     New,
     /// Open for votes.
     Open(Box<OpenResolution>),
     /// The newest attempt has failed or expired.
     Over {
-        /// Why it could not be carried out. Empty if it had too few votes in time.
+        /// The reason why execution failed. Empty if the attempt expired with too few votes.
         failure: String,
-        /// Least time until the next attempt can open.
+        /// Minimum time until the next attempt can open.
         next: Duration,
     },
     Done {
@@ -74,7 +74,7 @@ pub(super) fn find(
     })
 }
 
-/// Byte prefixes for hexadecimal digits: sixteen if their number is odd.
+/// Converts hexadecimal digits to byte prefixes. An odd number of digits yields sixteen prefixes.
 fn begins(digits: &str) -> Vec<Vec<u8>> {
     if digits.len().is_multiple_of(2) {
         return hex::decode(digits).into_iter().collect();
@@ -84,7 +84,7 @@ fn begins(digits: &str) -> Vec<Vec<u8>> {
     all.flatten().collect()
 }
 
-/// None if it is unknown.
+/// Returns `None` if the resolution is unknown.
 fn info(state: &StateTx<'_>, now: &Now<'_>, id: Bytes, event: Option<Waiting>) -> Option<ResolutionInfo> {
     let attempt = resolution::attempt(state, &id);
     let reached = if let Some(open) = now.open(id.to_vec()) {

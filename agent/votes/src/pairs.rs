@@ -10,7 +10,7 @@ use state::fold::{Writes, key};
 use state::life::Ct;
 use state::store::Store;
 
-/// Longest key and value.
+/// Maximum key and value sizes.
 const KEY_BYTES_MAX: usize = 1 << 10;
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
@@ -24,7 +24,7 @@ pub(super) struct ListenerStore {
 }
 
 impl ListenerStore {
-    /// For the listener called `name`, until `over` is cancelled.
+    /// Creates the store of the listener called `name`, usable until `over` is cancelled.
     pub(super) fn new(name: &str, events: Events, store: Store, over: Ct) -> Arc<Self> {
         Arc::new(Self {
             events,

@@ -1,4 +1,4 @@
-//! How far a listener is behind its source, and problems of that source.
+//! Tracks a listener's lag behind its source, and problems with that source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,27 +12,28 @@ pub struct Progress(Arc<Mutex<ProgressState>>);
 
 #[derive(Debug, Default)]
 struct ProgressState {
-    /// When it was last up to date.
+    /// When the listener was last up to date.
     current: Option<Instant>,
     warnings: Vec<String>,
-    /// One for each topic.
+    /// Other warnings, by topic.
     others: BTreeMap<&'static str, String>,
 }
 
 impl Progress {
-    /// Reports whether the listener is up to date with its source. To be called at the start of a run, and after each
-    /// read. Not needed by listeners that receive events by push.
+    /// Reports whether the listener is up to date with its source. Call this at the start of a run and after each read.
+    /// Listeners that receive pushed events need not call it.
     pub fn note(&self, is_current: bool) {
         let mut state = self.0.lock();
         state.current = Some(noted(state.current, is_current, Instant::now()));
     }
 
-    /// Replaces the list of problems of the source, such as a server that does not answer. Empty if there are none.
+    /// Replaces the list of problems with the source, such as an unresponsive server. Pass an empty list if there are
+    /// none.
     pub fn warn(&self, warnings: Vec<String>) {
         self.0.lock().warnings = warnings;
     }
 
-    /// Sets or clears a problem that is not one of the source, and stays when that list is replaced.
+    /// Sets or clears a warning that is unrelated to the source. It is kept when the source's warnings are replaced.
     pub fn warn_about(&self, topic: &'static str, warning: Option<String>) {
         let mut state = self.0.lock();
         match warning {
@@ -46,7 +47,8 @@ impl Progress {
         state.others.values().chain(&state.warnings).cloned().collect()
     }
 
-    /// How long ago the listener was up to date, or has started. None if it has never called [`note`](Self::note).
+    /// Returns the time since the listener was last up to date or started, or `None` if it has never called
+    /// [`note`](Self::note).
     pub fn behind(&self) -> Option<Duration> {
         self.0.lock().current.map(|last| last.elapsed())
     }
@@ -61,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listener_is_behind_since_it_has_read_everything_last() {
+    fn lag_is_measured_from_last_complete_read() {
         let begin = Instant::now();
         let later = begin + Duration::from_secs(1);
         assert_eq!(noted(None, false, begin), begin);

@@ -1,4 +1,4 @@
-//! Registry of listeners by name, for the whole program. To be filled at startup.
+//! The process-wide registry of listeners by name, populated at startup.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

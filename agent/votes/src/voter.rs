@@ -1,7 +1,7 @@
 //! Votes of an organisation on the events that its listeners have reported.
 //!
-//! It compares the events with the channel's state, and sends missing votes. Each vote is numbered and stored before it
-//! is sent, so a delayed one cannot override a newer one.
+//! The voter compares the events with the channel's state and sends any missing votes. Each vote is numbered and stored
+//! before it is sent, so a delayed vote cannot override a newer one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,18 +24,18 @@ use state::submit::Submitter;
 use state::wire::resolution::resolution_message::Kind;
 use state::wire::resolution::{Attempt, Cast, Item, ResolutionMessage, TakeBack, Vote, Waiting};
 
-/// Events, and open resolutions, checked at a time.
+/// Maximum number of events, and of open resolutions, per check.
 const LOOKED_AT_MAX: usize = 5000;
-/// Most events with pending messages.
+/// Maximum number of events with pending messages.
 const UNDER_WAY_MAX: usize = 5000;
-/// Most bytes of bodies in a message: with all else it is no larger than `ENVELOPE_BYTES_MAX`.
+/// Maximum total body size per message, chosen so that the whole envelope fits in `ENVELOPE_BYTES_MAX`.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
-/// Interval between checks. Events that arrive meanwhile share messages.
+/// Interval between checks. Events that arrive in between are batched into shared messages.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// After a rejected message.
+/// Delay after a rejected message.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The channel's state of an event.
+/// The state of an event on the channel.
 #[derive(Clone, Debug, Default)]
 pub struct EventState {
     pub is_done: bool,
@@ -50,15 +50,15 @@ pub struct EventState {
 /// The next step for an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// None until something changes.
+    /// Do nothing until something changes.
     Rest,
     Forget,
-    /// Submit this vote, or that it is taken back.
+    /// Submit this vote or retraction.
     Say(Cast),
 }
 
 impl EventState {
-    /// `term`: that of the organisation, if it has a vote.
+    /// `term` is the organisation's term, if it is a voter.
     pub fn read(
         state: &StateTx<'_>,
         id: &[u8],
@@ -74,7 +74,7 @@ impl EventState {
         }
     }
 
-    /// Whether a vote for it opens the next attempt.
+    /// Returns whether no attempt is open, so that a vote would open the next one.
     fn is_closed(&self) -> bool {
         !self.attempt.is_open(self.beat)
     }
@@ -111,12 +111,13 @@ pub fn decide(event: &Waiting, known: &EventState) -> Step {
             ..Cast::default()
         }
     };
-    // A repeated vote keeps its number. A different one gets a higher number than all before.
+    // A resent vote keeps its number. A changed vote gets a higher number than all earlier ones.
     let is_same = said.turn > 0 && Cast { turn: 0, ..said } == next;
     let turn = if is_same {
         said.turn
     } else {
-        // By the first rules somebody else with a certificate of the organisation can have used up all of them.
+        // Under the first rules version, another holder of the organisation's certificates may have used up all
+        // numbers.
         said.turn.max(kept.turn).saturating_add(1)
     };
     Step::Say(Cast { turn, ..next })
@@ -131,11 +132,11 @@ pub(super) struct Voter {
     pub(super) submitter: Submitter,
     pub(super) types: Arc<Types>,
     pub(super) events: Events,
-    /// Events with pending messages, by id: whether the message takes a vote back.
+    /// Events with pending messages, by ID. The value is true if the message retracts a vote.
     pub(super) under_way: Arc<Mutex<BTreeMap<Bytes, bool>>>,
 }
 
-/// Result of a check: what to send.
+/// The result of a check: the votes to send.
 #[derive(Default)]
 struct PendingVotes {
     term: u64,
@@ -143,14 +144,14 @@ struct PendingVotes {
     take_backs: Vec<TakeBack>,
     said: Vec<(Bytes, Cast)>,
     over: Vec<FinishedEvent>,
-    /// Whether it may open more resolutions. Any above the limit are rejected and sent again.
+    /// Whether the voter may open more resolutions. Any above the limit are rejected and resent.
     is_free: bool,
-    /// Where to continue. None if all were checked.
+    /// The ID at which to continue, or `None` if all events were checked.
     next: Option<Bytes>,
 }
 
 impl Voter {
-    /// Runs while the replica does.
+    /// Runs until the replica stops.
     pub(super) async fn run(self) {
         let mut position = self.replica.position();
         let mut from = Bytes::new();
@@ -166,7 +167,7 @@ impl Voter {
             let next = match said {
                 Ok(next) => next,
                 Err(error) => {
-                    tracing::warn!("votes of {} are late: {error}", self.organisation);
+                    tracing::warn!("votes of {} are delayed: {error}", self.organisation);
                     sleep(PAUSE).await;
                     Some(from)
                 }
@@ -187,7 +188,7 @@ impl Voter {
         }
     }
 
-    /// Compares open resolutions, and the next events from id `from` on, with the channel's state.
+    /// Compares the open resolutions, and a page of events starting at ID `from`, with the channel's state.
     fn look(&self, from: &[u8]) -> Result<PendingVotes, StoreError> {
         let position = self.replica.position().borrow().clone();
         let config = position.config;
@@ -250,14 +251,15 @@ impl Voter {
             let hash = Sha256::digest(message.encode_to_vec());
             let key = [b"vote/", &hash[..]].concat();
             match voter.submitter.submit(&key, NAME, &message).await {
-                // Poor: it has opened as many as it may. The next check takes that into account.
+                // `Poor` means that the voter has reached its limit of open resolutions. The next check takes that into
+                // account.
                 Ok(Code::Ok | Code::Poor) => {}
                 Ok(code) => {
-                    tracing::debug!("votes of {} did not count: {code}", voter.organisation);
+                    tracing::debug!("votes of {} were rejected: {code}", voter.organisation);
                     sleep(PAUSE).await;
                 }
                 Err(error) => {
-                    tracing::warn!("votes of {} are not sent: {error}", voter.organisation);
+                    tracing::warn!("cannot send votes of {}: {error}", voter.organisation);
                     sleep(PAUSE).await;
                 }
             }
@@ -333,7 +335,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_voter_goes_on_after_the_last_number() {
+    fn voter_continues_after_maximum_turn_number() {
         let last = Cast {
             turn: u64::MAX,
             is_taken_back: true,
@@ -354,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_has_a_hundred_votes_and_no_more_than_a_channel_takes() {
+    fn batches_respect_item_and_size_limits() {
         let item = |size: usize| {
             let body = Bytes::from(vec![0; size]);
             (

@@ -1,7 +1,7 @@
 //! Wakes tasks that wait for a beat, a preimage, or an event of a payment channel.
 //!
 //! ```text
-//! resolvers, arbitrators ──listen, ring──> one agenda <── blocks of the replica, preimages that are learnt
+//! resolvers, arbitrators ──listen, ring──> one wait queue <── blocks of the replica, new preimages
 //! ```
 //!
 //! A waiting contract costs only one entry in the wait queue.

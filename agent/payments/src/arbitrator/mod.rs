@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Payments ──signals, orders──> ChainArbitrator ──> ChannelArbitrator, one for each payment channel
-//!                                                     │ └─ ChainWatcher: how the ordering channel has it
+//!                                                     │ └─ ChainWatcher: the status on the ordering channel
 //!                                                     ├─ ArbitratorLog: each step, before it takes effect
 //!                                                     └─ ContractResolver, one for each contract ──> Submitter
 //! ```

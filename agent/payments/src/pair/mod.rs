@@ -1,7 +1,7 @@
 //! The protocol by which two members agree on states of a payment channel and its sub-channels, without I/O.
 //!
 //! ```text
-//! follower: Ask ──> leader: one state with all that waits ──Propose──> follower: Sign ──> complete for both
+//! follower: Ask ──> leader: a state with pending requests ──Propose──> follower: Sign ──> complete for both
 //!                                                              └──> Refuse ──> leader: a void in its place ──> Sign
 //! ```
 //!

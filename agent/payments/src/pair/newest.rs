@@ -1,7 +1,7 @@
 //! Recovers the latest states of a payment channel for a member whose records were restored from a backup.
 //!
 //! ```text
-//! restored member: Recall ──> the other one ──Newest──> of each state the highest version stays
+//! restored member: Recall ──> partner ──Newest──> the highest version of each state is kept
 //! ```
 //!
 //! Such a member stops signing, because it cannot find out which states carry only its own signature. The same applies

@@ -1,8 +1,8 @@
 //! Removes preimages and invoices that are no longer needed, and receipts after two years.
 //!
 //! ```text
-//! an invoice ends ───────┐
-//! a preimage is learnt ──┴──> no new lock with the hash ──8 days──> all have expired, and none stands: forgotten
+//! an invoice expires ────┐
+//! a preimage is learnt ──┴──> no new lock with the hash ──8 days──> all locks expired and removed: deleted
 //! ```
 //!
 //! Until a lock expires, an old state containing it can be submitted, so the preimage can still claim funds. After the

@@ -1,8 +1,8 @@
 //! Multi-hop payments with hash locks.
 //!
 //! ```text
-//! payer ──lock──> member ──lock──> receiver          each lock ends earlier than the one before
-//!       <─settle─        <─settle─                   the preimage goes back, and in the end it is the payer's receipt
+//! payer ──lock──> member ──lock──> receiver          each lock expires earlier than the one before
+//!       <─settle─        <─settle─                   the preimage travels back and becomes the payer's receipt
 //! ```
 //!
 //! | module | contents |

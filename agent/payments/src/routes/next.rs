@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! for this member: its preimage is used ────┐
-//! for somebody behind: passed on ──> known ─┴──> settled
-//!                          └──> came back, could not be passed on, too late ──> given back
+//! for a later hop: forwarded ──────> known ─┴──> settled
+//!                          └──> cancelled downstream, cannot be forwarded, expired ──> cancelled
 //! ```
 
 use crate::pair::LockStatus;

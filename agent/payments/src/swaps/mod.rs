@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! offer, accept ──> channel: the next state ──> on disk ──> a guard ──> the partner
-//! blocks of both ledgers ──> duties: what one ledger lacks ──> its submitter
+//! blocks of both ledgers ──> duties: messages due on a ledger ──> its submitter
 //! ```
 //!
 //! | module | contents |

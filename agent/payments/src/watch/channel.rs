@@ -1,7 +1,7 @@
 //! The watchers' interface to the ordering channel: [`Submitter`] registers states, and [`Events`] reports events.
 //!
 //! ```text
-//! Replica ──a block──> one reader ──> wakes only those whose payment channel it is about
+//! Replica ──a block──> one reader ──> wakes only the followers of the affected payment channels
 //! ```
 //!
 //! Only followers of the payment channels in a block are woken.

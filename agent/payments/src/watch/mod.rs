@@ -2,8 +2,8 @@
 //! offline.
 //!
 //! ```text
-//! client ──states, preimages──> Watcher: on disk ──> an old state stands: Register ──> ordering channel
-//!    ^                              └──> guard: whatever else is due at a beat ───────────^  │
+//! client ──states, preimages──> Watcher: on disk ──> old state detected:  Register ──> ordering channel
+//!    ^                              └──> guard: other messages due at a beat ─────────────^  │
 //!    └────────────── events, from where this client stopped reading ─────────────────────────┘
 //! ```
 //!

@@ -1,4 +1,4 @@
-//! What the tests of watchers share.
+//! Shared fixtures for watcher tests.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use state::modules::settlement::states::{LEDGER_STATE, sub_id};
 use state::modules::settlement::testing::{Pair, alice, bob, each};
 use state::wire::settlement::{Balances, Signed, Sub};
 
-/// An ordering channel that nobody has.
+/// The tag of a fictitious ordering channel.
 pub(crate) const TAG: ChannelTag = ChannelTag([7; 32]);
 
 /// States of a payment channel of Alice and Bob, and of a sub-channel.
@@ -43,7 +43,7 @@ impl States {
         self.pair.sign(LEDGER_STATE, &state)
     }
 
-    /// One that locks nothing.
+    /// A complete state that locks nothing.
     pub(crate) fn settled(&self, version: u64) -> Signed {
         self.pair.sign(LEDGER_STATE, &self.pair.state(version, 5, 15))
     }

@@ -1,27 +1,28 @@
-//! Proofs of single leaves by their numbers.
+//! Proofs of individual leaves by leaf number.
 //!
-//! Leaves are numbered from left to right. A root that counts `n` leaves stands for a leaf at each number below `n`, so a claim is
-//! checked by asking for random numbers. The counts of the subtrees on the left of a leaf add up to its number. An invented
-//! subtree has numbers too, but no leaf that could be shown for them.
+//! Leaves are numbered from left to right. A root with a count of `n` commits to a leaf at each number below `n`, so a
+//! claim is verified by challenging random numbers. A leaf's number is the sum of the counts of the subtrees to its
+//! left. A fabricated subtree also occupies numbers, but no leaf can be proven for them.
 
 use sha2::{Digest as _, Sha256};
 
 use crate::path::{BITS, Path, bit};
 use crate::root::{Root, leaf_digest};
 
-/// The siblings on the way from a leaf to the root, without those of empty subtrees.
+/// The siblings on the path from a leaf to the root, omitting empty subtrees.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InclusionProof {
-    /// Which siblings are empty and left out: the lowest one has the highest bit of the first byte.
+    /// Marks the empty siblings that are omitted. The most significant bit of the first byte represents the lowest
+    /// sibling.
     pub bit_mask: Vec<u8>,
-    /// Number of siblings, with the empty ones.
+    /// Number of siblings, including the empty ones.
     pub num_side_nodes: u32,
-    /// Roots of the others, from the leaf up.
+    /// Roots of the non-empty siblings, from the leaf up.
     pub side_nodes: Vec<Vec<u8>>,
 }
 
 impl InclusionProof {
-    /// `siblings` from the leaf up.
+    /// Creates a proof from `siblings`, ordered from the leaf up.
     pub(crate) fn new(siblings: &[Root]) -> Self {
         let mut proof = Self {
             bit_mask: vec![0; siblings.len().div_ceil(8)],
@@ -38,7 +39,8 @@ impl InclusionProof {
         proof
     }
 
-    /// All siblings from the leaf up. None if the fields do not fit together, or one of them has another length.
+    /// Returns all siblings from the leaf up, or `None` if the fields are inconsistent or a sibling has the wrong
+    /// length.
     pub(crate) fn siblings(&self) -> Option<Vec<Root>> {
         let count = usize::try_from(self.num_side_nodes).ok()?;
         if count > BITS || self.bit_mask.len() != count.div_ceil(8) {
@@ -58,14 +60,14 @@ impl InclusionProof {
     }
 }
 
-/// A leaf, and the proof that a tree has it.
+/// A leaf and the proof of its inclusion in a tree.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeafProof {
     pub key: Vec<u8>,
-    /// Of the leaf, in full.
+    /// The leaf's full value.
     pub value: Vec<u8>,
     pub weight: u64,
-    /// From [`SumTree::prove`](crate::SumTree::prove).
+    /// The proof returned by [`SumTree::prove`](crate::SumTree::prove).
     pub proof: InclusionProof,
 }
 
@@ -75,10 +77,10 @@ impl LeafProof {
         number < root.count() && !self.value.is_empty() && self.number_in(root) == Some(number)
     }
 
-    /// Whether this is the leaf that is closest to `path` in the tree with this root. At most one leaf is.
+    /// Returns whether this is the leaf closest to `path` in the tree with this root. At most one leaf qualifies.
     ///
-    /// This ignores weights and counts: a subtree that few paths lead to can claim any sum. Only [`is_good`](Self::is_good)
-    /// tests the size of a tree.
+    /// This ignores weights and counts: a subtree that few paths lead to can claim any sum. Only
+    /// [`is_good`](Self::is_good) tests the size of a tree.
     pub fn is_closest(&self, root: &Root, path: &Path) -> bool {
         let own: Path = Sha256::digest(&self.key).into();
         let is_forced = |(depth, sibling): (usize, &Root)| {
@@ -90,7 +92,7 @@ impl LeafProof {
             && self.proof.siblings().is_some_and(follows_path)
     }
 
-    /// The number of this leaf in the tree with this root. None if that does not follow from the proof.
+    /// Returns the number of this leaf in the tree with this root, or `None` if the proof is invalid.
     fn number_in(&self, root: &Root) -> Option<u64> {
         let path: Path = Sha256::digest(&self.key).into();
         let siblings = self.proof.siblings()?;

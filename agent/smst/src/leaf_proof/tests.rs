@@ -31,7 +31,7 @@ impl LeafProof {
         Sha256::digest(&self.key).into()
     }
 
-    /// What lies beside its way, from the root down.
+    /// Returns the siblings along the leaf's path, from the root down.
     fn beside(&self) -> Vec<Root> {
         let mut beside = self.proof.siblings().unwrap();
         beside.reverse();
@@ -46,7 +46,7 @@ impl LeafProof {
         }
     }
 
-    /// Roots of the trees on its way when this lies beside it, from the root down to the leaf.
+    /// Returns the subtree roots along the leaf's path for the siblings in `beside`, from the root down to the leaf.
     fn on_the_way(&self, beside: &[Root]) -> Vec<Root> {
         let digest = leaf_digest(&self.path(), &self.value, self.weight);
         let leaf = Root::new(&digest, self.weight, 1);
@@ -61,7 +61,7 @@ impl LeafProof {
 }
 
 #[test]
-fn each_leaf_is_good_at_its_number_and_at_no_other() {
+fn leaf_verifies_only_at_its_own_number() {
     for count in 1..40 {
         let (root, proofs) = tree(count, count);
         for (number, proof) in (0..).zip(&proofs) {
@@ -75,9 +75,9 @@ fn each_leaf_is_good_at_its_number_and_at_no_other() {
     }
 }
 
-/// One node beside each way, at each depth, is replaced by one that claims three leaves which do not exist.
+/// For each path and depth, replaces one sibling with a node that claims three nonexistent leaves.
 #[test]
-fn no_leaf_can_be_shown_for_a_number_inside_a_made_up_subtree() {
+fn no_leaf_verifies_inside_fabricated_subtree() {
     let made_up = Root([[9; 32].as_slice(), &totals(30, 3)].concat().try_into().unwrap());
     let (_, proofs) = tree(25, 0);
     for victim in &proofs {
@@ -103,8 +103,8 @@ fn no_leaf_can_be_shown_for_a_number_inside_a_made_up_subtree() {
     }
 }
 
-/// The proof of a leaf in the tree where `beside` lies beside the victim's way, made up at `depth`. A leaf that was there keeps its
-/// proof.
+/// Adapts a proof to the tree in which the victim's siblings are `beside`, fabricated at `depth`. A leaf in the
+/// replaced subtree keeps its proof.
 fn adapt(
     proof: &LeafProof,
     victim: &LeafProof,
@@ -122,19 +122,19 @@ fn adapt(
     proof.with_beside(&own)
 }
 
-/// The tree claims as many leaves as the honest one, or as much weight, since its sums wrap.
+/// The forged tree claims the same leaf count or weight as the honest one, because its sums wrap around.
 #[test]
-fn sums_that_overflow_are_refused() {
+fn overflowing_sums_are_rejected() {
     let (root, proofs) = tree(25, 0);
     let mut tried = 0;
     for (number, proof) in (0..).zip(&proofs) {
         let honest = proof.beside();
         for depth in 1..honest.len() {
-            // More than the honest tree has, so that it does not wrap at once.
+            // Leave more headroom than the honest tree's totals, so that the sum does not wrap immediately.
             let (half, most) = (1 << 63, u64::MAX - 100_000);
             for (sum, count) in [(0, half), (half, 0), (0, most), (most, 0)] {
                 let mut beside = honest.clone();
-                // Together they add 2^64, which is nothing.
+                // Together they add 2^64, which wraps to zero.
                 add(&mut beside[depth], sum, count);
                 add(&mut beside[depth - 1], sum.wrapping_neg(), count.wrapping_neg());
                 let top = wrapping_top(proof, &beside);
@@ -176,7 +176,7 @@ fn wrapping_top(proof: &LeafProof, beside: &[Root]) -> Root {
 }
 
 #[test]
-fn what_does_not_belong_into_a_proof_is_refused() {
+fn proof_with_extraneous_data_is_rejected() {
     let (root, proofs) = tree(9, 0);
     let refused = |change: &dyn Fn(&mut LeafProof)| {
         for (number, proof) in (0..).zip(&proofs) {
@@ -200,7 +200,7 @@ fn what_does_not_belong_into_a_proof_is_refused() {
 proptest! {
     /// Proofs come from the network.
     #[test]
-    fn any_proof_is_judged(
+    fn arbitrary_proof_does_not_panic(
         (bit_mask, num_side_nodes) in (vec(any::<u8>(), 0..34), 0..270u32),
         side_nodes in vec(prop_oneof![vec(any::<u8>(), 48), vec(any::<u8>(), 0..50)], 0..12),
     ) {
@@ -214,7 +214,7 @@ proptest! {
 }
 
 #[test]
-fn a_leaf_without_a_value_pays_nothing() {
+fn leaf_with_empty_value_is_rejected() {
     let tree = SumTree::build(vec![Leaf::new(b"key", b"", 5)]).unwrap();
     let proof = LeafProof {
         key: b"key".to_vec(),

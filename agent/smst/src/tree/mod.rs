@@ -1,8 +1,8 @@
-//! A tree that does not change any more: its root, and proofs of its leaves by their numbers.
+//! An immutable tree with its root and proofs by leaf number.
 //!
-//! No nodes are stored, only the leaves, sorted by path: those below a node are a slice, which the next bit of their paths splits.
-//! The root takes one pass over them, and a proof computes the siblings of one leaf again. The roots of large subtrees are
-//! kept, so that a proof hashes some thousand nodes at most.
+//! Only the leaves are stored, sorted by path. The leaves below a node form a slice, which is split by the next path
+//! bit. Computing the root takes one pass, and a proof recomputes the siblings of one leaf. The roots of large subtrees
+//! are cached, so a proof hashes at most a few thousand nodes.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use crate::leaf_proof::InclusionProof;
 use crate::path::{Path, bit, sides};
 use crate::root::{Root, leaf_digest};
 
-/// Number of leaves from which on the root of a subtree is kept. A million leaves have some thousand of these.
+/// Minimum number of leaves for a subtree's root to be cached. A tree of a million leaves has a few thousand such
+/// subtrees.
 const LARGE: usize = 1024;
 
 /// A leaf without its key and value.
@@ -28,9 +29,9 @@ pub struct Leaf {
 /// A sparse Merkle sum tree.
 #[derive(Clone, Debug)]
 pub struct SumTree {
-    /// In the order of their paths, which are all different.
+    /// Sorted by path. All paths are distinct.
     leaves: Vec<Leaf>,
-    /// Roots of subtrees with many leaves, by depth and first path.
+    /// Cached roots of large subtrees, by depth and first path.
     large: BTreeMap<(usize, Path), Root>,
     root: Root,
 }
@@ -41,7 +42,7 @@ pub struct SumTree {
 pub struct Overflow;
 
 impl Leaf {
-    /// Of this key, value and weight.
+    /// Creates a leaf from a key, value and weight.
     pub fn new(key: &[u8], value: &[u8], weight: u64) -> Self {
         let path = Sha256::digest(key).into();
         let digest = leaf_digest(&path, value, weight);
@@ -50,7 +51,7 @@ impl Leaf {
 }
 
 impl SumTree {
-    /// The tree of these leaves. Of those with the same path, only the last one counts.
+    /// Builds a tree from these leaves. If several have the same path, the last one wins.
     pub fn build(mut leaves: Vec<Leaf>) -> Result<Self, Overflow> {
         leaves.sort_by_key(|leaf| leaf.path);
         leaves.dedup_by(|later, earlier| {
@@ -69,7 +70,8 @@ impl SumTree {
         self.root
     }
 
-    /// Proves that the tree has the leaf with this number: the proof in a [`LeafProof`](crate::LeafProof). None if it has fewer.
+    /// Returns the inclusion proof of the leaf with this number, for use in a [`LeafProof`](crate::LeafProof), or
+    /// `None` if the number is out of range.
     pub fn prove(&self, number: u64) -> Option<InclusionProof> {
         let path = self.path_of(number)?;
         let (mut leaves, mut siblings) = (&self.leaves[..], Vec::new());
@@ -84,8 +86,8 @@ impl SumTree {
         Some(InclusionProof::new(&siblings))
     }
 
-    /// The number of the leaf that is closest to `path`. The walk from the root follows the path, and takes the other side
-    /// where its own side is empty. None for an empty tree.
+    /// Returns the number of the leaf closest to `path`, or `None` for an empty tree. The search follows the path from
+    /// the root, and switches sides wherever the path's side is empty.
     pub fn closest(&self, path: &Path) -> Option<u64> {
         let (mut leaves, mut depth) = (&self.leaves[..], 0);
         while leaves.len() > 1 {
@@ -116,12 +118,12 @@ impl SumTree {
     }
 }
 
-/// The leaves that go left at `depth`, and those that go right.
+/// Splits the leaves into those that go left at `depth` and those that go right.
 fn halves(leaves: &[Leaf], depth: usize) -> (&[Leaf], &[Leaf]) {
     leaves.split_at(leaves.partition_point(|leaf| !bit(&leaf.path, depth)))
 }
 
-/// The root of the subtree at `depth` that has these leaves. None if their sum is above 2^64 - 1.
+/// Computes the root of the subtree at `depth` with these leaves. Returns `None` if their sum exceeds 2^64 - 1.
 fn root_of(leaves: &[Leaf], depth: usize, large: &mut BTreeMap<(usize, Path), Root>) -> Option<Root> {
     let first = match leaves {
         [] => return Some(Root::EMPTY),

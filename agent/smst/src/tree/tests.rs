@@ -8,7 +8,7 @@ use crate::LeafProof;
 
 proptest! {
     #[test]
-    fn each_leaf_has_one_number_and_a_proof_for_it(leaves in vec((0..50u8, any::<[u8; 2]>(), 0..1000u64), 0..60)) {
+    fn each_leaf_has_unique_number_and_valid_proof(leaves in vec((0..50u8, any::<[u8; 2]>(), 0..1000u64), 0..60)) {
         let newest: BTreeMap<_, _> = leaves.iter().map(|(key, value, weight)| ([*key], (*value, *weight))).collect();
         let tree = leaves.iter().map(|(key, value, weight)| Leaf::new(&[*key], value, *weight));
         let tree = SumTree::build(tree.collect()).unwrap();
@@ -26,14 +26,14 @@ proptest! {
 }
 
 #[test]
-fn weights_that_overflow_are_refused() {
+fn overflowing_weights_are_rejected() {
     let leaves = |weight| vec![Leaf::new(b"a", b"1", u64::MAX), Leaf::new(b"b", b"2", weight)];
     assert_eq!(SumTree::build(leaves(0)).unwrap().root().sum(), u64::MAX);
     assert_eq!(SumTree::build(leaves(1)).err(), Some(Overflow));
 }
 
 #[test]
-fn leaves_of_a_large_tree_are_proven_with_the_roots_that_it_keeps() {
+fn large_tree_proofs_verify_with_cached_roots() {
     let leaf = |key: usize| Leaf::new(&key.to_be_bytes(), b"value", 3);
     let tree = SumTree::build((0..5 * LARGE).map(leaf).collect()).unwrap();
     assert!((4..50).contains(&tree.large.len()), "{}", tree.large.len());
@@ -50,7 +50,7 @@ fn leaves_of_a_large_tree_are_proven_with_the_roots_that_it_keeps() {
 }
 
 #[test]
-fn only_the_leaf_at_the_least_xor_distance_is_closest() {
+fn leaf_with_smallest_xor_distance_is_closest() {
     assert_eq!(SumTree::build(Vec::new()).unwrap().closest(&[0; 32]), None);
     for count in [1, 2, 3, 40] {
         let mut keys: Vec<[u8; 1]> = (0..count).map(|key| [key]).collect();

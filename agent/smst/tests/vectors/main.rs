@@ -1,4 +1,4 @@
-//! The results of the library `pokt-network/smt`; see `README.md` here.
+//! Test vectors from the library `pokt-network/smt`; see `README.md` in this directory.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use smst::{InclusionProof, Leaf, SumTree};
 type Leaves = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
 
 #[test]
-fn each_change_gives_the_same_root() {
+fn roots_match_vectors_after_each_change() {
     for case in cases("roots") {
         let mut leaves = Leaves::new();
         let steps = case["steps"].as_array().unwrap_or_else(|| list(&case["ops"]));
@@ -36,7 +36,7 @@ fn each_change_gives_the_same_root() {
 }
 
 #[test]
-fn proofs_have_the_same_siblings() {
+fn proof_siblings_match_vectors() {
     let mut compared = 0;
     for case in cases("proofs") {
         let mut leaves = Leaves::new();
@@ -73,7 +73,7 @@ fn cases(file: &str) -> Vec<Value> {
     list(&file["cases"]).clone()
 }
 
-/// None: the weights overflow.
+/// Returns `None` if the weights overflow.
 fn tree(leaves: &Leaves) -> Option<SumTree> {
     let leaves = leaves
         .iter()
@@ -87,21 +87,32 @@ fn apply(leaves: &mut Leaves, case: &Value, op: &Value) {
         leaves.remove(&key);
         return;
     }
-    // Where the library hashes values, the hash is the value of the leaf.
+    // If the library hashes values, the hash is used as the leaf's value.
     let value = bytes(&op["value"]);
     let value = if case["config"]["value_hasher"] == "sha256" {
         Sha256::digest(value).to_vec()
     } else {
         value
     };
-    let weight = op["weight"].as_str().expect("a weight").parse().unwrap();
+    let weight = op["weight"]
+        .as_str()
+        .expect("the weight should be a string")
+        .parse()
+        .unwrap();
     leaves.insert(key, (value, weight));
 }
 
 fn list(value: &Value) -> &Vec<Value> {
-    value.as_array().unwrap_or_else(|| panic!("no list: {value}"))
+    value
+        .as_array()
+        .unwrap_or_else(|| panic!("expected a list: {value}"))
 }
 
 fn bytes(value: &Value) -> Vec<u8> {
-    hex::decode(value.as_str().unwrap_or_else(|| panic!("no text: {value}"))).expect("hex")
+    hex::decode(
+        value
+            .as_str()
+            .unwrap_or_else(|| panic!("expected a string: {value}")),
+    )
+    .expect("hex")
 }

@@ -1,4 +1,4 @@
-//! The power goes in the middle of any write: what a listener was told is kept is voted for afterwards.
+//! Cuts power during every write and checks that each acknowledged event is voted for afterwards.
 
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
@@ -13,14 +13,15 @@ use state::wire::resolution::KvSet;
 
 const EVENTS: u32 = 5;
 const CUTS_MAX: u64 = 40;
-/// Stories that are played side by side.
+/// Number of scenarios that run concurrently.
 const TOGETHER_MAX: usize = 8;
 
 fn event(number: u32) -> KvSet {
     kv_set(&number.to_string(), "7", 1)
 }
 
-/// One event comes after the other; every second one is taken back at once, and comes again. Returns the steps of the disk.
+/// Reports events in sequence; every second one is retracted immediately and reported again. Returns the number of disk
+/// steps.
 async fn play(cut: Option<u64>) -> u64 {
     let channel = Channel::new(Faults::default(), &[("bank", 1)]).await;
     let disk = Disk::default();
@@ -54,8 +55,10 @@ async fn play(cut: Option<u64>) -> u64 {
 }
 
 #[tokio::test]
-async fn what_was_kept_is_decided_whichever_write_is_cut_off() {
-    let steps = timeout(TIMEOUT, play(None)).await.expect("it comes to an end");
+async fn acknowledged_events_are_decided_after_any_power_cut() {
+    let steps = timeout(TIMEOUT, play(None))
+        .await
+        .expect("the scenario should finish");
     let stories = stream::iter(cuts(steps, CUTS_MAX)).map(|cut| async move {
         let played = timeout(TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "cut {cut}: it does not come to an end");

@@ -1,4 +1,4 @@
-//! What listeners tell and keep.
+//! Tests the events and values that listeners store.
 
 use futures::future::join_all;
 use prost::Message as _;
@@ -11,7 +11,7 @@ use state::modules::resolution::testing::{full, kv_set, vote};
 use state::modules::resolution::{BODY_BYTES_MAX, KV_SET};
 
 #[tokio::test]
-async fn an_event_is_kept_once_until_it_is_decided() {
+async fn event_is_stored_once_until_decided() {
     let channel = Channel::new(Faults::default(), &[("bank", 1), ("north", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let price = kv_set("price", "7", 1);
@@ -39,7 +39,7 @@ async fn an_event_is_kept_once_until_it_is_decided() {
 }
 
 #[tokio::test]
-async fn an_event_that_nobody_can_vote_on_is_refused() {
+async fn invalid_event_is_rejected() {
     let channel = Channel::new(Faults::default(), &[("bank", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let tell = async |kind: &str, body: &[u8]| agent.listeners.vote(kind, body).await;
@@ -54,7 +54,7 @@ async fn an_event_that_nobody_can_vote_on_is_refused() {
 }
 
 #[tokio::test]
-async fn two_listeners_have_pairs_of_their_own_that_last() {
+async fn listener_values_are_isolated_and_persistent() {
     let channel = Channel::new(Faults::default(), &[("bank", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let (mut first, mut second) = (listen("pairs-1"), listen("pairs-2"));
@@ -66,7 +66,7 @@ async fn two_listeners_have_pairs_of_their_own_that_last() {
     one.store.delete(b"cursor").await.unwrap();
     one.store.set(b"cursor", b"1").await.unwrap();
     two.store.set(b"cursor", b"2").await.unwrap();
-    // Many at once are not mixed up.
+    // Concurrent writes do not interfere with each other.
     let names: Vec<_> = (0..100).map(|number: u32| number.to_string()).collect();
     let sets = names
         .iter()
@@ -97,7 +97,7 @@ async fn two_listeners_have_pairs_of_their_own_that_last() {
 }
 
 #[test]
-fn names_are_given_once_whatever_their_case() {
+fn listener_names_are_unique_ignoring_case() {
     drop(listen("Some-Name"));
     assert!(get_listener("some-name").is_some() && get_listener("SOME-NAME").is_some());
     assert!(get_listener("another-name").is_none());

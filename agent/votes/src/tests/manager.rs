@@ -1,4 +1,4 @@
-//! When listeners are called, and what happens to the others if one ends.
+//! Tests when listeners run, and that a stopping listener does not affect the others.
 
 use std::sync::Arc;
 
@@ -14,12 +14,12 @@ use state::crash::disk::Disk;
 use state::life::Ct;
 use state::modules::resolution;
 
-/// A call of a listener, which goes on until it is cancelled or the test says how it ends.
+/// A listener call that runs until it is cancelled or the test supplies its result.
 pub(super) struct Call {
     pub(super) ct: Ct,
     pub(super) service: Service,
     pub(super) store: Arc<dyn EventStore>,
-    /// If it is dropped, the listener panics.
+    /// Dropping this sender makes the listener panic.
     pub(super) end: oneshot::Sender<Result<(), ListenError>>,
 }
 
@@ -28,7 +28,8 @@ pub(super) struct Calls(mpsc::UnboundedReceiver<Call>);
 impl Calls {
     pub(super) async fn called(&mut self) -> Call {
         let call = timeout(TIMEOUT, self.0.recv()).await;
-        call.expect("it is called").expect("it is registered")
+        call.expect("the listener should be called")
+            .expect("the listener should be registered")
     }
 }
 
@@ -44,10 +45,10 @@ pub(super) fn listen(name: &str) -> Calls {
                 store,
                 end,
             };
-            drop(calls.send(call)); // a test that has ended does not look
+            drop(calls.send(call)); // the test may have finished
             tokio::select! {
                 () = ct.cancelled() => Err(ListenError::Cancelled),
-                told = ended => told.expect("as it was told"),
+                told = ended => told.expect("injected panic"),
             }
         })
     });
@@ -64,7 +65,7 @@ impl super::Agent {
 }
 
 #[tokio::test]
-async fn a_listener_is_called_with_the_seat_cancelled_without_it_and_called_again() {
+async fn listener_runs_only_while_organisation_is_voter() {
     let channel = Channel::new(Faults::default(), &[("north", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let mut calls = listen("seat");
@@ -88,16 +89,17 @@ async fn a_listener_is_called_with_the_seat_cancelled_without_it_and_called_agai
         channel.set_voters(sequence + 1, &[("north", 1)]);
         timeout(TIMEOUT, call.ct.cancelled())
             .await
-            .expect("it is cancelled");
+            .expect("the listener should be cancelled");
         until(|| agent.state("seat") == ListenerState::Waiting).await;
         sequence += 2;
     }
     agent.life.end().await;
 }
 
-/// The channel takes nothing that it says meanwhile, such as its signature for a payment, and it may think that this is done with.
+/// Meanwhile the channel rejects the listener's messages, such as its signature for a payment, and the listener might
+/// wrongly consider them done.
 #[tokio::test]
-async fn a_listener_is_cancelled_while_the_setup_has_no_votes_and_called_again() {
+async fn listener_pauses_while_setup_disables_voting() {
     let voters = [("bank", 1)];
     let channel = Channel::new(Faults::default(), &voters).await;
     let agent = channel.agent("bank", Disk::default()).await;
@@ -109,14 +111,14 @@ async fn a_listener_is_cancelled_while_the_setup_has_no_votes_and_called_again()
     channel.orderer.append(vec![channel.chain.signed_setup(&setup)]);
     timeout(TIMEOUT, call.ct.cancelled())
         .await
-        .expect("it is cancelled");
+        .expect("the listener should be cancelled");
     channel.set_voters(3, &voters);
     drop(calls.called().await);
     agent.life.end().await;
 }
 
 #[tokio::test]
-async fn no_listener_runs_while_the_agent_has_not_caught_up() {
+async fn no_listener_runs_until_agent_catches_up() {
     let channel = Channel::new(Faults::default(), &[("bank", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let (caught_up, has_caught_up) = watch::channel(false);
@@ -130,13 +132,17 @@ async fn no_listener_runs_while_the_agent_has_not_caught_up() {
     for now in [true, false, true] {
         caught_up.send_replace(now);
         let is_told = is_ready.wait_for(|ready| *ready == now);
-        drop(timeout(TIMEOUT, is_told).await.expect("it is told"));
+        drop(
+            timeout(TIMEOUT, is_told)
+                .await
+                .expect("the readiness change should be reported"),
+        );
     }
     agent.life.end().await;
 }
 
 #[tokio::test]
-async fn one_that_ends_fails_or_panics_leaves_the_others_alone() {
+async fn finished_failed_or_panicked_listener_leaves_others_running() {
     let channel = Channel::new(Faults::default(), &[("bank", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let names = ["goes-on", "ends", "fails", "panics"];
@@ -150,7 +156,7 @@ async fn one_that_ends_fails_or_panics_leaves_the_others_alone() {
     fails.called().await.end.send(Err(failure)).unwrap();
     drop(panics.called().await);
     until(|| agent.state("ends") == ListenerState::Finished).await;
-    // Both are called again after a while.
+    // Both listeners are restarted after a delay.
     let (failed, panicked) = (fails.called().await, panics.called().await);
     assert!(!other.ct.is_cancelled() && agent.state("goes-on") == ListenerState::Running);
     assert!(ends.0.try_recv().is_err(), "it has finished");

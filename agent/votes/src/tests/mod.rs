@@ -1,4 +1,4 @@
-//! Agents with listeners, on a channel whose orderer the test has. It puts each envelope into a block of its own.
+//! Tests agents with listeners, using a fake orderer that puts each envelope into its own block.
 
 mod crashes;
 mod events;
@@ -28,7 +28,7 @@ use state::testing::{Chain, MATERIAL, client_of};
 use state::wire::resolution::Cast;
 use state::wire::setup::Setup;
 
-/// Length of a beat, in milliseconds: a lost message is sent again after two of them.
+/// Length of a beat in milliseconds. A lost message is resent after two beats.
 const INTERVAL: u64 = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const TIMEOUT: Duration = Duration::from_mins(3);
@@ -39,7 +39,9 @@ async fn until(holds: impl Fn() -> bool) {
             sleep(POLL_INTERVAL).await;
         }
     };
-    timeout(TIMEOUT, wait).await.expect("it comes to that");
+    timeout(TIMEOUT, wait)
+        .await
+        .expect("the condition should become true");
 }
 
 struct Channel {
@@ -49,7 +51,7 @@ struct Channel {
 }
 
 impl Channel {
-    /// Where these organisations vote.
+    /// Creates a channel with these voters.
     async fn new(faults: Faults, voters: &[(&str, u64)]) -> Self {
         let mut chain = Chain::bare(Rules::default());
         assert_eq!(chain.activate(&Self::setup(&chain, 1, voters)), Code::Ok);
@@ -70,19 +72,19 @@ impl Channel {
         }
     }
 
-    /// Replaces the voters; `sequence` is that of the new setup.
+    /// Replaces the voters. `sequence` is the sequence number of the new setup.
     fn set_voters(&self, sequence: u64, voters: &[(&str, u64)]) {
         let setup = Self::setup(&self.chain, sequence, voters);
         self.orderer.append(vec![self.chain.signed_setup(&setup)]);
         self.orderer.append(Vec::new());
     }
 
-    /// Another orderer of the same chain.
+    /// Switches to another orderer of the same chain.
     async fn other_orderer(&mut self, faults: Faults) {
         (self.orderer, self.address) = self.orderer.start_beside(faults).await;
     }
 
-    /// An agent that knows who votes.
+    /// Starts an agent and waits until it has read the voters.
     async fn agent(&self, organisation: &'static str, disk: Disk) -> Agent {
         let (life, client, own) = (
             TaskGroup::default(),
@@ -106,7 +108,7 @@ impl Channel {
         }
     }
 
-    /// Starts an agent again, with what its disk still has.
+    /// Restarts an agent from the data that survived on its disk.
     async fn restart(&self, agent: Agent) -> Agent {
         agent.life.end().await;
         self.agent(agent.organisation, agent.disk.survivor(1)).await
@@ -129,7 +131,7 @@ impl Agent {
         done.unwrap().is_some()
     }
 
-    /// What the channel has of its newest word.
+    /// Returns this organisation's latest vote as recorded on the channel.
     fn cast(&self, kind: &str, body: &impl Message) -> Cast {
         let id = id_of(kind, &body.encode_to_vec());
         let cast = self.replica.read(|state| cast(state, &id, self.organisation));

@@ -1,4 +1,4 @@
-//! What people see of resolutions.
+//! Tests the overview of resolutions.
 
 use prost::Message as _;
 
@@ -10,7 +10,7 @@ use state::modules::resolution::{KV_SET, VALIDATOR_REMOVE, id_of};
 use state::wire::resolution::ValidatorRemove;
 
 #[tokio::test]
-async fn a_resolution_is_found_by_its_first_digits_with_those_who_have_voted_and_are_missing() {
+async fn prefix_search_lists_cast_and_missing_votes() {
     let channel = Channel::new(Faults::default(), &[("bank", 1), ("north", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let price = kv_set("price", "7", 1);
@@ -47,7 +47,7 @@ async fn a_resolution_is_found_by_its_first_digits_with_those_who_have_voted_and
 }
 
 #[tokio::test]
-async fn what_could_not_be_carried_out_is_shown_with_the_reason() {
+async fn failed_resolution_is_listed_with_reason() {
     let channel = Channel::new(Faults::default(), &[("bank", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let remove = ValidatorRemove {

@@ -1,4 +1,4 @@
-//! What an agent says of events, over lost messages, restarts and lost seats.
+//! Tests voting across lost messages, restarts and voter changes.
 
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
@@ -38,7 +38,7 @@ async fn waiting_events_wake_an_idle_channel_after_a_restart() {
 }
 
 #[tokio::test]
-async fn a_new_voter_votes_on_an_idle_channel_that_has_no_block_since_its_setup() {
+async fn new_voter_votes_without_block_since_setup() {
     let channel = Channel::new(Faults::default(), &[("north", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     agent.submitter.gate().opened().await;
@@ -51,7 +51,7 @@ async fn a_new_voter_votes_on_an_idle_channel_that_has_no_block_since_its_setup(
 }
 
 #[tokio::test]
-async fn a_vote_that_an_orderer_has_lost_is_sent_again() {
+async fn vote_lost_by_orderer_is_resent() {
     let loses = Faults {
         lose: Some(1), // the first message after the probe
         ..Faults::default()
@@ -67,7 +67,7 @@ async fn a_vote_that_an_orderer_has_lost_is_sent_again() {
 }
 
 #[tokio::test]
-async fn who_has_lost_and_regained_its_seat_votes_again_on_what_it_has_seen() {
+async fn reinstated_voter_votes_again_on_pending_events() {
     let both = [("bank", 1), ("north", 1)];
     let channel = Channel::new(Faults::default(), &both).await;
     let agent = channel.agent("bank", Disk::default()).await;
@@ -82,7 +82,7 @@ async fn who_has_lost_and_regained_its_seat_votes_again_on_what_it_has_seen() {
 }
 
 #[tokio::test]
-async fn an_event_that_did_not_happen_after_all_is_taken_back_and_can_come_again() {
+async fn retracted_event_can_be_reported_again() {
     let channel = Channel::new(Faults::default(), &[("bank", 1), ("north", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let price = kv_set("price", "7", 1);
@@ -98,7 +98,7 @@ async fn an_event_that_did_not_happen_after_all_is_taken_back_and_can_come_again
 }
 
 #[tokio::test]
-async fn votes_and_other_messages_of_an_organisation_are_not_in_each_others_way() {
+async fn votes_and_other_messages_do_not_interfere() {
     let channel = Channel::new(Faults::default(), &[("bank", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     for number in 0..5 {
@@ -119,7 +119,7 @@ async fn votes_and_other_messages_of_an_organisation_are_not_in_each_others_way(
     agent.life.end().await;
 }
 
-/// Events that have come while no orderer took anything are all decided afterwards.
+/// Checks that all events reported during an orderer outage are decided afterwards.
 async fn wait_out_an_outage(count: u64) {
     let silent = Faults {
         silent_from: Some(0),
@@ -142,19 +142,19 @@ async fn wait_out_an_outage(count: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_events_that_waited_during_an_outage_are_decided() {
+async fn events_queued_during_outage_are_decided() {
     wait_out_an_outage(3000).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes about a minute: 100,000 events; run `cargo votes`"]
-async fn a_hundred_thousand_events_that_waited_during_an_outage_are_decided() {
+async fn hundred_thousand_events_queued_during_outage_are_decided() {
     wait_out_an_outage(100_000).await;
 }
 
-/// Prints the rate, with a block for each message. The specification asks for a thousand a second.
+/// Prints the decision rate with one block per message. The specification requires 1,000 events per second.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "measures: 20,000 events; run `cargo votes`"]
+#[ignore = "benchmark with 20,000 events; run `cargo votes`"]
 async fn four_voters_decide_twenty_thousand_events() {
     const EVENTS: u64 = 20_000;
     let channel = Channel::new(Faults::default(), &ORGS.map(|name| (name, 1))).await;
@@ -171,7 +171,7 @@ async fn four_voters_decide_twenty_thousand_events() {
     until(|| agents.iter().all(|agent| agent.listeners.waiting() == 0)).await;
     let millis = begin.elapsed().as_millis().max(1);
     let rate = u128::from(EVENTS) * 1000 / millis;
-    println!("{rate} events a second");
+    println!("{rate} events per second");
     for agent in agents {
         agent.life.end().await;
     }

@@ -2,7 +2,7 @@
 //! ordering channel and runs the state machine until it is stable.
 //!
 //! ```text
-//! news, beats, preimages, states, orders ──> look ──> step ──> on disk ──> done ──> look again
+//! events, beats, preimages, states, commands ──> check ──> step ──> store ──> execute ──> check again
 //! ```
 
 mod ending;

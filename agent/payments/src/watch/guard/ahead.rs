@@ -2,8 +2,8 @@
 //! before the replica has caught up.
 //!
 //! ```text
-//! orderers ──> Replica: the fold, some thousand messages a second
-//!        └───> here: the same blocks, newest first, and only each Register ──> Guard: the answer that it would give later
+//! orderers ──> Replica: the fold, a few thousand messages per second
+//!        └───> here: the same blocks, newest first, and only each Register ──> Guard: an early refutation
 //! ```
 
 use std::ops::Range;

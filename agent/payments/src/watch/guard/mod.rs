@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! a block, a beat ──┐
-//! a publish ────────┼──> Agenda: whom to look at ──> duties ──> Submitter
-//! a start ──────────┘                ^──────────────────┘ when to look again      ^
+//! a publish ────────┼──> Agenda: due channels ─────> duties ──> Submitter
+//! a start ──────────┘                ^──────────────────┘ time of next check      ^
 //! ahead: old states in blocks that the state does not have yet ────────────────────┘
 //! ```
 //!

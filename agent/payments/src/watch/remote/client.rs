@@ -5,7 +5,7 @@
 //!                     ^────────┘ the connection breaks: sent again on the next one
 //! ```
 //!
-//! A request may arrive twice; its answer says so.
+//! A request may arrive twice; the reply indicates whether it was resent.
 
 use std::collections::VecDeque;
 use std::io;
@@ -25,14 +25,14 @@ use super::{FRAME_BYTES_MAX, framed};
 use crate::watch::Ct;
 use crate::wire::guard::{Answer, Problem, Refusal, Request};
 
-/// Most pending requests. Further callers wait.
+/// Maximum number of pending requests. Further callers wait.
 const OPEN_MAX: usize = 1024;
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pauses between connections. Short, since payments may be waiting.
+/// Backoff between connection attempts. Kept short, because payments may be waiting.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
-/// Client of a remote guard. Cheap to clone; the connection closes with the last handle.
+/// Client of a remote guard. Cheap to clone; the connection closes when the last handle is dropped.
 #[derive(Clone)]
 pub(super) struct GuardClient {
     calls: mpsc::Sender<Call>,
@@ -40,10 +40,10 @@ pub(super) struct GuardClient {
     trouble: LastError,
 }
 
-/// Why the guard cannot be reached, or has refused the last request.
+/// The reason why the guard is unreachable or refused the last request.
 type LastError = Arc<Mutex<Option<String>>>;
 
-/// An answer, and whether its request was sent more than once.
+/// A response, and whether its request was sent more than once.
 pub(super) type GuardReply = (Answer, bool);
 
 struct Call {
@@ -55,7 +55,7 @@ struct Call {
 }
 
 impl Call {
-    /// Counts that it is sent, and returns its bytes.
+    /// Records a send attempt and returns the encoded request.
     fn send(&mut self) -> Bytes {
         self.tries += 1;
         self.sent = Instant::now();
@@ -64,7 +64,7 @@ impl Call {
 }
 
 impl GuardClient {
-    /// `connect` opens a connection to the guard called `name`. To be called on a runtime.
+    /// `connect` opens a connection to the guard called `name`. Must be called within a runtime.
     pub(super) fn new<C, F, S>(name: &str, connect: C) -> Self
     where
         C: Fn() -> F + Send + 'static,
@@ -90,7 +90,7 @@ impl GuardClient {
         self.trouble.lock().clone()
     }
 
-    /// Waits for the answer. None if the caller has cancelled.
+    /// Sends a request and waits for the response. Returns `None` if the caller cancels.
     pub(super) async fn ask(&self, ct: &Ct, request: &Request) -> Option<GuardReply> {
         let request = Bytes::from(request.encode_to_vec());
         let answered = ct.run_until_cancelled(self.call(request)).await?;
@@ -98,11 +98,11 @@ impl GuardClient {
         Some(answered.unwrap_or_else(stopping))
     }
 
-    /// None if the task has ended.
+    /// Returns `None` if the connection task has stopped.
     async fn call(&self, request: Bytes) -> Option<GuardReply> {
         if request.len() > FRAME_BYTES_MAX {
             return Some((
-                refused("a state of more than 4 MiB cannot be given to a guard elsewhere"),
+                refused("cannot send a state larger than 4 MiB to a remote guard"),
                 false,
             ));
         }
@@ -127,7 +127,7 @@ fn refused(text: &str) -> Answer {
     }
 }
 
-/// Keeps a connection while there are requests.
+/// Maintains a connection while there are requests.
 async fn drive<C, F, S>(name: String, connect: C, mut calls: mpsc::Receiver<Call>, trouble: LastError)
 where
     C: Fn() -> F,
@@ -152,18 +152,18 @@ where
             return;
         };
         if backoff.failures() == 0 {
-            tracing::warn!("guard {name} cannot be reached, and is tried again: {error}");
+            tracing::warn!("cannot reach guard {name}, retrying: {error}");
         }
         if !open.is_empty() {
-            *trouble.lock() = Some(format!("it cannot be reached: {error}"));
+            *trouble.lock() = Some(format!("the guard cannot be reached: {error}"));
         }
         backoff.wait().await;
         open.retain(|call: &Call| !call.answer.is_closed());
     }
 }
 
-/// Serves requests over one connection, first those that are `open`. Returns Ok when all handles are dropped. Each
-/// answer resets the backoff.
+/// Sends requests over one connection, starting with those in `open`. Returns `Ok` when all handles are dropped. Each
+/// response resets the backoff.
 async fn talk<S: AsyncRead + AsyncWrite>(
     stream: S,
     calls: &mut mpsc::Receiver<Call>,
@@ -210,18 +210,18 @@ async fn listen(
         };
         let answer = Answer::decode(frame).map_err(io::Error::other)?;
         let call = waiting.lock().pop_front();
-        let call = call.ok_or_else(|| io::Error::other("it answers what nobody has asked"))?;
+        let call = call.ok_or_else(|| io::Error::other("received a response without a pending request"))?;
         let has_reconnected = backoff.failures() > 0;
         backoff.reset();
         let refusal = answer
             .refusal
             .as_ref()
             .filter(|refusal| refusal.problem() == Problem::Failed);
-        // A guard that refuses to confirm still responds to reads, so only a confirmation ends that error.
+        // A guard that refuses to confirm still responds to reads, so only a confirmation clears that error.
         if refusal.is_some() || has_reconnected || answer == Answer::default() {
             *trouble.lock() = refusal.map(|refusal| refusal.text.clone());
         }
-        let _ = call.answer.send((answer, call.tries > 1)); // the caller may have ended the call
+        let _ = call.answer.send((answer, call.tries > 1)); // the caller may have cancelled
     }
 }
 

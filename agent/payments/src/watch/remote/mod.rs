@@ -1,11 +1,11 @@
-//! Remote guards: agents that watch for this one while it is offline.
+//! Remote guards: agents that watch this agent's payment channels while it is offline.
 //!
 //! ```text
-//! Watcher ──states, preimages──> frames over a connection of the caller's ──> serve ──> the guard's own watcher
-//!    ^─────── events: from this agent's copy of the channel, since a guard is trusted to answer, not to tell
+//! Watcher ──states, preimages──> frames over a caller-supplied connection ──> serve ──> the guard's own watcher
+//!    ^─────── events: from this agent's replica, because a guard is trusted to refute but not to report events
 //! ```
 //!
-//! A frame is its length (4 bytes, big-endian) and a `Request` or `Answer` of `guard.proto`. Keys are never sent.
+//! A frame consists of a 4-byte big-endian length and a `Request` or `Answer` from `guard.proto`. Keys are never sent.
 
 mod client;
 mod refusal;
@@ -42,7 +42,7 @@ use state::wire::settlement::ShownSub;
 
 pub use server::{refuse, serve, serve_account};
 
-/// Largest request or answer.
+/// Maximum size of a request or response.
 const FRAME_BYTES_MAX: usize = 4 << 20;
 const CURSORS: &[u8] = b"guard/";
 /// How long the event after a dispute window waits for the guard's record, which shows whether a refutation was late.
@@ -73,8 +73,8 @@ fn framed<S: AsyncRead + AsyncWrite>(stream: S) -> Framed<S, LengthDelimitedCode
 }
 
 impl Watcher {
-    /// `connect` opens a connection to the guard called `name`, and is called again when that breaks. `events` come
-    /// from this agent's own replica; the cursors of clients are kept in `store`. To be called on a runtime.
+    /// `connect` opens a connection to the guard called `name`, and is called again after a disconnect. `events` come
+    /// from this agent's own replica, and client cursors are kept in `store`. Must be called within a runtime.
     pub fn new<C, F, S>(name: &str, store: Store, events: impl EventSubscriber + 'static, connect: C) -> Self
     where
         C: Fn() -> F + Send + 'static,
@@ -90,12 +90,12 @@ impl Watcher {
         }))
     }
 
-    /// As the settings name the guard.
+    /// Returns the guard's name in the settings.
     pub fn name(&self) -> &str {
         &self.0.name
     }
 
-    /// Why the guard does not do what it was last asked, if that is so.
+    /// Returns the reason why the last request to the guard failed, if it did.
     pub fn trouble(&self) -> Option<String> {
         self.0.line.trouble()
     }
@@ -106,8 +106,8 @@ impl Watcher {
         refusal::watched(answer)
     }
 
-    /// The guard's record of the next payment channel after `id`. To list all, start with an empty id. A member that
-    /// has lost its own records gets its newest states here.
+    /// Returns the guard's record of the next payment channel after `id`. To list all records, start with an empty ID.
+    /// A member that has lost its own records can recover its latest states this way.
     pub async fn kept_after(&self, ct: Ct, id: PaymentChannelId) -> Result<Option<Watched>, WatchError> {
         let answered = self.ask(&ct, Kind::ReadAfter(id), None).await?;
         refusal::watched(answered.0)
@@ -139,7 +139,7 @@ impl Watcher {
         let (answer, is_repeated) = self.ask(&ct, start, parent).await?;
         match refusal::watched(answer) {
             Ok(_) => {}
-            Err(WatchError::AlreadyWatching) if is_repeated => {} // by the first copy of this request
+            Err(WatchError::AlreadyWatching) if is_repeated => {} // an earlier attempt of this request succeeded
             Err(error) => return Err(error),
         }
         let forget = Writes::from([(self.record(&id), None)]);
@@ -171,7 +171,7 @@ impl Watcher {
         }
     }
 
-    /// New handles for a client, which replace its earlier ones.
+    /// Creates new handles for a client, replacing its earlier ones.
     fn ends(&self, of: SignedState, cursor: Cursor, events: BoxStream<'static, AdjudicatorEvent>) -> Handles {
         let (id, over) = (of.id(), Ct::new());
         let old = self.0.open.lock().insert(id.clone(), over.clone());
@@ -213,7 +213,7 @@ impl super::Watcher for Watcher {
         let (answer, is_repeated) = self.ask(&ct, Kind::Stop(id.clone()), None).await?;
         match refusal::watched(answer) {
             Ok(_) => {}
-            Err(WatchError::Unknown) if is_repeated => {} // since the first copy of this request
+            Err(WatchError::Unknown) if is_repeated => {} // an earlier attempt of this request succeeded
             Err(error) => return Err(error),
         }
         let over = self.0.open.lock().remove(&id);

@@ -4,7 +4,7 @@ use crate::watch::{PublishError, WatchError};
 use crate::wire::guard::{Answer, Problem, Refusal, Watched};
 
 impl Refusal {
-    /// An error that has only a text.
+    /// Creates a refusal that carries only a message.
     pub(super) fn failed(text: impl Into<String>) -> Self {
         Self {
             problem: Problem::Failed.into(),
@@ -53,7 +53,7 @@ impl From<PublishError> for Refusal {
     }
 }
 
-/// The result of a watcher's call.
+/// Converts a response to the result of a watcher call.
 pub(super) fn watched(answer: Answer) -> Result<Option<Watched>, WatchError> {
     let Some(refusal) = answer.refusal else {
         return Ok(answer.watched);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_come_back_as_they_were() {
+    fn errors_round_trip_through_refusals() {
         for error in [
             WatchError::AlreadyWatching,
             WatchError::MultiLedger,
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_of_a_newer_version_is_no_success() {
+    fn unknown_problem_code_is_an_error() {
         let newer = Refusal {
             problem: 99,
             count: 0,

@@ -17,18 +17,18 @@ use crate::wire::guard::{Answer, Refusal, Request, Watched};
 use state::account::Account;
 use state::modules::settlement::states::{channel_id, sub_id};
 
-/// Requests of a connection that run at the same time, so they share syncs of the disk.
+/// Maximum number of concurrent requests per connection. Concurrent requests share disk syncs.
 const TOGETHER_MAX: usize = 64;
-/// Most payment channels of each organisation, so that none takes the room of another one.
+/// Maximum number of payment channels per organisation, so that no organisation can crowd out another.
 const GUARDED_MAX: usize = 100_000;
-/// How long a client that is refused keeps its connection.
+/// How long a refused client's connection stays open.
 const REFUSAL_TIME: Duration = Duration::from_mins(1);
 
-/// An agent that is guarded.
+/// An agent that this agent guards.
 #[derive(Clone)]
 struct Client {
     guard: Watcher,
-    /// None: it speaks for all of its organisation.
+    /// `None` if the client acts for its whole organisation.
     account: Option<AccountRecords>,
     guarded_max: usize,
 }
@@ -40,7 +40,7 @@ impl Client {
             .is_none_or(|account| account.is_party_to(watched))
     }
 
-    /// Prepares the record that a request is about.
+    /// Adopts the legacy record, if any, of the payment channel that a request refers to.
     async fn adopt(&self, kind: &Kind) -> Result<(), WatchError> {
         let Some(account) = &self.account else {
             return Ok(());
@@ -71,7 +71,7 @@ impl Client {
     }
 }
 
-/// Watches for `owner`, the MSP id of the client's organisation, until the connection closes. The caller has to
+/// Watches for `owner`, the MSP ID of the client's organisation, until the connection closes. The caller must
 /// authenticate the client and check that it may use this guard.
 pub async fn serve<S>(stream: S, owner: &str, guard: &Watcher) -> io::Result<()>
 where
@@ -95,7 +95,8 @@ where
     .await
 }
 
-/// The same for one account of the organisation, with records that its other accounts cannot read, change or delete.
+/// Like `serve`, for one account of the organisation. The organisation's other accounts cannot read, change or delete
+/// its records.
 pub async fn serve_account<S>(stream: S, owner: &str, account: Account, guard: &Watcher) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
@@ -121,8 +122,8 @@ where
     answered.buffered(TOGETHER_MAX).forward(answers).await
 }
 
-/// Answers each request with the reason for which this agent does not guard for the client. Ends after a while, since the reason may
-/// have gone by then.
+/// Responds to each request with the reason why this agent does not guard for the client. Closes the connection after a
+/// while, because the reason may no longer apply by then.
 pub async fn refuse<S>(stream: S, reason: &str) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
@@ -142,7 +143,7 @@ async fn answer(client: &Client, request: Bytes) -> Bytes {
             parent,
         }) => take(client, kind, parent).await,
         _ => Err(Refusal::failed(
-            "the guard does not know such a request; install a newer version of its agent",
+            "the guard does not support this request; upgrade the guard's agent",
         )),
     };
     let answer = match done {
@@ -156,7 +157,7 @@ async fn answer(client: &Client, request: Bytes) -> Bytes {
     if encoded.len() <= FRAME_BYTES_MAX {
         return encoded.into();
     }
-    let text = "what the guard keeps of this payment channel has more than 4 MiB, and cannot be sent";
+    let text = "cannot send the guard's record of this payment channel: it exceeds 4 MiB";
     refused(Refusal::failed(text)).encode_to_vec().into()
 }
 
@@ -172,7 +173,7 @@ async fn take(client: &Client, kind: Kind, parent: Bytes) -> Result<Option<Watch
     client.adopt(&kind).await?;
     match kind {
         Kind::Start(watched) | Kind::Add(watched) if !client.is_party_to(&watched) => {
-            let text = "the guard takes payment channels of an agent's own account only";
+            let text = "the guard accepts only payment channels of the requesting agent's own account";
             return Err(Refusal::failed(text));
         }
         Kind::Start(watched) => start(client, watched, parent).await?,
@@ -195,15 +196,15 @@ async fn start(client: &Client, mut watched: Watched, parent: Bytes) -> Result<(
         sub,
         state,
     };
-    // An agent names all that it has after each start, and goes on with those that are here.
+    // An agent starts all its payment channels again after each restart, so existing ones are exempt from the limit.
     let is_here = guard.kept(&channel_id(&first.params)).await.is_some();
     if !is_here && guard.count() >= max {
         let text = format!(
-            "the guard has {max} payment channels of this organisation, and takes no more; name another one"
+            "the guard has reached its limit of {max} payment channels for this organisation; configure another guard"
         );
         return Err(Refusal::failed(text));
     }
-    // The client has handles of its own.
+    // The handles are dropped, because the client creates its own.
     if parent.is_empty() {
         guard.start_watching_ledger_channel(Ct::new(), first).await?;
     } else {

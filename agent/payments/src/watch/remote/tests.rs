@@ -1,4 +1,4 @@
-//! A guard in the same process, over connections in memory.
+//! Tests a guard in the same process, over in-memory connections.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use crate::wire::guard::{Answer, Problem};
 use state::account::Account;
 use state::modules::settlement::testing::{alice, bob, carol};
 
-/// Within this time everything that is to happen has happened.
+/// Timeout for any expected event.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// Far less than the pauses of eight connections in a row that are of no use.
+/// Much shorter than the total backoff after eight consecutive failed connections.
 const SOON: Duration = Duration::from_secs(5);
 const PIPE_BYTES: usize = 64 << 10;
 
@@ -56,7 +56,7 @@ fn connect(guard: &local::Watcher) -> Connect {
     })
 }
 
-/// The same as an agent of this account.
+/// Connects as an agent with this account.
 fn connect_as(guard: &local::Watcher, account: Account) -> Connect {
     let guard = guard.clone();
     connect_to(move |far| {
@@ -72,7 +72,7 @@ fn client(connect: Connect) -> (Watcher, mocks::EventSubscriber, Store) {
 }
 
 #[tokio::test]
-async fn a_guard_keeps_what_it_is_given_under_the_name_of_the_sender() {
+async fn guard_stores_records_under_senders_organisation() {
     let (states, guard) = (States::new(), guard());
     let (client, _, _) = client(connect(&guard));
     let first = states.first(Some(states.ledger(1)));
@@ -95,7 +95,7 @@ async fn a_guard_keeps_what_it_is_given_under_the_name_of_the_sender() {
         "the guard's own organisation has none"
     );
 
-    // A member that has lost everything finds it again.
+    // A member that has lost its records can recover them.
     let found = client.kept_after(Ct::new(), Bytes::new()).await;
     assert_eq!(found, Ok(Some(kept)));
     assert_eq!(client.kept_after(Ct::new(), states.id()).await, Ok(None));
@@ -107,9 +107,9 @@ async fn a_guard_keeps_what_it_is_given_under_the_name_of_the_sender() {
     assert_eq!(published, Err(PublishError::Closed));
 }
 
-/// Whoever has a certificate of an organisation could help those who cheat its members.
+/// Otherwise anyone with an organisation's certificate could help an attacker cheat its members.
 #[tokio::test]
-async fn an_account_has_no_say_in_what_others_of_its_organisation_have_guarded() {
+async fn account_cannot_access_records_of_other_accounts() {
     let (states, guard) = (States::new(), guard());
     let [of_alice, of_carol] = [alice(), carol()].map(|key| client(connect_as(&guard, key.account())).0);
     let first = states.first(Some(states.ledger(1)));
@@ -131,7 +131,8 @@ async fn kept_state(client: &Watcher, id: PaymentChannelId) -> Option<Transactio
     client.kept(Ct::new(), id).await.unwrap()?.ledger
 }
 
-/// Alice would take Bob's newer state as proof that her records are an old copy, and close the payment channel.
+/// With a shared record, Alice would treat Bob's newer state as proof that her records are an old copy, and close the
+/// payment channel.
 #[tokio::test]
 async fn partners_of_one_organisation_have_separate_records() {
     let (states, guard) = (States::new(), guard());
@@ -219,9 +220,9 @@ async fn colleague_cannot_stop_the_guards_own_record() {
     assert!(guard.kept(&states.id()).await.is_some());
 }
 
-/// Its agent could not pay in any of them after a restart.
+/// Otherwise its agent could not pay in any of its payment channels after a restart.
 #[tokio::test]
-async fn an_organisation_that_has_all_its_places_at_a_guard_keeps_them() {
+async fn organisation_at_limit_can_restart_existing_channels() {
     let (mut states, guard) = (States::new(), guard());
     let (client, _, _) = client(connect_to(move |far| {
         server::serve_with_limit(far, guard.of("north"), 3)
@@ -238,7 +239,7 @@ async fn an_organisation_that_has_all_its_places_at_a_guard_keeps_them() {
 }
 
 #[tokio::test]
-async fn who_is_not_guarded_is_told_why() {
+async fn refused_client_receives_the_reason() {
     let states = States::new();
     let (client, _, _) = client(connect_to(|far| {
         refuse(far, "the certificate is of no organisation")
@@ -253,7 +254,7 @@ async fn who_is_not_guarded_is_told_why() {
 }
 
 #[tokio::test]
-async fn a_guard_elsewhere_refuses_like_one_here() {
+async fn remote_guard_returns_same_errors_as_local() {
     let (states, guard) = (States::new(), guard());
     let (client, _, _) = client(connect(&guard));
     let start = || client.start_watching_ledger_channel(Ct::new(), states.first(Some(states.ledger(2))));
@@ -287,7 +288,7 @@ async fn a_guard_elsewhere_refuses_like_one_here() {
     assert_eq!(unknown.err(), Some(WatchError::Unknown));
 }
 
-/// Connections, of which the first one breaks when the guard has kept what it was sent, and before it answers.
+/// The first connection breaks after the guard has stored the request but before it responds.
 fn connect_breaking(guard: &local::Watcher, id: PaymentChannelId) -> Connect {
     let (guard, connect) = (guard.clone(), connect(guard));
     let is_first = std::sync::atomic::AtomicBool::new(true);
@@ -315,12 +316,12 @@ fn connect_breaking(guard: &local::Watcher, id: PaymentChannelId) -> Connect {
 }
 
 #[tokio::test]
-async fn a_request_without_an_answer_is_sent_again_and_counts_once() {
+async fn unanswered_request_is_resent_and_applied_once() {
     let (states, guard) = (States::new(), guard());
     let (client, _, _) = client(connect_breaking(&guard, states.id()));
     let first = states.first(Some(states.ledger(1)));
     let started = timeout(TIMEOUT, client.start_watching_ledger_channel(Ct::new(), first)).await;
-    let (publish, _events) = started.expect("there is a second connection").unwrap();
+    let (publish, _events) = started.expect("the client should reconnect").unwrap();
     publish.publish(Ct::new(), states.ledger(2)).await.unwrap();
     let again = client
         .start_watching_ledger_channel(Ct::new(), states.first(None))
@@ -332,7 +333,7 @@ async fn a_request_without_an_answer_is_sent_again_and_counts_once() {
     );
 }
 
-/// Connections that break after an answer each.
+/// Each connection breaks after one response.
 fn connect_for_one_answer(guard: &local::Watcher) -> Connect {
     let connect = connect(guard);
     Box::new(move || {
@@ -354,7 +355,7 @@ fn connect_for_one_answer(guard: &local::Watcher) -> Connect {
 }
 
 #[tokio::test]
-async fn a_guard_that_has_answered_is_connected_to_again_without_a_long_pause() {
+async fn response_resets_reconnect_backoff() {
     let (states, guard) = (States::new(), guard());
     let (client, _, _) = client(connect_for_one_answer(&guard));
     let started = client.start_watching_ledger_channel(Ct::new(), states.first(None));
@@ -366,11 +367,11 @@ async fn a_guard_that_has_answered_is_connected_to_again_without_a_long_pause() 
     };
     timeout(SOON, published)
         .await
-        .expect("each connection was of use");
+        .expect("each response should reset the backoff");
 }
 
 #[tokio::test]
-async fn a_call_lasts_while_the_guard_is_away_and_ends_with_its_caller() {
+async fn call_to_unreachable_guard_blocks_until_cancelled() {
     let states = States::new();
     let refuse =
         || async { io::Result::<DuplexStream>::Err(io::ErrorKind::ConnectionRefused.into()) }.boxed();
@@ -389,7 +390,7 @@ async fn a_call_lasts_while_the_guard_is_away_and_ends_with_its_caller() {
 }
 
 #[tokio::test]
-async fn events_come_from_the_clients_own_copy_and_go_on_where_it_stopped_reading() {
+async fn events_come_from_local_replica_and_resume() {
     let (states, guard) = (States::new(), guard());
     let (first_client, events, store) = client(connect(&guard));
     let first = states.first(None);
@@ -415,7 +416,7 @@ async fn events_come_from_the_clients_own_copy_and_go_on_where_it_stopped_readin
 }
 
 #[tokio::test]
-async fn garbage_is_answered_and_harms_nobody() {
+async fn malformed_request_is_refused_without_harm() {
     let guard = guard();
     let stream = connect(&guard)().await.unwrap();
     let mut stream = framed(stream);
@@ -437,7 +438,7 @@ async fn garbage_is_answered_and_harms_nobody() {
         let answer = Answer::decode(frame.unwrap().unwrap()).unwrap();
         assert_eq!(answer.refusal.unwrap().problem(), expected);
     }
-    // A length that nobody may ask for ends the connection.
+    // An oversized frame length closes the connection.
     let mut stream = stream.into_inner();
     stream.write_all(&u32::MAX.to_be_bytes()).await.unwrap();
     let end = timeout(TIMEOUT, stream.read(&mut [0; 8])).await.unwrap();
