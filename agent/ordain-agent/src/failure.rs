@@ -21,18 +21,18 @@ pub(crate) fn explain(error: &(dyn Error + 'static)) -> Option<Failure> {
         .or_else(|| error.downcast_ref().map(yaml))
 }
 
-/// The agent's error status for a call.
+/// Converts an error status from the agent.
 pub(crate) fn status(status: &Status) -> Failure {
     let failure = match status.message() {
-        "" => Failure::new(format!("the agent has ended the call ({})", status.code())),
+        "" => Failure::new(format!("the agent ended the call ({})", status.code())),
         message => Failure::new(message),
     };
     match status.metadata().get(CODE).and_then(|code| code.to_str().ok()) {
-        Some("POOR") => failure.hint("ordain-agent balance shows what the account has"),
-        Some("OLD_NUMBER") => failure.hint("another message of this account came first; try again"),
+        Some("POOR") => failure.hint("ordain-agent balance shows the account's balances"),
+        Some("OLD_NUMBER") => failure.hint("another message from this account was ordered first; try again"),
         Some("UNKNOWN") => failure.hint("ordain-agent asset list shows the assets of the channel"),
         None if matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled) => {
-            failure.hint("ordain-agent doctor finds out what is wrong")
+            failure.hint("run ordain-agent doctor to diagnose the problem")
         }
         _ => failure,
     }
@@ -40,7 +40,9 @@ pub(crate) fn status(status: &Status) -> Failure {
 
 fn settings(error: &SettingsError) -> Failure {
     let hint = match error {
-        SettingsError::Unreadable { .. } => "name the file with --config, or leave that out for the defaults",
+        SettingsError::Unreadable { .. } => {
+            "specify the file with --config, or omit that flag to use the defaults"
+        }
         SettingsError::Yaml { .. } | SettingsError::Invalid { .. } => {
             "docs/services/settings.md explains each key"
         }
@@ -54,11 +56,11 @@ fn connect(error: &ConnectError) -> Failure {
             "is the agent running, and is this the address of its API (API.ListenAddress)? `ordain-agent` starts one"
         }
         ConnectError::Tls { .. } | ConnectError::Name(_) => {
-            "check that --ca is the authority of the agent's certificate, and that the agent trusts yours \
-             (API.TLS.ClientRootCAs)"
+            "check that --ca is the CA of the agent's certificate, and that the agent trusts your \
+             certificate (API.TLS.ClientRootCAs)"
         }
         ConnectError::Http { .. } => {
-            "does the agent use TLS there (then give --ca), or is it another listener?"
+            "does the agent use TLS on this address (then pass --ca), or is another server listening there?"
         }
     };
     Failure::new(error).hint(hint)
@@ -66,7 +68,8 @@ fn connect(error: &ConnectError) -> Failure {
 
 fn connection_file(error: &ConnectionFileError) -> Failure {
     Failure::new(error).hint(
-        "the connection file says how to reach the ordering channel, and as whom; ordain network init writes one",
+        "the connection file specifies the ordering channel's addresses and the identity to use; ordain \
+         network init creates one",
     )
 }
 
@@ -83,14 +86,14 @@ mod tests {
     use crate::refusal::refuse;
 
     #[test]
-    fn what_the_channel_refuses_is_told_with_what_to_do() {
+    fn channel_rejection_includes_a_hint() {
         let failure = status(&refuse(services::Code::Poor));
         assert!(failure.to_string().starts_with("POOR: "), "{failure}");
         assert!(failure.next().unwrap().contains("ordain-agent balance"));
     }
 
     #[test]
-    fn an_end_without_words_is_told_all_the_same() {
+    fn status_without_message_still_yields_an_error_text() {
         let failure = status(&Status::new(Code::Cancelled, ""));
         assert!(failure.to_string().contains("ended the call"), "{failure}");
         assert!(failure.next().unwrap().contains("doctor"));

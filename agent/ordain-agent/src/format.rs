@@ -1,11 +1,11 @@
 //! Formats ids and durations.
 
-/// A prefix that tells a few ids apart.
+/// Returns a prefix long enough to distinguish a few ids.
 pub(crate) fn short(id: &str) -> &str {
     id.get(..8).unwrap_or(id)
 }
 
-/// In its two largest units, at least a second.
+/// Formats a duration in its two largest units, with a minimum of one second.
 pub(crate) fn duration(millis: u64) -> String {
     let seconds = (millis / 1000).max(1);
     let units = [(86_400, 'd'), (3600, 'h'), (60, 'm'), (1, 's')];

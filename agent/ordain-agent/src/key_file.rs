@@ -17,7 +17,7 @@ const OTHERS_READ: u32 = 0o044;
 pub(crate) enum KeyFileError {
     #[error("{} does not exist; `ordain-agent account` creates the account's key", .0.display())]
     Missing(PathBuf),
-    #[error("{} holds no account key, which is one line of 64 hexadecimal digits", .0.display())]
+    #[error("{} does not contain an account key: expected one line of 64 hexadecimal digits", .0.display())]
     Malformed(PathBuf),
     #[error("{}: {source}", path.display())]
     Io {
@@ -74,7 +74,7 @@ pub(crate) fn create_folder(folder: &Path) -> io::Result<()> {
         .create(folder)
 }
 
-/// Whether others than its owner can read it.
+/// Returns whether users other than the owner can read the file.
 pub(crate) fn is_open(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|file| file.permissions().mode() & OTHERS_READ != 0)
 }
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_written_once_and_for_its_owner() {
+    fn key_file_is_created_once_with_owner_only_access() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("agent/account.key");
         assert!(matches!(read(&path), Err(KeyFileError::Missing(_))));
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn another_file_is_no_key() {
+    fn malformed_key_file_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("account.key");
         for text in ["", "00", "not a key"] {

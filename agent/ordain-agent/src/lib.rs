@@ -1,5 +1,5 @@
-//! The program `ordain-agent`: it runs beside an application, follows ordering channels, and serves a gRPC API. Its commands
-//! are clients of that API.
+//! The `ordain-agent` binary: runs next to an application, follows ordering channels, and serves a gRPC API. Its
+//! commands are clients of that API.
 //!
 //! ```text
 //! application ──gRPC──► server ──► services::member, one for each ordering channel ──► orderers, other agents
@@ -7,23 +7,23 @@
 //!        └── config, key_file, setup_file: files of the agent's machine
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`api`] | the generated API |
 //! | `config` | `agent.yaml` and its variables |
 //! | `server` | the agent itself |
 //! | `commands` | one file for each command |
 //! | `key_file`, `setup_file` | the account's key; a setup that administrators sign |
-//! | `demo` | a channel of four members to try things with |
+//! | `demo` | demos on a local channel with four members |
 //! | `messages` | messages of the channel's modules as JSON |
-//! | `orderers` | how far the orderers are |
-//! | `refusal` | what callers of the API are told when something is refused |
-//! | `failure` | what users can do about errors |
-//! | `format` | ids and durations as people read them |
+//! | `orderers` | the orderers' heights |
+//! | `refusal` | gRPC statuses for rejected calls |
+//! | `failure` | hints for errors |
+//! | `format` | human-readable ids and durations |
 //!
-//! It is a library, so that a program with modules of its own needs three lines: `docs/services/modules.md`.
+//! The crate is a library, so a binary with custom modules needs only three lines: see `docs/services/modules.md`.
 
-// A module with parts is NAME/mod.rs.
+// Modules with submodules use NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 pub mod api;
@@ -79,9 +79,9 @@ const LOGGERS: LoggerNames = LoggerNames(&[
     ("alloy_transport_ws", "ethereum"),
 ]);
 
-/// An agent for a member of an ordering channel: it keeps the member's account and makes its payments.
+/// An agent for a member of an ordering channel: manages the member's account and makes its payments.
 ///
-/// Without a command the agent runs until SIGTERM. Commands ask a running agent.
+/// Without a command, the agent runs until SIGTERM. Commands connect to a running agent.
 #[derive(Debug, Parser)]
 #[command(
     name = "ordain-agent",
@@ -89,13 +89,13 @@ const LOGGERS: LoggerNames = LoggerNames(&[
     after_help = "Start here, in a folder with the connection.json of a channel:
   ordain-agent account                 create the key of the agent's account
   ordain-agent                         run the agent
-  ordain-agent doctor                  in another terminal: is everything as it should be?
+  ordain-agent doctor                  check the agent, from another terminal
 
-To try it, with a channel and two agents that can pay each other:
+To create a test channel with two agents that can pay each other:
   ordain network init pay --agents
 
-Settings are in agent.yaml, and each can be set as a variable: Channel.Connection is ORDAIN_AGENT_CHANNEL_CONNECTION.
-FABRIC_LOGGING_SPEC and FABRIC_LOGGING_FORMAT say what the log has, as for the orderer.
+Settings are in agent.yaml, and each has an environment variable: Channel.Connection is ORDAIN_AGENT_CHANNEL_CONNECTION.
+FABRIC_LOGGING_SPEC and FABRIC_LOGGING_FORMAT configure logging, as for the orderer.
 
 Help and examples for a command: ordain-agent COMMAND --help
 Exit status: 0 done, or asked to stop; 1 refused or failed; 2 invalid command line; 3 (doctor) problems were found"
@@ -144,7 +144,7 @@ enum Command {
   ordain-agent completions zsh > ~/.zfunc/_ordain-agent          with fpath+=~/.zfunc before compinit in ~/.zshrc
   ordain-agent completions fish > ~/.config/fish/completions/ordain-agent.fish")]
     Completions {
-        /// Which shell.
+        /// Shell to generate the script for.
         shell: cli::Shell,
     },
     /// Write a man page for each command.
@@ -154,18 +154,18 @@ enum Command {
   ordain-agent man-pages ~/.local/share/man/man1"
     )]
     ManPages {
-        /// The folder for the pages.
+        /// Output folder.
         folder: PathBuf,
     },
 }
 
-/// Runs the program with the modules `rules`. Registers the listeners of the crate `listeners`; a program with others
-/// registers them before.
+/// Runs the binary with the modules in `rules`. Registers the built-in listeners of the `listeners` crate; register any
+/// custom listeners before this call.
 pub fn run(rules: &Rules) -> ExitCode {
     run_with(rules, &Extensions::default())
 }
 
-/// The same with resolvers or logs of the program's own, for the arbitrator of each ordering channel.
+/// Like [`run`], with custom resolvers or logs for the arbitrator of each ordering channel.
 pub fn run_with(rules: &Rules, arbitrator: &Extensions) -> ExitCode {
     cli::failure::explain_with(failure::explain);
     let Cli { agent, command } = match convention::parse(cli::failure::USAGE) {
@@ -185,7 +185,7 @@ pub fn run_with(rules: &Rules, arbitrator: &Extensions) -> ExitCode {
     }
 }
 
-/// Logging starts first, so that it has everything.
+/// Initializes logging first, so that no message is lost.
 fn serve(agent: &AgentArgs, program: Program<'_>) -> Result<(), Failure> {
     let environment = environment();
     let logging = logging::init(&environment, LOGGERS).map_err(Failure::new)?;
@@ -200,10 +200,10 @@ fn announce(config: &Config) {
     let missing = if config.file.exists() {
         ""
     } else {
-        ", which is not there"
+        " (file not found)"
     };
     tracing::info!(
-        "ordain-agent {}, settings of {file}{missing}:\n{}",
+        "ordain-agent {}, settings from {file}{missing}:\n{}",
         env!("CARGO_PKG_VERSION"),
         lines.join("\n")
     );
@@ -212,7 +212,7 @@ fn announce(config: &Config) {
     }
     if key_file::is_open(&config.account_key) {
         let key = config.account_key.display();
-        tracing::warn!("the account's key {key} can be read by others than its owner: chmod 600");
+        tracing::warn!("the account key {key} is readable by other users; restrict it with chmod 600");
     }
 }
 
@@ -258,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_command_teaches_by_example() {
+    fn every_command_has_an_example() {
         cli::manual::check_help(&convention::command::<Cli>());
     }
 

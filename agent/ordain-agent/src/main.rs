@@ -1,4 +1,4 @@
-//! The program `ordain-agent`, with the modules that come with it.
+//! The `ordain-agent` binary with the built-in modules.
 
 use std::process::ExitCode;
 

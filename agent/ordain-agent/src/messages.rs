@@ -1,4 +1,4 @@
-//! Module messages as JSON, from their descriptors. Bytes are hexadecimal, as accounts and ids are everywhere.
+//! Converts module messages to JSON using their descriptors. Bytes are printed in hexadecimal, like accounts and ids.
 
 use std::sync::LazyLock;
 
@@ -10,8 +10,8 @@ use crate::api::DESCRIPTORS;
 static POOL: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).unwrap_or_default());
 
-/// The message with this full name, such as `ordain.asset.Booked`. None without a descriptor, as for modules of other
-/// programs.
+/// Decodes the message with this full name, such as `ordain.asset.Booked`. Returns `None` if there is no descriptor, as
+/// for custom modules.
 pub(crate) fn to_json(name: &str, data: &[u8]) -> Option<Json> {
     let message = POOL.get_message_by_name(name)?;
     let message = DynamicMessage::decode(message, data).ok()?;
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_of_the_modules_are_readable() {
+    fn module_events_convert_to_json() {
         let booked = Booked {
             account: vec![1; 2].into(),
             asset: "eur".to_owned(),
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_described_is_left_to_its_owner() {
+    fn unknown_or_malformed_message_yields_none() {
         assert_eq!(to_json("ordain.notes.Note", b""), None);
         assert_eq!(to_json("ordain.asset.Booked", &[0xff]), None);
     }

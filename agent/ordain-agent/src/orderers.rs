@@ -9,13 +9,13 @@ use client::envelope::EnvelopeSigner;
 use futures::future::join_all;
 use tokio::time::timeout;
 
-/// How long an orderer may take to answer.
+/// Timeout for an orderer's response.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// An orderer with its height, or an error.
 pub(crate) type Answer = (String, Result<u64, String>);
 
-/// Asks all orderers of a connection file at once.
+/// Queries all orderers in a connection file concurrently.
 pub(crate) async fn heights(file: &ConnectionFile) -> Result<Vec<Answer>, ConnectionFileError> {
     let signer = file.signer()?;
     let targets = file.targets()?;
@@ -23,19 +23,19 @@ pub(crate) async fn heights(file: &ConnectionFile) -> Result<Vec<Answer>, Connec
     Ok(join_all(asked).await)
 }
 
-/// The next step where an orderer delivers nothing for this reason.
+/// Returns the advice for an orderer that failed to deliver with this reason.
 pub(crate) fn advice(reason: &str) -> &'static str {
     if reason.contains("FORBIDDEN") {
-        "check `identity` in the connection file (Channel.Connection): `msp_id` must be that of an organisation of the channel, in the \
-         same spelling, and `msp` must hold a valid certificate of it"
+        "check `identity` in the connection file (Channel.Connection): `msp_id` must exactly match an \
+         organisation of the channel, and `msp` must contain a valid certificate of that organisation"
     } else {
-        "ordain doctor looks at the orderers"
+        "run ordain doctor to check the orderers"
     }
 }
 
 async fn ask(target: Target, signer: EnvelopeSigner) -> Answer {
     let answer = timeout(ANSWER_TIME_MAX, height(&target, signer)).await;
-    let late = |_| Err(format!("no answer within {} s", ANSWER_TIME_MAX.as_secs()));
+    let late = |_| Err(format!("no response within {} s", ANSWER_TIME_MAX.as_secs()));
     (target.address.to_string(), answer.unwrap_or_else(late))
 }
 
@@ -48,7 +48,7 @@ async fn height(target: &Target, signer: EnvelopeSigner) -> Result<u64, String> 
     let mut stream = DeliverStream::new(&connection, signer, newest, Resume::NEVER);
     match stream.next().await {
         Ok(Some(block)) => Ok(block.number().0 + 1),
-        Ok(None) => Err("it sent no block".to_owned()),
+        Ok(None) => Err("the orderer sent no block".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -1,4 +1,5 @@
-//! The account that a channel's records belong to. Any 64 digits are a key, so a damaged or replaced one would silently be another account.
+//! The account that owns a channel's records. Any 64 digits are a valid key, so a corrupt or replaced key would
+//! otherwise silently select another account.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,10 +11,10 @@ use services::account::{Account, Checksum};
 use crate::config::Config;
 use crate::key_file::{self, KeyFileError};
 
-/// In the folder of each channel: the account, with its checksum.
+/// File in each channel's folder that stores the account with its checksum.
 const FILE: &str = "account";
 
-/// Reads the account's key, which must be the one that has written the records.
+/// Reads the account key, which must be the key that wrote the records.
 pub(crate) fn read_key(config: &Config) -> Result<AccountKey, Failure> {
     let key = key_file::read(&config.account_key).or_else(|error| {
         if let KeyFileError::Missing(_) = error {
@@ -21,13 +22,14 @@ pub(crate) fn read_key(config: &Config) -> Result<AccountKey, Failure> {
             return Err(Failure::new(error));
         }
         Err(Failure::new(error)
-            .hint("make that path a readable file with the key, such as account.key of a backup"))
+            .hint("put a readable key file at that path, such as account.key from a backup"))
     })?;
     check(config, Some(key.account()))?;
     Ok(key)
 }
 
-/// Refuses a key of another account than the one that has written the records. `account` is none where the key file is missing.
+/// Rejects a key that does not belong to the account that wrote the records. `account` is `None` if the key file is
+/// missing.
 pub(crate) fn check(config: &Config, account: Option<Account>) -> Result<(), Failure> {
     let names = config.channels.iter().filter_map(|channel| channel.name().ok());
     let mut folders = names.map(|name| config.folder.join(name));
@@ -42,24 +44,25 @@ fn check_folder(folder: &Path, key_file: &Path, account: Option<Account>) -> Res
         format!("is the key of {}", account.with_checksum())
     });
     let (folder, key_file, owner) = (folder.display(), key_file.display(), owner.with_checksum());
-    let what = format!("the records in {folder} are those of account {owner}, but {key_file} {found}");
+    let what = format!("the records in {folder} belong to account {owner}, but {key_file} {found}");
     Err(Failure::new(what).hint(format!(
-        "copy account.key from a backup to {key_file}. To give up that account with its money and begin a new one, move {folder} away"
+        "copy account.key from a backup to {key_file}. To abandon that account and its funds and start a new \
+         one, move {folder} away"
     )))
 }
 
-/// Notes whose records are in `folder`, unless that is known.
+/// Records the owner of the records in `folder`, unless it is already recorded.
 pub(crate) fn record(folder: &Path, account: Account) {
     if read(folder).is_some() {
         return;
     }
-    // The next start tries again, also after a write that was torn.
+    // The next start retries, including after a torn write.
     if let Err(error) = fs::write(file(folder), account.with_checksum() + "\n") {
         tracing::warn!("{}: {error}", file(folder).display());
     }
 }
 
-/// None if the file is missing or damaged.
+/// Returns `None` if the file is missing or corrupt.
 fn read(folder: &Path) -> Option<Account> {
     let text = fs::read_to_string(file(folder)).ok()?;
     let account: Account = text.trim().parse().ok()?;
@@ -75,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_used_with_the_key_that_wrote_them_and_no_other() {
+    fn records_require_the_key_that_wrote_them() {
         let folder = tempfile::tempdir().unwrap();
         let [own, other] = [1, 2].map(|seed| AccountKey::from_seed([seed; 32]).account());
         let check = |account| check_folder(folder.path(), Path::new("account.key"), account);
@@ -91,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_note_stops_nothing_and_is_written_anew() {
+    fn corrupt_owner_file_is_ignored_and_rewritten() {
         let folder = tempfile::tempdir().unwrap();
         let own = AccountKey::from_seed([1; 32]).account();
         let mut damaged = own.with_checksum();

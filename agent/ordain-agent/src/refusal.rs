@@ -9,7 +9,7 @@ use tonic::metadata::MetadataMap;
 /// The trailer with the channel's code for a message.
 pub(crate) const CODE: &str = "ordain-code";
 
-/// Also succeeds if the message repeats something that has been done.
+/// Also succeeds if the message is a duplicate of one that was already applied.
 pub(crate) fn accept(code: Code) -> Result<(), Status> {
     match code {
         Code::Ok | Code::Same => Ok(()),
@@ -17,38 +17,44 @@ pub(crate) fn accept(code: Code) -> Result<(), Status> {
     }
 }
 
-/// The status for a message that is in a block and was invalid.
+/// Returns the status for a message that was ordered but is invalid.
 pub(crate) fn refuse(code: Code) -> Status {
     refuse_because(code, None)
 }
 
-/// The same with what is known of this case, in place of what the code says in general.
+/// Like [`refuse`], with a specific reason instead of the code's generic description.
 pub(crate) fn refuse_because(code: Code, reason: Option<&str>) -> Status {
     use tonic::Code as Grpc;
     let (grpc, why) = match code {
-        Code::Ok => (Grpc::Ok, "it counts"),
-        Code::Same => (Grpc::AlreadyExists, "it stands already"),
+        Code::Ok => (Grpc::Ok, "the message was applied"),
+        Code::Same => (Grpc::AlreadyExists, "the message has already been applied"),
         Code::Bad => (
             Grpc::InvalidArgument,
-            "its form is not good, or an amount or a text is beyond its limit",
+            "the message is malformed, or an amount or text exceeds its limit",
         ),
         Code::BadSignature => (Grpc::PermissionDenied, "a signature is not valid"),
-        Code::Denied => (Grpc::PermissionDenied, "this member has no right to it"),
+        Code::Denied => (
+            Grpc::PermissionDenied,
+            "this member is not authorized to send the message",
+        ),
         Code::Poor => (
             Grpc::FailedPrecondition,
-            "there is too little free money, or the issuer's limit is reached",
+            "insufficient free balance, or the issuer's limit is reached",
         ),
-        Code::Early => (Grpc::FailedPrecondition, "it is too early"),
-        Code::Late => (Grpc::FailedPrecondition, "it is too late"),
+        Code::Early => (Grpc::FailedPrecondition, "the message arrived too early"),
+        Code::Late => (Grpc::FailedPrecondition, "the message arrived too late"),
         Code::Unknown => (
             Grpc::NotFound,
             "the message refers to an asset, service or other object that the channel does not have",
         ),
-        Code::Panic => (Grpc::Internal, "the module has failed over it"),
-        Code::OldNumber => (Grpc::Aborted, "its number is not the next one"),
+        Code::Panic => (Grpc::Internal, "the module panicked while processing the message"),
+        Code::OldNumber => (
+            Grpc::Aborted,
+            "the message does not have the next sequence number",
+        ),
         Code::NoRequest => (
             Grpc::FailedPrecondition,
-            "nobody who may has asked for the payment channel to be closed",
+            "no authorized party has requested to close the payment channel",
         ),
         Code::NoMoves => (Grpc::FailedPrecondition, "no move is possible"),
     };
@@ -59,8 +65,8 @@ pub(crate) fn refuse_because(code: Code, reason: Option<&str>) -> Status {
     Status::with_metadata(grpc, format!("{code}: {}", reason.unwrap_or(why)), metadata)
 }
 
-/// The status for an error of the agent itself. Not one that makes clients retry: a second transfer would be a second
-/// payment.
+/// Returns the status for an error of the agent itself. The code is not retryable, because a repeated transfer would
+/// pay twice.
 pub(crate) fn failed(error: impl Display) -> Status {
     Status::failed_precondition(error.to_string())
 }
@@ -87,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_already_is_no_error() {
+    fn duplicate_message_is_not_an_error() {
         let good: Vec<_> = codes().filter(|code| accept(*code).is_ok()).collect();
         assert_eq!(good, [Code::Ok, Code::Same]);
     }

@@ -57,7 +57,7 @@ fn the_demo_shows_a_deposit_arriving_and_leaving_again() {
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{told}{error}");
     assert!(
-        told.contains("the contract has as much as the members together"),
+        told.contains("the contract's balance equals the sum of the members' balances"),
         "{told}"
     );
 }

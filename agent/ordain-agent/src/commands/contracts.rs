@@ -143,7 +143,7 @@ mod tests {
         };
         assert_eq!(stage("ab", "closing"), "closing, 2h left");
         assert_eq!(stage("cd", "closing"), "closing");
-        assert_eq!(stage("ab", "open"), "open, 2 under way");
+        assert_eq!(stage("ab", "open"), "open, 2 in flight");
         assert_eq!(stage("ef", "open"), "open");
     }
 }

@@ -172,7 +172,7 @@ mod tests {
         };
         let shown = text(&escrow);
         assert!(
-            shown.contains("list 2 waits for signatures of north, south"),
+            shown.contains("list 2 needs signatures from north, south"),
             "{shown}"
         );
         assert!(shown.contains(&"09".repeat(32)), "{shown}");

@@ -24,10 +24,10 @@ use crate::refusal::CODE;
 use crate::{format, messages, setup_file};
 
 const HEAD: &str = "\
-# What the services of an ordering channel go by. Enough administrators sign this file, one after the other, with
-# `ordain-agent setup sign FILE -c CONNECTION-FILE`; then any agent sends it with `ordain-agent setup submit FILE`.
+# Service settings of an ordering channel. The required administrators sign this file in turn with
+# `ordain-agent setup sign FILE -c CONNECTION-FILE`; then any agent submits it with `ordain-agent setup submit FILE`.
 #
-# An asset has a unit, its issuer's MSP id and the most that may be in circulation:
+# An asset has a unit, its issuer's MSP id and a limit on the amount in circulation:
 #   assets:
 #     eur: {unit: EUR 0.01, issuer: BankMSP, limit: 100000000}
 ";
@@ -35,10 +35,10 @@ const HEAD: &str = "\
 /// Inserted into a draft that raises the rules version.
 const RAISED: &str = "\
 #
-# This setup brings newer rules (`all modules`). Agents and guards of older versions stop at its first block, and go on once a newer
-# program is installed. Install it with every member before anybody submits the setup.
-# If members play or trade by apps of payment channels, list these below, such as `settlement/chess: 1`. Moves of others cannot be
-# forced any more.
+# This setup raises the rules version (`all modules`). Agents and guards of older versions stop at its first block, and resume once
+# they are upgraded. Upgrade every member before submitting the setup.
+# If members use payment channel apps, list them below, such as `settlement/chess: 1`. Moves in unlisted apps can no longer be
+# forced.
 ";
 
 /// Manage the channel's service settings: tickers, assets and limits.
@@ -425,9 +425,9 @@ mod tests {
     fn rejected_setup_error_includes_a_hint() {
         for (code, message) in [
             (services::Code::Denied, "administrators must sign"),
-            (services::Code::Late, "choose a later one"),
+            (services::Code::Late, "choose a later block"),
             (services::Code::OldNumber, "setup make"),
-            (services::Code::Early, "has got money meanwhile"),
+            (services::Code::Early, "has received funds in the meantime"),
         ] {
             let failure = format!("{:?}", explain(&refuse(code)));
             assert!(failure.contains(message), "{failure}");

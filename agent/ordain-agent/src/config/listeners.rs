@@ -77,7 +77,7 @@ Channel:
         let told = parse(text).unwrap_err().to_string();
         for part in [
             "no listener webhok; did you mean webhook?",
-            "no listener weather-station; this program has eth_deposits, webhook",
+            "no listener weather-station; available listeners: eth_deposits, webhook",
             "Channel.Listeners.webhook is 'yes'",
         ] {
             assert!(told.contains(part), "no {part:?} in {told}");

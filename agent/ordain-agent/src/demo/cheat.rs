@@ -1,4 +1,4 @@
-//! The customer closes the payment channel with an old state, in which most of the money was still hers.
+//! The customer closes the payment channel with an outdated state in which it still held most of the funds.
 
 use std::path::Path;
 
@@ -20,11 +20,11 @@ use tokio::time::timeout;
 
 use super::{DemoNetwork, MEMBERS, TIMEOUT};
 
-/// Events read at a time.
+/// Number of events read per batch.
 const EVENTS_MAX: usize = 1000;
 
-/// Returns whether a guard has answered with the newest state. Only the bank's agent can: the shop's is off, and so
-/// is the customer's, which would defend the newest state too.
+/// Returns whether a guard responded with the latest state. Only the bank's agent can: the shop's agent is offline, and
+/// so is the customer's, which would also defend the latest state.
 pub(super) async fn cheat(
     network: &DemoNetwork,
     bank: &Member,
@@ -46,22 +46,24 @@ pub(super) async fn cheat(
         kind: Some(settlement_message::Kind::Register(register)),
     };
     send(&network.files(MEMBERS[1]).connection, settlement::NAME, &message).await?;
-    network.print("the customer cheats: a program of its own closes the payment channel with an old state");
+    network
+        .print("the customer cheats: it bypasses its agent and closes the payment channel with an old state");
     let versions = timeout(TIMEOUT, until_paid(bank, id, next_event)).await;
-    let versions = versions.map_err(|_| Failure::new("the payment channel is not paid out"))?;
+    let versions =
+        versions.map_err(|_| Failure::new("timed out waiting for the payment channel's payout"))?;
     let [(shown, first), (refuted, answer), ..] = versions[..] else {
-        network.print("nobody has answered, and the old state counts");
+        network.print("no guard responded, so the old state stands");
         return Ok(false);
     };
     let text = format!(
-        "the bank's agent guards for the shop: state {refuted} refutes state {shown}, {} after it",
+        "the bank's agent acts as the shop's guard: state {refuted} refutes state {shown}, {} later",
         match answer - first {
             1 => "one block".to_owned(),
             blocks => format!("{blocks} blocks"),
         }
     );
     network.print(&text);
-    network.print("the window is over, and the newest state is paid out");
+    network.print("the dispute window ends, and the latest state is paid out");
     Ok(refuted > shown)
 }
 
@@ -81,7 +83,7 @@ pub(super) async fn send(
     sent.map(drop).map_err(Failure::new)
 }
 
-/// Registered versions with their blocks, until everything is paid out.
+/// Collects the registered versions and their blocks until the payment channel is paid out.
 async fn until_paid(member: &Member, id: &Bytes, mut next: u64) -> Vec<(u64, u64)> {
     let mut versions = Vec::new();
     let mut position = member.replica().position();

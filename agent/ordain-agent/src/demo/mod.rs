@@ -1,5 +1,5 @@
-//! `ordain-agent demo`: a channel of four members on this machine. They make 100,000 payments, a shop dies in the
-//! middle of one, and a customer cheats.
+//! `ordain-agent demo`: a local channel with four members. They make 100,000 payments, a shop crashes in the middle of
+//! one, and a customer cheats.
 //!
 //! ```text
 //! orderer (a child process) ──> bank ── issues money, guards the shop's payment channels
@@ -41,14 +41,15 @@ use tempfile::TempDir;
 use bridge::Anvil;
 use payments::PaymentsDemo;
 
-/// The first one issues the money.
+/// The first member issues the asset.
 const MEMBERS: [&str; 4] = ["bank", "customer", "shop", "courier"];
 const ASSET: &str = "eur";
 
-/// Start a channel with four members on this machine, make 100,000 payments, and watch what happens when one dies or cheats
+/// Start a local channel with four members, make 100,000 payments, and show what happens when a member crashes or
+/// cheats
 #[derive(Debug, clap::Args)]
 #[command(
-    after_long_help = "Everything lies in a temporary folder and on loopback addresses, and is gone afterwards.
+    after_long_help = "The demo uses a temporary folder and loopback addresses, and cleans up when it exits.
 
 Examples:
   ordain-agent demo
@@ -58,22 +59,22 @@ Examples:
   ordain-agent demo --bridge
   ordain-agent demo --swap
 
-Exit status: 0 if it ends as it should, with every balance right; 1 otherwise"
+Exit status: 0 if the demo succeeds and every balance is correct; 1 otherwise"
 )]
 pub(crate) struct Args {
-    /// How many payments the customer makes to the shop.
+    /// Number of payments from the customer to the shop.
     #[arg(long, value_name = "NUMBER", default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1000..=10_000_000))]
     payments: u32,
-    /// Show metered service instead: a shop serves 1,000 requests and is paid for them.
+    /// Demonstrate a metered service instead: a shop serves 1,000 requests and is paid for them.
     #[arg(long, conflicts_with_all = ["payments", "bridge"])]
     relay: bool,
     /// With --relay: the shop stores one request in this many, and is paid this many times the price for each.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, requires = "relay", value_parser = clap::value_parser!(u64).range(1..=50))]
     difficulty: u64,
-    /// Have ether come from Ethereum and leave again instead. Needs anvil, an Ethereum node for trying things out.
+    /// Demonstrate deposits from and withdrawals to Ethereum instead. Requires anvil, a local Ethereum node.
     #[arg(long, conflicts_with = "payments")]
     bridge: bool,
-    /// Exchange euros of one channel for dollars of another instead, while one partner cheats and the other is off.
+    /// Exchange euros on one channel for dollars on another instead, while one partner cheats and the other is offline.
     #[arg(long, conflicts_with_all = ["payments", "bridge", "relay"])]
     swap: bool,
 }
@@ -95,7 +96,8 @@ impl Args {
             began: Instant::now(),
             files,
         };
-        network.print("four members, bank, customer, shop and courier, and a node that orders their channel");
+        network
+            .print("four members (bank, customer, shop and courier) and one ordering node for their channel");
         let node = start_node(folder.path()).await?;
         join(&folder).await?;
         let outcome = match &anvil {
@@ -108,7 +110,7 @@ impl Args {
     }
 }
 
-/// The demo continues if standard output is closed, so that it stops its node.
+/// Ignores a closed standard output, so that the demo continues and stops its node.
 fn print_line(text: impl std::fmt::Display) {
     let _ = cli::output::step(text);
 }
@@ -122,8 +124,8 @@ fn explain(error: &NodeError) -> Failure {
     let failure = Failure::new(error);
     match (error, error.log()) {
         (NodeError::Start { .. }, _) => failure.hint(
-            "the demo needs the program orderer, beside this one or on the PATH; in the source: cargo build --release \
-             --bin orderer",
+            "the demo needs the orderer binary next to this one or on the PATH; to build it from source: \
+             cargo build --release --bin orderer",
         ),
         (_, Some(log)) => failure.append(&format!(":\n{}", log.lines.join("\n"))),
         _ => failure,
@@ -140,14 +142,14 @@ async fn join(folder: &TempDir) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The members' files, and the time since the start.
+/// The members' files and the demo's start time.
 struct DemoNetwork {
     began: Instant,
     files: Vec<MemberFiles>,
 }
 
 impl DemoNetwork {
-    /// Prints a line with the time.
+    /// Prints a line prefixed with the elapsed time.
     fn print(&self, what: &str) {
         print_line(format_args!(
             "{:6.1} s  {what}",
@@ -160,7 +162,7 @@ impl DemoNetwork {
         found.unwrap_or(&self.files[0])
     }
 
-    /// A setup with the signatures of all administrators.
+    /// Signs a setup as all administrators.
     fn sign(&self, channel: &ChannelTag, setup: &Setup) -> Result<SignedSetup, Failure> {
         let body = Bytes::from(setup.encode_to_vec());
         let sign = |files: &MemberFiles| {
@@ -175,7 +177,7 @@ impl DemoNetwork {
     }
 
     fn key(name: &str) -> AccountKey {
-        // The same for each start of a member.
+        // Derived from the name, so a restarted member keeps its key.
         let mut seed = [0; 32];
         for (to, from) in seed.iter_mut().zip(name.bytes()) {
             *to = from;
@@ -188,7 +190,7 @@ impl DemoNetwork {
         started.map_err(Failure::new)
     }
 
-    /// Those of a member's agent. Its partners are the members after it.
+    /// Returns the settings of a member's agent. Its partners are the members listed after it.
     fn settings(&self, name: &str) -> MemberSettings {
         let files = self.files(name);
         let [certificate, key] = files.tls.clone();
@@ -220,6 +222,6 @@ impl DemoNetwork {
     }
 }
 
-/// Timeout for each step, on a busy machine.
+/// Timeout for each step, generous enough for a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -24,7 +24,7 @@ pub(super) struct PaymentsDemo {
     payments: u64,
 }
 
-/// The agents that run all the time.
+/// The agents that are running from the start.
 struct Agents {
     bank: Member,
     customer: Member,
@@ -51,13 +51,14 @@ impl PaymentsDemo {
         let (shop, courier) = route::pay(&self.network, &agents.bank, &agents.customer, shop).await?;
         shop.stop().await;
         self.network
-            .print("the shop closes for the night: its application and its agent are off");
+            .print("the shop closes for the night: its application and its agent are offline");
         let Agents { bank, customer } = agents;
         customer.stop().await;
         let is_refuted = cheat::cheat(&self.network, &bank, &id, old).await?;
         let customer = self.network.start(MEMBERS[1]).await?;
         let shop = self.network.start(MEMBERS[2]).await?;
-        self.network.print("the agents of shop and customer are back");
+        self.network
+            .print("the shop's and the customer's agents are back online");
         let expected = [
             (&bank, RATE),
             (&customer, issued - self.payments - RATE - route::FARE),
@@ -71,7 +72,7 @@ impl PaymentsDemo {
             return Ok(());
         }
         Err(Failure::new(
-            "the demo did not end as it should; the table shows what is wrong",
+            "the demo ended with an unexpected result; see the table above",
         ))
     }
 
@@ -89,14 +90,14 @@ impl PaymentsDemo {
     async fn open(&self, customer: &Member, name: &str, partner: &str, own: u64) -> Result<Bytes, Failure> {
         let id = open(customer, partner, own).await?;
         let text = format!(
-            "the customer opens a payment channel with the {name} and puts in {}",
+            "the customer opens a payment channel with the {name} and deposits {}",
             report::money(own)
         );
         self.network.print(&text);
         Ok(id)
     }
 
-    /// Returns a state from the beginning.
+    /// Returns an early state, for the customer to cheat with later.
     async fn pay_the_shop(
         &self,
         agents: &Agents,
@@ -108,10 +109,11 @@ impl PaymentsDemo {
         let old = agents.customer.payments().newest(id).map_err(Failure::new)?;
         pay(&agents.customer, id, self.payments - first).await?;
         let seconds = began.elapsed().as_secs_f64();
-        #[expect(clippy::cast_precision_loss, reason = "it is shown in thousands")]
+        #[expect(clippy::cast_precision_loss, reason = "the rate is shown in thousands")]
         let rate = self.payments as f64 / seconds / 1000.0;
         let text = format!(
-            "the customer pays the shop {} times, {rate:.0},000 a second, each signed, checked and on disk on both sides",
+            "the customer pays the shop {} times at {rate:.0},000 per second, each payment signed, verified \
+             and persisted on both sides",
             HumanCount(self.payments)
         );
         self.network.print(&text);

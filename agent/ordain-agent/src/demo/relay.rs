@@ -41,10 +41,10 @@ use super::{ASSET, DemoNetwork, MEMBERS, TIMEOUT, report};
 use crate::config::{GatewayConfig, RelayConfig};
 use crate::server::relay::{Counts, Gateways, Miner};
 
-/// The service, and its price for a request.
+/// Name of the service.
 const SERVICE: &str = "prices";
 const PRICE: u64 = 3;
-/// The service's bond. That of a large claim is higher.
+/// The service's base bond. Large claims require a higher one.
 const BOND: u64 = 300;
 /// The balance of each member, and the customer's stake for a session, which allows a difficulty of 50.
 const MONEY: u64 = 20_000;
@@ -53,10 +53,10 @@ const REQUESTS: u64 = 1000;
 /// Connections of the HTTP client.
 const CONNECTIONS: u64 = 8;
 const ANSWER: &str = "tea: EUR 4.20\n";
-/// Events read at a time.
+/// Number of events read per batch.
 const EVENTS_MAX: usize = 1000;
 
-/// Short, for a demo; long enough for a slow machine.
+/// Returns windows that are short for a demo but long enough for a slow machine.
 fn windows() -> Windows {
     Windows {
         relay_session_ms: 5000,
@@ -95,14 +95,14 @@ pub(super) async fn run(network: DemoNetwork, difficulty: u64) -> Result<(), Fai
         catch_up(member, &bank).await?;
         unstake(member).await?;
     }
-    network.print("both take back what they had set aside");
+    network.print("both members withdraw their stakes");
     let are_right = report::balances(&[(&customer, MONEY - cost), (&shop, MONEY + cost)]).await?;
     if are_right && is_good {
-        network.print("every balance is right, and the shop could show what it was asked for");
+        network.print("every balance is right, and the shop proved all challenged requests");
         return Ok(());
     }
     Err(Failure::new(
-        "the demo did not end as it should; the lines above show what is wrong",
+        "the demo ended with an unexpected result; see the output above",
     ))
 }
 
@@ -128,13 +128,14 @@ async fn run_session(
     send_requests(gateway).await?;
     let rate = REQUESTS * 1000 / millis(began.elapsed()).max(1);
     let text = format!(
-        "its application asks {} times, {} a second, and each request and each answer is signed",
+        "its application sends {} requests at {} per second, and every request and response is signed",
         HumanCount(REQUESTS),
         HumanCount(rate)
     );
     network.print(&text);
     let settled = timeout(TIMEOUT, follow(network, bank, first_event)).await;
-    let (settled, was_shown) = settled.map_err(|_| Failure::new("the session is not settled"))??;
+    let (settled, was_shown) =
+        settled.map_err(|_| Failure::new("timed out waiting for the session to be settled"))??;
     let stored = settled.paid / (PRICE * difficulty);
     if difficulty > 1 {
         network.print(&format!(
@@ -169,10 +170,10 @@ async fn start_http_server() -> Result<String, Failure> {
 }
 
 fn loopback() -> Result<Listen, Failure> {
-    Listen::parse("127.0.0.1:0").ok_or_else(|| Failure::new("there is no loopback address"))
+    Listen::parse("127.0.0.1:0").ok_or_else(|| Failure::new("cannot parse the loopback address"))
 }
 
-/// For both sides.
+/// Returns the config shared by supplier and application.
 fn config(url: &str, highest_difficulty: u64) -> Result<RelayConfig, Failure> {
     Ok(RelayConfig {
         challengers: BTreeSet::new(),
@@ -185,7 +186,7 @@ fn config(url: &str, highest_difficulty: u64) -> Result<RelayConfig, Failure> {
         calls_loopback: true,
         hosts: Vec::new(),
         price_assets: BTreeMap::new(),
-        challenge_above: Some(Amount::default()), // so that there is something to see
+        challenge_above: Some(Amount::default()), // challenge every claim, so that the demo shows a proof
         highest_difficulty,
         most_pieces: 1,
         largest_request: 1 << 20,
@@ -227,7 +228,8 @@ async fn offer_service(network: &DemoNetwork, shop: &Member, config: &RelayConfi
     let offer = shop.order(relay::OFFER, offer, |order| message(Kind::Offer(order)));
     expect(offer.await.map_err(Failure::new)?)?;
     let text = format!(
-        "the shop offers its prices for {} a request, and stakes {} for the bond that it loses if it claims too many",
+        "the shop offers its price list at {} per request, and stakes {} to cover the bond that it forfeits \
+         if it overclaims",
         report::money(PRICE),
         report::money(MONEY)
     );
@@ -263,15 +265,13 @@ async fn ask(address: SocketAddr, count: u64) -> Result<(), Failure> {
         let body = body.to_bytes();
         if status != StatusCode::OK || body != ANSWER {
             let text = String::from_utf8_lossy(&body);
-            return Err(Failure::new(format!(
-                "a request was answered with {status}: {text}"
-            )));
+            return Err(Failure::new(format!("a request failed with {status}: {text}")));
         }
     }
     Ok(())
 }
 
-/// Prints the events of the session. Returns how it ends, and whether the shop has proved the challenged requests.
+/// Prints the events of the session. Returns the settlement, and whether the shop proved the challenged requests.
 async fn follow(network: &DemoNetwork, bank: &Member, mut next: u64) -> Result<(Settled, bool), Failure> {
     let mut position = bank.replica().position();
     let mut was_shown = false;
@@ -286,14 +286,15 @@ async fn follow(network: &DemoNetwork, bank: &Member, mut next: u64) -> Result<(
             let relay_event = RelayEvent::decode(event.data).map_err(Failure::new)?;
             match relay_event.kind {
                 Some(EventKind::Claimed(_)) => {
-                    network.print("the session is over, and the shop claims what it has served");
+                    network.print("the session ends, and the shop claims the requests that it served");
                 }
                 Some(EventKind::Challenged(_)) => {
-                    network.print("the customer's agent asks for eight of these requests, chosen at random");
+                    network
+                        .print("the customer's agent challenges eight of these requests, chosen at random");
                 }
                 Some(EventKind::Answered(_)) => {
                     was_shown = true;
-                    network.print("the shop shows them, with the customer's signature on each");
+                    network.print("the shop proves them, each with the customer's signature");
                 }
                 Some(EventKind::Settled(settled)) => return Ok((settled, was_shown)),
                 Some(EventKind::Opened(_)) | None => {}
@@ -303,7 +304,7 @@ async fn follow(network: &DemoNetwork, bank: &Member, mut next: u64) -> Result<(
     }
 }
 
-/// Waits until `member` has the blocks of `other`.
+/// Waits until `member` has reached the height of `other`.
 async fn catch_up(member: &Member, other: &Member) -> Result<(), Failure> {
     let height = other.replica().position().borrow().height;
     let mut position = member.replica().position();

@@ -17,13 +17,13 @@ pub(super) async fn balances(expected: &[(&Member, u64)]) -> Result<bool, Failur
     super::print_line(format_args!("  {:<10} {:>16}", "member", "balance"));
     let mut are_right = true;
     for (member, amount) in expected {
-        // A replica that has just started needs a moment.
+        // A replica that has just started needs time to catch up.
         let _ = timeout(TIMEOUT, comes_to(member, *amount)).await;
         let balance = balance(member)?;
         let remark = if balance == *amount {
             String::new()
         } else {
-            format!("  but {} is right", money(*amount))
+            format!("  expected {}", money(*amount))
         };
         super::print_line(format_args!(
             "  {:<10} {:>16}{remark}",
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_easy_to_read() {
+    fn amounts_are_formatted_with_separators() {
         assert_eq!(money(99_900), "EUR 999.00");
         assert_eq!(money(123_405), "EUR 1,234.05");
     }

@@ -1,12 +1,12 @@
-//! The customer pays the courier through bank and shop, and the shop's agent dies on the way.
+//! The customer pays the courier through the bank and the shop, and the shop's agent crashes mid-payment.
 //!
 //! ```text
 //! customer ──> bank ──> shop ──> courier        three payment channels, the same amount locked in each
 //! ```
 //!
-//! The shop has the bank's locked payment, but has not paid the courier yet. The courier's arbitrator claims the
-//! money on the ordering channel, which reveals the preimage to the bank and later to the shop. At whatever moment
-//! the shop dies, each member has the right balance in the end.
+//! The shop has received the bank's locked payment but has not paid the courier yet. The courier's arbitrator claims
+//! the funds on the ordering channel, which reveals the preimage to the bank and later to the shop. Whenever the shop
+//! crashes, each member ends up with the correct balance.
 
 use std::time::Duration;
 
@@ -21,9 +21,9 @@ use super::{ASSET, DemoNetwork, MEMBERS, POLL_INTERVAL, TIMEOUT, report};
 
 /// Paid to the courier.
 pub(super) const FARE: u64 = 450;
-/// The shop's part of its payment channel with the courier.
+/// The shop's deposit in its payment channel with the courier.
 pub(super) const FLOAT: u64 = 1000;
-/// The shop dies as soon as the courier has received the payment.
+/// Short, so that the shop crashes as soon as the courier has received the payment.
 const ARRIVAL_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Returns the restarted shop and the courier.
@@ -53,23 +53,25 @@ pub(super) async fn pay(
     timeout(TIMEOUT, is_under_way).await.map_err(Failure::new)?;
     shop.stop().await;
     let text = format!(
-        "the customer pays the courier {} over bank and shop, and the shop's agent dies on the way",
+        "the customer pays the courier {} through the bank and the shop, and the shop's agent crashes mid-payment",
         report::money(FARE)
     );
     network.print(&text);
 
     let closed = courier.payments().close(&third).await;
     closed.map_err(Failure::new)?;
-    network.print("the courier closes its payment channel with the shop alone, and claims the money there");
+    network.print("the courier unilaterally closes its payment channel with the shop, and claims the payment on the ordering channel");
     let receipt = timeout(TIMEOUT, paying).await.map_err(Failure::new)?;
     receipt.map_err(Failure::new)?.map_err(Failure::new)?;
     until_gone(&courier, &third).await?;
-    network.print("the courier has its money, and the customer a receipt");
+    network.print("the courier is paid, and the customer has a receipt");
 
     let shop = network.start(MEMBERS[2]).await?;
     finish(customer, &first).await?;
     finish(bank, &second).await?;
-    network.print("the shop's agent is back, and has got from the bank what the courier has got from it");
+    network.print(
+        "the shop's agent is back online, and collects from the bank the amount that it paid the courier",
+    );
     Ok((shop, courier))
 }
 
@@ -87,7 +89,7 @@ async fn until_gone(member: &Member, id: &Bytes) -> Result<(), Failure> {
     timeout(TIMEOUT, gone).await.map_err(Failure::new)
 }
 
-/// Closes a payment channel together with the partner, once no payment is in flight.
+/// Closes a payment channel cooperatively, once no payment is in flight.
 async fn finish(member: &Member, id: &Bytes) -> Result<(), Failure> {
     let finished = async {
         while is_there(member, id) {

@@ -14,16 +14,17 @@ use tokio::time::{sleep, timeout};
 
 use super::{ASSET, DemoNetwork, MEMBERS, POLL_INTERVAL, TIMEOUT};
 
-/// Interval between beats; short, for a demo.
+/// Beat interval, kept short for the demo.
 const INTERVAL: Duration = Duration::from_millis(200);
-/// How long a member has to answer an old state.
+/// Dispute window: how long a member has to refute an outdated state.
 const WINDOW: Duration = Duration::from_secs(2);
 
 pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The bank's asset and short dispute windows, signed by all members. `relay` has the windows of metered services.
+/// Returns a setup with the bank's asset and short dispute windows, signed by all members. `relay` holds the windows
+/// for metered services.
 pub(super) fn setup(
     network: &DemoNetwork,
     channel: &ChannelTag,
@@ -75,6 +76,8 @@ pub(super) async fn open(payer: &Member, partner: &str, own: u64) -> Result<Byte
 pub(super) fn expect(code: Code) -> Result<(), Failure> {
     match code {
         Code::Ok => Ok(()),
-        code => Err(Failure::new(format!("the channel has answered {code}"))),
+        code => Err(Failure::new(format!(
+            "the channel rejected the message with {code}"
+        ))),
     }
 }

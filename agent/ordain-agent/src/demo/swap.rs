@@ -1,5 +1,5 @@
-//! `ordain-agent demo --swap`: two channels, each with its own node, clock and money. The shop exchanges euros for the dollars of the
-//! customer, who then shows each channel the state that suits it there while the shop is off.
+//! `ordain-agent demo --swap`: two channels, each with its own node, clock and asset. The shop exchanges euros for the
+//! customer's dollars. While the shop is offline, the customer submits the most favourable state to each channel.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -27,14 +27,14 @@ use super::{DemoNetwork, MEMBERS, POLL_INTERVAL, TIMEOUT, cheat, explain, join, 
 const BANK: &str = MEMBERS[0];
 const CUSTOMER: &str = MEMBERS[1];
 const SHOP: &str = MEMBERS[2];
-/// Name, asset and length of a beat of each channel.
+/// Name, asset and beat interval of each channel.
 const LEDGERS: [(&str, &str, Duration); 2] = [
     ("euros", "eur", Duration::from_millis(200)),
     ("dollars", "usd", Duration::from_millis(300)),
 ];
 /// The shop's euros, and the customer's dollars.
 const DEPOSITS: [u64; 2] = [100_000, 120_000];
-/// What they exchange of them.
+/// The amounts that they exchange.
 const EXCHANGED: [u64; 2] = [50_000, 55_000];
 const WINDOW: Duration = Duration::from_secs(3);
 
@@ -87,7 +87,7 @@ fn money(place: usize, amounts: [u64; 2]) -> String {
 
 async fn within<T>(what: &str, work: impl Future<Output = T>) -> Result<T, Failure> {
     let done = timeout(TIMEOUT, work).await;
-    done.map_err(|_| Failure::new(format!("not within {TIMEOUT:?}: {what}")))
+    done.map_err(|_| Failure::new(format!("timed out after {TIMEOUT:?} waiting until {what}")))
 }
 
 async fn until(what: &str, holds: impl Fn() -> bool) -> Result<(), Failure> {
@@ -133,7 +133,7 @@ impl SwapDemo {
         let (customer, shop) = (self.start(CUSTOMER).await?, self.start(SHOP).await?);
         self.issue(&bank).await?;
         let has_seen = |agent: &&Agent| [agent.balances(SHOP)[0], agent.balances(CUSTOMER)[1]] == DEPOSITS;
-        until("the agents see the money", || {
+        until("the agents see the issued funds", || {
             [&customer, &shop].iter().all(has_seen)
         })
         .await?;
@@ -142,7 +142,7 @@ impl SwapDemo {
         let (params, newest) = customer.swaps.newest(&id).map_err(Failure::new)?;
         shop.stop().await;
         customer.stop().await;
-        self.print("the shop closes for the night: its application and its agent are off");
+        self.print("the shop closes for the night: its application and its agent are offline");
         self.cheat(&params, newest.clone()).await?;
         let is_refuted = || {
             let channels = bank.on_ledgers(&id);
@@ -150,12 +150,12 @@ impl SwapDemo {
                 .iter()
                 .all(|channel| channel.registered() == newest.as_ref())
         };
-        until("the guard answers the old state", is_refuted).await?;
+        until("the guard refutes the old state", is_refuted).await?;
         self.print(
-            "the bank's agent guards for the shop: now both channels have the state after the exchange",
+            "the bank's agent acts as the shop's guard: now both channels have the state after the exchange",
         );
         let _shop = self.start(SHOP).await?;
-        self.print("the shop's agent is back, and needs no more time than the window");
+        self.print("the shop's agent is back online, and only has to wait for the dispute window");
         let is_paid = || bank.on_ledgers(&id).iter().all(|channel| channel.is_closed);
         until("both channels pay out", is_paid).await?;
         self.report(&bank)
@@ -209,7 +209,7 @@ impl SwapDemo {
             }
         });
         let id = opened.await?.map_err(Failure::new)?;
-        self.print("both put all of it into one swap channel");
+        self.print("both deposit their whole balance into one swap channel");
         Ok(id)
     }
 
@@ -226,19 +226,20 @@ impl SwapDemo {
             .await
             .map_err(Failure::new)?;
         let is_offered = || shop.swaps.list().iter().any(|info| info.partners_offer.is_some());
-        until("the shop hears the offer", is_offered).await?;
-        let accepted = within("the exchange", shop.swaps.accept(id, &exchange(0))).await?;
+        until("the shop receives the offer", is_offered).await?;
+        let accepted = within("the exchange completes", shop.swaps.accept(id, &exchange(0))).await?;
         accepted.map_err(Failure::new)?;
         let [euros, dollars] = [0, 1].map(|place| money(place, EXCHANGED));
         self.print(&format!(
-            "the customer offers {dollars} for {euros}, and the shop accepts: one state, no block"
+            "the customer offers {dollars} for {euros}, and the shop accepts: one state update, no block"
         ));
         Ok(())
     }
 
-    /// Takes the euros by the newest state, and keeps the dollars by the first one.
+    /// Claims the euros with the latest state, and keeps the dollars with the initial one.
     async fn cheat(&self, params: &Bytes, newest: Option<Signed>) -> Result<(), Failure> {
-        let agreement = Agreement::read(params).ok_or_else(|| Failure::new("the params cannot be read"))?;
+        let agreement =
+            Agreement::read(params).ok_or_else(|| Failure::new("cannot decode the swap channel's params"))?;
         let closer = Closer {
             part: Part::Follower.into(),
             signature: agreement.sign(&DemoNetwork::key(CUSTOMER), CLOSE, agreement.id()),
@@ -254,7 +255,8 @@ impl SwapDemo {
             let connection = &self.networks[place].files(CUSTOMER).connection;
             cheat::send(connection, swap_channel::NAME, &SwapChannelMessage { kind }).await?;
         }
-        self.print("the customer cheats: it closes the euros with the state after the exchange, the dollars with the one before");
+        self.print("the customer cheats: it closes the euro channel with the state after the exchange, and the dollar \
+             channel with the state before it");
         Ok(())
     }
 
@@ -277,7 +279,7 @@ impl SwapDemo {
             .find(|(name, right)| bank.balances(name) != *right)
         {
             return Err(Failure::new(format!(
-                "the demo did not end as it should: the {name} should have {} and {}",
+                "the demo ended with an unexpected result: the {name} should have {} and {}",
                 money(0, *right),
                 money(1, *right)
             )));

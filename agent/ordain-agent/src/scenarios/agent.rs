@@ -22,14 +22,14 @@ use super::orderers::Orderers;
 
 const STATE: &str = "state.redb";
 
-/// Why an agent does not work for a while.
+/// The kind of a temporary agent outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outage {
     /// The process is stopped, and both clocks continue.
     Pause,
     /// The machine is suspended, and its monotonic clock stops.
     Suspend,
-    /// It reaches other agents, but no orderer.
+    /// The agent can reach other agents, but no orderer.
     Isolate,
     /// The process is killed.
     Crash,
@@ -111,7 +111,7 @@ impl Agent {
         }
     }
 
-    /// Lets time pass, if the agent is running.
+    /// Advances time, if the agent is running.
     pub(super) fn advance(&self, time: Duration) {
         if let Some(Process { runtime, host, .. }) = self.running() {
             run(runtime, host, async { sleep(time).await });
@@ -123,7 +123,7 @@ impl Agent {
         self.process.as_ref().filter(|_| is_running)
     }
 
-    /// Copies the folder, as a snapshot of the disk does.
+    /// Copies the folder, like a disk snapshot.
     pub(super) fn copy_folder(&mut self) {
         let copy = temporary_folder();
         copy_files(self.folder.path(), copy.path());
@@ -190,7 +190,7 @@ impl Agent {
     }
 }
 
-/// Has no I/O driver, so that nothing in it can use a real socket.
+/// Builds a runtime without an I/O driver, so that no task can use a real socket.
 fn runtime(host: &Arc<Host>) -> Runtime {
     let host = Arc::clone(host);
     Builder::new_current_thread()

@@ -1,4 +1,4 @@
-//! The agreed blocks of the channel, and the state that follows from them.
+//! The channel's agreed blocks and the resulting state.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use services::{Account, Code, StateTx};
 
 use super::network::{CLIENTS, Network, ORDERERS, PARTNER};
 
-/// Length of a beat. Longer beats would make the shortest safe window longer, and shorter ones need more blocks.
+/// Beat interval. Longer beats would increase the shortest safe window, and shorter ones need more blocks.
 pub(super) const INTERVAL: Duration = Duration::from_secs(30);
 /// The asset that the member uses.
 pub(super) const EURO: &str = "eur";
@@ -70,7 +70,7 @@ impl Chain {
         ))
     }
 
-    /// Orders an envelope in a block of its own. None if it is not a message for a module.
+    /// Orders an envelope in its own block. Returns `None` if it is not a module message.
     pub(super) fn order(&mut self, envelope: Bytes) -> Option<Code> {
         let content = Fold::read(self.height(), [envelope.clone()]);
         let folded = self
@@ -92,7 +92,7 @@ impl Chain {
         code
     }
 
-    /// Signs a block with the keys of the first `signers` nodes; on a Raft channel with one.
+    /// Signs a block with the keys of the first `signers` nodes, or with one key on a Raft channel.
     pub(super) fn seal(&self, mut block: Block, signers: usize) -> SealedBlock {
         let header = block.header.clone().unwrap();
         let value = block::orderer_metadata_value(BlockNumber::GENESIS, Bytes::new());
@@ -140,7 +140,7 @@ impl Chain {
         self.order(fold::sign(&signer, &self.network.tag(), rules, module, data).bytes)
     }
 
-    /// Starts the next beat, unless the clock rests.
+    /// Starts the next beat, unless the clock is idle.
     pub(super) fn tick(&mut self) {
         if !self.read(clock::is_needed) {
             return;

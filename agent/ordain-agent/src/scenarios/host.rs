@@ -24,9 +24,9 @@ use tonic::body::Body;
 use super::network::{FIRST_PORT, Network};
 use super::orderers::{Orderers, Route};
 
-/// More than a connection carries in a scenario, so that writes never wait.
+/// Larger than any connection's traffic in a scenario, so writes never block.
 const BUFFER_BYTES: usize = 1 << 20;
-/// Connections that wait to be accepted.
+/// Maximum number of connections waiting to be accepted.
 const BACKLOG: usize = 16;
 
 /// Connects organisations by name.
@@ -86,7 +86,7 @@ impl Switch {
 }
 
 impl Host {
-    /// Advances only the wall clock, as the suspension of a machine does.
+    /// Advances only the wall clock, as suspending a machine does.
     pub(super) fn skip(&self, time: Duration) {
         self.clock.lock().1 += time;
     }

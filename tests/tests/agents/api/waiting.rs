@@ -32,18 +32,18 @@ fn a_payment_to_a_partner_that_does_not_answer_ends_with_what_becomes_of_it() {
     agents[2].pause();
     let hangs = agents[1].fail(&send("5"));
     assert!(
-        hangs.contains("waiting: the partner has not answered yet"),
+        hangs.contains("waiting: the partner has not responded yet"),
         "{hangs}"
     );
-    assert!(hangs.contains("it will still be paid"), "{hangs}");
+    assert!(hangs.contains("the payment will still be made"), "{hangs}");
     let repeated = agents[1].fail(&send("5"));
-    let under_way = "a payment of 5 eur to south";
+    let in_flight = "a payment of 5 eur to south";
     assert!(
-        repeated.contains(&format!("nothing was paid: {under_way}")),
+        repeated.contains(&format!("nothing was paid: {in_flight}")),
         "{repeated}"
     );
     let listed = String::from_utf8(agents[1].run(&["payment", "list"]).stdout).expect("text");
-    assert!(listed.contains(&format!("under way: {under_way}")), "{listed}");
+    assert!(listed.contains(&format!("in flight: {in_flight}")), "{listed}");
     agents[2].resume();
     runtime.block_on(until("it is paid", async || received(&agents[2]).await == 5));
 
@@ -54,7 +54,7 @@ fn a_payment_to_a_partner_that_does_not_answer_ends_with_what_becomes_of_it() {
         "{is_off}"
     );
     assert!(
-        is_off.contains("nothing was paid, and nothing is under way"),
+        is_off.contains("nothing was paid, and nothing is pending"),
         "{is_off}"
     );
     agents[2].launch();
@@ -70,14 +70,14 @@ fn a_payment_to_a_partner_that_does_not_answer_ends_with_what_becomes_of_it() {
     let waiting = agents[1].spawn_until_waiting(&["payment", "send", "south", "2"]);
     let (status, says) = waiting.interrupt();
     assert!(
-        status == Some(130) && says.contains("it will still be paid"),
+        status == Some(130) && says.contains("the payment will still be made"),
         "{says}"
     );
     let waiting = agents[1].spawn_until_waiting(&["payment", "send", "south", "2", "--again"]);
     agents[1].kill();
     let (status, says) = waiting.finish();
     assert!(
-        status == Some(1) && says.contains("do not repeat it before"),
+        status == Some(1) && says.contains("before you repeat it"),
         "{says}"
     );
 
@@ -85,13 +85,13 @@ fn a_payment_to_a_partner_that_does_not_answer_ends_with_what_becomes_of_it() {
     agents[1].wait_until_ready();
     let repeated = agents[1].fail(&send("2"));
     assert!(
-        repeated.contains("nothing was paid: a payment of 2 eur to south is under way"),
+        repeated.contains("nothing was paid: a payment of 2 eur to south is in flight"),
         "{repeated}"
     );
     agents[2].resume();
     runtime.block_on(until("it is paid after the restart", async || {
         let listed = agents[1].run(&["payment", "list"]);
-        let is_listed = String::from_utf8_lossy(&listed.stdout).contains("under way");
+        let is_listed = String::from_utf8_lossy(&listed.stdout).contains("in flight");
         received(&agents[2]).await >= 8 && listed.status.success() && !is_listed
     }));
 }

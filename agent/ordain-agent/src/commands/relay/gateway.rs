@@ -99,7 +99,7 @@ mod tests {
         };
         check_service("prices", std::slice::from_ref(&prices)).unwrap();
         let refused = check_service("prizes", &[prices]).unwrap_err();
-        assert_eq!(refused.next(), Some("there are prices"));
+        assert_eq!(refused.next(), Some("available services: prices"));
         assert!(
             check_service("prices", &[])
                 .unwrap_err()

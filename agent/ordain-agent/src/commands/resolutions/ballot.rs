@@ -205,7 +205,10 @@ mod tests {
         let found = fields(&words, ["organisation", "power", "release_key"]).unwrap();
         assert_eq!(found, [Some("a=b"), Some("2"), None]);
         let error = fields(&words, ["organisation"]).unwrap_err().to_string();
-        assert_eq!(error, "'power=2' is none of organisation=VALUE");
+        assert_eq!(
+            error,
+            "invalid argument 'power=2': expected one of organisation=VALUE"
+        );
         required("power", None).unwrap_err();
     }
 }

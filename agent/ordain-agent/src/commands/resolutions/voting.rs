@@ -108,7 +108,7 @@ mod tests {
             ..resolution(Stage::Over)
         };
         assert!(is_settled(&failed));
-        let expected = "5f1c2a3b is over (failed: no such parcel); the agent votes for it again in 1m";
+        let expected = "5f1c2a3b has ended (failed: no such parcel); the agent will vote for it again in 1m";
         assert_eq!(outcome(&failed), expected);
     }
 }

@@ -30,7 +30,7 @@ const DEPOSIT: &str = "b214faa5";
 pub(in crate::demo) struct Anvil {
     provider: Provider,
     pub(super) url: String,
-    /// Funded accounts, for which the node signs.
+    /// Funded accounts whose transactions the node signs.
     pub(super) wallets: Vec<Wallet>,
     process: Process,
 }
@@ -41,7 +41,7 @@ pub(super) struct Wallet {
     pub(super) key: String,
 }
 
-/// The node's description of itself.
+/// The configuration that the node writes at startup.
 #[derive(Deserialize)]
 struct NodeInfo {
     available_accounts: Vec<String>,
@@ -50,7 +50,7 @@ struct NodeInfo {
 
 impl Drop for Anvil {
     fn drop(&mut self) {
-        // The npm command ends the node only on SIGTERM. It is killed if that takes long.
+        // The npm wrapper stops the node only on SIGTERM. The process is killed if it does not exit in time.
         let _ = self.process.signal(Signal::TERM);
         let _ = self.process.wait_for_end(END_TIME_MAX);
     }
@@ -59,16 +59,14 @@ impl Drop for Anvil {
 /// Explains why the node cannot be started.
 fn missing(error: &io::Error) -> Failure {
     if error.kind() != io::ErrorKind::NotFound {
-        return Failure::new(format!("{PROGRAM} does not start: {error}"));
+        return Failure::new(format!("cannot start {PROGRAM}: {error}"));
     }
-    let message = format!(
-        "{PROGRAM} is not on the PATH: an Ethereum node for trying things out, which this demo needs"
-    );
+    let message = format!("{PROGRAM} is not on the PATH: this demo needs it to run a local Ethereum node");
     Failure::new(message).hint("npm install --global @foundry-rs/anvil")
 }
 
 impl Anvil {
-    /// Starts the node with its files in `folder`, and waits until it answers.
+    /// Starts the node with its files in `folder`, and waits until it responds.
     pub(in crate::demo) async fn start(folder: &Path) -> Result<Self, Failure> {
         let port = ports::free().map_err(Failure::new)?;
         let (url, about) = (format!("http://127.0.0.1:{port}"), folder.join("anvil.json"));
@@ -82,7 +80,7 @@ impl Anvil {
         let process = Process::start(command, log).map_err(|error| missing(&error))?;
         let provider = Provider::new(&url);
         let mut anvil = Self {
-            provider: provider.ok_or_else(|| Failure::new(format!("{url} is no URL")))?,
+            provider: provider.ok_or_else(|| Failure::new(format!("invalid URL {url}")))?,
             url,
             wallets: Vec::new(),
             process,
@@ -119,7 +117,7 @@ impl Anvil {
         let receipt = receipt.map_err(Failure::new)??;
         if receipt["status"] != "0x1" {
             return Err(Failure::new(format!(
-                "the contract refuses a transaction: {receipt}"
+                "the contract rejected a transaction: {receipt}"
             )));
         }
         Ok(receipt)
@@ -161,14 +159,14 @@ impl Anvil {
         self.send(transaction).await.map(drop)
     }
 
-    /// Not a voter, as voters pay for releases.
+    /// Returns a wallet that is not a voter's, because voters pay the fees for releases.
     fn payer(&self) -> Result<&str, Failure> {
         let last = self.wallets.last();
-        let last = last.ok_or_else(|| Failure::new(format!("{PROGRAM} has given nobody ether")))?;
+        let last = last.ok_or_else(|| Failure::new(format!("{PROGRAM} has no funded accounts")))?;
         Ok(&last.address)
     }
 
-    /// In units of the asset.
+    /// Returns the balance in units of the asset.
     pub(super) async fn balance(&self, address: &str) -> Result<u64, Failure> {
         let wei = self.ask("eth_getBalance", json!([address, "latest"])).await?;
         let digits = wei.as_str().unwrap_or_default().trim_start_matches("0x");
@@ -190,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_lacks_the_node_is_told_how_to_install_it() {
+    fn missing_anvil_error_includes_install_hint() {
         let failure = missing(&io::ErrorKind::NotFound.into());
         assert!(
             failure.to_string().contains("anvil is not on the PATH"),

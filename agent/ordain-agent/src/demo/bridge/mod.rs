@@ -1,4 +1,4 @@
-//! `ordain-agent demo --bridge`: ether comes to the channel, changes hands there, and leaves it again.
+//! `ordain-agent demo --bridge`: ether is deposited into the channel, transferred there, and withdrawn again.
 //!
 //! ```text
 //! customer ── deposits ──> contract ── each member's listener sees it and votes ──> account of the customer
@@ -30,7 +30,7 @@ const ETHER: &str = "eth";
 const UNITS: u64 = 1_000_000_000;
 const DEPOSIT: u64 = 2 * UNITS;
 const LUNCH: u64 = UNITS / 20;
-/// Milliseconds between two beats; short, for a demo.
+/// Beat interval in milliseconds, kept short for the demo.
 const INTERVAL: u64 = 200;
 
 pub(super) async fn run(network: &DemoNetwork, anvil: &Anvil) -> Result<(), Failure> {
@@ -42,9 +42,13 @@ pub(super) async fn run(network: &DemoNetwork, anvil: &Anvil) -> Result<(), Fail
     let contract = open(network, anvil, &members).await?;
 
     anvil.deposit(&contract, customer.account(), DEPOSIT).await?;
-    network.print(&format!("the customer deposits {} there", ether(DEPOSIT)));
+    network.print(&format!(
+        "the customer deposits {} into the contract",
+        ether(DEPOSIT)
+    ));
     until_credited(&customer, DEPOSIT).await?;
-    network.print("the agents of the members have seen it and voted: it is on the customer's account");
+    network
+        .print("the members' agents observe the deposit and vote for it: the customer's account is credited");
 
     let paid = customer.transfer(shop.account(), ETHER, LUNCH, "lunch").await;
     expect(paid.map_err(Failure::new)?)?;
@@ -54,13 +58,14 @@ pub(super) async fn run(network: &DemoNetwork, anvil: &Anvil) -> Result<(), Fail
     let address = format!("0x{:0>40}", hex::encode(MEMBERS[2]));
     let redeemed = shop.redeem(ETHER, LUNCH, &address).await;
     expect(redeemed.map_err(Failure::new)?)?;
-    network.print("the shop redeems it, to have it on Ethereum");
+    network.print("the shop redeems the amount to withdraw it to Ethereum");
     until_paid(anvil, &address, LUNCH).await?;
     network.print("the members have signed, and the contract has paid the shop");
     compare(network, anvil.balance(&contract).await?, &members)
 }
 
-/// Deploys the contract, makes the members its voters on both sides, and starts their listeners. Returns its address.
+/// Deploys the contract, registers the members as voters on both chains, and starts their listeners. Returns the
+/// contract's address.
 async fn open(network: &DemoNetwork, anvil: &Anvil, members: &[&Member; 4]) -> Result<String, Failure> {
     let channel = members[0].replica().channel();
     let contract = anvil.deploy(channel, members.len()).await?;
@@ -94,7 +99,7 @@ async fn open(network: &DemoNetwork, anvil: &Anvil, members: &[&Member; 4]) -> R
         listen(network, anvil, member, wallet)?;
     }
     network.print(
-        "an Ethereum node with a chain of its own, and a contract there that obeys most of the members",
+        "started a local Ethereum node and deployed a contract controlled by a supermajority of the members",
     );
     Ok(contract)
 }
@@ -125,7 +130,7 @@ fn listen(network: &DemoNetwork, anvil: &Anvil, member: &Member, wallet: &Wallet
     run.map_err(Failure::new)
 }
 
-/// The balance according to `member`.
+/// Returns the account's balance as seen by `member`.
 fn balance(member: &Member, account: Account) -> Result<u64, Failure> {
     let balances = member.balances(account).map_err(Failure::new)?;
     let found = balances.into_iter().find(|(asset, _)| asset == ETHER);
@@ -140,7 +145,7 @@ async fn until_credited(member: &Member, amount: u64) -> Result<(), Failure> {
         }
         Ok::<_, Failure>(())
     };
-    let late = |_| Failure::new("the deposit does not come to the channel");
+    let late = |_| Failure::new("timed out waiting for the deposit to be credited on the channel");
     timeout(TIMEOUT, credited).await.map_err(late)?
 }
 
@@ -151,7 +156,7 @@ async fn until_paid(anvil: &Anvil, address: &str, amount: u64) -> Result<(), Fai
         }
         Ok::<_, Failure>(())
     };
-    let late = |_| Failure::new("the contract does not pay the shop");
+    let late = |_| Failure::new("timed out waiting for the contract to pay the shop");
     timeout(TIMEOUT, paid).await.map_err(late)?
 }
 
@@ -172,13 +177,13 @@ fn compare(network: &DemoNetwork, held: u64, members: &[&Member; 4]) -> Result<(
     super::print_line("");
     if held != sum {
         let message = format!(
-            "the contract has {}, but the members have {}",
+            "the contract holds {}, but the members' balances total {}",
             ether(held),
             ether(sum)
         );
         return Err(Failure::new(message));
     }
-    network.print("the contract has as much as the members together");
+    network.print("the contract's balance equals the sum of the members' balances");
     Ok(())
 }
 
@@ -193,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ether_has_the_digits_that_it_needs() {
+    fn ether_is_formatted_without_trailing_zeros() {
         let shown = [0, 1, LUNCH, DEPOSIT, 10 * DEPOSIT].map(ether);
         assert_eq!(shown, ["ETH 0", "ETH 0.000000001", "ETH 0.05", "ETH 2", "ETH 20"]);
     }
