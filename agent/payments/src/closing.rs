@@ -177,7 +177,7 @@ impl Payments {
         let mut position = self.0.replica.position();
         let mut beat = 0;
         loop {
-            match self.tell_events(&mut next).await {
+            match self.dispatch_events(&mut next).await {
                 Ok(true) => {} // there may be more
                 Ok(false) => {
                     let now = position.borrow().beat;
@@ -194,7 +194,7 @@ impl Payments {
     }
 
     /// Forwards events starting at number `next`. Returns false if there are none.
-    async fn tell_events(&self, next: &mut u64) -> Result<bool, StoreError> {
+    async fn dispatch_events(&self, next: &mut u64) -> Result<bool, StoreError> {
         let events = self.0.replica.events(*next, EVENTS_MAX)?;
         for (number, event) in &events {
             if event.module == settlement::NAME
@@ -221,7 +221,7 @@ impl Payments {
         };
         for id in late {
             if matches!(self.in_state(&id), Ok(None)) {
-                self.tell(&id, Command::Gone).await;
+                self.send_command(&id, Command::Gone).await;
             }
         }
     }
@@ -231,11 +231,11 @@ impl Payments {
         match event.kind {
             Some(Kind::Opened(opened)) => {
                 self.take_up(opened.params.unwrap_or_default()).await?;
-                self.tell(&id, Command::Opened).await;
+                self.send_command(&id, Command::Opened).await;
             }
             Some(Kind::Registered(_) | Kind::Progressed(_)) => self.stop(&id).await,
             Some(Kind::Concluded(_) | Kind::LockDecided(_)) if self.in_state(&id)?.is_none() => {
-                self.tell(&id, Command::Gone).await;
+                self.send_command(&id, Command::Gone).await;
             }
             _ => {}
         }
@@ -247,10 +247,10 @@ impl Payments {
             handle.closing.cancel();
         }
         let (done, _) = oneshot::channel();
-        self.tell(id, Command::Stop(done)).await;
+        self.send_command(id, Command::Stop(done)).await;
     }
 
-    pub(super) async fn tell(&self, id: &Id, command: Command) {
+    pub(super) async fn send_command(&self, id: &Id, command: Command) {
         let handle = self.0.handles.lock().get(id).cloned();
         if let Some(handle) = handle {
             let _ = handle.commands.send(command).await;

@@ -21,7 +21,7 @@ use crate::wire::payments::{Alive, OtherInstance, PairMessage};
 use state::account::Account;
 
 /// How long the first agent has to respond before the second one replaces it.
-pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Reconnect delay for a refused agent. Longer than the normal delay, so that the first agent reconnects first after
 /// the partner restarts.
 pub(super) const REFUSED_PAUSE: Duration = Duration::from_secs(10);

@@ -58,7 +58,7 @@ impl Terms {
 impl Payments {
     /// Checks the current usage of a member and its organisation against the limits. The error is the reason for
     /// declining.
-    pub(super) fn judge_limits(
+    pub(super) fn validate_limits(
         &self,
         from: Account,
         organisation: &str,
@@ -127,7 +127,7 @@ impl Payments {
 
     /// Checks the dispute window. A window that is too short leaves no time to refute an old state, and one that is too
     /// long ties up funds.
-    pub(super) fn judge_window(&self, params: &Params) -> Result<(), String> {
+    pub(super) fn validate_window(&self, params: &Params) -> Result<(), String> {
         let Terms {
             shortest_window,
             longest_window,

@@ -467,7 +467,7 @@ impl Links {
             link.messages.try_send(told).ok()?;
             (alive, link.address.clone())
         };
-        let answered = timeout(instances::ANSWER_TIME_MAX, alive.changed()).await;
+        let answered = timeout(instances::RESPONSE_TIMEOUT, alive.changed()).await;
         matches!(answered, Ok(Ok(()))).then_some(first)
     }
 }
@@ -478,7 +478,7 @@ async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(met: PeerConnection<S>, first
     outgoing.say(vec![instances::other_instance(first, true)]).await?;
     // Wait for the peer to close, because closing here could discard data that it has not read yet.
     let closed = async { while incoming.messages().await.is_ok() {} };
-    let _ = timeout(instances::ANSWER_TIME_MAX, closed).await;
+    let _ = timeout(instances::RESPONSE_TIMEOUT, closed).await;
     Ok(())
 }
 

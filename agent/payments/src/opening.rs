@@ -24,11 +24,11 @@ use state::wire::settlement::{
 };
 
 /// Timeout for the partner's response to an offer.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the signatures remain valid for opening the payment channel.
 const OPEN_TIME: Duration = Duration::from_mins(10);
 /// The longest validity accepted from other members, whose clocks and replicas may differ.
-const OPEN_TIME_MAX: Duration = Duration::from_mins(20);
+const MAX_OPEN_PERIOD: Duration = Duration::from_mins(20);
 
 /// Terms of a new payment channel.
 #[derive(Clone, Debug)]
@@ -60,7 +60,7 @@ impl Payments {
         let partner = self.partner(&opening.partner)?;
         let params = self.params(&opening, partner)?;
         self.check_window(&params)?;
-        self.judge_window(&params).map_err(PaymentError::Window)?;
+        self.validate_window(&params).map_err(PaymentError::Window)?;
         self.check_deposits(&params).await?;
         let id = channel_id(&params);
         let body = Bytes::from(params.encode_to_vec());
@@ -81,7 +81,7 @@ impl Payments {
             signature: leader.clone(),
         };
         self.say(partner, &id, pair_message::Kind::Offer(Box::new(offer)));
-        let answer = timeout(ANSWER_TIME_MAX, answered).await;
+        let answer = timeout(RESPONSE_TIMEOUT, answered).await;
         self.0.offers.lock().remove(&id);
         match answer {
             Ok(Ok(Ok(follower))) => {
@@ -102,7 +102,7 @@ impl Payments {
                 opened.map(|()| id)
             }
             Ok(Ok(Err(reason))) => {
-                self.tell(&id, Command::Gone).await;
+                self.send_command(&id, Command::Gone).await;
                 Err(PaymentError::Declined(reason))
             }
             _ => {
@@ -135,7 +135,7 @@ impl Payments {
 
     /// Removes a payment channel that will not open, and asks the partner to do the same.
     async fn withdraw(&self, partner: Account, id: &Id, reason: &str) {
-        self.tell(id, Command::Gone).await;
+        self.send_command(id, Command::Gone).await;
         let reason = reason.to_owned();
         self.say(partner, id, pair_message::Kind::Decline(Decline { reason }));
     }
@@ -249,7 +249,7 @@ impl Payments {
         let current = current
             .map_err(|why| format!("it is not accepting offers at the moment: {why}; try again later"));
         let signed = current.and_then(|current| {
-            self.judge(from, &organisation, &params, &body, &offer.signature)?;
+            self.validate_offer(from, &organisation, &params, &body, &offer.signature)?;
             Ok(self.sign_open(&body, &current))
         });
         let follower = match signed {
@@ -284,7 +284,7 @@ impl Payments {
     }
 
     /// Checks an offer. The error is the reason to decline.
-    fn judge(
+    fn validate_offer(
         &self,
         from: Account,
         organisation: &str,
@@ -303,10 +303,10 @@ impl Payments {
         if !claim.is_some_and(|claim| claim.verify()) {
             return Err("the signature on the terms is invalid".to_owned());
         }
-        self.judge_times(params)?;
+        self.validate_times(params)?;
         self.check_window(params).map_err(|error| error.to_string())?;
-        self.judge_window(params)?;
-        self.judge_limits(from, organisation, params)?;
+        self.validate_window(params)?;
+        self.validate_limits(from, organisation, params)?;
         let first = params.first.clone().unwrap_or_default();
         for (name, amount) in std::iter::zip(&params.assets, &first.follower) {
             let allowed = self.0.terms.accept.get(name).copied().unwrap_or(0);
@@ -324,10 +324,10 @@ impl Payments {
     }
 
     /// Signed terms are stored until they expire, so the time to open them is limited.
-    fn judge_times(&self, params: &Params) -> Result<(), String> {
+    fn validate_times(&self, params: &Params) -> Result<(), String> {
         let farthest = self.0.replica.read(|state| {
             let setup = setup::current(state);
-            clock::beat(state) + beats(&setup, OPEN_TIME_MAX)
+            clock::beat(state) + beats(&setup, MAX_OPEN_PERIOD)
         });
         if params.open_until > farthest.map_err(|error| error.to_string())? {
             return Err(

@@ -28,7 +28,7 @@ const RECORDS: &[u8] = b"received/";
 /// Key prefix of payments received in a payment channel that is not open yet.
 const EARLY: &[u8] = b"early/";
 /// Maximum number of records read per batch. Each holds up to 10,000 payments.
-const TOGETHER_MAX: usize = 16;
+const MAX_BATCH_SIZE: usize = 16;
 
 /// The payments on disk. Cheap to clone.
 #[derive(Clone)]
@@ -118,7 +118,7 @@ impl ReceivedLog {
         let mut found = Vec::new();
         let mut next = first;
         while next < readable && found.len() < max {
-            let records = self.scan(&place(next), &place(readable), TOGETHER_MAX)?;
+            let records = self.scan(&place(next), &place(readable), MAX_BATCH_SIZE)?;
             if records.is_empty() {
                 break;
             }

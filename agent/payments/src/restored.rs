@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 const PARTNERS_TIME: Duration = Duration::from_secs(3);
 /// How long a partner's refusal in favour of another agent delays recovery from the guards. Without a limit, a partner
 /// could withhold the latest states forever.
-const REFUSED_TIME_MAX: Duration = Duration::from_hours(1);
+const REFUSAL_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// Marks a member's own records (`own.redb`) as restored from a backup. Must be called before an agent uses them.
 pub async fn mark_restored(store: &Store) -> Result<(), StoreError> {
@@ -61,7 +61,7 @@ impl Payments {
     /// lost, unless the latest state arrives within the dispute window.
     pub async fn close_from_backup(&self, id: &Id) -> Result<(), PaymentError> {
         // Treated as a response with no newer states.
-        self.tell(id, Command::Found(Box::default())).await;
+        self.send_command(id, Command::Found(Box::default())).await;
         self.stop_signing(id).await?;
         self.close(id).await
     }
@@ -123,7 +123,7 @@ impl Payments {
         let Ok(partner) = self.handle(&id).map(|handle| handle.partner) else {
             return;
         };
-        let until = Instant::now() + REFUSED_TIME_MAX;
+        let until = Instant::now() + REFUSAL_TIMEOUT;
         while self.0.links.instances().refused_by(partner).is_some() && Instant::now() < until {
             sleep(PAUSE).await;
         }
@@ -150,9 +150,9 @@ impl Payments {
             subs: kept.subs,
         });
         if handle.guarded.is_old_copy() {
-            self.tell(id, Command::OldCopy(newest)).await;
+            self.send_command(id, Command::OldCopy(newest)).await;
         } else if state.map_or(0, |state| state.version) >= own {
-            self.tell(id, Command::Found(newest)).await;
+            self.send_command(id, Command::Found(newest)).await;
         }
         Ok(())
     }

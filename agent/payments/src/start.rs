@@ -32,7 +32,7 @@ impl Payments {
         self.gate().synced().await;
         // Later changes arrive as events.
         let next_event = self.0.replica.position().borrow().next_event;
-        while let Err(error) = self.look_back().await {
+        while let Err(error) = self.sync_status().await {
             wait_for_state(&error).await;
         }
         self.forget_offers();
@@ -58,7 +58,7 @@ impl Payments {
     }
 
     /// Sends each payment channel its status on the ordering channel.
-    async fn look_back(&self) -> Result<(), StoreError> {
+    async fn sync_status(&self) -> Result<(), StoreError> {
         let own = self.0.key.account();
         for params in self.0.replica.read(|state| channels_of(state, own))? {
             self.take_up(params).await?;
@@ -72,9 +72,9 @@ impl Payments {
             };
             match self.in_state(&id)? {
                 Some(channel) if channel.dispute.is_some() => self.stop(&id).await,
-                Some(_) => self.tell(&id, Command::Opened).await,
+                Some(_) => self.send_command(&id, Command::Opened).await,
                 None if self.0.replica.read(|state| has_ended(state, &id, &params))? => {
-                    self.tell(&id, Command::Gone).await;
+                    self.send_command(&id, Command::Gone).await;
                 }
                 None => {}
             }

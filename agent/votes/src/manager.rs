@@ -139,7 +139,7 @@ impl Listeners {
             submitter: submitter.clone(),
             types: Arc::clone(&types),
             events: events.clone(),
-            under_way: Arc::default(),
+            in_flight: Arc::default(),
         };
         life.spawn(voter.run());
         let (caught_up, has_caught_up) = watch::channel(false);

@@ -25,9 +25,9 @@ use state::wire::resolution::resolution_message::Kind;
 use state::wire::resolution::{Attempt, Cast, Item, ResolutionMessage, TakeBack, Vote, Waiting};
 
 /// Maximum number of events, and of open resolutions, per check.
-const LOOKED_AT_MAX: usize = 5000;
+const MAX_CHECKED: usize = 5000;
 /// Maximum number of events with pending messages.
-const UNDER_WAY_MAX: usize = 5000;
+const MAX_IN_FLIGHT: usize = 5000;
 /// Maximum total body size per message, chosen so that the whole envelope fits in `ENVELOPE_BYTES_MAX`.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// Interval between checks. Events that arrive in between are batched into shared messages.
@@ -133,7 +133,7 @@ pub(super) struct Voter {
     pub(super) types: Arc<Types>,
     pub(super) events: Events,
     /// Events with pending messages, by ID. The value is true if the message retracts a vote.
-    pub(super) under_way: Arc<Mutex<BTreeMap<Bytes, bool>>>,
+    pub(super) in_flight: Arc<Mutex<BTreeMap<Bytes, bool>>>,
 }
 
 /// The result of a check: the votes to send.
@@ -158,9 +158,9 @@ impl Voter {
         loop {
             position.mark_unchanged();
             let (voter, begin) = (self.clone(), from.clone());
-            let looked = tokio::task::spawn_blocking(move || voter.look(&begin)).await;
-            let looked = looked.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
-            let said = match looked {
+            let checked = tokio::task::spawn_blocking(move || voter.check(&begin)).await;
+            let checked = checked.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
+            let said = match checked {
                 Ok(found) => self.say(found).await,
                 Err(error) => Err(error),
             };
@@ -175,7 +175,7 @@ impl Voter {
             sleep(POLL_INTERVAL).await;
             let is_all = next.is_none();
             from = next.unwrap_or_default();
-            if is_all || self.under_way.lock().len() >= UNDER_WAY_MAX {
+            if is_all || self.in_flight.lock().len() >= MAX_IN_FLIGHT {
                 tokio::select! {
                     changed = position.changed() => {
                         if changed.is_err() {
@@ -189,19 +189,19 @@ impl Voter {
     }
 
     /// Compares the open resolutions, and a page of events starting at ID `from`, with the channel's state.
-    fn look(&self, from: &[u8]) -> Result<PendingVotes, StoreError> {
+    fn check(&self, from: &[u8]) -> Result<PendingVotes, StoreError> {
         let position = self.replica.position().borrow().clone();
         let config = position.config;
-        let page = self.events.page(from, LOOKED_AT_MAX)?;
-        let next = page.last().filter(|_| page.len() == LOOKED_AT_MAX);
+        let page = self.events.page(from, MAX_CHECKED)?;
+        let next = page.last().filter(|_| page.len() == MAX_CHECKED);
         let next = next.map(|(last, _)| Bytes::from([&last[..], &[0]].concat()));
         let open = self
             .replica
-            .read(|state| resolution::all_open(state, LOOKED_AT_MAX))?;
-        let under_way = self.under_way.lock().clone();
+            .read(|state| resolution::all_open(state, MAX_CHECKED))?;
+        let in_flight = self.in_flight.lock().clone();
         let events = self.events.find(&open)?.into_iter().chain(page);
         let mut seen = BTreeSet::new();
-        let is_new = |id: &Bytes, event: &Waiting| under_way.get(id) != Some(&event.is_taken_back);
+        let is_new = |id: &Bytes, event: &Waiting| in_flight.get(id) != Some(&event.is_taken_back);
         let events = events.filter(|(id, event)| is_new(id, event) && seen.insert(id.clone()));
         self.replica.read(|state| {
             let (setup, beat) = (setup::for_block(state, position.height), clock::beat(state));
@@ -244,8 +244,8 @@ impl Voter {
     }
 
     fn send(&self, ids: Vec<Bytes>, is_back: bool, kind: Kind) {
-        let under_way = ids.iter().map(|id| (id.clone(), is_back));
-        self.under_way.lock().extend(under_way);
+        let in_flight = ids.iter().map(|id| (id.clone(), is_back));
+        self.in_flight.lock().extend(in_flight);
         let (voter, message) = (self.clone(), ResolutionMessage { kind: Some(kind) });
         self.life.spawn(async move {
             let hash = Sha256::digest(message.encode_to_vec());
@@ -263,10 +263,10 @@ impl Voter {
                     sleep(PAUSE).await;
                 }
             }
-            let mut under_way = voter.under_way.lock();
+            let mut in_flight = voter.in_flight.lock();
             for id in &ids {
-                if under_way.get(id) == Some(&is_back) {
-                    under_way.remove(id);
+                if in_flight.get(id) == Some(&is_back) {
+                    in_flight.remove(id);
                 }
             }
             voter.events.news.notify_one();
@@ -276,7 +276,7 @@ impl Voter {
 
 impl PendingVotes {
     fn add(&mut self, id: Bytes, event: &Waiting, cast: Cast, (opens, can_open): (bool, bool)) {
-        if self.said.len() >= UNDER_WAY_MAX {
+        if self.said.len() >= MAX_IN_FLIGHT {
             return;
         }
         if cast.is_taken_back {

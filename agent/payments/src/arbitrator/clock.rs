@@ -23,14 +23,14 @@ use state::wire::settlement::AdjudicatorEvent;
 use state::wire::settlement::adjudicator_event::Kind;
 
 /// Maximum number of events read per batch.
-const TOGETHER_MAX: usize = 1000;
+const MAX_BATCH_SIZE: usize = 1000;
 
 /// Alarms triggered by the beats and events of an ordering channel. Cheap to clone.
 #[derive(Clone)]
 pub struct BeatStream(Arc<Shared>);
 
 struct Shared {
-    agenda: Mutex<WaitQueue>,
+    queue: Mutex<WaitQueue>,
     preimages: Preimages,
 }
 
@@ -70,7 +70,7 @@ impl BeatStream {
     /// Alarms fire only while [`follow`](Self::follow) runs.
     pub(super) fn new(preimages: Preimages) -> Self {
         Self(Arc::new(Shared {
-            agenda: Mutex::default(),
+            queue: Mutex::default(),
             preimages,
         }))
     }
@@ -79,7 +79,7 @@ impl BeatStream {
     /// that no event is missed.
     pub fn listen(&self, channel: &Id, lock: Option<Hash>) -> Alarm {
         let (bell, ringing) = oneshot::channel();
-        let number = self.0.agenda.lock().add(channel, lock, bell);
+        let number = self.0.queue.lock().add(channel, lock, bell);
         Alarm {
             clock: self.clone(),
             number,
@@ -90,14 +90,14 @@ impl BeatStream {
     /// Returns the number of tasks woken so far.
     #[cfg(test)]
     pub(super) fn woken(&self) -> u64 {
-        self.0.agenda.lock().woken
+        self.0.queue.lock().woken
     }
 
     /// Returns the number of waiting tasks and the total number of alarms created.
     #[cfg(test)]
     pub(super) fn waiting(&self) -> (usize, u64) {
-        let agenda = self.0.agenda.lock();
-        (agenda.waiting.len(), agenda.last)
+        let queue = self.0.queue.lock();
+        (queue.waiting.len(), queue.last)
     }
 
     /// Fires alarms for events starting at number `next`, until the replica stops.
@@ -111,11 +111,11 @@ impl BeatStream {
         loop {
             let beat = position.borrow_and_update().beat;
             learnt.mark_unchanged();
-            if let Err(error) = self.tell_events(&replica, &mut next) {
+            if let Err(error) = self.dispatch_events(&replica, &mut next) {
                 tracing::warn!("cannot read payment channel events, retrying at the next block: {error}");
             }
             self.notify_preimages();
-            self.0.agenda.lock().notify_beat(beat);
+            self.0.queue.lock().notify_beat(beat);
             let is_over = tokio::select! {
                 changed = position.changed() => changed.is_err(),
                 changed = learnt.changed() => changed.is_err(),
@@ -126,16 +126,16 @@ impl BeatStream {
         }
     }
 
-    fn tell_events(&self, replica: &Replica, next: &mut u64) -> Result<(), StoreError> {
+    fn dispatch_events(&self, replica: &Replica, next: &mut u64) -> Result<(), StoreError> {
         loop {
-            let events = replica.events(*next, TOGETHER_MAX)?;
+            let events = replica.events(*next, MAX_BATCH_SIZE)?;
             let Some((last, _)) = events.last() else {
                 return Ok(());
             };
             *next = last + 1;
-            let mut agenda = self.0.agenda.lock();
+            let mut queue = self.0.queue.lock();
             for event in events.iter().filter_map(|(_, event)| read(event)) {
-                agenda.notify_event(&event);
+                queue.notify_event(&event);
             }
         }
     }
@@ -143,11 +143,11 @@ impl BeatStream {
     /// Wakes tasks whose preimages are known. The scan is short, because only expiring or disputed locks wait for
     /// preimages.
     fn notify_preimages(&self) {
-        let mut agenda = self.0.agenda.lock();
-        let wanted = agenda.preimages.iter();
+        let mut queue = self.0.queue.lock();
+        let wanted = queue.preimages.iter();
         let learnt = wanted.filter(|(hash, _)| self.0.preimages.get(hash).is_some());
         let numbers: Vec<_> = learnt.map(|(_, number)| *number).collect();
-        agenda.wake(numbers);
+        queue.wake(numbers);
     }
 }
 
@@ -167,7 +167,7 @@ impl Alarm {
         let is_time = self
             .clock
             .0
-            .agenda
+            .queue
             .lock()
             .wait(self.number, beat, preimages.clone());
         if !is_time && !preimages.iter().any(is_known) {
@@ -178,7 +178,7 @@ impl Alarm {
 
 impl Drop for Alarm {
     fn drop(&mut self) {
-        self.clock.0.agenda.lock().remove(self.number);
+        self.clock.0.queue.lock().remove(self.number);
     }
 }
 
@@ -304,15 +304,15 @@ mod tests {
             assert!(alarm.as_mut().now_or_never().is_none(), "its time has not come");
         }
         for beat in 1..=5 {
-            clock.0.agenda.lock().notify_beat(beat);
+            clock.0.queue.lock().notify_beat(beat);
             assert_eq!(clock.woken(), beat);
         }
         let concluded = event(id(9), Kind::Concluded(Concluded::default()));
-        clock.0.agenda.lock().notify_event(&concluded);
+        clock.0.queue.lock().notify_event(&concluded);
         assert_eq!(clock.woken(), 6);
         drop(alarms);
-        let agenda = clock.0.agenda.lock();
-        let left = [agenda.beats.len(), agenda.channels.len(), agenda.waiting.len()];
+        let queue = clock.0.queue.lock();
+        let left = [queue.beats.len(), queue.channels.len(), queue.waiting.len()];
         assert_eq!(left, [0; 3], "who does not wait takes no room");
     }
 
@@ -321,9 +321,9 @@ mod tests {
         let clock = clock();
         let alarm = clock.listen(&id(1), None);
         let concluded = event(id(1), Kind::Concluded(Concluded::default()));
-        clock.0.agenda.lock().notify_event(&concluded);
+        clock.0.queue.lock().notify_event(&concluded);
         alarm.ring(None, Vec::new()).await;
-        clock.0.agenda.lock().notify_beat(7);
+        clock.0.queue.lock().notify_beat(7);
         clock.listen(&id(1), None).ring(Some(7), Vec::new()).await;
         clock.0.preimages.learn([1; 32]).await.unwrap();
         let wanted = vec![hash(&[1; 32])];
@@ -349,7 +349,7 @@ mod tests {
             ..LockDecided::default()
         };
         let decided = event(id(1), Kind::LockDecided(decided));
-        clock.0.agenda.lock().notify_event(&decided);
+        clock.0.queue.lock().notify_event(&decided);
         assert_eq!(clock.woken(), 2);
         let [first, second] = alarms;
         first.await;

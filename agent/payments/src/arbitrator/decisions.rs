@@ -82,7 +82,7 @@ impl Decisions {
         if times.now >= lock.expiry {
             self.owed.insert(hash, times.grace_period(lock.expiry));
         } else {
-            self.look_again(lock.expiry);
+            self.recheck(lock.expiry);
         }
     }
 
@@ -97,7 +97,7 @@ impl Decisions {
         let (warn_at, claim_at) = (times.warn_at(lock.expiry), times.claim_at(lock.expiry));
         let next = [warn_at, claim_at, lock.expiry].into_iter();
         if let Some(next) = next.filter(|beat| *beat > times.now).min() {
-            self.look_again(next);
+            self.recheck(next);
         }
         let is_close = times.now >= claim_at;
         match known.preimage {
@@ -112,7 +112,7 @@ impl Decisions {
         }
     }
 
-    fn look_again(&mut self, beat: u64) {
+    fn recheck(&mut self, beat: u64) {
         self.look_at = Some(self.look_at.map_or(beat, |other| other.min(beat)));
     }
 }

@@ -102,7 +102,7 @@ impl Resolver {
         loop {
             let hash = self.contract.hash();
             let alarm = self.kit.clock.listen(&self.contract.id, hash);
-            match self.look(hash.as_ref())? {
+            match self.next_action(hash.as_ref())? {
                 Action::Submit(kind) => {
                     let message = SettlementMessage { kind: Some(kind) };
                     let key = submission_key(&message);
@@ -137,7 +137,7 @@ impl Resolver {
         Ok(None)
     }
 
-    fn look(&self, hash: Option<&Hash>) -> Result<Action, StoreError> {
+    fn next_action(&self, hash: Option<&Hash>) -> Result<Action, StoreError> {
         let (view, revealed) = self.kit.state.view(&self.contract.id, hash)?;
         let preimage = hash.and_then(|hash| self.kit.preimages.get(hash));
         Ok(self.contract.next(&view, &HashFacts { revealed, preimage }))

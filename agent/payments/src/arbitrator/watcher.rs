@@ -16,7 +16,7 @@ use state::wire::settlement::adjudicator_event::Kind;
 use state::wire::settlement::{Balances, Dispute, LedgerState, Params, Part};
 
 /// Maximum number of events read per batch.
-const TOGETHER_MAX: usize = 100;
+const MAX_BATCH_SIZE: usize = 100;
 
 /// How a payment channel was closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -172,7 +172,7 @@ impl ChainWatcher {
         let mut told = EventSummary::default();
         let mut first = 0;
         loop {
-            let events = self.state.0.events_about(&self.id, first, TOGETHER_MAX)?;
+            let events = self.state.0.events_about(&self.id, first, MAX_BATCH_SIZE)?;
             let Some((last, _)) = events.last() else {
                 return Ok(told.seen());
             };

@@ -224,7 +224,7 @@ impl GuardedChannel {
                 wanted.subs.insert(self.id_of(shown), shown.clone());
             }
         };
-        self.tell(change).await;
+        self.update_remote(change).await;
     }
 
     /// Publishes these states to the local watcher.
@@ -250,7 +250,7 @@ impl GuardedChannel {
         let change = |wanted: &mut WantedStates| {
             wanted.preimages.insert(preimage);
         };
-        self.tell(change).await;
+        self.update_remote(change).await;
         Ok(())
     }
 
@@ -353,7 +353,7 @@ impl GuardedChannel {
     }
 
     /// Updates the states that remote guards should have, and waits until one guard has confirmed them.
-    async fn tell(&self, change: impl FnOnce(&mut WantedStates)) {
+    async fn update_remote(&self, change: impl FnOnce(&mut WantedStates)) {
         if self.elsewhere.is_empty() {
             return;
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 
-use super::{LOCK_TIME_MAX, invoice_key};
+use super::{MAX_LOCK_LIFETIME, invoice_key};
 use crate::Payments;
 use crate::preimages::{Hash, Preimage, hash};
 use state::fold::state::{Record, after_prefix};
@@ -28,13 +28,13 @@ const UNUSED: &[u8] = b"forget/";
 const UNDATED: u64 = u64::MAX;
 /// Retention after the indexed beat. Longer than the lifetime of any lock, including one signed while the preimage was
 /// being written.
-const RETENTION: Duration = LOCK_TIME_MAX.saturating_add(Duration::from_hours(24));
+const RETENTION: Duration = MAX_LOCK_LIFETIME.saturating_add(Duration::from_hours(24));
 /// Additional retention for receipts. A receipt prevents paying an invoice twice and serves as proof of payment.
 const RECEIPT_RETENTION: Duration = Duration::from_hours(2 * 366 * 24);
 /// Marker key, written once the receipts of earlier versions have been indexed.
 const RECEIPTS_INDEXED: &[u8] = b"receipts indexed";
 /// Maximum number of hashes removed per write.
-const TOGETHER_MAX: usize = 1000;
+const MAX_BATCH_SIZE: usize = 1000;
 
 /// Returns the index key of a hash that gets no new locks starting at `beat`.
 pub(super) fn unused_key(beat: u64, hash: &[u8]) -> Vec<u8> {
@@ -53,7 +53,7 @@ impl Payments {
             let entry = self.index_entry(&hash, RECEIPT_RETENTION);
             self.0.preimages.store_receipt(preimage, entry).await?;
         }
-        self.0.locks.look_again(&hash);
+        self.0.locks.recheck(&hash);
         Ok(())
     }
 
@@ -74,7 +74,7 @@ impl Payments {
     /// Starts the retention of undated entries once the replica has the newest beat.
     async fn date_entries(&self) -> Result<(), StoreError> {
         let (store, prefix) = (&self.0.store, unused_key(UNDATED, &[]));
-        let undated = store.scan(&prefix, &after_prefix(&prefix), TOGETHER_MAX)?;
+        let undated = store.scan(&prefix, &after_prefix(&prefix), MAX_BATCH_SIZE)?;
         if undated.is_empty() {
             return Ok(());
         }
@@ -102,7 +102,7 @@ impl Payments {
             .collect();
         let (expiry, mut after) = (self.beat_after(RECEIPT_RETENTION)?, None);
         loop {
-            let mut page = self.0.preimages.list(after, TOGETHER_MAX)?;
+            let mut page = self.0.preimages.list(after, MAX_BATCH_SIZE)?;
             let Some(last) = page.last() else {
                 return store
                     .write(Writes::from([(RECEIPTS_INDEXED.to_vec(), Some(Vec::new()))]))
@@ -153,7 +153,7 @@ impl Payments {
         };
         let (mut from, end) = (UNUSED.to_vec(), unused_key(last + 1, &[]));
         loop {
-            let old = self.0.store.scan(&from, &end, TOGETHER_MAX)?;
+            let old = self.0.store.scan(&from, &end, MAX_BATCH_SIZE)?;
             let Some((newest, _)) = old.last() else {
                 return Ok(());
             };

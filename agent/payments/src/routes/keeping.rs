@@ -25,7 +25,7 @@ use state::wire::replica::Event;
 use state::wire::settlement::Revealed;
 
 /// How long the next hop may take to sign.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks of all locks while there is no new beat.
 const POLL_INTERVAL: Duration = Duration::from_mins(1);
 /// Maximum number of events read per batch.
@@ -41,7 +41,7 @@ impl Payments {
             let beat = position.borrow_and_update().beat;
             let is_new = last_beat.replace(beat) != Some(beat);
             let hashes = self.0.locks.take_changed(is_new);
-            if let Err(error) = self.look_at_all(hashes, &mut next_event) {
+            if let Err(error) = self.check_all(hashes, &mut next_event) {
                 tracing::warn!("cannot process routed payments, retrying at the next block: {error}");
                 last_beat = None; // forces a check of all locks next time
             }
@@ -58,7 +58,7 @@ impl Payments {
     }
 
     /// Starts the next action for each hash. After an error this is repeated with the next block.
-    fn look_at_all(&self, mut hashes: BTreeSet<Hash>, next_event: &mut u64) -> Result<(), StoreError> {
+    fn check_all(&self, mut hashes: BTreeSet<Hash>, next_event: &mut u64) -> Result<(), StoreError> {
         if self.0.locks.is_empty() {
             *next_event = self.0.replica.position().borrow().next_event;
             return Ok(());
@@ -113,7 +113,7 @@ impl Payments {
         }
         for (id, place) in case.places {
             if place.lock.is_incoming {
-                self.go_on_with(*hash, id, place, &facts);
+                self.start_action(*hash, id, place, &facts);
             }
         }
         Ok(())
@@ -147,7 +147,7 @@ impl Payments {
         self.0.locks.tell_payers(hash, &outcome);
     }
 
-    fn go_on_with(&self, hash: Hash, id: Id, place: ChannelLock, facts: &Facts) {
+    fn start_action(&self, hash: Hash, id: Id, place: ChannelLock, facts: &Facts) {
         let next = LockAction::of(&place.lock, facts);
         let is_needed = match next {
             LockAction::Wait => false,
@@ -171,7 +171,7 @@ impl Payments {
             }
             payments.0.locks.end(&hash, &id);
             if does_more || carried_out.is_err() {
-                payments.0.locks.look_again(&hash);
+                payments.0.locks.recheck(&hash);
             }
         });
     }
@@ -198,7 +198,7 @@ impl Payments {
                 self.0
                     .locks
                     .note_return(hash, "the next hop cancelled the payment");
-                match timeout(ANSWER_TIME_MAX, self.pass_on(hash, &place.lock)).await {
+                match timeout(RESPONSE_TIMEOUT, self.pass_on(hash, &place.lock)).await {
                     Ok(Ok(())) => {}
                     Ok(Err(error)) => self.0.locks.note_return(hash, &error.to_string()),
                     // After the incoming lock is cancelled, no lock to the next hop is signed.

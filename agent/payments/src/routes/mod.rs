@@ -47,7 +47,7 @@ pub use invoice::{Invoice, InvoiceError};
 
 const INVOICES: &[u8] = b"invoice/";
 /// Maximum lifetime of a lock.
-pub(super) const LOCK_TIME_MAX: Duration = Duration::from_hours(7 * 24);
+pub(super) const MAX_LOCK_LIFETIME: Duration = Duration::from_hours(7 * 24);
 /// How long an invoice can be paid.
 const INVOICE_TIME: Duration = Duration::from_hours(30 * 24);
 /// Time allowed for the payee, in addition to the time for each hop.

@@ -116,7 +116,7 @@ impl Locks {
     }
 
     /// Marks a hash as changed.
-    pub(crate) fn look_again(&self, hash: &Hash) {
+    pub(crate) fn recheck(&self, hash: &Hash) {
         self.registry.lock().changed.insert(*hash);
         self.news.notify_one();
     }
@@ -157,7 +157,7 @@ impl Locks {
         if let Some(entry) = self.registry.lock().hashes.get_mut(hash) {
             entry.is_requested = false;
         }
-        self.look_again(hash);
+        self.recheck(hash);
     }
 
     /// Completes this member's own payment.
@@ -177,7 +177,7 @@ impl Locks {
         if let Some(entry) = self.registry.lock().hashes.get_mut(hash) {
             entry.why = Some(why.to_owned());
         }
-        self.look_again(hash);
+        self.recheck(hash);
     }
 
     /// Marks an action for a lock as started. Returns false if one is already running.
@@ -197,7 +197,7 @@ impl Locks {
             std::mem::take(&mut place.was_passed_by)
         });
         if was_passed_by {
-            self.look_again(hash);
+            self.recheck(hash);
         }
     }
 

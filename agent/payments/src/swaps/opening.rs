@@ -57,7 +57,9 @@ impl SwapLedger {
         }
         let half = half_params(agreement, place);
         self.payments.check_window(&half)?;
-        self.payments.judge_window(&half).map_err(PaymentError::Window)?;
+        self.payments
+            .validate_window(&half)
+            .map_err(PaymentError::Window)?;
         Ok(self.payments.compare_deposits(&half)?)
     }
 }
@@ -176,7 +178,7 @@ impl Swaps {
         }
         let organisation = link.payments.0.links.organisation(from);
         for (place, ledger) in [first, second].into_iter().enumerate() {
-            self.judge_limits(ledger, &agreement, place, &organisation)?;
+            self.validate_limits(ledger, &agreement, place, &organisation)?;
             ledger
                 .check(&agreement, place)
                 .map_err(|error| error.to_string())?;
@@ -192,7 +194,7 @@ impl Swaps {
     }
 
     /// Checks the limits on automatically accepted deposits for one ledger, as for payment channels.
-    fn judge_limits(
+    fn validate_limits(
         &self,
         ledger: &SwapLedger,
         agreement: &Agreement,

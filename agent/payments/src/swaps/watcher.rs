@@ -27,11 +27,11 @@ const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(30);
 impl Swaps {
     pub(super) async fn watch(self) {
         let mut wakeups = self.wakeups();
-        let mut under_way = BTreeSet::new();
+        let mut in_flight = BTreeSet::new();
         let mut submissions = JoinSet::new();
         loop {
             while let Some(done) = submissions.try_join_next() {
-                under_way.remove(&done.expect("a submission should not panic"));
+                in_flight.remove(&done.expect("a submission should not panic"));
             }
             for (agreement, duties) in self.duties() {
                 for (place, kind) in duties {
@@ -40,7 +40,7 @@ impl Swaps {
                         agreement.tags()[place],
                         swap_submission_key(agreement.id(), &message),
                     );
-                    if under_way.insert(key.clone()) {
+                    if in_flight.insert(key.clone()) {
                         let (swaps, id) = (self.clone(), agreement.id().clone());
                         submissions.spawn(async move {
                             swaps.submit(&key.0, &id, &message).await;

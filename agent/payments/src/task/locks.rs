@@ -10,7 +10,7 @@ use super::{ChannelTask, Command, Effects};
 use crate::pair::changes::hash_of;
 use crate::pair::{HashFacts, PairContext};
 use crate::preimages::{Hash, Preimage};
-use crate::routes::LOCK_TIME_MAX;
+use crate::routes::MAX_LOCK_LIFETIME;
 use crate::routes::registry::worst;
 use crate::watch::guard::delay;
 use crate::wire::payments::Request;
@@ -122,7 +122,7 @@ impl ChannelTask {
             PairContext {
                 now: clock::beat(state),
                 delay: delay(state),
-                lock_max: beats(&setup::current(state), LOCK_TIME_MAX),
+                lock_max: beats(&setup::current(state), MAX_LOCK_LIFETIME),
                 hashes: hashes.iter().map(|hash| (*hash, about(hash))).collect(),
                 ..PairContext::default()
             }

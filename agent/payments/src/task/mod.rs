@@ -36,7 +36,7 @@ use state::replica::gate::Current;
 use state::wire::settlement::Part;
 
 /// Maximum number of commands per batch.
-const TOGETHER_MAX: usize = 512;
+const MAX_BATCH_SIZE: usize = 512;
 /// Delay between a refusal and the next proposal.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum number of payments buffered before the replica has the block that opens the payment channel.
@@ -189,7 +189,7 @@ impl ChannelTask {
     /// Waits for commands or another trigger for a step. Returns false if no more commands can arrive.
     async fn wait(&self, inbox: &mut mpsc::Receiver<Command>, commands: &mut Vec<Command>) -> bool {
         if self.blocked == Blocked::No && self.rests_until.is_none() {
-            return inbox.recv_many(commands, TOGETHER_MAX).await > 0;
+            return inbox.recv_many(commands, MAX_BATCH_SIZE).await > 0;
         }
         let timer = async {
             match self.rests_until {
@@ -199,7 +199,7 @@ impl ChannelTask {
         };
         tokio::select! {
             biased;
-            count = inbox.recv_many(commands, TOGETHER_MAX) => count > 0,
+            count = inbox.recv_many(commands, MAX_BATCH_SIZE) => count > 0,
             () = Box::pin(timer) => true,
             () = Box::pin(self.unblocked()) => true,
         }
@@ -420,9 +420,9 @@ impl ChannelTask {
             messages.extend(self.messages(id, std::mem::take(&mut step.send)));
         }
         self.payments.0.links.say(self.handle.partner, messages);
-        self.tell(None, ledger.decided);
+        self.respond(None, ledger.decided);
         for (id, step) in subs {
-            self.tell(Some(&id), step.decided);
+            self.respond(Some(&id), step.decided);
         }
         if ledger.must_close && !std::mem::replace(&mut self.is_closing, true) {
             self.payments.close_soon(self.id.clone());
@@ -460,7 +460,7 @@ impl ChannelTask {
     }
 
     /// Sends results to the waiting callers.
-    fn tell(&mut self, sub: Option<&Id>, decided: Vec<Request>) {
+    fn respond(&mut self, sub: Option<&Id>, decided: Vec<Request>) {
         let callers = match sub {
             None => Some(&mut self.callers),
             Some(id) => self.sub_callers.get_mut(id),

@@ -32,7 +32,7 @@ use state::wire::settlement::{LedgerState, Register, SettlementMessage, ShownSub
 use state::wire::swap_channel::SwapChannelMessage;
 
 /// Maximum number of events read per batch.
-const TOGETHER_MAX: usize = 100;
+const MAX_BATCH_SIZE: usize = 100;
 
 #[async_trait]
 impl Registerer for Submitter {
@@ -142,7 +142,7 @@ impl Events {
     /// Number of the newest event about `id`; 0 if there is none.
     fn newest(&self, id: &[u8]) -> Result<u64, StoreError> {
         let (mut newest, mut first) = (0, 0);
-        while let Some((last, _)) = self.replica.events_about(id, first, TOGETHER_MAX)?.last() {
+        while let Some((last, _)) = self.replica.events_about(id, first, MAX_BATCH_SIZE)?.last() {
             (newest, first) = (*last, last + 1);
         }
         Ok(newest)
@@ -213,7 +213,7 @@ impl Follower {
             let events = self
                 .events
                 .replica
-                .events_about(&self.id, self.next, TOGETHER_MAX);
+                .events_about(&self.id, self.next, MAX_BATCH_SIZE);
             let events = events
                 .inspect_err(|error| tracing::warn!("payment channel {}: {error}", hex::encode(&self.id)))
                 .ok()?;

@@ -14,7 +14,7 @@ use state::wire::settlement::adjudicator_event::Kind;
 use state::wire::settlement::{self as wire, Balances, LedgerState, Part, Signed, Sub};
 
 /// Maximum number of events read per batch.
-const TOGETHER_MAX: usize = 1000;
+const MAX_BATCH_SIZE: usize = 1000;
 
 /// An event of a payment channel or sub-channel.
 #[derive(Clone, Debug, PartialEq)]
@@ -123,7 +123,7 @@ pub(super) fn read_new(
     replica: &Replica,
     next: &mut u64,
 ) -> Result<Option<Vec<wire::AdjudicatorEvent>>, StoreError> {
-    let events = replica.events(*next, TOGETHER_MAX)?;
+    let events = replica.events(*next, MAX_BATCH_SIZE)?;
     let Some((last, _)) = events.last() else {
         return Ok(None);
     };

@@ -14,7 +14,7 @@ use state::wire::resolution::KvSet;
 const EVENTS: u32 = 5;
 const CUTS_MAX: u64 = 40;
 /// Number of scenarios that run concurrently.
-const TOGETHER_MAX: usize = 8;
+const CONCURRENCY: usize = 8;
 
 fn event(number: u32) -> KvSet {
     kv_set(&number.to_string(), "7", 1)
@@ -63,5 +63,5 @@ async fn acknowledged_events_are_decided_after_any_power_cut() {
         let played = timeout(TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "cut {cut}: it does not come to an end");
     });
-    stories.buffer_unordered(TOGETHER_MAX).collect::<Vec<()>>().await;
+    stories.buffer_unordered(CONCURRENCY).collect::<Vec<()>>().await;
 }

@@ -132,7 +132,7 @@ impl ChannelArbitrator {
         if !matches!(seen.stage, Stage::Disputed | Stage::Agreed) {
             return Ok(());
         }
-        self.tell(
+        self.emit(
             self.watcher
                 .classify(seen, self.own_version(), self.is_requested(seen)?),
         );
@@ -153,7 +153,7 @@ impl ChannelArbitrator {
     }
 
     /// Sends an event to subscribers, once.
-    fn tell(&self, event: CloseEvent) {
+    fn emit(&self, event: CloseEvent) {
         self.events.send_if_modified(|events| {
             let is_new = !events.contains(&event);
             if is_new {
@@ -173,7 +173,7 @@ impl ChannelArbitrator {
         self.over.cancel();
         self.resolvers.shutdown().await;
         self.log.wipe_history().await?;
-        self.tell(CloseEvent::Resolved);
+        self.emit(CloseEvent::Resolved);
         self.shared.channels.lock().insert(self.id.clone(), None);
         Ok(())
     }

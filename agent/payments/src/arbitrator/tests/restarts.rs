@@ -8,7 +8,7 @@ use state::modules::settlement::testing::W;
 
 const CUTS_MAX: u64 = 30;
 /// Number of scenarios that run concurrently.
-const TOGETHER_MAX: usize = 8;
+const MAX_BATCH_SIZE: usize = 8;
 /// All locks have expired by this beat.
 const LAST_BEAT: u64 = 26;
 /// Alice gets her balance of 3. Bob gets his balance of 10, the 4 that he claims, and a refund of 3.
@@ -60,7 +60,7 @@ async fn power_cut_at_any_write_preserves_final_balances() {
         let played = timeout(2 * TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "cut {cut}: it does not come to an end");
     });
-    let stories = stream::iter(stories).buffer_unordered(TOGETHER_MAX);
+    let stories = stream::iter(stories).buffer_unordered(MAX_BATCH_SIZE);
     stories.collect::<Vec<()>>().await;
 }
 
@@ -75,7 +75,7 @@ async fn leave(log: &StoreLog, last: ArbitratorState) {
 }
 
 /// `passed` is the number of beats that elapse after the close while the agent is offline.
-async fn go_on_from(state: ArbitratorState, passed: Option<u64>) {
+async fn resume_from(state: ArbitratorState, passed: Option<u64>) {
     let world = World::new().await;
     let disk = Disk::default();
     let store = crash::open(&disk);
@@ -106,7 +106,7 @@ async fn go_on_from(state: ArbitratorState, passed: Option<u64>) {
 async fn restart_resumes_from_every_state() {
     use ArbitratorState as S;
     for state in [S::Default, S::BroadcastCommit, S::CommitmentBroadcasted] {
-        go_on_from(state, None).await;
+        resume_from(state, None).await;
     }
     for state in [
         S::Default,
@@ -114,10 +114,10 @@ async fn restart_resumes_from_every_state() {
         S::CommitmentBroadcasted,
         S::ContractClosed,
     ] {
-        go_on_from(state, Some(0)).await;
-        go_on_from(state, Some(W + 3)).await;
+        resume_from(state, Some(0)).await;
+        resume_from(state, Some(W + 3)).await;
         // The payment to Bob has expired.
-        go_on_from(state, Some(21)).await;
+        resume_from(state, Some(21)).await;
     }
 }
 

@@ -58,7 +58,7 @@ pub struct Incoming {
 impl Series {
     /// Checks that a valid request cannot cause this member a loss. The authenticity of its own requests is checked
     /// separately.
-    pub(super) fn judge(&self, request: &Request, outside: &PairContext) -> Result<(), Verdict> {
+    pub(super) fn validate(&self, request: &Request, outside: &PairContext) -> Result<(), Verdict> {
         let change = request.change.as_ref().ok_or(Verdict::Bad)?;
         if let Change::SettleSub(settle) = change {
             let is_newest = outside.subs.get(&settle.nonce) == settle.last.as_ref();
@@ -71,9 +71,9 @@ impl Series {
         let is_own = request.part == self.record.part;
         match change {
             Change::AddLock(lock) => {
-                self.judge_new_lock(lock, about, outside)?;
+                self.validate_new_lock(lock, about, outside)?;
                 if is_own {
-                    self.judge_paying(lock, about)
+                    self.validate_outgoing(lock, about)
                 } else {
                     // If this member pays under the same hash, the preimage may be its receipt, which it keeps.
                     check(about.outgoing.is_none(), Verdict::Used)?;
@@ -82,14 +82,14 @@ impl Series {
                     check(is_in_time, Verdict::Late)
                 }
             }
-            Change::SettleLock(_) if !is_own => self.judge_settling(&hash, about, outside),
-            Change::CancelLock(_) if is_own => self.judge_giving_back(&hash, about, outside),
+            Change::SettleLock(_) if !is_own => self.validate_settle(&hash, about, outside),
+            Change::CancelLock(_) if is_own => self.validate_cancel(&hash, about, outside),
             _ => Ok(()),
         }
     }
 
     /// Performs the checks that apply to both payer and recipient.
-    fn judge_new_lock(
+    fn validate_new_lock(
         &self,
         lock: &AddLock,
         about: &HashFacts,
@@ -111,7 +111,7 @@ impl Series {
 
     /// The preimage is the payer's receipt, so the hash must be unused. A forwarded payment has to be covered by an
     /// incoming lock.
-    fn judge_paying(&self, lock: &AddLock, about: &HashFacts) -> Result<(), Verdict> {
+    fn validate_outgoing(&self, lock: &AddLock, about: &HashFacts) -> Result<(), Verdict> {
         if about.outgoing.is_some() {
             return Err(Verdict::Used);
         }
@@ -129,7 +129,7 @@ impl Series {
     }
 
     /// The payer settles if it has the preimage, and enough time to use it itself.
-    fn judge_settling(&self, hash: &Hash, about: &HashFacts, outside: &PairContext) -> Result<(), Verdict> {
+    fn validate_settle(&self, hash: &Hash, about: &HashFacts, outside: &PairContext) -> Result<(), Verdict> {
         let expiry = self.expiry(hash).ok_or(Verdict::Unknown)?;
         if !about.is_known {
             return Err(Verdict::Unsafe);
@@ -144,12 +144,7 @@ impl Series {
     }
 
     /// The recipient cancels only if no one can still claim funds from it with the same hash.
-    fn judge_giving_back(
-        &self,
-        hash: &Hash,
-        about: &HashFacts,
-        outside: &PairContext,
-    ) -> Result<(), Verdict> {
+    fn validate_cancel(&self, hash: &Hash, about: &HashFacts, outside: &PairContext) -> Result<(), Verdict> {
         let expiry = self.expiry(hash).ok_or(Verdict::Unknown)?;
         let is_alive = |expiry: u64| outside.now < expiry || about.revealed.is_some_and(|beat| beat < expiry);
         let is_needed = about.is_known || about.outgoing.is_some_and(is_alive);

@@ -1,6 +1,6 @@
 //! The follower requests changes, and signs proposals after checking them.
 
-use super::{PairContext, Series, Step, TOGETHER_MAX, read};
+use super::{MAX_BATCH_SIZE, PairContext, Series, Step, read};
 use crate::pair::changes::next_state;
 use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;
@@ -10,7 +10,7 @@ use state::wire::settlement::{LedgerState, Part, Signed};
 impl Series {
     /// Sends requests that the leader does not have yet, as many as it accepts at a time.
     pub(super) fn ask(&mut self) -> Step {
-        let last = self.complete.follower_done + TOGETHER_MAX as u64;
+        let last = self.complete.follower_done + MAX_BATCH_SIZE as u64;
         let open = &self.record.open;
         let from = open.partition_point(|request| request.number <= self.asked_until);
         let new = open[from..].iter().take_while(|request| request.number <= last);
@@ -114,7 +114,7 @@ impl Series {
         let state = next_state(&self.complete, changes).ok_or_else(Vec::new)?;
         let wanted = changes.iter().filter(|request| !request.is_refused());
         let refused = wanted.filter_map(|request| {
-            let verdict = self.judge(request, outside).err()?;
+            let verdict = self.validate(request, outside).err()?;
             Some(Request {
                 change: None,
                 verdict: verdict.into(),

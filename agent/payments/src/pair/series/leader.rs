@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{PairContext, Series, Step, TOGETHER_MAX};
+use super::{MAX_BATCH_SIZE, PairContext, Series, Step};
 use crate::pair::changes::{apply, count, hash_of, is_alone};
 use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;
@@ -46,7 +46,7 @@ impl Series {
                 version: self.complete.version + 1,
                 ..self.complete.clone()
             },
-            changes: Vec::with_capacity(count.min(TOGETHER_MAX)),
+            changes: Vec::with_capacity(count.min(MAX_BATCH_SIZE)),
         };
         let mut firsts = self.record.open.first().into_iter().chain(self.asked.front());
         if let Some(settling) = firsts.find_map(|request| to_settle(request, outside)) {
@@ -72,7 +72,7 @@ impl Series {
         outside: &PairContext,
     ) -> Option<&'a Request> {
         for request in requests {
-            if next.changes.len() >= TOGETHER_MAX {
+            if next.changes.len() >= MAX_BATCH_SIZE {
                 return None;
             }
             match request.change.as_ref().filter(|_| !request.is_refused()) {
@@ -95,9 +95,9 @@ impl Series {
             return;
         }
         if !request.is_refused() {
-            let judged = self.judge(&request, outside);
-            let judged = judged.and_then(|()| apply(&mut next.state, &request));
-            if let Err(verdict) = judged {
+            let validated = self.validate(&request, outside);
+            let validated = validated.and_then(|()| apply(&mut next.state, &request));
+            if let Err(verdict) = validated {
                 request.set_verdict(verdict);
             }
         }
@@ -136,7 +136,7 @@ impl Series {
         let mut last = in_half.max(waiting).max(self.complete.follower_done);
         for request in ask.requests {
             let is_next = request.number == last + 1 && request.part() == Part::Follower;
-            if is_next && self.asked.len() < TOGETHER_MAX && self.can_wait(&request) {
+            if is_next && self.asked.len() < MAX_BATCH_SIZE && self.can_wait(&request) {
                 last = request.number;
                 self.asked.push_back(Request {
                     verdict: Verdict::Good.into(),

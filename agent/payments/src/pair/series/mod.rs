@@ -29,7 +29,7 @@ use state::wire::settlement::{LedgerState, Part, Signed, Sub, SubState};
 pub use agree::{About, HashFacts, Incoming, Outside, PairContext};
 
 /// Maximum number of requests in a state, and of follower requests in the leader's queue.
-pub(super) const TOGETHER_MAX: usize = 10_000;
+pub(super) const MAX_BATCH_SIZE: usize = 10_000;
 
 /// One member's view of a sequence of states.
 #[derive(Clone, Debug)]

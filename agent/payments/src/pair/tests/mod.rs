@@ -10,7 +10,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message as _;
 
-use super::series::TOGETHER_MAX;
+use super::series::MAX_BATCH_SIZE;
 use super::*;
 use crate::Family;
 use crate::wire::payments::{Ask, Finish, Pay, Propose, Refuse, Verdict};
@@ -339,7 +339,7 @@ fn refused_request_is_skipped_and_others_proceed() {
 /// The link stays up, so nothing is resent.
 #[test]
 fn follower_requests_can_exceed_leader_queue() {
-    const COUNT: usize = 2 * TOGETHER_MAX + 1;
+    const COUNT: usize = 2 * MAX_BATCH_SIZE + 1;
     let mut line = Line::new();
     for _ in 0..COUNT {
         line.members[1].request(None, pay(1)).unwrap();

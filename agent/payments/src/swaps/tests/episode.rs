@@ -57,7 +57,7 @@ struct Ledger {
     /// The partner has no funds on this ledger.
     refuses_to_open: bool,
     /// In-flight messages of the member and its guard, with the step at which each is ordered.
-    under_way: Vec<(u64, Kind)>,
+    in_flight: Vec<(u64, Kind)>,
 }
 
 pub(super) struct Episode {
@@ -88,7 +88,7 @@ impl Episode {
             steps_per_beat: 1,
             stalled: 0..0,
             refuses_to_open: random.random_bool(0.04),
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
         });
         let mut adversary = Adversary::new(other(part), &mut random);
         let odd = &mut ledgers[random.random_range(0..2)];
@@ -122,7 +122,7 @@ impl Episode {
             }
             let views = self.views();
             if View::are_closed(&views) {
-                return self.judge(&views);
+                return self.verify(&views);
             }
             let is_disputed = views.iter().flatten().any(|view| view.dispute().is_some());
             if step < self.off_at || (step >= CLOSES_AT && !is_disputed) {
@@ -242,9 +242,9 @@ impl Episode {
             }
             let ledger = &mut self.ledgers[place];
             let is_refused = ledger.refuses_to_open && matches!(kind, Kind::Open(_));
-            if !is_refused && ledger.under_way.iter().all(|(_, other)| *other != kind) {
+            if !is_refused && ledger.in_flight.iter().all(|(_, other)| *other != kind) {
                 ledger
-                    .under_way
+                    .in_flight
                     .push((step + self.random.random_range(0..=1), kind));
             }
         }
@@ -266,7 +266,7 @@ impl Episode {
         }
     }
 
-    fn judge(&self, views: &Views) -> Result<(), String> {
+    fn verify(&self, views: &Views) -> Result<(), String> {
         let (agreement, part) = (&self.member.agreement, self.member.part);
         let has = self
             .ledgers
@@ -311,7 +311,7 @@ impl Ledger {
 
     fn order(&mut self, step: u64) {
         if !self.stalled.contains(&step) {
-            for (_, kind) in self.under_way.extract_if(.., |(at, _)| *at <= step) {
+            for (_, kind) in self.in_flight.extract_if(.., |(at, _)| *at <= step) {
                 say(&mut self.chain, kind);
             }
         }

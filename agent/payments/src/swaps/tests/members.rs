@@ -21,15 +21,15 @@ fn funded() -> Views {
     [view.clone(), view]
 }
 
-fn tell(from: &Channel, to: &mut Channel) {
+fn deliver(from: &Channel, to: &mut Channel) {
     to.advance(&key_of(to.part), Some(&from.update()), &funded(), true);
 }
 
 /// Returns the agreed version and the leader's balances in it.
 fn settle([leader, follower]: &mut [Channel; 2]) -> (u64, Vec<u64>) {
     for _ in 0..3 {
-        tell(follower, leader);
-        tell(leader, follower);
+        deliver(follower, leader);
+        deliver(leader, follower);
     }
     assert_eq!(leader.record.newest, follower.record.newest);
     for member in [&*leader, &*follower] {
@@ -77,7 +77,7 @@ fn offer_withdrawn_after_leader_signs_is_voided() {
     let mut members = members();
     agree(&mut members, offer(0, 20));
     let [leader, follower] = &mut members;
-    tell(follower, leader);
+    deliver(follower, leader);
     assert!(leader.record.pending.is_some());
     follower.record.offer = None;
     assert_eq!(settle(&mut members), (2, vec![100, 100]));
@@ -95,7 +95,7 @@ fn member_adopts_lost_state_and_closes() {
     let mut copy = members[0].clone();
     agree(&mut members, offer(0, 20));
     settle(&mut members);
-    tell(&members[1], &mut copy);
+    deliver(&members[1], &mut copy);
     assert_eq!(copy.state().version, 1);
     assert!(copy.record.is_closing && copy.record.is_restored);
 }

@@ -32,7 +32,9 @@ async fn assert_nothing_received(bob: &Bob, id: &Id) {
 async fn pay(bob: &Bob, pair: &Pair, amount: u64) {
     let kind = payment(pair, amount).kind.unwrap();
     let message = Box::new(crate::task::PeerMessage { sub: None, kind });
-    bob.payments.tell(&pair.id(), Command::PeerMessage(message)).await;
+    bob.payments
+        .send_command(&pair.id(), Command::PeerMessage(message))
+        .await;
 }
 
 #[tokio::test]
@@ -93,7 +95,7 @@ async fn record_is_kept_while_the_orderer_lags_behind_the_opening() {
     let position = bob.payments.0.replica.position();
     until(|| position.borrow().height == before_opening as u64).await;
     assert_eq!(bob.payments.gate_closed(), Some(Closed::Unconfirmed));
-    bob.payments.tell(&pair.id(), Command::Gone).await;
+    bob.payments.send_command(&pair.id(), Command::Gone).await;
     assert!(bob.goes_on(&pair.id()).await);
     bob.life.end().await;
 }
@@ -109,7 +111,7 @@ async fn record_with_a_signed_state_is_never_a_failed_offer() {
     };
     let bob = Bob::start(address, chain.sealed(), &[(&pair, record)]).await;
     bob.payments.ready().await;
-    bob.payments.tell(&pair.id(), Command::Gone).await;
+    bob.payments.send_command(&pair.id(), Command::Gone).await;
     assert!(bob.goes_on(&pair.id()).await);
     bob.life.end().await;
 }

@@ -37,7 +37,7 @@ async fn offer(member: &Bob, pair: &Pair) {
 }
 
 /// Waits until Bob has checked all offers and stored those that he accepts.
-async fn judged(member: &Bob) {
+async fn validated(member: &Bob) {
     member.hear(&alice(), PairMessage::default()).await; // an empty message, processed after the others
     until(|| member.heard.capacity() == member.heard.max_capacity()).await;
     until(|| member.payments.0.accepting.lock().is_empty()).await;
@@ -52,7 +52,7 @@ async fn unopened_channel_limit_applies_across_organisations_accounts() {
     for number in 0..=UNOPENED_MAX {
         offer(&member, &offered(&chain, account(number), 0, 0)).await;
     }
-    judged(&member).await;
+    validated(&member).await;
     assert_eq!(member.payments.ids().len(), UNOPENED_MAX);
     member.life.end().await;
 }
@@ -65,7 +65,7 @@ async fn deposit_limit_is_cumulative_across_offers() {
     for nonce in 0..5 {
         offer(&member, &offered(&chain, alice(), ACCEPTED / 2, nonce)).await;
     }
-    judged(&member).await;
+    validated(&member).await;
     assert_eq!(member.payments.ids().len(), 2);
     member.life.end().await;
 }
@@ -79,13 +79,13 @@ async fn withdrawn_offer_still_counts_towards_deposit_limit() {
     for (nonce, amount) in [(0, 0), (1, ACCEPTED)] {
         let pair = offered(&chain, alice(), amount, nonce);
         offer(&member, &pair).await;
-        judged(&member).await;
+        validated(&member).await;
         member.hear(&alice(), withdrawal(&pair)).await;
-        judged(&member).await;
+        validated(&member).await;
         assert_eq!(member.goes_on(&pair.id()).await, amount > 0);
     }
     offer(&member, &offered(&chain, alice(), 1, 2)).await;
-    judged(&member).await;
+    validated(&member).await;
     assert_eq!(member.payments.ids().len(), 1, "there is nothing left to put in");
     member.life.end().await;
 }
@@ -100,7 +100,7 @@ async fn window_outside_limits_is_declined() {
         let mut pair = offered(&chain, alice(), 0, nonce);
         pair.params.window = window;
         offer(&member, &pair).await;
-        judged(&member).await;
+        validated(&member).await;
         assert_eq!(member.payments.ids().len(), signed, "{window}");
     }
     member.life.end().await;
@@ -116,7 +116,7 @@ async fn blocked_channel_does_not_delay_other_peers() {
     for _ in 0..2000 {
         member.hear(&alice(), payment(&pair, 5)).await;
     }
-    judged(&member).await;
+    validated(&member).await;
     member.life.end().await;
 }
 
@@ -145,7 +145,7 @@ async fn no_payment_is_received_while_replica_is_stuck() {
 
     let mut received = member.payments.received();
     member.hear(&alice(), payment(&pair, 5)).await;
-    judged(&member).await;
+    validated(&member).await;
     assert!(member.goes_on(&pair.id()).await);
     assert!(received.try_recv().is_err(), "it is worth nothing");
     assert_eq!(member.payments.distrust(), Some(crate::ReplicaFault::Stuck));

@@ -22,7 +22,7 @@ struct DueBeats {
 }
 
 impl Agenda {
-    pub(super) fn look_now(&mut self, family: FamilyId) {
+    pub(super) fn check_now(&mut self, family: FamilyId) {
         let clock = self.entries.get(&family).and_then(|entry| entry.clock);
         let look = Some(0);
         self.set(family, DueBeats { look, clock });
@@ -94,7 +94,7 @@ mod tests {
     fn family_is_due_once_at_last_scheduled_beat() {
         let mut agenda = Agenda::default();
         for number in [1, 2, 3] {
-            agenda.look_now(family(number));
+            agenda.check_now(family(number));
         }
         assert_eq!(agenda.due(0), [family(1), family(2), family(3)]);
         agenda.note(family(1), &duties(None, None));
@@ -104,7 +104,7 @@ mod tests {
         assert_eq!(agenda.due(7), [family(3)]);
         assert_eq!(agenda.due(8), [family(3), family(2)]);
         assert_eq!(agenda.clock_until(), Some(30));
-        agenda.look_now(family(3));
+        agenda.check_now(family(3));
         assert_eq!(agenda.due(0), [family(3)]);
         agenda.note(family(3), &duties(None, None));
         assert_eq!(agenda.clock_until(), Some(20));

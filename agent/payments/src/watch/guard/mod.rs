@@ -41,7 +41,7 @@ use state::wire::settlement::settlement_message::Kind;
 /// Key prefix of messages for the clock.
 const WAKE: &str = "wake/";
 /// Maximum number of payment channels checked per batch.
-const TOGETHER_MAX: usize = 1000;
+const MAX_BATCH_SIZE: usize = 1000;
 /// Capacity of the queue of refutations from the read-ahead.
 const AHEAD_MAX: usize = 100;
 /// Delay before retrying the read-ahead after an error.
@@ -60,7 +60,7 @@ struct Guard {
     next_event: u64,
     submissions: JoinSet<Submitted>,
     /// Keys of pending messages: at most a few for each payment channel.
-    under_way: BTreeSet<String>,
+    in_flight: BTreeSet<String>,
     /// Key of the last rejected clock message, so that it is not resent at every block.
     refused_wake: Option<String>,
 }
@@ -76,11 +76,11 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
         organisation: organisation.to_owned(),
         agenda: Agenda::default(),
         submissions: JoinSet::new(),
-        under_way: BTreeSet::new(),
+        in_flight: BTreeSet::new(),
         refused_wake: None,
     };
     for family in guard.watcher.families() {
-        guard.agenda.look_now(family);
+        guard.agenda.check_now(family);
     }
     let (answers, mut ahead) = mpsc::channel(AHEAD_MAX);
     let client = guard.submitter.client().clone();
@@ -109,16 +109,16 @@ impl Guard {
     /// Checks all payment channels that have changed or are due.
     fn look(&mut self) -> Result<(), StoreError> {
         for family in self.watcher.take_changed() {
-            self.agenda.look_now(family);
+            self.agenda.check_now(family);
         }
         while let Some(events) = read_new(&self.replica, &mut self.next_event)? {
             let families = events
                 .iter()
                 .flat_map(|event| self.watcher.families_of(&event.family));
-            families.for_each(|family| self.agenda.look_now(family));
+            families.for_each(|family| self.agenda.check_now(family));
         }
         let beat = self.replica.position().borrow().beat;
-        for families in self.agenda.due(beat).chunks(TOGETHER_MAX) {
+        for families in self.agenda.due(beat).chunks(MAX_BATCH_SIZE) {
             self.look_at(families)?;
         }
         self.keep_clock()
@@ -132,7 +132,7 @@ impl Guard {
                 None => self.agenda.note(family.clone(), &Duties::default()), // no longer watched
             }
         }
-        for (family, duties) in self.replica.read(|state| judge(kept, state))? {
+        for (family, duties) in self.replica.read(|state| compute_duties(kept, state))? {
             self.agenda.note(family, &duties);
             duties.due.into_iter().for_each(|kind| self.settle(kind));
         }
@@ -165,7 +165,7 @@ impl Guard {
     }
 
     fn submit(&mut self, key: String, module: &'static str, message: impl prost::Message + 'static) {
-        if !self.under_way.insert(key.clone()) {
+        if !self.in_flight.insert(key.clone()) {
             return;
         }
         let submitter = self.submitter.clone();
@@ -180,7 +180,7 @@ impl Guard {
     fn note(&mut self, done: Result<Submitted, JoinError>) {
         match done {
             Ok((key, code)) => {
-                self.under_way.remove(&key);
+                self.in_flight.remove(&key);
                 match code {
                     Ok(code) => {
                         tracing::info!("guard: {key} was included in a block: {code}");
@@ -192,16 +192,17 @@ impl Guard {
                 }
             }
             // The key is unknown after a panic. Clearing is safe, because a resubmission joins the pending one.
-            Err(_) => self.under_way.clear(),
+            Err(_) => self.in_flight.clear(),
         }
     }
 }
 
 /// The duties for these payment channels.
-fn judge(kept: Vec<(FamilyId, Watched)>, state: &StateTx<'_>) -> Vec<(FamilyId, Duties)> {
+fn compute_duties(kept: Vec<(FamilyId, Watched)>, state: &StateTx<'_>) -> Vec<(FamilyId, Duties)> {
     let (now, delay) = (clock::beat(state), delay(state));
-    let judge = |(family, watched): (FamilyId, Watched)| (family, duties(&watched, state, now, delay));
-    kept.into_iter().map(judge).collect()
+    let compute_duties =
+        |(family, watched): (FamilyId, Watched)| (family, duties(&watched, state, now, delay));
+    kept.into_iter().map(compute_duties).collect()
 }
 
 /// The message that keeps the clock running until `until`, in several steps if that is far ahead.

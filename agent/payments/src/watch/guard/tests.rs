@@ -258,14 +258,14 @@ async fn idle_channels_are_checked_once_not_per_block() {
     watcher
         .families()
         .into_iter()
-        .for_each(|family| agenda.look_now(family));
+        .for_each(|family| agenda.check_now(family));
     let mut kept = Vec::new();
     for family in agenda.due(0) {
         let record = watcher.watched(&family).unwrap();
         kept.push((family, record));
     }
     let (none, fault) = (Writes::new(), RefCell::default());
-    let looked = judge(kept, &StateTx::new(&state, &none, &fault, ""));
+    let looked = compute_duties(kept, &StateTx::new(&state, &none, &fault, ""));
     assert_eq!(looked.len(), COUNT);
     for (family, duties) in looked {
         agenda.note(family, &duties);

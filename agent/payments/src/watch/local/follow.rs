@@ -26,7 +26,7 @@ pub(super) async fn follow(
             Some(events) => Ok(events),
             None => shared.subscribe(&shared.over, &id, next).await,
         };
-        let trouble = match subscribed {
+        let reason = match subscribed {
             Ok(mut events) => {
                 while let Some(event) = events.next().await {
                     next = Some(event.number + 1);
@@ -40,7 +40,7 @@ pub(super) async fn follow(
         };
         if backoff.failures() == 0 {
             let id = hex::encode(&id);
-            tracing::warn!("cannot follow payment channel {id}, retrying: {trouble}");
+            tracing::warn!("cannot follow payment channel {id}, retrying: {reason}");
         }
         backoff.wait().await;
     }
@@ -54,7 +54,7 @@ async fn answer(shared: &Shared, at: &FamilyId, event: &AdjudicatorEvent) {
         family.and_then(|family| family.lock().answer(event))
     };
     while let Some(shown) = states {
-        let trouble = match shared.registerer.register(shared.over.clone(), shown).await {
+        let reason = match shared.registerer.register(shared.over.clone(), shown).await {
             Ok(()) | Err(SubmitError::Cancelled) => return,
             Err(SubmitError::Refused(code)) => {
                 tracing::warn!(
@@ -65,7 +65,7 @@ async fn answer(shared: &Shared, at: &FamilyId, event: &AdjudicatorEvent) {
             Err(error) => error.to_string(),
         };
         tracing::warn!(
-            "{event}: cannot register the newer stored state, retrying until it is in a block: {trouble}"
+            "{event}: cannot register the newer stored state, retrying until it is in a block: {reason}"
         );
         backoff.wait().await;
         states = newest(shared, at);

@@ -27,7 +27,7 @@ use crate::wire::guard::{Answer, Problem, Refusal, Request};
 
 /// Maximum number of pending requests. Further callers wait.
 const OPEN_MAX: usize = 1024;
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Backoff between connection attempts. Kept short, because payments may be waiting.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
@@ -143,7 +143,7 @@ where
                 None => return,
             }
         }
-        let ended = match timeout(CONNECT_TIME_MAX, connect()).await {
+        let ended = match timeout(CONNECT_TIMEOUT, connect()).await {
             Ok(Ok(stream)) => talk(stream, &mut calls, &mut open, (&mut backoff, &trouble)).await,
             Ok(Err(error)) => Err(error),
             Err(_) => Err(io::ErrorKind::TimedOut.into()),

@@ -18,7 +18,7 @@ use state::account::Account;
 use state::modules::settlement::states::{channel_id, sub_id};
 
 /// Maximum number of concurrent requests per connection. Concurrent requests share disk syncs.
-const TOGETHER_MAX: usize = 64;
+const MAX_BATCH_SIZE: usize = 64;
 /// Maximum number of payment channels per organisation, so that no organisation can crowd out another.
 const GUARDED_MAX: usize = 100_000;
 /// How long a refused client's connection stays open.
@@ -119,7 +119,7 @@ where
         let client = client.clone();
         async move { io::Result::Ok(answer(&client, frame?.freeze()).await) }
     });
-    answered.buffered(TOGETHER_MAX).forward(answers).await
+    answered.buffered(MAX_BATCH_SIZE).forward(answers).await
 }
 
 /// Responds to each request with the reason why this agent does not guard for the client. Closes the connection after a
