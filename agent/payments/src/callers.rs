@@ -127,7 +127,7 @@ mod tests {
         let (_, answers) = of_second.try_recv().unwrap();
         assert!(
             answers[0].is_ok() && answers[1].is_err(),
-            "what was decided stays so"
+            "decided results should not change"
         );
     }
 }

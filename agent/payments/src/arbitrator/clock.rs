@@ -301,7 +301,10 @@ mod tests {
         });
         let mut alarms: Vec<_> = alarms.collect();
         for alarm in &mut alarms {
-            assert!(alarm.as_mut().now_or_never().is_none(), "its time has not come");
+            assert!(
+                alarm.as_mut().now_or_never().is_none(),
+                "the alarm should not be due yet"
+            );
         }
         for beat in 1..=5 {
             clock.0.queue.lock().notify_beat(beat);

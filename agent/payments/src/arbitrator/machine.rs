@@ -118,7 +118,10 @@ mod tests {
                 Step::LogClose => (facts.logged, facts.contracts) = (Some(facts.version), 1),
                 Step::Finish => break,
             }
-            assert!(states.len() < 9, "it goes on for ever: {states:?}");
+            assert!(
+                states.len() < 9,
+                "the state machine does not terminate: {states:?}"
+            );
         }
         states
     }

@@ -146,7 +146,7 @@ mod tests {
         assert_eq!(
             LockAction::of(&lock, &passed_on(55, Some(49))),
             LockAction::Wait,
-            "it was shown in time"
+            "the preimage was revealed in time"
         );
         assert!(is_given_back(&LockAction::of(&lock, &passed_on(50, None))));
         let known = Facts {

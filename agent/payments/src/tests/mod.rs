@@ -72,7 +72,10 @@ async fn members_dialling_each_other_keep_one_connection() {
     let mut connections = 0;
     while let Ok(Some(_)) = timeout(Duration::from_secs(1), heard.recv()).await {
         connections += 1;
-        assert!(connections < 50, "they end each other's connections");
+        assert!(
+            connections < 50,
+            "the members keep replacing each other's connections"
+        );
     }
     assert!(alice.is_connected(key(2).account()));
     assert!(bob.is_connected(key(1).account()));

@@ -17,7 +17,7 @@ fn roots_match_vectors_after_each_change() {
         for step in steps {
             apply(&mut leaves, &case, step);
             let Some(tree) = tree(&leaves) else {
-                assert_eq!(case["name"], "sum_wraps", "the library lets it wrap");
+                assert_eq!(case["name"], "sum_wraps", "only the wrapping vector may overflow");
                 break;
             };
             if !step["root"].is_null() {

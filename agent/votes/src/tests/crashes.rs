@@ -61,7 +61,7 @@ async fn acknowledged_events_are_decided_after_any_power_cut() {
         .expect("the scenario should finish");
     let stories = stream::iter(cuts(steps, CUTS_MAX)).map(|cut| async move {
         let played = timeout(TIMEOUT, play(Some(cut))).await;
-        assert!(played.is_ok(), "cut {cut}: it does not come to an end");
+        assert!(played.is_ok(), "cut {cut}: the scenario timed out");
     });
     stories.buffer_unordered(CONCURRENCY).collect::<Vec<()>>().await;
 }

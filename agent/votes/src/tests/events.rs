@@ -34,7 +34,7 @@ async fn event_is_stored_once_until_decided() {
         .vote(KV_SET, &price.encode_to_vec())
         .await
         .unwrap();
-    assert_eq!(agent.listeners.waiting(), 0, "it is done already");
+    assert_eq!(agent.listeners.waiting(), 0, "the event is already decided");
     agent.life.end().await;
 }
 

@@ -78,7 +78,7 @@ async fn listener_runs_only_while_organisation_is_voter() {
     let mut sequence = 2;
     for _ in 0..2 {
         assert_eq!(agent.state("seat"), ListenerState::Waiting);
-        assert!(calls.0.try_recv().is_err(), "it has no seat");
+        assert!(calls.0.try_recv().is_err(), "the organisation is not a voter");
         channel.set_voters(sequence, &[("north", 1), ("bank", 1)]);
         let call = calls.called().await;
         assert_eq!(
@@ -159,7 +159,10 @@ async fn finished_failed_or_panicked_listener_leaves_others_running() {
     // Both listeners are restarted after a delay.
     let (failed, panicked) = (fails.called().await, panics.called().await);
     assert!(!other.ct.is_cancelled() && agent.state("goes-on") == ListenerState::Running);
-    assert!(ends.0.try_recv().is_err(), "it has finished");
+    assert!(
+        ends.0.try_recv().is_err(),
+        "a finished listener should not be restarted"
+    );
     drop((failed, panicked));
     let is_told = || matches!(agent.state("fails"), ListenerState::Failed { times: 2, .. });
     until(is_told).await;

@@ -16,7 +16,7 @@ async fn prefix_search_lists_cast_and_missing_votes() {
     let price = kv_set("price", "7", 1);
     let id = hex::encode(id_of(KV_SET, &price.encode_to_vec()));
     let find = |digits: &str| agent.listeners.find(digits, 9).unwrap();
-    assert!(find(&id).is_empty(), "nobody knows it");
+    assert!(find(&id).is_empty(), "the resolution should be unknown");
     let voted = agent.listeners.vote(KV_SET, &price.encode_to_vec()).await;
     voted.unwrap();
     until(|| agent.cast(KV_SET, &price).attempt == 1).await;
@@ -36,7 +36,7 @@ async fn prefix_search_lists_cast_and_missing_votes() {
     let other = vote("north", 1, vec![full(KV_SET, &price, 1, 1)]);
     channel.orderer.append(vec![other]);
     until(|| agent.listeners.waiting() == 0).await;
-    assert!(find("").is_empty(), "it is done");
+    assert!(find("").is_empty(), "a decided resolution should not be listed");
     let found = find(&id.to_uppercase());
     assert!(matches!(found[0].stage, Stage::Done { .. }), "{found:?}");
     assert_eq!(find(&id[..63]), found);

@@ -124,7 +124,10 @@ fn known_preimage_is_revealed_once_state_is_final() {
     let expected = [ContractKind::CommitSweep, ContractKind::IncomingSuccess];
     assert_eq!(bob.kinds(), expected);
     let revealed = chain.read(|state| revealed_at(state, &hash(&[7; 32])));
-    assert_eq!(revealed, None, "a newer state may still take its place");
+    assert_eq!(
+        revealed, None,
+        "a newer state may still replace the registered one"
+    );
     assert_eq!(bob.run(&mut chain, 40), Some(W + 1));
     assert_eq!(balances(&chain), [46, 54]);
 }
@@ -202,7 +205,7 @@ fn outgoing_lock_resolves_after_upstream_settles_or_cancels() {
         if is_revealed {
             assert_eq!(reveal(&mut chain, [7; 32]), Code::Ok);
         }
-        assert_eq!(alice.run(&mut chain, 45), None, "it is open upstream");
+        assert_eq!(alice.run(&mut chain, 45), None, "the lock is still open upstream");
         let kind = if is_revealed {
             ContractKind::OutgoingContest
         } else {

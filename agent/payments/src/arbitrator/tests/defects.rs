@@ -51,7 +51,7 @@ async fn panicking_or_stuck_contract_does_not_block_others() {
     until(|| open().len() == 1).await;
     let stuck = Contract::decode(&open()[0][..]).unwrap();
     assert_eq!(stuck.hash(), Some(hash(&[2; 32])));
-    assert_eq!(agent.balances(), [50, 50], "all of it is back");
+    assert_eq!(agent.balances(), [50, 50], "all funds should be refunded");
     books.set_incoming([2; 32], false);
     until(|| agent.is_resolved(&world.pair)).await;
 }

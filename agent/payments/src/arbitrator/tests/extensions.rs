@@ -125,7 +125,7 @@ async fn custom_resolver_resumes_and_does_not_block_payout() {
     assert_eq!(
         open(&agent),
         ["custom"],
-        "it waits for a program that has the factory"
+        "the contract should wait until its factory is available"
     );
 
     steps.may_end.cancel();

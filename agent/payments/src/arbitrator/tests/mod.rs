@@ -233,7 +233,10 @@ impl Agent {
                 sleep(PAUSE).await;
             }
         };
-        assert!(timeout(TIMEOUT, waiting).await.is_ok(), "it takes too long");
+        assert!(
+            timeout(TIMEOUT, waiting).await.is_ok(),
+            "timed out waiting for the condition"
+        );
     }
 
     async fn restart(&mut self) {

@@ -58,7 +58,7 @@ async fn power_cut_at_any_write_preserves_final_balances() {
     let steps = play(None).await;
     let stories = cuts(steps, CUTS_MAX).map(|cut| async move {
         let played = timeout(2 * TIMEOUT, play(Some(cut))).await;
-        assert!(played.is_ok(), "cut {cut}: it does not come to an end");
+        assert!(played.is_ok(), "cut {cut}: the scenario timed out");
     });
     let stories = stream::iter(stories).buffer_unordered(MAX_BATCH_SIZE);
     stories.collect::<Vec<()>>().await;

@@ -131,7 +131,7 @@ async fn idle_contracts_are_checked_only_at_startup() {
         world.orderer.append(vec![tick("orderers", beat)]);
     }
     until(|| replica.position().borrow().beat == EARLY - 1).await;
-    assert_eq!(clock.woken(), 0, "nobody's time has come");
+    assert_eq!(clock.woken(), 0, "no contract should be due");
     world.orderer.append(vec![tick("orderers", EARLY)]);
     until(|| clock.waiting().0 == all - 1).await;
     assert_eq!(clock.woken(), 1, "the one that has run out");

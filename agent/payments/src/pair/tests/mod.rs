@@ -124,7 +124,7 @@ impl Line {
             for request in step.decided {
                 let place = (sub.clone(), request.part, request.number);
                 let old = self.told[who].insert(place, request);
-                assert_eq!(old, None, "told twice");
+                assert_eq!(old, None, "result reported twice");
             }
         }
     }

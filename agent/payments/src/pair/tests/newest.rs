@@ -117,7 +117,7 @@ fn member_with_intact_records_ignores_received_states() {
     line.want(0, pay(2), 1);
     line.deliver(0, 1);
     let newest = line.members.each_ref().map(|member| Family::of(member).newest());
-    assert_ne!(newest[0], newest[1], "the signature is on its way");
+    assert_ne!(newest[0], newest[1], "the signature should be in flight");
     for (member, newest) in line.members.iter_mut().zip(newest.into_iter().rev()) {
         let steps = member.compare(newest);
         assert!(!steps.ledger.is_changed && !steps.ledger.must_close);

@@ -42,7 +42,7 @@ fn settling_sub_channel_returns_its_latest_balances() {
     assert_eq!(
         line.members[1].request(Some(&id), pay(1)),
         Err(RequestError::NoSub),
-        "it is settled"
+        "the settlement should be complete"
     );
     // Reopening creates a different sub-channel.
     line.want(1, open(10, 5), 1);
@@ -56,7 +56,10 @@ fn sub_channel_settles_only_without_half_signed_state() {
     let (mut line, sub, id) = with_sub();
     line.want_in(0, Some(&id), pay(4), 0);
     line.want(0, settle(&sub), 1);
-    assert!(line.wire.is_empty(), "its last state waits for a signature");
+    assert!(
+        line.wire.is_empty(),
+        "the sub-channel's last state is awaiting a signature"
+    );
     line.want_in(0, Some(&id), pay(1), 1);
     line.settle();
     assert_eq!(line.members[0].complete().balances, Some(each(46, 54)));
@@ -120,7 +123,10 @@ fn channel_with_sub_channel_cannot_finish() {
     let verdicts: Vec<_> = line.told[1].values().map(Request::verdict).collect();
     assert_eq!(verdicts, [Verdict::Locked, Verdict::Good]);
     assert!(!line.members[0].complete().r#final);
-    assert!(line.want(0, pay(1), 1).is_some(), "it goes on");
+    assert!(
+        line.want(0, pay(1), 1).is_some(),
+        "the payment channel should stay usable"
+    );
 }
 
 /// The members would disagree, and one of them would have to close the payment channel.

@@ -281,7 +281,7 @@ impl Episode {
         let mut last: Vec<_> = signed.filter(|state| state.version > newest.version).collect();
         last.push(newest);
         if let Some(state) = last.iter().find(|state| !self.agreed.contains(&state.balances)) {
-            return Err(format!("nobody has agreed to {:?}", state.balances));
+            return Err(format!("the user never agreed to {:?}", state.balances));
         }
         let own = last.iter().flat_map(|state| &state.balances);
         let own: Vec<&Vec<u64>> = own.map(|balances| balances.of(part)).collect();
@@ -296,7 +296,7 @@ impl Episode {
             }
             _ => own.iter().any(|own| own[0] <= has[0] && own[1] <= has[1]),
         };
-        let broken = || format!("the {part:?} has {has:?}, and its last states say {own:?}");
+        let broken = || format!("the {part:?} has {has:?}, but its last states give it {own:?}");
         is_kept.then_some(()).ok_or_else(broken)
     }
 }

@@ -86,7 +86,11 @@ fn offer_withdrawn_after_leader_signs_is_voided() {
     members[1].record.is_finishing = true;
     assert_eq!(settle(&mut members), (4, vec![90, 130]));
     agree(&mut members, offer(4, 1));
-    assert_eq!(settle(&mut members), (4, vec![90, 130]), "it is final");
+    assert_eq!(
+        settle(&mut members),
+        (4, vec![90, 130]),
+        "the state should be final"
+    );
 }
 
 #[test]

@@ -19,7 +19,7 @@ async fn preimage_is_retained_while_lock_exists() {
     let (orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, record)]).await;
     bob.payments.ready().await;
-    assert!(bob.goes_on(&pair.id()).await, "it is guarded now");
+    assert!(bob.goes_on(&pair.id()).await, "the task should still be running");
     bob.payments.keep_preimage(SECRET).await.unwrap();
     let hash = hash(&SECRET);
     bob.payments.forget_until(u64::MAX).await.unwrap();

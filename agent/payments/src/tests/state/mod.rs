@@ -261,7 +261,10 @@ async fn payment_is_received_only_after_channel_opens() {
     bob.hear(&alice(), payment(&pair, 5)).await;
     until(|| bob.payments.newest(&id).unwrap().is_some()).await;
     assert!(bob.goes_on(&id).await);
-    assert!(received.try_recv().is_err(), "it is worth nothing yet");
+    assert!(
+        received.try_recv().is_err(),
+        "the payment should not be reported yet"
+    );
     assert_eq!(bob.payments.received_from(0, 9).unwrap(), []);
     assert_eq!(pair.open(&mut chain), Code::Ok);
     orderer.append(chain.blocks[chain.blocks.len() - 1].clone());
@@ -282,7 +285,10 @@ async fn withdrawn_offer_is_removed() {
     let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
     let decline = withdrawal(&pair);
     bob.hear(&carol(), decline.clone()).await;
-    assert!(bob.goes_on(&pair.id()).await, "it is none of her business");
+    assert!(
+        bob.goes_on(&pair.id()).await,
+        "only the opener can withdraw the offer"
+    );
     bob.hear(&alice(), decline).await;
     until(|| bob.payments.list().is_empty()).await;
     bob.life.end().await;
@@ -302,7 +308,7 @@ async fn peer_messages_wait_until_open_channels_are_known() {
     let mut received = bob.payments.received();
     bob.hear(&alice(), payment(&pair, 5)).await;
     until(|| bob.payments.ids().is_empty()).await;
-    assert!(received.try_recv().is_err(), "it is worth nothing");
+    assert!(received.try_recv().is_err(), "the payment should not be reported");
     bob.life.end().await;
 }
 

@@ -147,7 +147,7 @@ async fn no_payment_is_received_while_replica_is_stuck() {
     member.hear(&alice(), payment(&pair, 5)).await;
     validated(&member).await;
     assert!(member.goes_on(&pair.id()).await);
-    assert!(received.try_recv().is_err(), "it is worth nothing");
+    assert!(received.try_recv().is_err(), "the payment should not be reported");
     assert_eq!(member.payments.distrust(), Some(crate::ReplicaFault::Stuck));
     member.life.end().await;
 }

@@ -67,7 +67,11 @@ async fn restored_member_recovers_latest_state_from_guard() {
     until(|| !is_unchecked(&bob, &id)).await;
     assert_eq!(bob.payments.newest(&id).unwrap(), Some(newest.clone()));
     let kept = bob.guard.kept(&id).await.unwrap();
-    assert_eq!(kept.ledger, Some(newest), "his own guard answers with it");
+    assert_eq!(
+        kept.ledger,
+        Some(newest),
+        "the local guard should have the newest state"
+    );
     bob.life.end().await;
 }
 

@@ -56,7 +56,11 @@ fn guard_refutes_once_and_concludes_for_offline_member() {
     assert_eq!(closed, Code::Ok);
     chain.wait_until(20 + W);
     assert_eq!(defend(&mut chain, &watched), [Code::Ok], "at the last beat");
-    assert_eq!(defend(&mut chain, &watched), [], "it stands");
+    assert_eq!(
+        defend(&mut chain, &watched),
+        [],
+        "the newest state is already registered"
+    );
     assert_eq!(look(&chain, &watched).look_at, Some(20 + W + 1));
     chain.wait_until(20 + W + 1);
     assert_eq!(defend(&mut chain, &watched), [Code::Ok]);
@@ -196,7 +200,7 @@ fn clock_runs_until_last_lock_with_few_messages() {
         let wake = chain.read(|state| wake(state, "north", until));
         wake.map(|wake| wake.until_beat)
     };
-    assert_eq!(wanted(&chain, 0), None, "it is over");
+    assert_eq!(wanted(&chain, 0), None, "the deadline has passed");
     assert_eq!(wanted(&chain, 100), Some(100));
     assert_eq!(wanted(&chain, 2 * farthest), Some(farthest));
     let message = ClockMessage {
@@ -270,7 +274,7 @@ async fn idle_channels_are_checked_once_not_per_block() {
     for (family, duties) in looked {
         agenda.note(family, &duties);
     }
-    assert_eq!(agenda.due(u64::MAX), [], "nobody is looked at without a reason");
+    assert_eq!(agenda.due(u64::MAX), [], "no idle channel should be scheduled");
 }
 
 /// Covers every kind of message that a guard can send.

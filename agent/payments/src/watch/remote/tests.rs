@@ -410,7 +410,7 @@ async fn events_come_from_local_replica_and_resume() {
         assert_eq!(
             event.unwrap().version,
             version,
-            "what was not read to its end comes again"
+            "an unacknowledged event should be delivered again"
         );
     }
 }

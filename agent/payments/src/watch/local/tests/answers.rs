@@ -162,7 +162,15 @@ fn preimages_are_bounded_and_removed_with_their_locks() {
     }
     let kept = &family.record().preimages;
     assert_eq!(kept.len(), 512);
-    assert_eq!(kept[0][..], [1; 32], "its lock is open");
+    assert_eq!(
+        kept[0][..],
+        [1; 32],
+        "a preimage with an open lock should be kept"
+    );
     family.publish(&case.id(), case.settled(2)).unwrap();
-    assert_eq!(family.record().preimages.len(), 511, "it is settled");
+    assert_eq!(
+        family.record().preimages.len(),
+        511,
+        "the settlement should be complete"
+    );
 }

@@ -49,7 +49,7 @@ async fn check(case: &Case, told: &Told) {
         );
         return;
     };
-    assert!(!told.is_stopped, "it was stopped");
+    assert!(!told.is_stopped, "a stopped channel should not be watched");
     let ledger = kept.ledger.expect("a state should be stored");
     let state: LedgerState = canonical(&ledger.body).unwrap();
     assert!(Some(state.version) >= told.version, "an older state");

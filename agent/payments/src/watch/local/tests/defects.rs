@@ -68,7 +68,7 @@ async fn broken_subscription_is_reported_and_renewed() {
     assert_eq!(
         case.shown(1).await,
         [[Some(case.ledger(5))]],
-        "it is defended again"
+        "the payment channel should be defended again"
     );
     let (_states, mut events) = case.watcher.resume(Ct::new(), case.id()).await.unwrap();
     assert_eq!(versions(&mut events).await, [3]);

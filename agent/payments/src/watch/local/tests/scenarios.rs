@@ -48,7 +48,7 @@ async fn start_fails_for_foreign_channel_or_state() {
     );
     assert!(
         case.store.view().unwrap().scan(b"", b"z", 9).unwrap().is_empty(),
-        "it has left a trace"
+        "a failed start should leave no record"
     );
     let _ends = case.start(1).await;
     let mut other = case.first_sub(None);
@@ -149,7 +149,7 @@ async fn parent_stops_only_after_its_sub_channels() {
     case.stop(case.sub_id()).await.unwrap();
     assert_eq!(case.stop(case.sub_id()).await, Err(WatchError::Unknown));
     let kept = case.watcher.kept(&case.id()).await.unwrap();
-    assert!(kept.subs.is_empty(), "it is settled into its parent");
+    assert!(kept.subs.is_empty(), "the settled sub-channel should be removed");
     case.stop(case.id()).await.unwrap();
     assert!(case.store.view().unwrap().scan(b"", b"z", 9).unwrap().is_empty());
 }
@@ -169,7 +169,7 @@ async fn stopped_sub_channel_is_defended_until_settled() {
     let kept = case.watcher.kept(&case.id()).await.unwrap();
     assert!(
         kept.subs.is_empty() && kept.archived.is_empty(),
-        "its money is in the parent"
+        "the sub-channel's funds are back in the parent"
     );
 }
 
