@@ -115,7 +115,7 @@ pub(crate) async fn lost_and_corrupt_objects_are_restored_from_another_node() {
     let blocks = objects(&cluster, 0, ".blocks");
     fs::remove_file(&blocks[0]).expect("lost");
     fs::remove_file(&objects(&cluster, 0, ".json")[2]).expect("lost");
-    // Only the scan finds this one.
+    // Only the background scan detects this corruption.
     fs::write(&blocks[7], "corrupt").expect("written");
     cluster.launch(&[0]);
     let restored = async || {

@@ -1,4 +1,4 @@
-//! Late joiners, followers, joins with a later block.
+//! Late joiners, followers, and joins with a later config block.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-/// Sends `count` envelopes through a node, many at a time.
+/// Sends `count` envelopes through a node, concurrently.
 async fn fill(cluster: &Cluster, node: usize, oracle: &Oracle, count: usize) {
     let signer = cluster.signer();
     let envelopes: Vec<Bytes> = (0..count)
@@ -40,7 +40,7 @@ pub(crate) async fn a_late_joiner_10_000_blocks_behind_catches_up() {
         max_message_count: 1,
         ..spec.batch
     };
-    // Checkpoints, so that the log does not reach back to the beginning.
+    // Force snapshots, so that the start of the log is compacted.
     spec.options.snapshot_interval_size = 1 << 20;
     let mut cluster = Cluster::new(&spec);
     let (all, oracle) = (cluster.all(), oracle());
@@ -50,7 +50,7 @@ pub(crate) async fn a_late_joiner_10_000_blocks_behind_catches_up() {
     fill(&cluster, leader, &oracle, BLOCKS).await;
     cluster.join(&[2]).await;
     cluster.until_height(2, BLOCKS as u64).await;
-    // It counts: without one of the others, it makes the majority.
+    // Verify that the node votes: with another member down, the majority depends on it.
     cluster.members[leader].node.kill();
     cluster.orders(&[1 - leader, 2], &oracle).await;
     cluster.members[leader].node.start();
@@ -58,7 +58,7 @@ pub(crate) async fn a_late_joiner_10_000_blocks_behind_catches_up() {
     assert!(chain.len() > BLOCKS);
 }
 
-pub(crate) async fn a_node_added_later_joins_with_the_config_block_and_takes_part() {
+pub(crate) async fn node_added_later_joins_with_config_block_and_votes() {
     let mut cluster = Cluster::start(&ClusterSpec::of(2).with_spares(1)).await;
     let oracle = oracle();
     fill(&cluster, 0, &oracle, 200).await;
@@ -87,8 +87,8 @@ pub(crate) async fn a_node_added_later_joins_with_the_config_block_and_takes_par
     cluster.assert_converged(&[0, 1, 2], &oracle).await;
 }
 
-/// One member was never there. The others have ordered; then one of them goes, and no majority is left.
-async fn is_led_with_the_help_of_a_newcomer(members: usize) {
+/// One member has never started. The others order some blocks, then one of them stops and the majority is lost.
+async fn new_member_restores_quorum(members: usize) {
     let mut cluster = Cluster::new(&ClusterSpec::of(members));
     let (newcomer, oracle) = (members - 1, oracle());
     let first: Vec<_> = (0..newcomer).collect();
@@ -108,15 +108,15 @@ async fn is_led_with_the_help_of_a_newcomer(members: usize) {
     cluster.assert_converged(&cluster.all(), &oracle).await;
 }
 
-pub(crate) async fn a_member_of_three_that_comes_for_the_first_time_makes_up_for_one_that_is_gone() {
-    is_led_with_the_help_of_a_newcomer(3).await;
+pub(crate) async fn first_start_of_member_restores_quorum_of_three() {
+    new_member_restores_quorum(3).await;
 }
 
-pub(crate) async fn a_member_of_four_that_comes_for_the_first_time_makes_up_for_one_that_is_gone() {
-    is_led_with_the_help_of_a_newcomer(4).await;
+pub(crate) async fn first_start_of_member_restores_quorum_of_four() {
+    new_member_restores_quorum(4).await;
 }
 
-pub(crate) async fn a_node_that_is_no_member_follows_and_serves_nobody() {
+pub(crate) async fn non_member_follows_and_rejects_clients() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3).with_spares(1)).await;
     let (members, oracle) = ([0, 1, 2], oracle());
     cluster.orders(&members, &oracle).await;
@@ -153,12 +153,12 @@ pub(crate) async fn a_node_that_is_no_member_follows_and_serves_nobody() {
     let seek = Seek::one(Position::Newest);
     let mut stream = DeliverStream::new(&connection, cluster.signer(), seek, Resume::NEVER);
     stream.next().await.expect_err("a follower delivers nothing");
-    // It follows by stream: what is ordered now is there at once.
+    // The follower streams blocks, so new blocks arrive immediately.
     cluster.orders(&members, &oracle).await;
     let height = cluster.equal_heights(&members, cluster.channel()).await;
     let soon = cluster.until_height(3, height);
     tokio::time::timeout(Duration::from_secs(5), soon)
         .await
-        .expect("a follower is not far behind");
+        .expect("the follower should keep up");
     cluster.assert_converged(&members, &oracle).await;
 }

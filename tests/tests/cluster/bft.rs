@@ -1,4 +1,4 @@
-//! BFT: clusters of four, of which one may be dead, late or a liar.
+//! BFT clusters of four members, one of which may be crashed, slow or Byzantine.
 
 use std::process::Command;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use tests::fixture::cluster::traitor::Traitor;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 const MEMBERS: usize = 4;
-/// Acknowledgements that show that ordering goes on.
+/// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 100;
 
-pub(crate) async fn a_leader_killed_twenty_times_under_load_loses_nothing_committed() {
+pub(crate) async fn leader_killed_twenty_times_loses_no_committed_envelope() {
     let mut cluster = Cluster::start(&ClusterSpec::bft(MEMBERS)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
@@ -30,7 +30,7 @@ pub(crate) async fn a_leader_killed_twenty_times_under_load_loses_nothing_commit
         load.goes_on(GOES_ON).await;
         assert_ne!(cluster.leader_other_than(leader).await, leader);
         cluster.members[leader].node.start();
-        // With two down nobody could order.
+        // With two members down there would be no quorum.
         cluster.until_consenter(leader).await;
         let height = cluster.height_beside(leader).await;
         cluster.until_height(leader, height).await;
@@ -40,7 +40,7 @@ pub(crate) async fn a_leader_killed_twenty_times_under_load_loses_nothing_commit
     cluster.assert_converged(&all, &oracle).await;
 }
 
-pub(crate) async fn four_that_are_killed_together_come_back() {
+pub(crate) async fn four_members_killed_together_recover() {
     let mut cluster = Cluster::start(&ClusterSpec::bft(MEMBERS)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
@@ -56,7 +56,7 @@ pub(crate) async fn four_that_are_killed_together_come_back() {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-pub(crate) async fn a_stopped_leader_is_replaced_and_follows_when_it_goes_on() {
+pub(crate) async fn paused_leader_is_replaced_and_follows_after_resuming() {
     let cluster = Cluster::start(&ClusterSpec::bft(MEMBERS)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let leader = cluster.leader().await;
@@ -67,8 +67,8 @@ pub(crate) async fn a_stopped_leader_is_replaced_and_follows_when_it_goes_on() {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// No timeout can replace it: the heartbeat timeout is too long, and no request waits.
-pub(crate) async fn a_leader_that_is_told_to_end_hands_over() {
+/// No timeout can replace the leader: the heartbeat timeout is too long, and no request is pending.
+pub(crate) async fn leader_transfers_leadership_on_sigterm() {
     let spec = ClusterSpec {
         leader_silence: Duration::from_mins(10),
         ..ClusterSpec::bft(MEMBERS)
@@ -84,8 +84,8 @@ pub(crate) async fn a_leader_that_is_told_to_end_hands_over() {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// Each gets another TLS certificate and another enrolment key, by which the others know it.
-pub(crate) async fn certificates_of_all_members_are_renewed_one_by_one_under_load() {
+/// Each member gets a new TLS certificate and a new enrolment key, which identifies it to the others.
+pub(crate) async fn all_certificates_are_renewed_sequentially_under_load() {
     let mut cluster = Cluster::start(&ClusterSpec::bft(MEMBERS)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
@@ -116,8 +116,8 @@ pub(crate) async fn certificates_of_all_members_are_renewed_one_by_one_under_loa
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// Its keys are good, so every message is taken for what it says.
-pub(crate) async fn one_member_that_sends_forged_messages_stops_nobody() {
+/// The Byzantine member has valid keys, so all its messages pass authentication.
+pub(crate) async fn forged_messages_from_one_member_do_not_stall_ordering() {
     let mut cluster = Cluster::start(&ClusterSpec::bft(MEMBERS)).await;
     let (honest, liar, oracle) = ([0, 1, 2], 3, oracle());
     cluster.orders(&cluster.all(), &oracle).await;
@@ -139,7 +139,7 @@ pub(crate) async fn one_member_that_sends_forged_messages_stops_nobody() {
         while stream.send_bytes(Bytes::from_static(b"\xff\xff garbage")).await {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        // It may try again, to no effect.
+        // Reconnecting is allowed, but has no effect.
         let mut stream = Traitor::open(&cluster, liar, node).await;
         stream.send_bytes(vec![7; 1 << 20].into()).await;
     }
@@ -149,7 +149,7 @@ pub(crate) async fn one_member_that_sends_forged_messages_stops_nobody() {
     cluster.assert_converged(&cluster.all(), &oracle).await;
 }
 
-/// What consenter 4 may say of view 0 and later ones, and of sequences near and far.
+/// Builds forged messages from consenter 4, for view 0 and later views and for near and distant sequences.
 fn lies(round: u64) -> Vec<Content> {
     let (view, seq) = (round % 3, round);
     let proposal = Proposal {
@@ -205,7 +205,7 @@ fn lies(round: u64) -> Vec<Content> {
     ]
 }
 
-/// Runs `orderer ledger` with the settings of a node, and returns what it prints.
+/// Runs `orderer ledger` with a node's settings and returns its output.
 pub(crate) fn ledger(cluster: &Cluster, node: usize, arguments: &[&str]) -> String {
     let output = Command::new(binaries::orderer())
         .arg("ledger")
@@ -221,7 +221,7 @@ pub(crate) fn ledger(cluster: &Cluster, node: usize, arguments: &[&str]) -> Stri
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Three members begin anew with a long chain, and the fourth joins with the genesis block.
+/// Three members start from an imported long chain, and the fourth joins with the genesis block.
 pub(crate) async fn a_bft_member_10_000_blocks_behind_catches_up() {
     const BLOCKS: usize = 10_000;
     let mut cluster = Cluster::new(&ClusterSpec::bft(MEMBERS));
@@ -247,7 +247,7 @@ pub(crate) async fn a_bft_member_10_000_blocks_behind_catches_up() {
     cluster.orders(&[0, 1, 2], &oracle).await;
     cluster.join(&[3]).await;
     cluster.until_height(3, BLOCKS as u64).await;
-    // It counts: without one of the others, it makes the quorum.
+    // Verify that the node votes: with another member down, the quorum depends on it.
     let leader = cluster.leader().await;
     cluster.members[leader].node.kill();
     let rest: Vec<_> = all.iter().copied().filter(|node| *node != leader).collect();

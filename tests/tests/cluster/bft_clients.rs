@@ -1,4 +1,4 @@
-//! Clients of a BFT channel hand each envelope to all members, and count on a quorum.
+//! Clients of a BFT channel send each envelope to all members and rely on a quorum.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -11,9 +11,9 @@ use tests::fixture::ports;
 use tokio::task::JoinSet;
 
 const ALL: [usize; 4] = [0, 1, 2, 3];
-/// Submissions at a time.
+/// Number of concurrent submissions.
 const SUBMISSIONS: usize = 30;
-/// Each way between clients and the member that answers late.
+/// One-way delay between the clients and the slow member.
 const DELAY: Duration = Duration::from_millis(40);
 
 /// The connection file of an application with the genesis block. Member 2 is reached over a slow relay.
@@ -32,7 +32,7 @@ async fn connection_file(cluster: &Cluster) -> (PathBuf, Relay) {
     (path, Relay::start(slow, late, DELAY).await)
 }
 
-/// Submits some transactions at a time; every one must get its receipt before a silent orderer would be given up.
+/// Submits transactions concurrently. Each must get its receipt before the timeout for an unresponsive orderer.
 async fn submit(client: &Client) -> Vec<Receipt> {
     let (began, mut submissions) = (Instant::now(), JoinSet::new());
     for _ in 0..SUBMISSIONS {
@@ -46,7 +46,7 @@ async fn submit(client: &Client) -> Vec<Receipt> {
     receipts
 }
 
-/// Submits with the commands.
+/// Submits through the CLI.
 fn run_commands(cluster: &Cluster, connection: &Path) {
     let file = cluster.folder().join("order.txt").display().to_string();
     std::fs::write(&file, "an order").expect("a file");
@@ -61,12 +61,12 @@ fn run_commands(cluster: &Cluster, connection: &Path) {
     }
 }
 
-pub(crate) async fn clients_need_a_quorum_and_no_member_in_particular() {
+pub(crate) async fn clients_need_a_quorum_but_no_specific_member() {
     let mut cluster = Cluster::start(&ClusterSpec::bft(4)).await;
     let (connection, _relay) = connection_file(&cluster).await;
     let client = Client::open(&connection).expect("a client");
     let mut receipts = submit(&client).await;
-    // It leads, and the client reads its blocks.
+    // Member 0 is the leader and the client's source of blocks.
     cluster.members[0].node.pause();
     receipts.extend(submit(&client).await);
     cluster.members[0].node.resume();
@@ -88,7 +88,7 @@ pub(crate) async fn clients_need_a_quorum_and_no_member_in_particular() {
     cluster.assert_no_panic();
 }
 
-pub(crate) async fn a_config_update_that_all_members_get_is_no_mistake_until_one_gets_it_again() {
+pub(crate) async fn config_update_to_all_members_succeeds_until_resubmitted() {
     let cluster = Cluster::start(&ClusterSpec::bft(4)).await;
     let update = cluster.batch_update(0).await;
     for node in ALL {

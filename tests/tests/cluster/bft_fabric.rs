@@ -1,6 +1,6 @@
-//! BFT channels that nodes of Ordain order together with those of Hyperledger Fabric, or take over from them.
+//! BFT channels that Ordain nodes share with Hyperledger Fabric nodes or take over from them.
 //!
-//! `ORDAIN_OTHER` names Fabric's orderer; without it these cases are left out.
+//! `ORDAIN_OTHER` is the path of Fabric's orderer. These cases are skipped if it is not set.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,12 +19,12 @@ use super::bft::ledger;
 use super::migration::{change_type, raft_cluster};
 
 const ALL: [usize; 4] = [0, 1, 2, 3];
-/// Members lead in the order of their numbers, so each program takes over from the other.
+/// Members lead in numerical order, so leadership alternates between the implementations.
 const FABRIC: [usize; 2] = [0, 2];
 const OURS: [usize; 2] = [1, 3];
-/// Acknowledgements that show that ordering goes on.
+/// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 100;
-/// For a member that sees that the others are ahead.
+/// Time for a member to detect that it is lagging.
 const NOTICES_WITHIN: Duration = Duration::from_secs(5);
 
 /// Starts a BFT channel of four members, of which `fabric` run Fabric's orderer.
@@ -44,7 +44,7 @@ async fn start_as(spec: ClusterSpec, fabric: &[usize]) -> Cluster {
     cluster
 }
 
-/// Has an envelope ordered that only this node of Fabric's gets. Its SUCCESS says no more than that it has it.
+/// Orders an envelope that is sent only to this Fabric node. Its SUCCESS status only confirms receipt.
 async fn orders_through_fabric(cluster: &Cluster, node: usize, oracle: &Oracle) {
     let envelope = cluster
         .signer()
@@ -54,7 +54,7 @@ async fn orders_through_fabric(cluster: &Cluster, node: usize, oracle: &Oracle) 
     cluster
         .submit(node, envelope.clone())
         .await
-        .expect("a member that is well takes it");
+        .expect("a healthy member should accept the envelope");
     oracle.acknowledged(&envelope);
     let has_it = |block: &SealedBlock| {
         let data = block.decode().ok().and_then(|block| block.data);
@@ -69,7 +69,7 @@ async fn orders_through_fabric(cluster: &Cluster, node: usize, oracle: &Oracle) 
         .await;
 }
 
-/// Every node has envelopes ordered, and all have one chain.
+/// Asserts that every node orders envelopes and that all nodes have the same chain.
 async fn assert_converged(cluster: &Cluster, oracle: &Oracle) {
     for node in FABRIC {
         orders_through_fabric(cluster, node, oracle).await;
@@ -79,8 +79,8 @@ async fn assert_converged(cluster: &Cluster, oracle: &Oracle) {
     cluster.assert_no_panic();
 }
 
-/// Ends the load and waits for all members. Under load, one of Fabric's that is behind only fetches blocks; and if it lacks a
-/// single one at the end, it notices with the next.
+/// Stops the load and waits for all members. Under load, a lagging Fabric member only fetches blocks. If it is missing
+/// just the last block, it detects that when the next one is ordered.
 async fn pause(load: Load, cluster: &Cluster, oracle: &Oracle) {
     load.stop().await;
     let level = async || {
@@ -91,7 +91,7 @@ async fn pause(load: Load, cluster: &Cluster, oracle: &Oracle) {
     cluster.wait_for_some("all members have all blocks", level).await;
 }
 
-pub(crate) async fn two_of_each_program_lead_in_turn_as_each_is_killed_under_load() {
+pub(crate) async fn mixed_cluster_rotates_leader_as_each_is_killed() {
     let mut cluster = start(&FABRIC).await;
     let (oracle, mut killed) = (oracle(), BTreeSet::new());
     while killed.len() < ALL.len() {
@@ -109,7 +109,7 @@ pub(crate) async fn two_of_each_program_lead_in_turn_as_each_is_killed_under_loa
     assert_converged(&cluster, &oracle).await;
 }
 
-pub(crate) async fn a_member_of_each_program_is_removed_and_added_through_the_other_under_load() {
+pub(crate) async fn mixed_cluster_removes_and_readds_members_under_load() {
     let mut cluster = start(&FABRIC).await;
     let oracle = oracle();
     for (node, through) in [(FABRIC[1], OURS[0]), (OURS[1], FABRIC[0])] {
@@ -117,7 +117,7 @@ pub(crate) async fn a_member_of_each_program_is_removed_and_added_through_the_ot
         cluster.remove_consenter(through, node);
         load.goes_on(GOES_ON).await;
         if FABRIC.contains(&node) {
-            // It notices at its next start.
+            // The node detects the change at its next start.
             cluster.members[node].node.kill();
             cluster.members[node].node.start();
         }
@@ -130,14 +130,14 @@ pub(crate) async fn a_member_of_each_program_is_removed_and_added_through_the_ot
     assert_converged(&cluster, &oracle).await;
 }
 
-pub(crate) async fn a_channel_of_both_programs_goes_from_raft_to_bft() {
+pub(crate) async fn mixed_cluster_migrates_from_raft_to_bft() {
     let mut cluster = start_as(raft_cluster(), &FABRIC).await;
     let oracle = oracle();
     cluster.orders(&OURS, &oracle).await;
     change_type(&cluster, OURS[0]).await;
     cluster.equal_heights(&ALL, cluster.channel()).await;
     for node in FABRIC {
-        // It goes on with Raft until its next start.
+        // The node keeps using Raft until its next start.
         cluster.members[node].node.kill();
         cluster.members[node].node.start();
     }
@@ -147,7 +147,7 @@ pub(crate) async fn a_channel_of_both_programs_goes_from_raft_to_bft() {
     assert_converged(&cluster, &oracle).await;
 }
 
-pub(crate) async fn a_stopped_channel_of_fabrics_goes_on_with_our_nodes() {
+pub(crate) async fn stopped_fabric_channel_resumes_on_ordain_nodes() {
     let mut cluster = start(&ALL).await;
     let oracle = oracle();
     for node in ALL {

@@ -1,4 +1,4 @@
-//! Channels removed and made again, crashes in the middle of joins and removals.
+//! Channels that are removed and recreated, and crashes during joins and removals.
 
 use std::fs;
 use std::path::PathBuf;
@@ -11,10 +11,10 @@ use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-/// When a process is killed after a request was sent to it.
+/// Delays between sending a request and killing the process.
 const KILLED_AFTER_MS: [u64; 8] = [0, 1, 2, 4, 7, 12, 25, 60];
 
-/// So long a channel waits for what would be wrong to do without. Several election timeouts.
+/// Time for which a channel is observed to confirm that it keeps waiting. Spans several election timeouts.
 const WAITS: Duration = Duration::from_secs(4);
 
 /// The node that crashes; the others are a majority.
@@ -24,7 +24,7 @@ fn id(channel: &str) -> ChannelId {
     ChannelId::parse(channel).expect("a channel name")
 }
 
-/// Three nodes, and a channel that goes on whatever happens to others.
+/// Starts three nodes with a channel that must stay available regardless of other channels.
 async fn three() -> (Cluster, std::sync::Arc<Oracle>) {
     let cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let oracle = oracle();
@@ -32,7 +32,7 @@ async fn three() -> (Cluster, std::sync::Arc<Oracle>) {
     (cluster, oracle)
 }
 
-/// Another channel of all three, which the first two have joined.
+/// Creates another channel of all three nodes and joins the first two to it.
 async fn joined_by_two(cluster: &Cluster, channel: &str) -> Block {
     let block = cluster.first_block(channel, 3);
     for node in [0, 1] {
@@ -41,7 +41,7 @@ async fn joined_by_two(cluster: &Cluster, channel: &str) -> Block {
     block
 }
 
-/// All three order the channel, and agree on it. Whatever was sent there before is in `oracle`.
+/// Asserts that all three nodes order the channel and agree on it. `oracle` records all earlier submissions.
 async fn orders_everywhere(cluster: &Cluster, channel: &str, genesis: &Block, oracle: &Oracle) {
     let signer = cluster.signer_of(&id(channel));
     for node in cluster.all() {
@@ -50,7 +50,7 @@ async fn orders_everywhere(cluster: &Cluster, channel: &str, genesis: &Block, or
     cluster.agree_on(&cluster.all(), genesis, &signer, oracle).await;
 }
 
-/// The first channel has not noticed anything.
+/// Asserts that the first channel is unaffected.
 async fn first_goes_on(cluster: &Cluster, oracle: &Oracle) {
     cluster.assert_converged(&cluster.all(), oracle).await;
 }
@@ -67,7 +67,7 @@ async fn remove(cluster: &Cluster, node: usize, channel: &str) {
     until_gone(cluster, node, channel).await;
 }
 
-/// Waits until a node has nothing of a channel.
+/// Waits until a node has no trace of a channel.
 async fn until_gone(cluster: &Cluster, node: usize, channel: &str) {
     let gone = async || (!is_listed(cluster, node, channel).await).then_some(());
     cluster.wait_for_some("the channel is gone", gone).await;
@@ -82,7 +82,7 @@ async fn until_gone(cluster: &Cluster, node: usize, channel: &str) {
     }
 }
 
-pub(crate) async fn a_removed_channel_is_made_again_in_the_same_processes() {
+pub(crate) async fn removed_channel_is_recreated_without_restart() {
     let (cluster, oracle) = three().await;
     for _ in 0..3 {
         let genesis = cluster.first_block("again", 3);
@@ -97,9 +97,9 @@ pub(crate) async fn a_removed_channel_is_made_again_in_the_same_processes() {
     first_goes_on(&cluster, &oracle).await;
 }
 
-/// A node that comes back to a channel takes part as if it had been down: once with the genesis block, once with a
-/// later one, and whether it led or not.
-pub(crate) async fn a_channel_removed_from_one_node_is_joined_again_there() {
+/// A node that rejoins a channel participates as if it had been down. Covers the genesis block and a later block, and
+/// both leader and follower.
+pub(crate) async fn channel_removed_from_one_node_can_be_rejoined() {
     let (mut cluster, oracle) = three().await;
     let leader = cluster.leader().await;
     for (node, is_genesis) in [
@@ -124,7 +124,7 @@ pub(crate) async fn a_channel_removed_from_one_node_is_joined_again_there() {
         }
         cluster.until_consenter(node).await;
         cluster.orders(&cluster.all(), &oracle).await;
-        // It counts: with one of the others it is a majority.
+        // Verify that the node votes: with another member down, the majority depends on it.
         cluster.members[others[0]].node.kill();
         cluster.orders(&[others[1], node], &oracle).await;
         cluster.members[others[0]].node.start();
@@ -133,14 +133,14 @@ pub(crate) async fn a_channel_removed_from_one_node_is_joined_again_there() {
     first_goes_on(&cluster, &oracle).await;
 }
 
-/// `docs/spec/dropin.md` §5: folders that tools know are deleted by hand while the process runs. It is no sign to
-/// forget anything: the folders are made again.
-pub(crate) async fn folders_deleted_by_hand_after_a_removal_are_made_again() {
+/// `docs/spec/dropin.md` §5: well-known folders are deleted manually while the process runs. The node must recreate
+/// them and lose no state.
+pub(crate) async fn manually_deleted_folders_are_recreated_after_removal() {
     let (cluster, oracle) = three().await;
     remove(&cluster, NODE, "fixture").await;
     let member = &cluster.members[NODE];
     for folder in [member.snap_folder(), member.wal_folder()] {
-        let _ = fs::remove_dir_all(folder.join("fixture")); // as scripts do, whether it is there or not
+        let _ = fs::remove_dir_all(folder.join("fixture")); // as scripts do, whether or not it exists
     }
     cluster.orders(&[0, 1], &oracle).await;
     cluster.join(&[NODE]).await;
@@ -149,8 +149,9 @@ pub(crate) async fn folders_deleted_by_hand_after_a_removal_are_made_again() {
     first_goes_on(&cluster, &oracle).await;
 }
 
-/// Two of three removed a channel of which the third, which is down, has the only copy: nobody begins it anew.
-pub(crate) async fn a_channel_that_one_node_still_has_is_not_begun_anew_by_the_others() {
+/// Two of three nodes remove a channel while the third, which has the only copy, is down. The two must not restart the
+/// chain from scratch.
+pub(crate) async fn channel_held_by_one_node_is_not_restarted_by_others() {
     let (mut cluster, oracle) = three().await;
     cluster.agree(&cluster.all(), &oracle).await;
     let height = cluster.equal_heights(&cluster.all(), cluster.channel()).await;
@@ -182,8 +183,8 @@ fn join_file(cluster: &Cluster, name: &str) -> PathBuf {
     folder.join(name)
 }
 
-/// What a crash leaves behind, step by step. Each is made by hand while the node is down, on a channel of its own.
-pub(crate) async fn a_crash_at_each_step_of_a_join_is_made_good() {
+/// Simulates the state after a crash at each step. Each state is created while the node is down, on a separate channel.
+pub(crate) async fn crash_at_each_join_step_is_recovered() {
     let (mut cluster, oracle) = three().await;
     for step in ["unfinished", "file", "folder", "ledger", "blocks"] {
         let there = Oracle::default();
@@ -226,7 +227,7 @@ pub(crate) async fn a_crash_at_each_step_of_a_join_is_made_good() {
     first_goes_on(&cluster, &oracle).await;
 }
 
-pub(crate) async fn a_crash_at_any_moment_of_a_join_is_made_good() {
+pub(crate) async fn crash_at_any_moment_of_join_is_recovered() {
     let (mut cluster, oracle) = three().await;
     for after_ms in KILLED_AFTER_MS {
         let channel = format!("after{after_ms}");
@@ -249,8 +250,8 @@ pub(crate) async fn a_crash_at_any_moment_of_a_join_is_made_good() {
     first_goes_on(&cluster, &oracle).await;
 }
 
-/// A marker is what a removal begins with. From then on a start finishes it, whatever is left.
-pub(crate) async fn a_crash_at_each_step_of_a_removal_is_made_good() {
+/// A removal begins by writing a marker. After that, the next start completes the removal from any state.
+pub(crate) async fn crash_at_each_removal_step_is_recovered() {
     let (mut cluster, oracle) = three().await;
     for step in ["marked", "unlinked", "logless"] {
         let there = Oracle::default();
@@ -272,7 +273,7 @@ pub(crate) async fn a_crash_at_each_step_of_a_removal_is_made_good() {
         }
         cluster.members[NODE].node.start();
         until_gone(&cluster, NODE, step).await;
-        // The name is free, and nothing of the old channel comes back.
+        // The name can be reused, and no data of the old channel reappears.
         for node in [0, 1] {
             cluster
                 .admin(node)
@@ -288,7 +289,7 @@ pub(crate) async fn a_crash_at_each_step_of_a_removal_is_made_good() {
     first_goes_on(&cluster, &oracle).await;
 }
 
-pub(crate) async fn a_crash_at_any_moment_of_a_removal_is_made_good() {
+pub(crate) async fn crash_at_any_moment_of_removal_is_recovered() {
     let (mut cluster, oracle) = three().await;
     for after_ms in KILLED_AFTER_MS {
         let channel = format!("after{after_ms}");
@@ -304,7 +305,7 @@ pub(crate) async fn a_crash_at_any_moment_of_a_removal_is_made_good() {
         cluster.members[NODE].node.start();
         if is_listed(&cluster, NODE, &channel).await {
             assert!(!answered, "the node said that it removed {channel}");
-            // It is whole: it orders as before.
+            // The channel is intact and orders as before.
             orders_everywhere(&cluster, &channel, &genesis, &there).await;
             cluster
                 .admin(NODE)

@@ -1,4 +1,4 @@
-//! Nodes on copies of their data folders.
+//! Nodes that run on copies of their data folders.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -10,15 +10,15 @@ use tests::oracle::Oracle;
 
 use super::wiped::{assert_counts, assert_does_not_vote, mend};
 
-/// What a node says of a copied folder.
+/// Message that a node reports for a copied folder.
 const COPIED: &str = "the raft log is a copy";
 
-/// The node whose folder is copied, the one that is away meanwhile, and the one that then fails.
+/// The node whose folder is copied, the node that is down in the meantime, and the node that fails afterwards.
 const COPIED_NODE: usize = 2;
 const AWAY: usize = 1;
 const FAILING: usize = 0;
 
-/// Copies what a stopped node has written, with all that `cp` can keep.
+/// Copies a stopped node's data, preserving all attributes that `cp` can preserve.
 fn back_up(cluster: &Cluster, node: usize) -> PathBuf {
     let backup = cluster.folder().join(format!("backup-{node}"));
     copy(&cluster.members[node].folder().join("."), &backup);
@@ -30,7 +30,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
     assert!(copied.expect("cp starts").success());
 }
 
-/// Since a copy of node 2 was made, it and node 0 have agreed on more; then both fail, and node 2 gets its copy back.
+/// Node 2 is backed up and then commits more blocks with node 0. Both fail, and node 2 is restored from the backup.
 async fn with_an_old_copy(oracle: &Oracle, in_place: bool) -> Cluster {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     cluster.orders(&cluster.all(), oracle).await;
@@ -50,7 +50,7 @@ async fn with_an_old_copy(oracle: &Oracle, in_place: bool) -> Cluster {
     cluster
 }
 
-async fn an_old_copy_does_not_vote(in_place: bool) {
+async fn assert_stale_copy_does_not_vote(in_place: bool) {
     let oracle = oracle();
     let mut cluster = with_an_old_copy(&oracle, in_place).await;
     cluster.launch(&[COPIED_NODE, AWAY]);
@@ -61,15 +61,15 @@ async fn an_old_copy_does_not_vote(in_place: bool) {
     assert_counts(&mut cluster, &oracle).await;
 }
 
-pub(crate) async fn an_old_copy_of_a_folder_does_not_vote_and_the_command_mends_it() {
-    an_old_copy_does_not_vote(false).await;
+pub(crate) async fn stale_copy_does_not_vote_until_repaired() {
+    assert_stale_copy_does_not_vote(false).await;
 }
 
-pub(crate) async fn an_old_copy_put_over_the_folder_in_place_does_not_vote() {
-    an_old_copy_does_not_vote(true).await;
+pub(crate) async fn stale_copy_restored_in_place_does_not_vote() {
+    assert_stale_copy_does_not_vote(true).await;
 }
 
-/// Takes the copies that these stopped nodes run on for the originals.
+/// Runs `orderer ledger accept-copy` on these stopped nodes.
 fn accept_copy(cluster: &Cluster, nodes: &[usize]) {
     for node in nodes {
         let mut command = Command::new(binaries::orderer());
@@ -82,7 +82,7 @@ fn accept_copy(cluster: &Cluster, nodes: &[usize]) {
     }
 }
 
-pub(crate) async fn members_that_were_all_moved_order_again_once_their_copies_are_accepted() {
+pub(crate) async fn relocated_members_resume_ordering_after_accept_copy() {
     let oracle = oracle();
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let all = cluster.all();
@@ -120,8 +120,8 @@ pub(crate) async fn bft_channel_with_two_lost_logs_orders_after_accept_copy() {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// An operator has vouched for an old copy. Both sides find the two histories and stop, with the first block that differs.
-pub(crate) async fn a_fork_that_came_about_all_the_same_stops_the_channel_where_it_is_proved() {
+/// An operator accepts a stale copy. Both sides detect the fork and halt, reporting the first differing block.
+pub(crate) async fn proven_fork_halts_the_channel() {
     let oracle = oracle();
     let mut cluster = with_an_old_copy(&oracle, false).await;
     accept_copy(&cluster, &[COPIED_NODE]);

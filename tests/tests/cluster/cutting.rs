@@ -5,7 +5,7 @@ use std::time::Duration;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
-pub(crate) async fn lone_envelopes_do_not_wait_for_the_batch_timeout_where_nodes_cut_when_idle() {
+pub(crate) async fn cut_when_idle_skips_the_batch_timeout() {
     let mut spec = ClusterSpec::of(3);
     spec.batch.timeout = Duration::from_hours(1);
     let setting = "ORDERER_GENERAL_BROADCAST_CUTWHENIDLE";

@@ -1,4 +1,4 @@
-//! Blocks that are damaged on the disk of one member, and fetched from the others.
+//! Blocks that are corrupt on one member's disk and are fetched from the others.
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;
@@ -10,10 +10,11 @@ use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-/// The one whose disk fails.
+/// The node whose disk fails.
 const DAMAGED: usize = 2;
 
-/// Three members with some blocks, the last one stopped. It reads this many bytes a second to find damage.
+/// Starts three members, orders some blocks and stops the last member. `check_rate` is its corruption scan rate in
+/// bytes per second.
 async fn with_one_stopped(oracle: &Oracle, check_rate: &str) -> Cluster {
     with_one_stopped_of(ClusterSpec::of(3), oracle, check_rate).await
 }
@@ -35,7 +36,7 @@ fn chain_folder(cluster: &Cluster) -> PathBuf {
     chains.join(cluster.channel().as_str())
 }
 
-/// Overwrites some bytes of the only file, `share` of a hundred from its beginning.
+/// Overwrites some bytes of the only block file, at `share` percent of its length.
 fn damage(cluster: &Cluster, share: u64) {
     let file = chain_folder(cluster).join("blocks-00000000000000000000.v1");
     let file = fs::OpenOptions::new().write(true).open(file).expect("the blocks");
@@ -51,7 +52,7 @@ fn is_sound(cluster: &Cluster) -> bool {
     found.all(|found| matches!(found, Ok(InspectedRecord::Block { .. })))
 }
 
-/// The whole chain is served by all, nothing is reported any more, and the disk is in order.
+/// Asserts that all nodes serve the whole chain, no problem is reported, and the disk is intact.
 async fn assert_repaired(mut cluster: Cluster, oracle: &Oracle) {
     cluster.orders(&cluster.all(), oracle).await;
     cluster.assert_converged(&cluster.all(), oracle).await;
@@ -62,7 +63,7 @@ async fn assert_repaired(mut cluster: Cluster, oracle: &Oracle) {
     assert!(is_sound(&cluster));
 }
 
-pub(crate) async fn a_reader_gets_the_whole_chain_of_a_member_with_a_damaged_block() {
+pub(crate) async fn member_with_corrupt_block_serves_the_whole_chain() {
     let oracle = oracle();
     let mut cluster = with_one_stopped(&oracle, "0").await;
     damage(&cluster, 50);
@@ -70,7 +71,7 @@ pub(crate) async fn a_reader_gets_the_whole_chain_of_a_member_with_a_damaged_blo
     assert_repaired(cluster, &oracle).await;
 }
 
-pub(crate) async fn a_damaged_block_that_nobody_reads_is_found_and_replaced() {
+pub(crate) async fn unread_corrupt_block_is_detected_and_replaced() {
     let oracle = oracle();
     let mut cluster = with_one_stopped(&oracle, "10 MB").await;
     damage(&cluster, 50);
@@ -83,7 +84,7 @@ pub(crate) async fn a_damaged_block_that_nobody_reads_is_found_and_replaced() {
 }
 
 /// A BFT member reads its newest blocks when it starts.
-pub(crate) async fn a_bft_member_takes_part_although_a_recent_block_is_damaged() {
+pub(crate) async fn bft_member_votes_despite_corrupt_recent_block() {
     let oracle = oracle();
     let mut cluster = with_one_stopped_of(ClusterSpec::bft(4), &oracle, "0").await;
     damage(&cluster, 85);
@@ -91,8 +92,8 @@ pub(crate) async fn a_bft_member_takes_part_although_a_recent_block_is_damaged()
     assert_repaired(cluster, &oracle).await;
 }
 
-/// Without the index all blocks are read at the start.
-pub(crate) async fn a_member_takes_part_although_its_start_finds_damage() {
+/// Without the index, all blocks are read at startup.
+pub(crate) async fn member_votes_despite_corruption_found_at_startup() {
     let oracle = oracle();
     let mut cluster = with_one_stopped(&oracle, "0").await;
     damage(&cluster, 30);
@@ -105,7 +106,7 @@ pub(crate) async fn a_member_takes_part_although_its_start_finds_damage() {
     assert_repaired(cluster, &oracle).await;
 }
 
-pub(crate) async fn newest_blocks_that_are_lost_are_fetched_again() {
+pub(crate) async fn lost_newest_blocks_are_fetched_again() {
     let oracle = oracle();
     let mut cluster = with_one_stopped(&oracle, "0").await;
     damage(&cluster, 99);
@@ -113,21 +114,21 @@ pub(crate) async fn newest_blocks_that_are_lost_are_fetched_again() {
     assert_repaired(cluster, &oracle).await;
 }
 
-pub(crate) async fn a_member_whose_blocks_are_all_gone_says_so_and_can_join_again() {
+pub(crate) async fn member_without_blocks_reports_it_and_can_rejoin() {
     let oracle = oracle();
     let cluster = with_one_stopped(&oracle, "0").await;
     fs::remove_dir_all(chain_folder(&cluster)).expect("removed");
-    says_so_and_joins_again(cluster, &oracle).await;
+    reports_loss_and_rejoins(cluster, &oracle).await;
 }
 
-pub(crate) async fn a_channel_that_only_the_raft_log_knows_is_reported_and_can_be_joined_again() {
+pub(crate) async fn channel_only_in_raft_log_is_reported_and_rejoinable() {
     let oracle = oracle();
     let cluster = with_one_stopped(&oracle, "0").await;
     fs::remove_dir_all(cluster.members[DAMAGED].data_folder()).expect("removed");
-    says_so_and_joins_again(cluster, &oracle).await;
+    reports_loss_and_rejoins(cluster, &oracle).await;
 }
 
-async fn says_so_and_joins_again(mut cluster: Cluster, oracle: &Oracle) {
+async fn reports_loss_and_rejoins(mut cluster: Cluster, oracle: &Oracle) {
     cluster.launch(&[DAMAGED]);
     let is_told = |reason: &String| reason.contains("are gone from this node's disk");
     cluster

@@ -1,4 +1,4 @@
-//! Nodes with a damaged raft log, which two channels share.
+//! Nodes with a corrupt Raft log that two channels share.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,13 +11,13 @@ use tests::oracle::Oracle;
 
 use super::wiped::{assert_counts, mend};
 
-/// What a node says of a log that it cannot read.
+/// Message that a node reports for an unreadable log.
 const LOST: &str = "the raft log cannot be read";
-/// What the only member of a channel says then.
+/// Message that the only member of a channel reports in that case.
 const LOST_TO_NOBODY: &str = "A new raft log begins behind block";
 const DAMAGED: usize = 2;
 
-/// Three members of two channels. On the last one `damage` was done to the folder of the log while it was stopped.
+/// Three members of two channels. The last member's log folder was corrupted while it was stopped.
 struct World {
     cluster: Cluster,
     oracle: std::sync::Arc<Oracle>,
@@ -61,7 +61,7 @@ impl World {
         }
     }
 
-    /// The node only follows the first channel, and says why.
+    /// Waits until the node is a follower of the first channel and reports the reason.
     async fn until_lost(&self) {
         let is_lost = |info: &client::participation::ChannelInfo| {
             let reason = info.reason.as_ref();
@@ -70,7 +70,7 @@ impl World {
         self.cluster.until_info(DAMAGED, LOST, is_lost).await;
     }
 
-    /// The documented commands mend the first channel, and the second one has lost nothing.
+    /// Repairs the first channel with the documented commands, and checks that the second channel lost nothing.
     async fn mend_and_compare(mut self) {
         mend(&self.cluster, &self.oracle, DAMAGED).await;
         assert_counts(&mut self.cluster, &self.oracle).await;
@@ -80,7 +80,7 @@ impl World {
     }
 }
 
-/// The files that entries come into, the oldest first.
+/// Returns the log files, oldest first.
 fn log_files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).expect("the log");
     let paths = entries.map(|entry| entry.expect("an entry").path());
@@ -106,7 +106,7 @@ fn damage_an_entry(folder: &Path) {
     fs::write(file, bytes).expect("it is written");
 }
 
-/// Damages the beginning of a file that is not the newest, without which none can be opened.
+/// Corrupts the start of an older log file, which prevents the whole log from opening.
 fn damage_all(folder: &Path) {
     let file = log_files(folder).pop().expect("a file");
     let name = file.file_stem().expect("a number").to_string_lossy().into_owned();
@@ -117,7 +117,7 @@ fn damage_all(folder: &Path) {
     fs::write(file, bytes).expect("it is written");
 }
 
-pub(crate) async fn a_damaged_raft_log_is_lost_for_its_channel_alone_and_the_command_mends_it() {
+pub(crate) async fn corrupt_log_entry_affects_one_channel_until_repaired() {
     let mut world = World::with(damage_an_entry).await;
     // The second channel needs the node's vote now.
     world.cluster.members[0].node.kill();
@@ -126,7 +126,7 @@ pub(crate) async fn a_damaged_raft_log_is_lost_for_its_channel_alone_and_the_com
     world.mend_and_compare().await;
 }
 
-pub(crate) async fn a_channel_with_a_damaged_raft_log_is_removed_and_joined_again() {
+pub(crate) async fn channel_with_corrupt_log_is_removed_and_rejoined() {
     let world = World::with(damage_an_entry).await;
     let cluster = &world.cluster;
     let removed = cluster.admin(DAMAGED).remove(cluster.channel()).await;
@@ -136,7 +136,7 @@ pub(crate) async fn a_channel_with_a_damaged_raft_log_is_removed_and_joined_agai
     world.mend_and_compare().await;
 }
 
-pub(crate) async fn a_raft_log_that_does_not_open_is_kept_aside_and_lost_for_all_channels() {
+pub(crate) async fn unopenable_log_is_moved_aside_for_all_channels() {
     let world = World::with(damage_all).await;
     let cluster = &world.cluster;
     let aside = cluster.members[DAMAGED]
@@ -145,7 +145,7 @@ pub(crate) async fn a_raft_log_that_does_not_open_is_kept_aside_and_lost_for_all
     assert!(!log_files(&aside).is_empty());
     let named = aside.display().to_string();
     cluster.members[DAMAGED].node.wait_for(&named, TIMEOUT);
-    // Each channel records its loss by itself.
+    // Each channel records its loss independently.
     let told = async || {
         let second = cluster.info_of(DAMAGED, &world.second).await?;
         second.reason.filter(|reason| reason.contains(LOST))
@@ -156,7 +156,7 @@ pub(crate) async fn a_raft_log_that_does_not_open_is_kept_aside_and_lost_for_all
     world.mend_and_compare().await;
 }
 
-pub(crate) async fn the_only_member_with_a_damaged_raft_log_begins_a_new_one() {
+pub(crate) async fn sole_member_with_corrupt_log_starts_a_new_log() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let oracle = oracle();
     for _ in 0..9 {

@@ -1,4 +1,4 @@
-//! Nodes that are told to end (SIGTERM): in order, in time, whatever the other members do, and without being missed.
+//! Shutdown on SIGTERM: graceful, bounded regardless of the other members, and with little disruption to clients.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,13 +9,13 @@ use tests::fixture::cluster::check::{SubmitError, TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-/// The bound of an ending (`docs/performance.md`), and something for a process that does not get a core at once.
+/// The shutdown bound (`docs/performance.md`), plus slack for CPU scheduling delays.
 const END_TIME_MAX: Duration = Duration::from_secs(12);
 
-/// How long clients are watched after the leader has gone.
+/// How long clients are observed after the leader stops.
 const WATCHED: Duration = Duration::from_secs(4);
 
-/// A cluster that orders, and which of its members leads.
+/// Starts a working cluster and returns it with its leader.
 async fn three_that_order() -> (Cluster, Arc<Oracle>, usize) {
     let cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let oracle = oracle();
@@ -24,13 +24,13 @@ async fn three_that_order() -> (Cluster, Arc<Oracle>, usize) {
     (cluster, oracle, leader)
 }
 
-/// Submits through `node` at level `accepted`, so that something is on its way. Tells how many were taken.
+/// Submits through `node` at level `accepted`, so that envelopes are in flight. Returns the number accepted.
 async fn put_on_the_way(cluster: &Cluster, node: usize, oracle: &Oracle) -> usize {
     let mut taken = 0;
     for _ in 0..20 {
         let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
         oracle.sent(&envelope);
-        // Whether it is taken does not matter here.
+        // A rejection is fine here.
         if cluster
             .submit_at(node, Acknowledge::Accepted, envelope.clone())
             .await
@@ -43,7 +43,7 @@ async fn put_on_the_way(cluster: &Cluster, node: usize, oracle: &Oracle) -> usiz
     taken
 }
 
-/// Tells `node` to end and shows that it does so with exit status 0, and how.
+/// Sends SIGTERM to `node`, and checks its shutdown log and that it exits with status 0.
 fn ends_in_time(cluster: &mut Cluster, node: usize) {
     let began = Instant::now();
     cluster.members[node].node.terminate();
@@ -55,7 +55,7 @@ fn ends_in_time(cluster: &mut Cluster, node: usize) {
     assert!(!end.contains("cut off"), "{end}");
 }
 
-pub(crate) async fn a_leader_ends_in_time_although_a_follower_is_down() {
+pub(crate) async fn leader_shuts_down_in_time_with_follower_down() {
     let (mut cluster, oracle, leader) = three_that_order().await;
     let [down, left] = [(leader + 1) % 3, (leader + 2) % 3];
     cluster.members[down].node.kill();
@@ -73,13 +73,13 @@ pub(crate) async fn a_leader_ends_in_time_although_a_follower_is_down() {
     cluster.assert_converged(&cluster.all(), &oracle).await;
 }
 
-pub(crate) async fn a_node_without_a_majority_ends_in_time_and_keeps_what_it_accepted() {
+pub(crate) async fn shutdown_without_quorum_is_bounded_and_keeps_accepted_envelopes() {
     let (mut cluster, oracle, leader) = three_that_order().await;
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     for node in others {
         cluster.members[node].node.kill();
     }
-    // It still thinks that it leads, and cannot have any of this ordered.
+    // The node still considers itself the leader, but cannot order these envelopes.
     let taken = put_on_the_way(&cluster, leader, &oracle).await;
     assert!(taken > 0);
     ends_in_time(&mut cluster, leader);
@@ -96,8 +96,8 @@ pub(crate) async fn a_node_without_a_majority_ends_in_time_and_keeps_what_it_acc
     cluster.assert_converged(&cluster.all(), &oracle).await;
 }
 
-/// The other members are stopped where they are, so the first signal is not done with at once.
-pub(crate) async fn a_second_signal_ends_a_node_at_once() {
+/// The other members are paused, so the graceful shutdown after the first signal does not finish immediately.
+pub(crate) async fn second_signal_stops_the_node_immediately() {
     let (mut cluster, oracle, leader) = three_that_order().await;
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     for node in others {
@@ -119,12 +119,12 @@ pub(crate) async fn a_second_signal_ends_a_node_at_once() {
         cluster.members[node].node.resume();
     }
     cluster.members[leader].node.start();
-    // What it had accepted may be lost, as with a crash, so there is no agreement with what clients were told.
+    // Accepted envelopes may be lost, as in a crash, so the chain is not compared with the acknowledgements.
     cluster.orders(&cluster.all(), &oracle).await;
     cluster.assert_no_panic();
 }
 
-/// The longest time between two envelopes that were ordered through `node`, from now on.
+/// Measures the longest interval between two envelopes ordered through `node`.
 async fn longest_gap(cluster: &Cluster, node: usize, oracle: &Oracle) -> Duration {
     let (began, mut last, mut longest) = (Instant::now(), Instant::now(), Duration::ZERO);
     while began.elapsed() < WATCHED || longest < last.elapsed() {
@@ -145,10 +145,10 @@ async fn longest_gap(cluster: &Cluster, node: usize, oracle: &Oracle) -> Duratio
     longest
 }
 
-/// Prints both times: `docs/performance.md` has them.
-pub(crate) async fn clients_of_the_others_wait_less_for_a_leader_that_ends_than_for_one_that_is_killed() {
+/// Prints both durations, which `docs/performance.md` quotes.
+pub(crate) async fn graceful_leader_shutdown_disrupts_less_than_killed_leader() {
     let mut spec = ClusterSpec::of(3);
-    // Elections by timeout take long enough to be told from the rest.
+    // Make timeout-driven elections slow enough to distinguish them from a leadership transfer.
     "200ms".clone_into(&mut spec.options.tick_interval);
     let mut cluster = Cluster::start(&spec).await;
     let (all, oracle) = (cluster.all(), oracle());
@@ -169,7 +169,7 @@ pub(crate) async fn clients_of_the_others_wait_less_for_a_leader_that_ends_than_
         cluster.members[leader].node.start();
     }
     println!(
-        "longest time without an ordered envelope: {:?} when the leader was asked to end, {:?} when it was killed",
+        "longest time without an ordered envelope: {:?} after a graceful leader shutdown, {:?} after a kill",
         gaps[0], gaps[1]
     );
     assert!(gaps[0] < spec.election_timeout(), "{gaps:?}");

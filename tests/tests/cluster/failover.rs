@@ -1,4 +1,4 @@
-//! `ordain` with a connection file of three nodes, of which the first is down, or the one in use dies.
+//! `ordain` with a connection file of three nodes, when the first node is down or the node in use crashes.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -23,11 +23,11 @@ fn command(connection: &Path, arguments: &str) -> Command {
     command
 }
 
-/// Runs `ordain` to its end with one line on standard input.
+/// Runs `ordain` to completion with one line on standard input.
 fn ordain(connection: &Path, arguments: &str) -> Output {
     let mut child = command(connection, arguments).spawn().expect("ordain runs");
     let mut stdin = child.stdin.take().expect("stdin is piped");
-    // Who reads no input may have ended already.
+    // A command that reads no input may have exited already.
     let _ = stdin.write_all(b"a line\n");
     drop(stdin);
     child.wait_with_output().expect("ordain ends")
@@ -37,7 +37,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Runs `ordain` to a good end; what it said on standard error.
+/// Runs `ordain`, asserts success and returns its standard error.
 fn succeed(connection: &Path, arguments: &str) -> String {
     let output = ordain(connection, arguments);
     let errors = text(&output.stderr);
@@ -46,7 +46,7 @@ fn succeed(connection: &Path, arguments: &str) -> String {
     errors
 }
 
-/// Runs `ordain` to a bad end; what it said on standard error.
+/// Runs `ordain`, asserts failure and returns its standard error.
 fn fail(connection: &Path, arguments: &str) -> String {
     let output = ordain(connection, arguments);
     let errors = text(&output.stderr);
@@ -54,7 +54,7 @@ fn fail(connection: &Path, arguments: &str) -> String {
     errors
 }
 
-/// `ordain deliver --follow`, until it is dropped.
+/// A running `ordain deliver --follow`, stopped on drop.
 struct Follower {
     child: Child,
     lines: std::io::Lines<BufReader<ChildStdout>>,
@@ -72,7 +72,7 @@ impl Follower {
         }
     }
 
-    /// Reads on to the block that has one more transaction; the blocks must come in their order.
+    /// Reads up to the block that contains `tx_id`, asserting that blocks arrive in order.
     fn expect(&mut self, tx_id: &str, next: &mut u64) {
         loop {
             let line = self.lines.next().expect("a block").expect("a line");
@@ -91,7 +91,7 @@ impl Follower {
     }
 }
 
-pub(crate) async fn every_command_goes_on_at_the_next_node_and_says_so() {
+pub(crate) async fn every_command_fails_over_and_reports_it() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let connection = cluster.connection_file_of("all", &[0, 1, 2]);
     let quiet = succeed(&connection, COMMITTED);
@@ -169,7 +169,7 @@ pub(crate) async fn every_command_goes_on_at_the_next_node_and_says_so() {
     }
 }
 
-pub(crate) async fn a_submission_to_a_node_that_does_not_answer_ends_when_it_should() {
+pub(crate) async fn submission_to_unresponsive_node_times_out() {
     let cluster = Cluster::new(&ClusterSpec::of(1));
     let connection = cluster.connection_file(0);
     let mute = TcpListener::bind("127.0.0.1:0").expect("a port");

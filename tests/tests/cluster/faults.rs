@@ -1,4 +1,4 @@
-//! Leaders and followers killed and stopped, all killed, an envelope on its way while the leader dies.
+//! Killed and paused leaders and followers, whole-cluster crashes, and envelopes in flight during a leader crash.
 
 use std::time::{Duration, Instant};
 
@@ -9,18 +9,18 @@ use tests::fixture::cluster::check::{SubmitError, TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
-/// Acknowledgements that show that ordering goes on.
+/// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 100;
 
-pub(crate) async fn a_killed_leader_is_replaced_among_three() {
+pub(crate) async fn killed_leader_is_replaced_among_three() {
     kill_leader(3).await;
 }
 
-pub(crate) async fn a_killed_leader_is_replaced_among_five() {
+pub(crate) async fn killed_leader_is_replaced_among_five() {
     kill_leader(5).await;
 }
 
-/// Twice: the second one is a leader that was elected under load.
+/// Kills the leader twice, so that the second victim is a leader that was elected under load.
 async fn kill_leader(nodes: usize) {
     let mut cluster = Cluster::start(&ClusterSpec::of(nodes)).await;
     let (all, oracle) = (cluster.all(), oracle());
@@ -38,15 +38,15 @@ async fn kill_leader(nodes: usize) {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-pub(crate) async fn a_killed_follower_is_not_missed_among_three() {
+pub(crate) async fn killed_follower_causes_no_disruption_among_three() {
     kill_follower(3).await;
 }
 
-pub(crate) async fn a_killed_follower_is_not_missed_among_five() {
+pub(crate) async fn killed_follower_causes_no_disruption_among_five() {
     kill_follower(5).await;
 }
 
-/// Nobody elects: the timeout is so long that a leader which does not get a core at once is not taken for dead.
+/// No election may occur. The timeout is long enough that CPU scheduling delays cannot trigger one.
 async fn kill_follower(nodes: usize) {
     let mut spec = ClusterSpec::of(nodes);
     "500ms".clone_into(&mut spec.options.tick_interval);
@@ -67,11 +67,11 @@ async fn kill_follower(nodes: usize) {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-pub(crate) async fn three_that_are_killed_together_come_back() {
+pub(crate) async fn three_nodes_killed_together_recover() {
     kill_all(3).await;
 }
 
-pub(crate) async fn five_that_are_killed_together_come_back() {
+pub(crate) async fn five_nodes_killed_together_recover() {
     kill_all(5).await;
 }
 
@@ -91,15 +91,15 @@ async fn kill_all(nodes: usize) {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-pub(crate) async fn a_stopped_leader_among_three_is_replaced_and_follows_when_it_goes_on() {
+pub(crate) async fn paused_leader_of_three_is_replaced_then_follows() {
     stop_leader(3).await;
 }
 
-pub(crate) async fn a_stopped_leader_among_five_is_replaced_and_follows_when_it_goes_on() {
+pub(crate) async fn paused_leader_of_five_is_replaced_then_follows() {
     stop_leader(5).await;
 }
 
-/// The stopped one believes that it leads until it hears of the other.
+/// The paused node considers itself the leader until it hears from its successor.
 async fn stop_leader(nodes: usize) {
     let cluster = Cluster::start(&ClusterSpec::of(nodes)).await;
     let (all, oracle) = (cluster.all(), oracle());
@@ -107,7 +107,7 @@ async fn stop_leader(nodes: usize) {
     load.goes_on(GOES_ON).await;
     let leader = cluster.leader().await;
     cluster.members[leader].node.pause();
-    // Acknowledgements alone may be of what was committed before.
+    // Acknowledgements alone prove nothing: they may be for envelopes committed earlier.
     cluster.leader_other_than(leader).await;
     load.goes_on(GOES_ON).await;
     cluster.members[leader].node.resume();
@@ -117,9 +117,9 @@ async fn stop_leader(nodes: usize) {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// At level `accepted` a follower has promised to see to it. The leader is stopped, so that what the follower handed it
-/// is lost with it.
-pub(crate) async fn envelopes_at_a_follower_while_the_leader_dies_are_ordered_once() {
+/// At level `accepted`, a follower guarantees that the envelope is ordered. The leader is paused first, so the
+/// envelopes forwarded to it are lost when it is killed.
+pub(crate) async fn forwarded_envelopes_are_ordered_once_after_leader_crash() {
     const ENVELOPES: usize = 50;
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
@@ -157,13 +157,13 @@ pub(crate) async fn envelopes_at_a_follower_while_the_leader_dies_are_ordered_on
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// An election that nobody asked for begins an election timeout after the last word of the leader, at the earliest.
-pub(crate) async fn a_leader_that_is_told_to_end_hands_over_before_it_goes() {
+/// A timeout-driven election starts no earlier than one election timeout after the leader's last message.
+pub(crate) async fn leader_transfers_leadership_before_shutdown() {
     hands_over_under(LoadSpec::default()).await;
 }
 
-/// There is no moment at which all it has is ordered.
-pub(crate) async fn a_leader_that_is_never_idle_hands_over_before_it_goes() {
+/// The leader always has unordered envelopes pending.
+pub(crate) async fn busy_leader_transfers_leadership_before_shutdown() {
     let busy = LoadSpec {
         pause: Duration::ZERO,
         ..LoadSpec::default()

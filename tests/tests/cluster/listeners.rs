@@ -1,7 +1,7 @@
-//! A listener for the other orderers beside the one for clients (`General.Cluster.Listen*`): what each of them serves.
+//! The services on the client listener and on the separate cluster listener (`General.Cluster.Listen*`).
 //!
-//! The reference has `AtomicBroadcast` on the general listener and the cluster's service on the other
-//! (`docs/spec/wire.md` §1). Here blocks are served on both: members fetch them where they reach each other.
+//! Fabric serves `AtomicBroadcast` on the general listener and the cluster service on the cluster listener
+//! (`docs/spec/wire.md` §1). Ordain serves blocks on both, so that members can fetch them at their cluster addresses.
 
 use bytes::Bytes;
 use client::Target;
@@ -17,7 +17,7 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 use tonic::Code;
 
-/// Three members that cannot reach the addresses for clients.
+/// Three members that cannot reach each other's client addresses.
 fn spec() -> ClusterSpec {
     ClusterSpec {
         own_listeners: true,
@@ -26,7 +26,7 @@ fn spec() -> ClusterSpec {
     }
 }
 
-/// The listener of `node` for the others, as a member calls it.
+/// Returns the cluster listener of `node`, with another member's credentials.
 fn cluster_listener(cluster: &Cluster, node: usize) -> Target {
     Target {
         address: cluster.members[node].addresses().cluster.clone(),
@@ -34,7 +34,7 @@ fn cluster_listener(cluster: &Cluster, node: usize) -> Target {
     }
 }
 
-/// Hashes of the blocks that somebody who signs as `signer` is given at `target`.
+/// Returns the hashes of the blocks that `target` delivers to `signer`.
 async fn blocks_at(target: &Target, signer: &EnvelopeSigner) -> Result<Vec<Hash>, DeliverError> {
     let connection = target.connect().await.expect("a connection");
     let seek = Seek::range(Position::Oldest, Position::Newest);
@@ -46,16 +46,16 @@ async fn blocks_at(target: &Target, signer: &EnvelopeSigner) -> Result<Vec<Hash>
     Ok(hashes)
 }
 
-pub(crate) async fn clients_are_served_on_theirs_alone_and_members_order_and_fetch_blocks_on_the_other() {
+pub(crate) async fn client_and_cluster_traffic_use_separate_listeners() {
     let mut cluster = Cluster::start(&spec()).await;
     let (all, oracle) = (cluster.all(), oracle());
-    // Each member hands what it takes in to the leader, which has it written by the others.
+    // Each member forwards its envelopes to the leader, which replicates them.
     cluster.orders(&all, &oracle).await;
-    assert_messages_are_taken_where_they_belong(&cluster, &oracle).await;
+    assert_listeners_accept_own_traffic(&cluster, &oracle).await;
     let chain = cluster.agree(&all, &oracle).await;
     assert_blocks_are_read(&cluster, &chain).await;
 
-    // One that lost everything asks the others for all of it.
+    // A wiped member fetches the whole chain from the others.
     cluster.members[2].node.kill();
     cluster.members[2].wipe();
     cluster.members[2].node.start();
@@ -67,8 +67,8 @@ pub(crate) async fn clients_are_served_on_theirs_alone_and_members_order_and_fet
     cluster.assert_converged(&[0, 1], &oracle).await;
 }
 
-/// Envelopes of clients on the one listener, messages of members on the other.
-async fn assert_messages_are_taken_where_they_belong(cluster: &Cluster, oracle: &Oracle) {
+/// Asserts that the client listener accepts only envelopes, and the cluster listener only member messages.
+async fn assert_listeners_accept_own_traffic(cluster: &Cluster, oracle: &Oracle) {
     let envelope = cluster
         .signer()
         .transaction(Bytes::from_static(b"elsewhere"))
@@ -92,7 +92,7 @@ async fn assert_messages_are_taken_where_they_belong(cluster: &Cluster, oracle: 
     assert!(refused.message().contains("Step"), "{refused}");
 }
 
-/// By readers of the channel, on the listener for orderers.
+/// Asserts that channel readers can fetch blocks from the cluster listener.
 async fn assert_blocks_are_read(cluster: &Cluster, chain: &[SealedBlock]) {
     let others = cluster_listener(cluster, 0);
     let chain: Vec<_> = chain.iter().map(|block| *block.hash()).collect();

@@ -12,33 +12,33 @@ use tests::fixture::memory;
 
 const CHANNELS: usize = 500;
 
-/// Channels that are submitted to at a time.
+/// Number of channels submitted to concurrently.
 const AT_A_TIME: usize = 32;
 
-/// `docs/spec/dropin.md` §7: ready within 15 s, also with all channels.
+/// `docs/spec/dropin.md` §7: a node is ready within 15 s, even with all channels.
 const START_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// Threads of one node. They depend on the cores, not on the channels.
+/// Thread limit per node. The thread count depends on the number of CPUs, not of channels.
 const THREADS_MAX: u64 = 64;
 
-/// Sockets of one node: its listeners, three connections to each peer and from each, and those of this test.
+/// Socket limit per node: its listeners, three connections to and from each peer, and this test's connections.
 const SOCKETS_MAX: usize = 64;
 
-/// Resident memory of one node.
+/// Resident memory limit per node.
 const RESIDENT_BYTES_MAX: u64 = 1 << 30;
 
 fn name(number: usize) -> ChannelId {
     ChannelId::parse(&format!("many{number:03}")).expect("a channel name")
 }
 
-/// Ticks as in production: at 100 ms the heartbeats of 500 channels would be what is tested.
+/// Uses the production tick interval. At 100 ms, the heartbeats of 500 channels would dominate the test.
 fn spec(members: usize) -> ClusterSpec {
     let mut spec = ClusterSpec::of(members).named("many000");
     "500ms".clone_into(&mut spec.options.tick_interval);
     spec
 }
 
-/// Nodes that have joined all channels.
+/// Starts nodes and joins them to all channels.
 async fn joined(members: usize) -> Cluster {
     let mut cluster = Cluster::new(&spec(members));
     let all = cluster.all();
@@ -55,7 +55,7 @@ async fn joined(members: usize) -> Cluster {
     cluster
 }
 
-/// Every channel orders an envelope through a node.
+/// Orders an envelope on every channel through a node.
 async fn all_order(cluster: &Cluster, node: usize) {
     let connection = cluster.connect(node).await.expect("a connection");
     let submissions = futures::stream::iter(0..CHANNELS).map(|number| {
@@ -98,7 +98,7 @@ fn assert_bounded(cluster: &Cluster) {
     }
 }
 
-pub(crate) async fn one_node_orders_500_channels_with_bounded_threads_sockets_and_memory() {
+pub(crate) async fn one_node_orders_500_channels_with_bounded_resources() {
     let mut cluster = joined(1).await;
     all_order(&cluster, 0).await;
     assert_bounded(&cluster);
@@ -122,7 +122,7 @@ pub(crate) async fn three_nodes_order_500_channels_with_bounded_threads_sockets_
     cluster.assert_no_panic();
 }
 
-/// The names decide who leads first, so each of three leads a third, more or less.
+/// The channel name determines the first leader, so each of three nodes leads about a third of the channels.
 fn assert_spread(cluster: &Cluster) {
     let mut leads = vec![0; cluster.members.len()];
     for number in 0..CHANNELS {

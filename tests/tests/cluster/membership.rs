@@ -1,4 +1,4 @@
-//! Nodes come and go, certificates are rotated, a node misses its own removal.
+//! Adding and removing nodes, certificate rotation, and a node that misses its own removal.
 
 use std::time::Duration;
 
@@ -7,16 +7,16 @@ use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
-/// Acknowledgements that show that ordering goes on.
+/// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 60;
 
-/// Some node that takes part, other than this one.
+/// Returns any member other than `node`.
 fn other_than(node: usize, members: &[usize]) -> usize {
     let other = members.iter().copied().find(|member| *member != node);
     other.expect("another member")
 }
 
-pub(crate) async fn nodes_are_added_and_removed_one_after_another_under_load() {
+pub(crate) async fn nodes_are_added_and_removed_under_load() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3).with_spares(2)).await;
     let oracle = oracle();
     let mut members = vec![0, 1, 2];
@@ -36,7 +36,7 @@ pub(crate) async fn nodes_are_added_and_removed_one_after_another_under_load() {
     }
     load.stop().await;
     cluster.orders(&members, &oracle).await;
-    // Those that left follow.
+    // Removed nodes continue as followers.
     let height = cluster.equal_heights(&members, cluster.channel()).await;
     for leaver in [0, 1] {
         cluster.until_height(leaver, height).await;
@@ -44,7 +44,7 @@ pub(crate) async fn nodes_are_added_and_removed_one_after_another_under_load() {
     cluster.assert_converged(&members, &oracle).await;
 }
 
-pub(crate) async fn certificates_of_all_nodes_are_rotated_one_by_one_under_load() {
+pub(crate) async fn all_certificates_are_rotated_sequentially_under_load() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
@@ -63,7 +63,7 @@ pub(crate) async fn certificates_of_all_nodes_are_rotated_one_by_one_under_load(
     cluster.assert_converged(&all, &oracle).await;
 }
 
-pub(crate) async fn a_leader_that_removes_itself_hands_over_and_follows() {
+pub(crate) async fn self_removed_leader_transfers_leadership_and_follows() {
     let cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
@@ -77,8 +77,8 @@ pub(crate) async fn a_leader_that_removes_itself_hands_over_and_follows() {
     cluster.assert_converged(&members, &oracle).await;
 }
 
-/// It does not know yet who is alive: the update waits until it does, and is not refused.
-pub(crate) async fn members_change_through_a_follower_that_was_just_started() {
+/// The follower does not yet know which members are alive. The update must wait for that instead of being rejected.
+pub(crate) async fn membership_changes_through_just_started_follower() {
     let mut cluster = Cluster::start(&ClusterSpec::of(4)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
@@ -96,13 +96,13 @@ pub(crate) async fn members_change_through_a_follower_that_was_just_started() {
     };
     cluster.wait_for_some("a leader", led).await;
     let updated = cluster.admin(follower).update(update).await;
-    updated.unwrap_or_else(|error| panic!("refused at once: {error}"));
+    updated.unwrap_or_else(|error| panic!("rejected immediately: {error}"));
     cluster.until_follower(gone).await;
     let members: Vec<usize> = all.into_iter().filter(|node| *node != gone).collect();
     cluster.assert_converged(&members, &oracle).await;
 }
 
-pub(crate) async fn a_node_that_was_down_when_it_was_removed_finds_out() {
+pub(crate) async fn node_removed_while_down_detects_its_eviction() {
     let mut cluster = Cluster::start(&ClusterSpec::of(4)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
@@ -114,19 +114,19 @@ pub(crate) async fn a_node_that_was_down_when_it_was_removed_finds_out() {
     cluster.orders(&[0, 1, 2], &oracle).await;
     let height = cluster.equal_heights(&[0, 1, 2], cluster.channel()).await;
     cluster.until_height(3, height).await;
-    // Another start changes nothing.
+    // A further restart changes nothing.
     cluster.members[3].node.kill();
     cluster.members[3].node.start();
     cluster.until_follower(3).await;
     cluster.assert_converged(&[0, 1, 2], &oracle).await;
 }
 
-pub(crate) async fn a_node_removed_and_added_again_takes_part_under_its_new_id() {
+pub(crate) async fn readded_node_votes_under_its_new_id() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
     let node = 2;
-    // Once while it is there, once while it is down for both.
+    // Remove and re-add the node twice: once while it runs, and once while it is down.
     cluster.remove(0, node).await;
     cluster.until_follower(node).await;
     cluster.add(0, node).await;
@@ -139,14 +139,14 @@ pub(crate) async fn a_node_removed_and_added_again_takes_part_under_its_new_id()
     cluster.members[node].node.start();
     cluster.until_consenter(node).await;
     cluster.orders(&all, &oracle).await;
-    // Ids are not used again: 3 went, 4 went, 5 is here.
+    // IDs are not reused: 3 and 4 were removed, so the node now has ID 5.
     let id = "channel=fixture node=5";
     cluster.members[node].node.wait_for(id, TIMEOUT);
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// Clients that are told SUCCESS before there is a block go on through it all the while.
-pub(crate) async fn a_leader_that_is_taken_off_the_list_and_put_back_loses_nothing_it_accepted() {
+/// Throughout the test, clients submit through the leader and get SUCCESS before the block is written.
+pub(crate) async fn removed_and_readded_leader_loses_no_accepted_envelope() {
     const AWAY: Duration = Duration::from_secs(3);
     let cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
@@ -173,7 +173,7 @@ pub(crate) async fn one_node_grows_to_two_and_to_three() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1).with_spares(2)).await;
     let oracle = oracle();
     cluster.orders(&[0], &oracle).await;
-    // The second is not there yet: the only member is without a majority as soon as it has ordered the update.
+    // The second node is not running yet, so the only member loses its majority as soon as it orders the update.
     cluster.add(0, 1).await;
     let block = cluster.config_block(0).await;
     cluster.launch(&[1, 2]);
@@ -187,8 +187,8 @@ pub(crate) async fn one_node_grows_to_two_and_to_three() {
     cluster.assert_converged(&[0, 1, 2], &oracle).await;
 }
 
-/// Its ledger is ahead of its log when it takes part again under the id that it had.
-pub(crate) async fn a_node_whose_certificates_were_rotated_while_it_was_down_takes_part() {
+/// The node's ledger is ahead of its log when it resumes voting under its old ID.
+pub(crate) async fn node_votes_after_certificate_rotation_while_down() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
@@ -200,7 +200,7 @@ pub(crate) async fn a_node_whose_certificates_were_rotated_while_it_was_down_tak
     cluster.members[2].node.start();
     cluster.until_consenter(2).await;
     cluster.orders(&all, &oracle).await;
-    // It counts: with one of the others it is a majority.
+    // Verify that the node votes: with another member down, the majority depends on it.
     cluster.members[0].node.kill();
     cluster.orders(&[1, 2], &oracle).await;
     cluster.members[0].node.start();

@@ -1,4 +1,4 @@
-//! Raft channels that become ones of BFT, in the running processes.
+//! Migration of channels from Raft to BFT without restarting the nodes.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,11 +15,11 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 const MEMBERS: usize = 4;
 const QUORUM: usize = 3;
-/// Acknowledgements that show that ordering goes on.
+/// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 100;
 const ORDERER_MSP: &str = "OrdererMSP";
 
-/// Consenters of BFT need P-256 keys.
+/// BFT consenters need P-256 keys.
 pub(crate) fn raft_cluster() -> ClusterSpec {
     ClusterSpec {
         key: KeyType::P256,
@@ -36,7 +36,7 @@ fn consenter(cluster: &Cluster, node: usize) -> (Address, PathBuf) {
     (address, certificate.path())
 }
 
-/// With the command that an operator would use.
+/// Migrates the channel with the operator's command.
 fn migrate(cluster: &Cluster, through: usize) {
     let connection = cluster.connection_file(through).display().to_string();
     let admin = cluster.admin_msp().display().to_string();
@@ -57,7 +57,7 @@ fn migrate(cluster: &Cluster, through: usize) {
     );
 }
 
-/// Makes the channel one of BFT, in maintenance, by updates through one node.
+/// Switches the channel to BFT in maintenance mode, by updates through one node.
 pub(crate) async fn change_type(cluster: &Cluster, through: usize) {
     cluster
         .change(through, |config| set_maintenance(config, true))
@@ -81,7 +81,7 @@ fn signatures(block: &SealedBlock) -> usize {
     slot.expect("signatures").signatures.len()
 }
 
-pub(crate) async fn four_nodes_under_load_go_from_raft_to_bft_and_lose_nothing_committed() {
+pub(crate) async fn raft_to_bft_under_load_loses_no_committed_envelope() {
     let mut cluster = Cluster::start(&raft_cluster()).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
@@ -97,8 +97,8 @@ pub(crate) async fn four_nodes_under_load_go_from_raft_to_bft_and_lose_nothing_c
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// Scripts written for Fabric restart all nodes behind the update that changes the type.
-pub(crate) async fn nodes_restarted_behind_the_change_to_bft_and_one_that_missed_it_order_on() {
+/// Scripts written for Fabric restart all nodes after the update that changes the consensus type.
+pub(crate) async fn ordering_resumes_after_restarts_around_bft_migration() {
     let mut cluster = Cluster::start(&raft_cluster()).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&[0], &oracle).await;

@@ -1,4 +1,4 @@
-//! Nodes that prune their channel, with a folder as archive or with none.
+//! Nodes that prune their channel, with or without an archive folder.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -28,7 +28,7 @@ fn chain_folder(cluster: &Cluster, node: usize) -> PathBuf {
     cluster.members[node].data_folder().join("chains/fixture")
 }
 
-/// Nodes that all prune, each with its own archive. Not started.
+/// Creates nodes that all prune, each with its own archive. Does not start them.
 pub(crate) fn archiving(spec: ClusterSpec) -> Cluster {
     let spec = spec.with_small_segments().with_ledger("Retain", RETAIN);
     let cluster = Cluster::new(&spec.with_ledger("Archive", "archive"));
@@ -115,15 +115,15 @@ async fn goes_on_with_archives(spec: ClusterSpec) {
     );
 }
 
-pub(crate) async fn raft_members_with_archives_serve_the_whole_chain_after_they_were_killed() {
+pub(crate) async fn killed_raft_members_serve_whole_chain_from_archives() {
     goes_on_with_archives(ClusterSpec::of(3)).await;
 }
 
-pub(crate) async fn bft_members_with_archives_serve_the_whole_chain_after_they_were_killed() {
+pub(crate) async fn killed_bft_members_serve_whole_chain_from_archives() {
     goes_on_with_archives(ClusterSpec::bft(4)).await;
 }
 
-pub(crate) async fn while_the_archive_is_away_nothing_is_pruned_and_the_node_says_so() {
+pub(crate) async fn unavailable_archive_stops_pruning_and_is_reported() {
     let oracle = oracle();
     let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
     cluster.grow(0, 12, &oracle).await;
@@ -164,7 +164,7 @@ pub(crate) async fn while_the_archive_is_away_nothing_is_pruned_and_the_node_say
     );
 }
 
-pub(crate) async fn a_lone_node_repairs_damaged_blocks_from_its_archive() {
+pub(crate) async fn single_node_repairs_corrupt_blocks_from_its_archive() {
     let oracle = oracle();
     let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
     cluster.grow(0, 12, &oracle).await;
@@ -188,7 +188,7 @@ pub(crate) async fn a_lone_node_repairs_damaged_blocks_from_its_archive() {
     cluster.stop(&[0]);
     ended_with(0, &cluster.ledger_tool(0, &["verify"]));
 
-    // The objects alone are a copy of the chain, also if their ranges overlap.
+    // The objects alone form a copy of the chain, even if their ranges overlap.
     let objects = files(&archive(&cluster, 0).join("fixture"), ".blocks");
     let objects: Vec<_> = objects
         .iter()
@@ -205,7 +205,7 @@ pub(crate) async fn a_lone_node_repairs_damaged_blocks_from_its_archive() {
     );
 }
 
-pub(crate) async fn damage_in_the_archive_is_reported_until_the_blocks_are_read_again() {
+pub(crate) async fn archive_corruption_is_reported_until_blocks_are_readable() {
     let oracle = oracle();
     let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
     cluster.grow(0, 12, &oracle).await;
@@ -232,7 +232,7 @@ pub(crate) async fn damage_in_the_archive_is_reported_until_the_blocks_are_read_
         .await;
 }
 
-pub(crate) async fn a_newcomer_catches_up_past_pruned_members_from_the_complete_one() {
+pub(crate) async fn new_node_catches_up_from_the_unpruned_member() {
     let oracle = oracle();
     let mut cluster = Cluster::new(&ClusterSpec::of(3).with_spares(1).with_small_segments());
     for node in [0, 1] {
@@ -242,7 +242,8 @@ pub(crate) async fn a_newcomer_catches_up_past_pruned_members_from_the_complete_
     cluster.grow(0, 6, &oracle).await;
     cluster.set_batch_count(0, 2).await;
     cluster.grow(0, 14, &oracle).await;
-    // All but the window: a hint at the first block is good only while no more blocks go.
+    // Wait until only the retention window is left: a hint about the first block is valid only once pruning has
+    // stopped.
     for node in [0, 1] {
         cluster.until_pruned(node, 22 - 4).await;
         assert_has_a_gap(&cluster, node).await;
@@ -324,7 +325,7 @@ pub(crate) async fn members_without_archives_never_prune_the_last_copy() {
     }
 }
 
-pub(crate) async fn an_absent_member_holds_blocks_back_for_another_window_and_is_named() {
+pub(crate) async fn absent_member_delays_pruning_and_is_reported() {
     let oracle = oracle();
     let mut cluster = start(archiving(ClusterSpec::of(3)), &THREE).await;
     cluster.stop(&[2]);
@@ -347,7 +348,7 @@ pub(crate) async fn an_absent_member_holds_blocks_back_for_another_window_and_is
         .await;
 }
 
-pub(crate) async fn the_last_copy_goes_only_when_the_operator_says_so() {
+pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
     let oracle = oracle();
     let mut cluster = Cluster::start(&ClusterSpec::of(1).with_small_segments()).await;
     cluster.grow(0, 8, &oracle).await;

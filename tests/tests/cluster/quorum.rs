@@ -1,4 +1,4 @@
-//! Too few members: what clients, operators and the log are told, and that it mends itself.
+//! Quorum loss: the reports to clients, operators and the log, and automatic recovery.
 
 use std::time::{Duration, Instant};
 
@@ -8,13 +8,13 @@ use tests::fixture::cluster::check::{SubmitError, TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-/// For a process that does not get a core at once.
+/// Allowance for CPU scheduling delays.
 const SLACK: Duration = Duration::from_secs(2);
 
-/// What the texts about a missing leader begin with.
+/// Prefix of the messages about a missing leader.
 const NO_LEADER: &str = "no Raft leader";
 
-pub(crate) async fn without_a_majority_clients_and_operators_are_told_and_its_return_needs_nobody() {
+pub(crate) async fn quorum_loss_is_reported_and_recovery_is_automatic() {
     let spec = ClusterSpec::of(3);
     let mut cluster = Cluster::start(&spec).await;
     let (all, oracle) = (cluster.all(), oracle());
@@ -24,11 +24,11 @@ pub(crate) async fn without_a_majority_clients_and_operators_are_told_and_its_re
     for node in [first, second] {
         cluster.members[node].node.kill();
     }
-    // Nobody knows of it yet: the wait is bounded by 1.5 election timeouts.
+    // The loss is not detected yet, so the wait is bounded by 1.5 election timeouts.
     assert_refused(&cluster, leader, &oracle, spec.election_timeout() * 3 / 2).await;
     let text = "stepped down to follower since quorum is not active";
     cluster.members[leader].node.wait_for(text, TIMEOUT);
-    // Now it is known.
+    // The loss has now been detected.
     assert_refused(&cluster, leader, &oracle, Duration::ZERO).await;
     assert_told(&cluster, leader);
     assert_delivers(&cluster, leader).await;
@@ -40,8 +40,8 @@ pub(crate) async fn without_a_majority_clients_and_operators_are_told_and_its_re
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// SERVICE UNAVAILABLE with the reason, not later than this. A leader that does not know yet that it is alone may still
-/// accept an envelope, and then it owes it.
+/// Asserts a `SERVICE_UNAVAILABLE` response with the reason within `time_max`. A leader that has not yet detected the
+/// quorum loss may still accept the envelope, and must then order it later.
 async fn assert_refused(cluster: &Cluster, node: usize, oracle: &Oracle, time_max: Duration) {
     let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
     oracle.sent(&envelope);
@@ -64,7 +64,7 @@ async fn assert_refused(cluster: &Cluster, node: usize, oracle: &Oracle, time_ma
     assert!(took < time_max + SLACK, "the answer took {took:?}");
 }
 
-/// `ordain channel info` says what is wrong.
+/// Asserts that `ordain channel info` reports the problem.
 fn assert_told(cluster: &Cluster, node: usize) {
     let text = cluster.channel_info(node, cluster.channel());
     assert!(
@@ -73,15 +73,15 @@ fn assert_told(cluster: &Cluster, node: usize) {
     );
 }
 
-/// Blocks are there for whoever takes what there is.
+/// Asserts that existing blocks can still be read.
 async fn assert_delivers(cluster: &Cluster, node: usize) {
     let chain = cluster.chain_of(node, &cluster.signer()).await.expect("blocks");
     assert!(chain.len() > 1, "{} blocks", chain.len());
 }
 
-/// The channel's config gives addresses that only clients can reach: nodes ask each other, and fetch blocks, where
-/// they reach each other.
-pub(crate) async fn nodes_that_cannot_reach_the_addresses_for_clients_find_each_other() {
+/// The channel config lists addresses that only clients can reach. Nodes must query each other and fetch blocks at
+/// their cluster addresses.
+pub(crate) async fn nodes_connect_despite_unreachable_client_addresses() {
     let mut spec = ClusterSpec::of(3);
     spec.endpoints = Some(vec!["127.0.0.1:9".parse().expect("an address")]);
     let mut cluster = Cluster::start(&spec).await;
@@ -97,7 +97,7 @@ pub(crate) async fn nodes_that_cannot_reach_the_addresses_for_clients_find_each_
     cluster.assert_converged(&[0, 1], &oracle).await;
 }
 
-pub(crate) async fn a_channel_whose_other_members_never_came_says_so() {
+pub(crate) async fn channel_reports_members_that_never_joined() {
     let mut cluster = Cluster::new(&ClusterSpec::of(3));
     let (all, oracle) = (cluster.all(), oracle());
     cluster.launch(&[0]);
@@ -128,7 +128,7 @@ pub(crate) async fn a_channel_whose_other_members_never_came_says_so() {
 
 const LEADER_WAIT: &str = "ORDERER_GENERAL_BROADCAST_LEADERWAIT";
 
-/// Submits through a node until it listens. The answer, and how long the last attempt took.
+/// Retries a submission until the node is listening. Returns the response and the duration of the last attempt.
 async fn first_answer(
     cluster: &Cluster,
     node: usize,
@@ -145,8 +145,9 @@ async fn first_answer(
     }
 }
 
-/// The bound is shorter than an election, so nothing else ends the wait; and then so long that a leader comes first.
-pub(crate) async fn a_submission_at_a_node_that_has_just_started_waits_for_a_leader_as_long_as_it_may() {
+/// First the timeout is shorter than an election, so only the timeout can end the wait. Then it is long enough for a
+/// leader to be elected.
+pub(crate) async fn submission_after_startup_waits_for_leader_until_timeout() {
     let mut spec = ClusterSpec::of(3);
     "500ms".clone_into(&mut spec.options.tick_interval);
     let mut cluster = Cluster::start(&spec).await;

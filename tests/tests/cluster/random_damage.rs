@@ -1,8 +1,8 @@
-//! Files of one member that are damaged at random, one after another, while the others go on.
+//! Corrupts random files of one member, one at a time, while the other members keep running.
 //!
-//! After each damage the member must be sound again, by itself or by the step that it names, and it must never serve
-//! anything but what was ordered. `ORDAIN_DAMAGES=100 cargo suite cluster random_damage` damages a hundred files in each case,
-//! `ORDAIN_SEED=7` chooses others.
+//! After each corruption, the member must recover, either automatically or by the step that it recommends, and it must
+//! only ever serve data that was ordered. `ORDAIN_DAMAGES=100 cargo suite cluster
+//! random_damage` corrupts 100 files per case, and `ORDAIN_SEED=7` selects different files.
 
 use std::fs;
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
@@ -26,7 +26,7 @@ const DAMAGES: usize = 10;
 /// Each round compares whole chains, which grow with every round.
 const DAMAGES_OF_A_CLUSTER_MAX: usize = 20;
 
-/// How long a member gets to mend itself before its advice is followed.
+/// Time allowed for automatic repair before the member's advice is followed.
 const SELF_REPAIR_TIME: Duration = Duration::from_secs(5);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -36,10 +36,10 @@ enum Damage {
     BytesChanged,
     Cut,
     Deleted,
-    /// As it was some time ago.
+    /// Replaced by an older version of the file.
     Old,
     OfAnotherMember,
-    /// What a read error looks like to whoever opens the file, also for root.
+    /// Simulates a read error, even for root.
     Unreadable,
 }
 
@@ -52,15 +52,15 @@ const ALL: [Damage; 6] = [
     Damage::Unreadable,
 ];
 
-pub(crate) async fn damaged_blocks_are_mended_or_named_with_a_step_that_works() {
+pub(crate) async fn corrupt_blocks_are_repaired_automatically_or_by_advice() {
     damage_files(&raft(), 1, |path| path.starts_with("data/chains")).await;
 }
 
-pub(crate) async fn a_damaged_raft_log_is_mended_or_named_with_a_step_that_works() {
+pub(crate) async fn corrupt_raft_log_is_repaired_automatically_or_by_advice() {
     damage_files(&raft(), 2, |path| !path.starts_with("data")).await;
 }
 
-pub(crate) async fn other_damaged_files_are_mended_or_named_with_a_step_that_works() {
+pub(crate) async fn other_corrupt_files_are_repaired_automatically_or_by_advice() {
     damage_files(&raft(), 3, |path| {
         path.starts_with("data") && !path.starts_with("data/chains")
     })
@@ -130,7 +130,7 @@ async fn damage_cluster(
     cluster.assert_converged(&cluster.all(), &oracle).await;
 }
 
-/// What the member has written, by paths relative to its folder.
+/// Lists the member's files, relative to its folder.
 fn written_files(folder: &Path, chosen: fn(&Path) -> bool) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders: Vec<PathBuf> = ["data", "wal", "snap"].map(PathBuf::from).into();
@@ -193,7 +193,7 @@ fn change_bytes(random: &mut StdRng, file: &Path) {
     opened.write_all(&bytes[..count]).expect("written");
 }
 
-/// Keeps a copy of what the member has now, for [`Damage::Old`].
+/// Saves a copy of the member's current files for [`Damage::Old`].
 fn keep_old(folder: &Path, old: &Path) {
     let _ = fs::remove_dir_all(old);
     for file in written_files(folder, |_| true) {
@@ -204,7 +204,7 @@ fn keep_old(folder: &Path, old: &Path) {
     }
 }
 
-/// Starts the damaged member, and does what it advises until it takes part again.
+/// Starts the corrupted member and follows its advice until it votes again.
 struct Repair<'a> {
     cluster: &'a mut Cluster,
     oracle: &'a Arc<Oracle>,
@@ -230,7 +230,7 @@ impl Repair<'_> {
         }
     }
 
-    /// Whether the member serves. One that does not must say what is wrong with which of its files.
+    /// Returns whether the member starts serving. If it does not, it must report the affected file and the problem.
     async fn starts(&mut self) -> bool {
         let member = &mut self.cluster.members[self.member];
         member.node.launch();
@@ -253,7 +253,7 @@ impl Repair<'_> {
         false
     }
 
-    /// What `docs/operating/recover.md` says of a lost disk.
+    /// Follows the lost-disk procedure of `docs/operating/recover.md`.
     async fn start_anew(&mut self) {
         self.cluster.members[self.member].wipe();
         self.cluster.members[self.member].node.start();
@@ -275,7 +275,7 @@ impl Repair<'_> {
         }
     }
 
-    /// What operators see of the channel at this member.
+    /// Returns the channel info that operators see at this member.
     fn told(&self) -> String {
         self.cluster.channel_info(self.member, self.cluster.channel())
     }

@@ -15,7 +15,7 @@ use tests::oracle::Oracle;
 /// A block that is neither a config block nor the one before it.
 const OLD: u64 = 3;
 
-/// A channel with a config block among some others, and a spare node that runs.
+/// Starts a channel with a config block between normal blocks, and a spare node.
 async fn with_history(spec: ClusterSpec, oracle: &Oracle) -> Cluster {
     let mut cluster = Cluster::start(&spec.with_spares(1)).await;
     cluster.launch(&[cluster.spec().members]);
@@ -50,7 +50,8 @@ async fn newest(cluster: &Cluster, node: usize) -> SealedBlock {
     newest.expect("the newest block")
 }
 
-/// `node` counts for the quorum while `stopped` are down, has the same chain as node 0, and lacks the old blocks.
+/// Asserts that `node` counts for the quorum while `stopped` are down, has the same chain as node 0, and lacks the old
+/// blocks.
 async fn assert_orders_without(cluster: &mut Cluster, node: usize, stopped: &[usize], oracle: &Oracle) {
     cluster.until_consenter(node).await;
     cluster.orders(&[node], oracle).await;
@@ -77,7 +78,7 @@ async fn assert_orders_without(cluster: &mut Cluster, node: usize, stopped: &[us
     cluster.assert_converged(&complete, oracle).await;
 }
 
-/// What `ordain config add-consenter` would warn of.
+/// Returns the warnings of `ordain config add-consenter`.
 fn warning(cluster: &Cluster, node: usize, more: &[&str]) -> String {
     let member = &cluster.members[node];
     let mut command = Command::new(binaries::ordain());
@@ -95,7 +96,7 @@ fn warning(cluster: &Cluster, node: usize, more: &[&str]) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-pub(crate) async fn a_node_that_joins_recent_follows_is_added_and_orders() {
+pub(crate) async fn recent_joiner_follows_then_orders_once_added() {
     let oracle = oracle();
     let mut cluster = with_history(ClusterSpec::of(3), &oracle).await;
     let admin = cluster.members[3].addresses().admin.to_string();
@@ -119,10 +120,10 @@ pub(crate) async fn a_node_that_joins_recent_follows_is_added_and_orders() {
     assert_orders_without(&mut cluster, 3, &[1], &oracle).await;
 }
 
-pub(crate) async fn without_a_majority_only_a_hash_of_the_operator_proves_a_block() {
+pub(crate) async fn recent_join_without_majority_requires_operator_hash() {
     let oracle = oracle();
     let mut cluster = with_history(ClusterSpec::of(3), &oracle).await;
-    // It is a consenter before it joins.
+    // The node is a consenter before it joins.
     cluster.add(0, 3).await;
     cluster.orders(&[0, 0], &oracle).await;
     let tip = newest(&cluster, 0).await;
@@ -141,7 +142,7 @@ pub(crate) async fn without_a_majority_only_a_hash_of_the_operator_proves_a_bloc
     assert_orders_without(&mut cluster, 3, &[1], &oracle).await;
 }
 
-pub(crate) async fn on_a_bft_channel_the_block_of_one_member_is_proof_enough() {
+pub(crate) async fn bft_recent_join_needs_only_one_member() {
     let oracle = oracle();
     let mut cluster = with_history(ClusterSpec::bft(4), &oracle).await;
     cluster.outgrow_bft_history(0, &oracle).await;
@@ -175,7 +176,7 @@ pub(crate) async fn bft_member_that_joined_recent_recognises_duplicates() {
     assert_eq!(cluster.equal_heights(&[0, 1], cluster.channel()).await, height);
 }
 
-pub(crate) async fn a_crash_at_any_moment_leaves_a_channel_that_follows_or_none() {
+pub(crate) async fn crash_during_recent_join_leaves_follower_or_nothing() {
     const CRASHES: u32 = 8;
     let oracle = oracle();
     let mut cluster = with_history(ClusterSpec::of(1), &oracle).await;
@@ -194,7 +195,7 @@ pub(crate) async fn a_crash_at_any_moment_leaves_a_channel_that_follows_or_none(
             .stderr(Stdio::null())
             .spawn()
             .expect("it runs");
-        // The disk is written towards the end.
+        // The disk writes happen near the end of the join.
         tokio::time::sleep(whole * (CRASHES + crash) / (2 * CRASHES)).await;
         cluster.members[1].node.kill();
         let is_acknowledged = joining.wait().expect("it ends").success();

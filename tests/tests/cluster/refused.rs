@@ -1,4 +1,4 @@
-//! Messages that no peer would send: refused and told, while this channel and others go on.
+//! Invalid cluster messages are rejected and logged, while all channels keep ordering.
 
 use std::time::Duration;
 
@@ -21,16 +21,16 @@ const CHANNEL: &str = "fixture";
 /// A channel of nodes 0 and 2.
 const OTHER: &str = "other";
 
-/// `General.MaxRecvMsgSize` where the settings do not say anything else.
+/// Default of `General.MaxRecvMsgSize`.
 const MESSAGE_BYTES_MAX: usize = 100 << 20;
 
-/// Between two of the same message.
+/// Delay before a message is resent.
 const SEND_PAUSE: Duration = Duration::from_millis(300);
 
-/// What is said to a caller whose certificate is that of no member.
+/// Error returned to a caller whose certificate does not belong to a member.
 const NOT_AUTHORIZED: &str = "certificate extracted from TLS connection isn't authorized";
 
-/// Three nodes with a channel of all and one of two, both of which order.
+/// Three nodes with two working channels: one with all three members and one with two.
 struct Field {
     cluster: Cluster,
     oracle: std::sync::Arc<Oracle>,
@@ -53,7 +53,7 @@ impl Field {
         field
     }
 
-    /// Both channels order at the node that was offended, and no process has panicked.
+    /// Asserts that the targeted node orders on both channels and that no process has panicked.
     async fn goes_on(&self) {
         let other = ChannelId::parse(OTHER).expect("a channel name");
         self.cluster.orders(&[0, 1, 2], &self.oracle).await;
@@ -62,18 +62,18 @@ impl Field {
         self.cluster.assert_no_panic();
     }
 
-    /// The same, and all have one chain.
+    /// Like `goes_on`, and also asserts that all nodes have the same chain.
     async fn assert_converged(&self) {
         self.goes_on().await;
         self.cluster.assert_converged(&[0, 1, 2], &self.oracle).await;
     }
 
-    /// The certificate that node 1 shows to its peers.
+    /// Returns the certificate that node 1 presents to its peers.
     fn member(&self) -> TlsFiles {
         self.cluster.members[1].tls_files()
     }
 
-    /// Node 0 must end a stream of node 1 with these messages, and count it.
+    /// Asserts that node 0 closes a stream from node 1 that carries these messages, and counts the rejection.
     async fn refuses(&self, what: &str, messages: &[Bytes]) -> Status {
         let before = self.refusals();
         let peer = PeerConnection::open(&self.cluster, 0, &self.member()).await;
@@ -84,9 +84,9 @@ impl Field {
         status
     }
 
-    /// Node 0 must count a refusal of this message of node 1. The stream may go on: the member's other messages are none
-    /// the worse. Of many refusals a chain tells the first ones only, and after a while again, so it is sent until it is
-    /// told.
+    /// Asserts that node 0 counts a rejection of this message from node 1. The stream may stay open, because the
+    /// member's other messages are unaffected. Rejection logging is rate-limited, so the message is resent until it is
+    /// logged.
     async fn takes_no_notice_of(&self, what: &str, message: Bytes) {
         let before = self.refusals();
         let peer = PeerConnection::open(&self.cluster, 0, &self.member()).await;
@@ -95,7 +95,7 @@ impl Field {
         let what = format!("{what} is counted");
         let waiting = self.cluster.wait_for_some(&what, counted);
         let sending = async {
-            // It fails once the node has ended the call.
+            // Sending fails once the node has closed the stream.
             while call.send(message.clone()).await.is_ok() {
                 tokio::time::sleep(SEND_PAUSE).await;
             }
@@ -115,13 +115,13 @@ impl Field {
             .await;
     }
 
-    /// Refusals that node 0 has told of.
+    /// Returns the number of rejections that node 0 has logged.
     fn refusals(&self) -> u64 {
         refusals(&self.cluster.members[0].node.log())
     }
 }
 
-/// Refused streams and refused messages. Both are told each time with the loggers of [`telling`].
+/// Counts rejected streams and messages. The log levels of [`telling`] log every occurrence of both.
 fn refusals(log: &str) -> u64 {
     let is_refusal = |line: &&str| {
         (line.contains("Stream of ") && line.contains(" ended: "))
@@ -130,7 +130,7 @@ fn refusals(log: &str) -> u64 {
     log.lines().filter(is_refusal).count() as u64
 }
 
-/// Nodes that tell of every refusal, also of one like the last. A leader that does not get a core at once stays one.
+/// Nodes that log every rejection, including repeats. The election timeout tolerates CPU scheduling delays.
 fn telling(members: usize) -> ClusterSpec {
     let logging = "orderer.common.cluster=debug:orderer.consensus.etcdraft=debug:info";
     let variable = ("FABRIC_LOGGING_SPEC".to_owned(), logging.to_owned());
@@ -154,7 +154,7 @@ fn assert_not_authorized(status: &Status) {
     assert!(status.message().contains(NOT_AUTHORIZED), "{status:?}");
 }
 
-/// A message of node 1 to node 0 that is in order, and changes nothing: its term is over.
+/// A valid message from node 1 to node 0 that has no effect because its term is stale.
 fn old_heartbeat() -> raftpb::Message {
     raftpb::Message {
         r#type: MessageType::Heartbeat as i32,
@@ -165,7 +165,7 @@ fn old_heartbeat() -> raftpb::Message {
     }
 }
 
-pub(crate) async fn callers_without_a_members_certificate_are_refused() {
+pub(crate) async fn callers_without_member_certificate_are_rejected() {
     let field = Field::start(&telling(3).with_spares(1)).await;
     let message = peer::consensus(CHANNEL, &old_heartbeat());
     for files in [
@@ -193,7 +193,7 @@ pub(crate) async fn callers_without_a_members_certificate_are_refused() {
     field.assert_converged().await;
 }
 
-pub(crate) async fn messages_that_do_not_decode_are_refused() {
+pub(crate) async fn undecodable_messages_are_rejected() {
     let field = Field::start(&telling(3)).await;
     let garbage = Bytes::from_static(&[0xff; 40]);
     let cases = [
@@ -235,7 +235,7 @@ pub(crate) async fn messages_for_another_channel_are_refused() {
             assert_not_authorized(&status);
         }
     }
-    // A stream that began well is judged by each message.
+    // Every message is validated, not only the first of a stream.
     let messages = [CHANNEL, OTHER].map(|channel| peer::consensus(channel, &old_heartbeat()));
     field
         .refuses("a second channel on the stream of the first", &messages)
@@ -253,11 +253,14 @@ pub(crate) async fn messages_of_a_removed_member_are_refused() {
     let message = peer::consensus(CHANNEL, &from_fourth);
     let peer = PeerConnection::open(&field.cluster, 0, &files).await;
     let mut begun = peer.call().await;
-    begun.send(message.clone()).await.expect("a member may speak");
+    begun
+        .send(message.clone())
+        .await
+        .expect("a member should be able to send");
     let before = field.refusals();
     field.cluster.remove(0, 3).await;
     field.goes_on().await;
-    // On the stream that it had, and on a new one.
+    // Test both the existing stream and a new one.
     let _ = begun.send(message.clone()).await;
     let ended = tokio::time::timeout(Duration::from_secs(10), begun.outcome()).await;
     assert_refused(
@@ -270,7 +273,7 @@ pub(crate) async fn messages_of_a_removed_member_are_refused() {
     field.assert_converged().await;
 }
 
-pub(crate) async fn messages_in_the_name_of_another_member_are_refused() {
+pub(crate) async fn messages_impersonating_another_member_are_rejected() {
     let field = Field::start(&telling(3)).await;
     for from in [0, 1, 3, 4, u64::MAX] {
         let message = raftpb::Message {
@@ -304,10 +307,10 @@ fn append(entries: Vec<Entry>) -> raftpb::Message {
     }
 }
 
-/// A term that no election has reached: raft would have to look at the message.
+/// A term above any real term, so that Raft cannot discard the message as stale.
 const HIGH_TERM: u64 = 1_000;
 
-/// Messages by which a member that has lost its mind could harm others.
+/// Messages with which a faulty member could harm the others.
 fn broken_messages() -> Vec<(&'static str, raftpb::Message)> {
     let of_type = |kind: MessageType| raftpb::Message {
         r#type: kind as i32,
@@ -400,7 +403,7 @@ fn broken_messages() -> Vec<(&'static str, raftpb::Message)> {
     ]
 }
 
-pub(crate) async fn messages_that_no_member_sends_are_refused() {
+pub(crate) async fn invalid_raft_messages_are_rejected() {
     let field = Field::start(&telling(3)).await;
     let messages = broken_messages();
     let leader = field.cluster.leader().await;
@@ -424,7 +427,7 @@ pub(crate) async fn oversized_messages_are_refused() {
     field.assert_converged().await;
 }
 
-/// What a member said once is sent again by one who has seen it: envelopes are ordered once, and nobody is moved.
+/// A member's messages are replayed. Envelopes must be ordered only once, and no node may change state.
 pub(crate) async fn replayed_messages_change_nothing() {
     const TERMS: std::ops::RangeInclusive<u64> = 1..=8;
     let field = Field::start(&telling(3)).await;
@@ -438,7 +441,7 @@ pub(crate) async fn replayed_messages_change_nothing() {
         .bytes;
     field.oracle.sent(&envelope);
     field.oracle.acknowledged(&envelope);
-    // Only that of the leader's own term counts, and that once.
+    // Only the submission for the leader's current term is ordered, and only once.
     let submissions: Vec<Bytes> = TERMS
         .chain(TERMS)
         .chain(TERMS)
@@ -455,7 +458,7 @@ pub(crate) async fn replayed_messages_change_nothing() {
     let peer = PeerConnection::open(&field.cluster, leader, &files).await;
     let mut call = peer.call().await;
     for message in submissions {
-        call.send(message).await.expect("the stream goes on");
+        call.send(message).await.expect("the stream should stay open");
     }
     let (from, to) = (sender as u64 + 1, leader as u64 + 1);
     let mut consensus = peer.call().await;
@@ -472,7 +475,7 @@ pub(crate) async fn replayed_messages_change_nothing() {
             ..old_heartbeat()
         };
         for _ in 0..3 {
-            // It may be refused; it must not be believed.
+            // The message may be rejected, but must have no effect.
             let _ = consensus.send(peer::consensus(CHANNEL, &message)).await;
         }
     }

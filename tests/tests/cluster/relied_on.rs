@@ -1,4 +1,4 @@
-//! What tools rely on in clusters (`docs/spec/dropin.md` §3, §5), and no other case shows.
+//! Cluster behaviour that tools rely on (`docs/spec/dropin.md` §3, §5) and that no other case covers.
 
 use std::fs;
 use std::time::SystemTime;
@@ -16,8 +16,8 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 const SECOND_DOMAIN: &str = "second.example";
 const SECOND_MSP: &str = "SecondMSP";
 
-/// Blocks are fetched from a member that has no leader; what would have to be ordered is refused with the reason.
-pub(crate) async fn a_member_without_leader_still_answers_its_administrators() {
+/// A member without a leader serves blocks, and rejects submissions with the reason.
+pub(crate) async fn leaderless_member_still_serves_administrators() {
     let mut cluster = Cluster::start(&ClusterSpec::of(2)).await;
     let oracle = oracle();
     cluster.orders(&[0, 1], &oracle).await;
@@ -49,7 +49,7 @@ pub(crate) async fn a_member_without_leader_still_answers_its_administrators() {
     cluster.assert_converged(&[0, 1], &oracle).await;
 }
 
-/// A second organisation of orderers, with an authority of its own for TLS, that runs `node`.
+/// Creates a second orderer organisation for `node`, with its own TLS CA.
 fn second_organisation(cluster: &Cluster, node: usize) -> OrgPaths {
     let host = cluster.members[node].addresses().cluster.host().to_owned();
     let org = OrgSpec::new(OrgKind::Orderer, SECOND_DOMAIN, KeyType::Ed25519);
@@ -58,7 +58,7 @@ fn second_organisation(cluster: &Cluster, node: usize) -> OrgPaths {
     made.expect("identities").remove(0)
 }
 
-/// Gives a stopped node the identity and TLS files of that organisation. Its administrators stay who they were.
+/// Gives a stopped node the identity and TLS files of that organisation. Its administrators do not change.
 fn hand_over(cluster: &Cluster, node: usize, second: &OrgPaths) -> TlsFiles {
     let member = &cluster.members[node];
     let name = format!("o.{SECOND_DOMAIN}");
@@ -90,7 +90,7 @@ fn hand_over(cluster: &Cluster, node: usize, second: &OrgPaths) -> TlsFiles {
     files
 }
 
-pub(crate) async fn a_member_of_a_new_organisation_and_its_authority_come_in_one_update() {
+pub(crate) async fn one_update_adds_organisation_ca_and_member() {
     let mut cluster = Cluster::start(&ClusterSpec::of(2).with_spares(1)).await;
     let oracle = oracle();
     cluster.orders(&[0, 1], &oracle).await;
@@ -123,7 +123,7 @@ pub(crate) async fn a_member_of_a_new_organisation_and_its_authority_come_in_one
         let log = member.node.log();
         assert!(!log.contains("ERRO"), "a join is no error of anybody:\n{log}");
     }
-    // From when it hears from the leader it counts: with one of the others it is a majority.
+    // The node votes once it hears from the leader: with another member down, the majority depends on it.
     cluster.members[2]
         .node
         .wait_for("Raft leader changed: 0 -> ", TIMEOUT);
@@ -136,7 +136,7 @@ pub(crate) async fn a_member_of_a_new_organisation_and_its_authority_come_in_one
     cluster.assert_converged(&[0, 1], &oracle).await;
 }
 
-/// Gives a running member other certificates.
+/// Replaces the certificates of a running member.
 async fn rotate(cluster: &mut Cluster, through: usize, node: usize) {
     let files = cluster.second_tls_files(node);
     cluster.rotate(through, node, &files).await;
@@ -147,8 +147,8 @@ async fn rotate(cluster: &mut Cluster, through: usize, node: usize) {
     cluster.until_consenter(node).await;
 }
 
-/// When it comes, it knows nobody: the genesis block lists certificates that none of the others has any more.
-pub(crate) async fn a_member_that_comes_with_the_genesis_block_after_all_others_have_changed_takes_part() {
+/// The new member recognises no peer: the genesis block lists only certificates that have since been replaced.
+pub(crate) async fn member_joins_with_genesis_after_all_peers_rotated() {
     let mut cluster = Cluster::new(&ClusterSpec::of(5));
     let (there, oracle) = ([0, 1, 2, 3], oracle());
     cluster.launch(&there);
@@ -162,7 +162,7 @@ pub(crate) async fn a_member_that_comes_with_the_genesis_block_after_all_others_
     cluster.join(&[4]).await;
     let height = cluster.equal_heights(&there, cluster.channel()).await;
     cluster.until_height(4, height).await;
-    // It counts: without two of the others, it makes the majority.
+    // Verify that the node votes: with two other members down, the majority depends on it.
     for node in [0, 1] {
         cluster.members[node].node.kill();
     }
@@ -173,11 +173,11 @@ pub(crate) async fn a_member_that_comes_with_the_genesis_block_after_all_others_
     cluster.assert_converged(&cluster.all(), &oracle).await;
 }
 
-pub(crate) async fn five_of_seven_one_of_them_outdated_find_each_other() {
+pub(crate) async fn five_of_seven_form_quorum_with_one_outdated_member() {
     let mut cluster = Cluster::start(&ClusterSpec::of(7)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
-    // From here on this one knows an old set.
+    // From here on, this node has an outdated member set.
     cluster.members[6].node.kill();
     rotate(&mut cluster, 1, 0).await;
     cluster.orders(&[0, 1], &oracle).await;

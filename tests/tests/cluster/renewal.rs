@@ -1,5 +1,5 @@
-//! Certificates of all nodes are renewed with new keys, the way operators do it: first the new files are put in place on
-//! every node, then the channel is told of one node after the other, and that one is restarted (`docs/spec/dropin.md` §5).
+//! Renews the certificates of all nodes with new keys, as operators do: install the new files on every node, then
+//! update the channel config and restart the node, one node at a time (`docs/spec/dropin.md` §5).
 
 use std::process::Command;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
 const ALL: [usize; 3] = [0, 1, 2];
-/// Of a node that has found a certificate with another key.
+/// Logged by a node that has found a certificate with a different key.
 const WAITS: &str = "takes effect on the next start";
 
-/// Three nodes that have the files of their next certificates in place, and have looked at them.
+/// Starts three nodes, installs their next certificates and waits until they detect them.
 async fn with_new_files() -> (Cluster, Arc<Oracle>) {
     let interval = ["ORDERER_GENERAL_CERTRELOADINTERVAL", "200ms"].map(str::to_owned);
     let spec = ClusterSpec {
@@ -39,7 +39,7 @@ async fn with_new_files() -> (Cluster, Arc<Oracle>) {
     (cluster, oracle)
 }
 
-/// Longer than it takes a leader to notice that nobody hears it.
+/// Keeps ordering for longer than a leader needs to detect that it is isolated.
 async fn goes_on_ordering(cluster: &Cluster, oracle: &Oracle) {
     let long = cluster.spec().election_timeout() * 4;
     let began = Instant::now();
@@ -49,7 +49,7 @@ async fn goes_on_ordering(cluster: &Cluster, oracle: &Oracle) {
     }
 }
 
-/// The two who follow, then the one who leads.
+/// Returns the two followers, then the leader.
 async fn followers_first(cluster: &Cluster) -> [usize; 3] {
     let leader = cluster.leader().await;
     [(leader + 1) % 3, (leader + 2) % 3, leader]
@@ -60,7 +60,7 @@ async fn gives_newest_block(cluster: &Cluster, node: usize) -> bool {
     admin.block(cluster.channel(), BlockChoice::Newest).await.is_ok()
 }
 
-/// Starts a node again, which takes part then, has the newest block and tells who leads.
+/// Restarts a node and waits until it votes, has the newest block and reports the leader.
 async fn restart(cluster: &mut Cluster, node: usize) {
     cluster.stop(&[node]);
     cluster.members[node].node.start();
@@ -72,10 +72,10 @@ async fn restart(cluster: &mut Cluster, node: usize) {
     assert!(gives_newest_block(cluster, node).await);
 }
 
-pub(crate) async fn new_files_on_all_nodes_stop_nothing_and_are_exchanged_in_the_config_one_by_one() {
+pub(crate) async fn new_files_are_harmless_and_adopted_one_by_one() {
     let (mut cluster, oracle) = with_new_files().await;
     goes_on_ordering(&cluster, &oracle).await;
-    // A config block has authorities taken over, which is no occasion to look at the node's own files.
+    // A config block reloads the CAs, but must not reload the node's own files.
     cluster.set_batch_count(0, 7).await;
     goes_on_ordering(&cluster, &oracle).await;
     for node in ALL {
@@ -93,7 +93,7 @@ pub(crate) async fn new_files_on_all_nodes_stop_nothing_and_are_exchanged_in_the
     cluster.assert_converged(&ALL, &oracle).await;
 }
 
-pub(crate) async fn new_certificates_are_added_as_further_members_and_the_old_ones_removed() {
+pub(crate) async fn renewal_by_adding_new_and_removing_old_members() {
     let (mut cluster, oracle) = with_new_files().await;
     for node in followers_first(&cluster).await {
         let through = (node + 1) % 3;
@@ -119,7 +119,7 @@ pub(crate) async fn new_certificates_are_added_as_further_members_and_the_old_on
         cluster
             .change(through, |config| Ok(with_members(config, added)))
             .await;
-        // It is still the old member, and takes part.
+        // The node still votes under its old identity.
         cluster.equal_heights(&ALL, cluster.channel()).await;
         cluster.until_consenter(node).await;
         cluster.orders(&ALL, &oracle).await;
@@ -136,8 +136,8 @@ pub(crate) async fn new_certificates_are_added_as_further_members_and_the_old_on
     cluster.assert_converged(&ALL, &oracle).await;
 }
 
-/// No config update can be ordered then, so the way out begins with the old files.
-pub(crate) async fn a_majority_started_with_new_files_too_early_is_told_to_take_the_old_ones_back() {
+/// No config update can be ordered in this state, so recovery starts by restoring the old files.
+pub(crate) async fn premature_majority_restart_advises_restoring_old_files() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let old = [1, 2].map(|node| (node, cluster.members[node].tls_files()));
     let kept = cluster.folder().join("kept");
@@ -168,7 +168,7 @@ pub(crate) async fn a_majority_started_with_new_files_too_early_is_told_to_take_
     cluster.orders(&[0, 1], &oracle()).await;
 }
 
-/// The config with other members.
+/// Returns the config with an edited member list.
 fn with_members(mut config: Config, edit: impl Fn(&mut Vec<Consenter>)) -> Config {
     let root = config.channel_group.as_mut().expect("a config");
     let orderer = root.groups.get_mut("Orderer").expect("a group");

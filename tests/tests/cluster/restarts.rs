@@ -1,5 +1,5 @@
-//! Three nodes of one folder that start in any order, are told to end (SIGTERM) all at once, and are started again at
-//! once on the same ports: twenty times, with clients at work all the time.
+//! Three nodes that share a folder start in any order, receive SIGTERM simultaneously, and restart immediately on the
+//! same ports. This repeats twenty times under continuous load.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ const TWENTY: Restarts = Restarts {
     level: Acknowledge::Committed,
 };
 
-/// What clients were told in the end; far fewer would mean that they sat out the restarts.
+/// Minimum total of acknowledgements. Far fewer would mean that the clients were idle during the restarts.
 const ACKNOWLEDGED_MIN: usize = 21 * TWENTY.acknowledged;
 
-pub(crate) async fn twenty_stops_and_starts_at_once_of_three_nodes_lose_nothing_and_log_no_error() {
+pub(crate) async fn twenty_simultaneous_restarts_cause_no_loss_or_errors() {
     let mut spec = ClusterSpec::of(3);
-    // An election in a quarter of a second: it is the restarts that are in question.
+    // Shorten elections to 250 ms, because the test is about restarts.
     "25ms".clone_into(&mut spec.options.tick_interval);
     let mut cluster = Cluster::start(&spec).await;
     assert!(spec.election_timeout() < Duration::from_secs(1));
@@ -27,8 +27,9 @@ pub(crate) async fn twenty_stops_and_starts_at_once_of_three_nodes_lose_nothing_
     assert!(counts.acknowledged >= ACKNOWLEDGED_MIN, "{counts:?}");
 }
 
-/// At level `accepted` SUCCESS comes before a majority has the envelope; an end in order keeps that promise too.
-pub(crate) async fn what_three_nodes_have_accepted_is_ordered_although_all_are_told_to_end_at_once() {
+/// At level `accepted`, SUCCESS is returned before a majority has the envelope. A graceful shutdown must preserve that
+/// guarantee.
+pub(crate) async fn accepted_envelopes_survive_simultaneous_shutdown() {
     let mut spec = ClusterSpec::of(3);
     "25ms".clone_into(&mut spec.options.tick_interval);
     let mut cluster = Cluster::start(&spec).await;

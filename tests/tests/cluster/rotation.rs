@@ -1,4 +1,4 @@
-//! Certificates that were renewed with new keys are put into the channels by `ordain config rotate`.
+//! `ordain config rotate` adds certificates with new keys to the channel configs.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -14,7 +14,7 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::http::Caller;
 use tests::fixture::metrics::Scrape;
 
-/// Acknowledgements that show that ordering goes on.
+/// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 20;
 
 fn reloading(spec: ClusterSpec) -> ClusterSpec {
@@ -34,14 +34,14 @@ fn ordain(cluster: &Cluster, arguments: &[&str]) -> Command {
     command
 }
 
-/// The same, signed by the nodes' administrator.
+/// Like `ordain`, but signs as the nodes' administrator.
 fn signed(cluster: &Cluster, arguments: &[&str]) -> Command {
     let mut command = ordain(cluster, arguments);
     command.arg("--sign-as").arg(cluster.admin_msp());
     command
 }
 
-/// Runs a command, which must end with `status` and print all `parts`.
+/// Runs a command, which must exit with `status` and print all `parts`.
 fn assert_says(mut command: Command, status: i32, parts: &[&str]) -> String {
     let output = command.output().expect("it runs");
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -56,7 +56,7 @@ fn address(cluster: &Cluster, node: usize) -> String {
     cluster.members[node].addresses().client.to_string()
 }
 
-/// Each node uses the keys in its files, and all its channels have them.
+/// Asserts that each node uses the keys in its files, and that all its channels list them.
 async fn assert_rotated(cluster: &Cluster) {
     for node in cluster.all() {
         let keys = cluster.admin(node).keys().await.expect("an answer");
@@ -83,7 +83,7 @@ async fn reports_new_key(cluster: &Cluster) -> bool {
     Scrape::parse(&metrics).value("ordain_new_key_pending") > 0.0
 }
 
-pub(crate) async fn one_command_puts_new_keys_of_all_nodes_into_all_channels_under_load() {
+pub(crate) async fn one_command_rotates_all_keys_under_load() {
     let spec = ClusterSpec {
         settings: "Metrics:\n  Provider: prometheus\n".to_owned(),
         ..ClusterSpec::of(3)
@@ -159,7 +159,7 @@ pub(crate) async fn one_command_puts_new_keys_of_all_nodes_into_all_channels_und
     cluster.assert_converged(&all, &oracle).await;
 }
 
-pub(crate) async fn a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped() {
+pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let [first, second] = [0, 1].map(|node| address(&cluster, node));
@@ -171,7 +171,7 @@ pub(crate) async fn a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped()
         "{refused:?}"
     );
 
-    // With one node down, no other can be spared.
+    // With one node down, rotating another would lose the quorum.
     cluster.stop(&[2]);
     let is_missed = |info: &client::participation::ChannelInfo| {
         info.consensus.as_ref().is_some_and(|told| told.missing() == [3])
@@ -190,7 +190,8 @@ pub(crate) async fn a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped()
     cluster.orders(&[0, 1], &oracle).await;
     cluster.members[2].node.start();
 
-    // Where others must sign, the update goes round as a file. The node is then out until the command runs again.
+    // If other signatures are needed, the update is written to a file. The node is then out of service until the
+    // command runs again.
     let written = ["updates/fixture.pb", "ordain config sign"];
     assert_says(
         ordain(&cluster, &["config", "rotate", "--output", "updates"]),
@@ -237,7 +238,7 @@ pub(crate) async fn a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped()
     cluster.assert_converged(&all, &oracle).await;
 }
 
-pub(crate) async fn bft_members_switch_tls_keys_while_they_run_and_are_restarted_for_enrolment_keys() {
+pub(crate) async fn bft_rotation_restarts_only_for_enrolment_keys() {
     let mut cluster = Cluster::start(&reloading(ClusterSpec::bft(4))).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
@@ -268,7 +269,7 @@ pub(crate) async fn bft_members_switch_tls_keys_while_they_run_and_are_restarted
     assert_rotated(&cluster).await;
     load.goes_on(GOES_ON).await;
     load.stop().await;
-    // All that have new keys are needed for the quorum.
+    // The quorum now needs every node that has new keys.
     cluster.stop(&[2]);
     cluster.assert_converged(&[0, 1, 3], &oracle).await;
 }

@@ -10,16 +10,16 @@ use tests::fixture::clients::until;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tokio::task::JoinSet;
 
-/// Tasks that submit one transaction after the other.
+/// Number of tasks, each of which submits transactions sequentially.
 const SUBMITTERS: usize = 16;
-/// How many more submissions must come through before and after each kill.
+/// Number of submissions that must succeed before and after each kill.
 const RECEIPTS: usize = 100;
-/// After so many transactions the follower is started anew.
+/// The follower is restarted after this many transactions.
 const RUN: usize = 150;
 
 type Receipts = Arc<Mutex<Vec<Receipt>>>;
 
-/// What stands where: transaction ids by block and place.
+/// Transaction IDs by block number and index.
 type Seen = BTreeMap<(u64, usize), String>;
 
 /// The connection file of an application: all nodes, and the genesis block to check them against.
@@ -40,7 +40,7 @@ async fn keep_submitting(client: Client, receipts: Receipts, stop: Arc<AtomicBoo
     }
 }
 
-/// One run of an application that ends in the middle of its work, with nothing but its cursor left.
+/// Runs an application that stops midway and keeps only its cursor.
 async fn follow(connection: &Path, cursor: &Path, count: usize, seen: &mut Seen) {
     let client = Client::open(connection).expect("a client");
     let start = Start::from_cursor(cursor).expect("a cursor");
@@ -55,7 +55,7 @@ async fn follow(connection: &Path, cursor: &Path, count: usize, seen: &mut Seen)
     }
 }
 
-pub(crate) async fn each_submission_is_in_one_block_and_followed_once_while_nodes_are_killed() {
+pub(crate) async fn submissions_are_ordered_and_read_once_despite_killed_nodes() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let connection = connection_file(&cluster);
     let client = Client::open(&connection).expect("a client");
@@ -64,8 +64,8 @@ pub(crate) async fn each_submission_is_in_one_block_and_followed_once_while_node
     for _ in 0..SUBMITTERS {
         submitters.spawn(keep_submitting(client.clone(), receipts.clone(), stop.clone()));
     }
-    // What may still be ordered after a break is waited for before it is sent again. That takes less than for a node that is
-    // out of reach, since the end of a process shows.
+    // After a disconnect, the client waits for envelopes that may still be ordered before it resends them. This is
+    // faster than for an unreachable node, because a process exit is detected.
     let time_max = Options::default().settle;
     let goes_on = async |what: &str| {
         let count = || receipts.lock().expect("receipts").len();
@@ -101,7 +101,7 @@ pub(crate) async fn each_submission_is_in_one_block_and_followed_once_while_node
         "no transaction stands in the chain twice"
     );
 
-    // Nothing more comes: what would follow now is the first transaction that nobody has submitted before.
+    // Check that nothing else follows: the next transaction must be this new one.
     let last = client.submit("the last one").await.expect("a receipt");
     let before = seen.len();
     follow(&connection, &cursor, 1, &mut seen).await;

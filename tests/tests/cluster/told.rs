@@ -3,7 +3,7 @@
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
-/// Reads the log of a running node forward, as tools do: each text is searched after the one before.
+/// Reads a running node's log sequentially, as tools do: each search starts after the previous match.
 struct Reader {
     node: usize,
     read: usize,
@@ -29,7 +29,8 @@ impl Reader {
         line
     }
 
-    /// The same for the next list of three nodes: two may have a leader, and a list, before the third has joined.
+    /// Like `next`, but waits for a list of three nodes. Two nodes may elect a leader and log a list before the third
+    /// joins.
     async fn next_of_three(&mut self, cluster: &Cluster, text: &str) -> String {
         loop {
             let line = self.next(cluster, text).await;
@@ -49,7 +50,7 @@ fn debugging(members: usize) -> ClusterSpec {
     spec
 }
 
-pub(crate) async fn leaders_and_active_nodes_are_told_in_order() {
+pub(crate) async fn leaders_and_active_nodes_are_logged_in_order() {
     let cluster = Cluster::start(&debugging(3)).await;
     let leader = cluster.leader().await;
     let id = leader + 1;
@@ -105,7 +106,7 @@ pub(crate) async fn leaders_and_active_nodes_are_told_in_order() {
     cluster.assert_converged(&cluster.all(), &oracle()).await;
 }
 
-pub(crate) async fn leaders_are_told_again_after_a_restart() {
+pub(crate) async fn leaders_are_logged_again_after_restart() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
@@ -120,7 +121,7 @@ pub(crate) async fn leaders_are_told_again_after_a_restart() {
     assert_eq!(log.next(&cluster, &changed).await, changed);
     log.next(&cluster, "Store ActiveNodes [").await;
     cluster.members[leader].node.kill();
-    // To nobody first, then to the next one.
+    // The leader changes first to none, then to the successor.
     let lost = format!("Raft leader changed: {} -> ", leader + 1);
     log.next(&cluster, &lost).await;
     let next = cluster.leader_other_than(leader).await;
@@ -135,10 +136,10 @@ pub(crate) async fn leaders_are_told_again_after_a_restart() {
     cluster.assert_converged(&[follower, next], &oracle).await;
 }
 
-/// `docs/spec/dropin.md` §5 gives the examples: SHA-256 of the name decides.
-pub(crate) async fn the_first_leader_is_the_one_that_the_channels_name_decides() {
+/// The SHA-256 hash of the name determines the leader. The examples are from `docs/spec/dropin.md` §5.
+pub(crate) async fn channel_name_determines_the_first_leader() {
     let mut spec = ClusterSpec::of(3).named("testchannel");
-    // No other member campaigns while that one waits for its disk.
+    // Prevent other members from campaigning while the designated one waits for its disk.
     spec.options.election_tick = 50;
     let cluster = Cluster::start(&spec).await;
     for node in cluster.all() {
@@ -153,12 +154,12 @@ pub(crate) async fn the_first_leader_is_the_one_that_the_channels_name_decides()
     cluster.assert_converged(&cluster.all(), &oracle()).await;
 }
 
-pub(crate) async fn a_lone_member_leads_at_once_and_says_so() {
+pub(crate) async fn sole_member_leads_immediately_and_logs_it() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let oracle = oracle();
     for _ in 0..2 {
         let mut log = Reader::of(0);
-        // Readers only move forward: the start is over before anybody leads.
+        // Readers only move forward, so startup must be logged before the first leader.
         log.next(&cluster, "Registrar initializing without a system channel")
             .await;
         log.next(&cluster, "Beginning to serve requests").await;
@@ -173,7 +174,7 @@ pub(crate) async fn a_lone_member_leads_at_once_and_says_so() {
     cluster.assert_converged(&[0], &oracle).await;
 }
 
-pub(crate) async fn a_tick_interval_that_is_overridden_is_told() {
+pub(crate) async fn overridden_tick_interval_is_logged() {
     let mut spec = ClusterSpec::of(1);
     "  TickIntervalOverride: 642ms\n".clone_into(&mut spec.consensus_settings);
     let cluster = Cluster::start(&spec).await;
@@ -182,7 +183,7 @@ pub(crate) async fn a_tick_interval_that_is_overridden_is_told() {
     cluster.assert_converged(&[0], &oracle()).await;
 }
 
-pub(crate) async fn a_leader_that_loses_its_majority_says_so() {
+pub(crate) async fn leader_logs_loss_of_quorum() {
     let mut cluster = Cluster::start(&ClusterSpec::of(2)).await;
     let leader = cluster.leader().await;
     let mut log = Reader::of(leader);
@@ -202,7 +203,7 @@ pub(crate) async fn a_leader_that_loses_its_majority_says_so() {
     cluster.assert_converged(&[0, 1], &oracle).await;
 }
 
-pub(crate) async fn an_evicted_node_tells_how_it_found_out() {
+pub(crate) async fn evicted_node_logs_how_it_detected_eviction() {
     let mut cluster = Cluster::start(&ClusterSpec::of(4)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;

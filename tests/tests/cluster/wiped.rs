@@ -9,10 +9,11 @@ use tests::fixture::cluster::deployment::local_addresses;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-/// Two of three are up, and one of them may not vote: so long nobody leads. Several election timeouts.
+/// How long to confirm that no leader is elected while one of the two running nodes may not vote. Spans several
+/// election timeouts.
 const NOBODY_LEADS: Duration = Duration::from_secs(4);
 
-/// Three members that have ordered something; the last one is stopped, and what `wipe` takes away is gone.
+/// Starts three members, orders some blocks, stops the last member and applies `wipe` to it.
 async fn with_one_wiped(oracle: &Oracle, wipe: impl Fn(&Cluster, usize)) -> Cluster {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     cluster.orders(&cluster.all(), oracle).await;
@@ -24,7 +25,7 @@ async fn with_one_wiped(oracle: &Oracle, wipe: impl Fn(&Cluster, usize)) -> Clus
     cluster
 }
 
-/// `nodes` were just started, and nobody among them leads: those that could vote are too few.
+/// Asserts that the newly started `nodes` elect no leader, because too few of them may vote.
 pub(crate) async fn assert_does_not_vote(cluster: &Cluster, nodes: &[usize]) {
     tokio::time::sleep(NOBODY_LEADS).await;
     for node in nodes {
@@ -36,13 +37,13 @@ pub(crate) async fn assert_does_not_vote(cluster: &Cluster, nodes: &[usize]) {
     }
 }
 
-/// Takes the node out and in again where it says that its log is lost; ready when it takes part.
+/// Removes and re-adds a node that reports a lost log, and waits until it votes.
 pub(crate) async fn mend(cluster: &Cluster, oracle: &Oracle, node: usize) {
     cluster.orders(&[0, 1], oracle).await;
-    // Known once it has heard of the leader.
+    // The node detects the loss once it hears from the leader.
     let height = cluster.equal_heights(&[0, 1], cluster.channel()).await;
     cluster.until_height(node, height).await;
-    // A leader that was just elected has not heard from the others, and lets no member go.
+    // A newly elected leader has not heard from the others yet, and rejects member removals.
     let two_are_alive =
         |info: &ChannelInfo| info.consensus.as_ref().is_some_and(|raft| raft.active.len() >= 2);
     cluster
@@ -53,7 +54,7 @@ pub(crate) async fn mend(cluster: &Cluster, oracle: &Oracle, node: usize) {
     cluster.orders(&[0, 1, node], oracle).await;
 }
 
-/// The mended node counts: with one of the others it is a majority.
+/// Asserts that the repaired node votes: with another member down, the majority depends on it.
 pub(crate) async fn assert_counts(cluster: &mut Cluster, oracle: &Oracle) {
     cluster.members[0].node.kill();
     cluster.orders(&[1, 2], oracle).await;
@@ -61,7 +62,7 @@ pub(crate) async fn assert_counts(cluster: &mut Cluster, oracle: &Oracle) {
     cluster.assert_converged(&[0, 1, 2], oracle).await;
 }
 
-pub(crate) async fn a_wiped_node_does_not_vote_and_the_command_mends_it() {
+pub(crate) async fn wiped_node_does_not_vote_until_repaired() {
     let oracle = oracle();
     let mut cluster = with_one_wiped(&oracle, |cluster, node| cluster.members[node].wipe()).await;
     cluster.launch(&[0, 2]);
@@ -72,7 +73,7 @@ pub(crate) async fn a_wiped_node_does_not_vote_and_the_command_mends_it() {
     assert_counts(&mut cluster, &oracle).await;
 }
 
-pub(crate) async fn a_node_that_lost_its_log_does_not_vote_and_the_command_mends_it() {
+pub(crate) async fn node_without_log_does_not_vote_until_repaired() {
     let oracle = oracle();
     let mut cluster = with_one_wiped(&oracle, |cluster, node| cluster.members[node].wipe_log()).await;
     cluster.launch(&[0, 2]);
@@ -172,7 +173,7 @@ pub(crate) async fn wiped_founder_finds_channel_at_other_endpoints() {
 }
 
 /// `docs/spec/dropin.md` §5: a stopped node whose snapshot folder was deleted, its log kept.
-pub(crate) async fn checkpoints_that_were_deleted_are_made_again() {
+pub(crate) async fn deleted_snapshots_are_recreated() {
     let oracle = oracle();
     let mut spec = ClusterSpec::of(3);
     spec.options.snapshot_interval_size = 1 << 10;

@@ -1,16 +1,16 @@
-//! Holds the table "Crate edges" of `docs/architecture.md` against what `cargo metadata` reports.
+//! Compares the "Crate edges" table of `docs/architecture.md` with the output of `cargo metadata`.
 //!
-//! Both directions count: an edge nobody wrote down, and a documented one that is gone. Dev-dependencies and
-//! build-dependencies are no edges.
+//! Both undocumented edges and documented edges that no longer exist are errors. Dev-dependencies and
+//! build-dependencies are ignored.
 //!
-//! The same for the folders of `orderer`, whose edges are the paths that begin with `crate::` in its sources.
+//! The modules of `orderer` are checked in the same way. Their edges are the `crate::` paths in the sources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 
-/// What the document says about one crate.
+/// One crate's row in the document.
 struct Row {
     level: u32,
     uses: BTreeSet<String>,
@@ -19,7 +19,7 @@ struct Row {
 type Edges = BTreeSet<(String, String)>;
 
 #[test]
-fn crate_edges_are_those_of_the_architecture_document() {
+fn crate_edges_match_the_architecture_document() {
     let metadata = workspace();
     let (found, documented) = (edges_of(&metadata), edges_in(&table(&document(&metadata))));
     let undocumented: Vec<_> = found.difference(&documented).collect();
@@ -35,7 +35,7 @@ fn crate_edges_are_those_of_the_architecture_document() {
 }
 
 #[test]
-fn folders_of_the_orderer_use_only_lower_ones_and_those_that_the_document_names() {
+fn orderer_modules_use_only_documented_lower_modules() {
     let metadata = workspace();
     let source = metadata.workspace_root.join("orderer/src");
     let rows = rows_under("\n### Folders of `orderer`\n", &document(&metadata));
@@ -55,7 +55,7 @@ fn folders_of_the_orderer_use_only_lower_ones_and_those_that_the_document_names(
     assert_lower(&rows);
 }
 
-/// The modules right below the root of a crate.
+/// Returns the top-level modules of a crate.
 fn folders_in(source: &Path) -> BTreeSet<String> {
     let entries = std::fs::read_dir(source).expect("the sources");
     let stems = entries.map(|entry| {
@@ -68,7 +68,7 @@ fn folders_in(source: &Path) -> BTreeSet<String> {
 }
 
 #[test]
-fn only_the_commands_of_the_orderer_use_the_library_for_operators() {
+fn only_orderer_commands_use_the_operator_library() {
     let source = workspace().workspace_root.join("orderer/src");
     let source = source.as_std_path();
     let users = folders_in(source).into_iter().filter(|folder| {
@@ -79,7 +79,7 @@ fn only_the_commands_of_the_orderer_use_the_library_for_operators() {
     assert_eq!(users.collect::<Vec<_>>(), ["tools"]);
 }
 
-/// What the sources of a module name behind `crate::`, tests aside.
+/// Returns the modules that a module's non-test sources refer to with `crate::`.
 fn modules_named_by(source: &Path, module: &str) -> BTreeSet<String> {
     let mut named = BTreeSet::new();
     for line in code_of(source, module) {
@@ -171,7 +171,7 @@ fn edges_of(metadata: &Metadata) -> Edges {
         package
             .dependencies
             .iter()
-            // Optional ones belong to features for the tests of other crates.
+            // Optional dependencies belong to features that other crates' tests use.
             .filter(|used| used.kind == DependencyKind::Normal && !used.optional && ours.contains(&used.name))
             .map(|used| (package.name.to_string(), used.name.clone()))
     });
@@ -207,7 +207,7 @@ fn row(line: &str) -> (String, Row) {
     let uses = uses.split(',').map(plain).filter(|used| used != "-");
     let level = level
         .parse()
-        .unwrap_or_else(|_| panic!("level is no number: {line}"));
+        .unwrap_or_else(|_| panic!("level is not a number: {line}"));
     (
         plain(name),
         Row {

@@ -1,10 +1,10 @@
-//! Every link of the documentation to something in the repository leads to something that is there, and every page of
-//! `docs/operating` is reached from its index.
+//! Checks that every documentation link into the repository resolves, and that the index of `docs/operating` links to
+//! all its pages.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Pages in the folder of the workspace itself.
+/// Pages in the workspace root.
 const TOP: [&str; 4] = ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"];
 /// Folders with pages.
 const FOLDERS: [&str; 6] = [
@@ -42,7 +42,7 @@ fn pages() -> Vec<String> {
     pages
 }
 
-/// What a page links to in the repository, as it stands there, without the place within a page. Code has no links.
+/// Returns a page's links into the repository, without fragments. Code blocks are skipped.
 fn links(text: &str) -> Vec<&str> {
     let prose = text.split("```").step_by(2);
     let links = prose.flat_map(|text| text.split("](").skip(1).filter_map(|rest| rest.split(')').next()));
@@ -57,7 +57,7 @@ fn target(page: &str, link: &str) -> PathBuf {
 }
 
 #[test]
-fn every_link_leads_to_something() {
+fn every_link_resolves() {
     let mut broken = Vec::new();
     for page in pages() {
         let text = fs::read_to_string(workspace().join(&page)).expect("a page");
@@ -74,7 +74,7 @@ fn every_link_leads_to_something() {
 }
 
 #[test]
-fn every_page_for_operators_is_in_their_index() {
+fn every_operator_page_is_in_the_index() {
     let index = fs::read_to_string(workspace().join(INDEX)).expect("the index");
     let linked: Vec<PathBuf> = links(&index)
         .into_iter()
@@ -96,7 +96,7 @@ fn every_page_for_operators_is_in_their_index() {
 }
 
 #[test]
-fn links_are_read_without_places_addresses_and_code() {
+fn link_parser_skips_fragments_urls_and_code() {
     let text = "[a](b.md#c) ![d](e.png) [f](https://g/h) [i](#j) (k)\n```go\nl[m](n)\n```\n[o](p.md)";
     assert_eq!(links(text), ["b.md", "e.png", "p.md"]);
 }

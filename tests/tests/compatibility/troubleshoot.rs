@@ -1,12 +1,12 @@
-//! The texts of `docs/operating/troubleshoot.md` are texts of the sources.
+//! Checks that the messages quoted in `docs/operating/troubleshoot.md` occur in the sources.
 //!
-//! `...` in a text stands for what differs each time: what stands before, between and behind must be in one source file.
+//! `...` in a message stands for a variable part. All fixed parts must occur in one source file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 const PAGE: &str = "docs/operating/troubleshoot.md";
-/// Folders with sources that print texts.
+/// Source folders that contain messages.
 const SOURCES: [&str; 7] = [
     "orderer/src",
     "consensus/src",
@@ -28,7 +28,7 @@ fn texts(page: &str) -> Vec<&str> {
     rows.filter_map(|row| row.split('`').next()).collect()
 }
 
-/// Source files, with literals that go over several lines in one.
+/// Reads the source files, joining multi-line string literals.
 fn sources() -> Vec<String> {
     let mut files = Vec::new();
     for folder in SOURCES {
@@ -51,12 +51,12 @@ fn collect(folder: &Path, files: &mut Vec<String>) {
     }
 }
 
-/// A text that only a test has is no text of the program.
+/// Messages that occur only in tests do not count.
 fn is_of_tests(path: &Path) -> bool {
     path.ends_with("tests") || path.ends_with("tests.rs")
 }
 
-/// Without the line breaks that a backslash takes back.
+/// Removes backslash line continuations.
 fn joined(source: &str) -> String {
     let mut pieces = source.split("\\\n");
     let mut whole = pieces.next().unwrap_or_default().to_owned();
@@ -74,7 +74,7 @@ fn is_in(source: &str, text: &str) -> bool {
 }
 
 #[test]
-fn every_text_of_the_page_is_one_that_the_program_prints() {
+fn every_quoted_message_occurs_in_the_sources() {
     let page = fs::read_to_string(workspace().join(PAGE)).expect("the page");
     let (texts, sources) = (texts(&page), sources());
     assert!(texts.len() > 50, "only {} texts were found", texts.len());
@@ -88,7 +88,7 @@ fn every_text_of_the_page_is_one_that_the_program_prints() {
 }
 
 #[test]
-fn a_text_is_found_piece_by_piece() {
+fn message_is_matched_piece_by_piece() {
     let source = joined("#[error(\"cannot open {file}: it \\\n    is gone\")]");
     for (text, is_there) in [
         ("cannot open ...: it is gone", true),

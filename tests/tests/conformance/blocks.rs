@@ -35,7 +35,7 @@ pub(crate) fn list(folder: &Folder, kind: &str) -> Result<Vec<Named>, String> {
     names.map(read).collect()
 }
 
-/// Compares one with its `blocks/CHANNEL.block`.
+/// Compares a case with its `blocks/CHANNEL.block`.
 pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> Result<(), String> {
     let case: Case = parse(case)?;
     let block = folder.block(&format!("blocks/{}.block", case.channel))?;
@@ -81,7 +81,7 @@ fn config(case: &Case, found: &Block, findings: &mut Findings) -> Result<(), Str
     Ok(())
 }
 
-/// Every element of a config, one line each, as the vectors write them.
+/// The elements of a config, one per line, in the format of the vectors.
 #[derive(Default)]
 pub(crate) struct Listing {
     pub(crate) groups: Vec<String>,

@@ -1,4 +1,4 @@
-//! Signatures of a block: is `BlockValidation` of the config met (`docs/spec/rules.md` §2)?
+//! Block signatures, checked against the config's `BlockValidation` policy (`docs/spec/rules.md` §2).
 
 use configtx::block_verify;
 use serde::Deserialize;

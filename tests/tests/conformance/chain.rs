@@ -26,10 +26,10 @@ struct Case {
     consenter_metadata_hex: String,
     signatures: usize,
     identifier_headers: Vec<u32>,
-    /// Of the config that the block holds; only for config blocks.
+    /// Sequence of the config in the block. Set only for config blocks.
     config_sequence: Option<u64>,
     from_orderer: u64,
-    /// Under the config in force before the block; the genesis block has none.
+    /// Validity under the config that precedes the block. Not set for the genesis block.
     signatures_valid: Option<bool>,
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> R
     chains.check(&parse(case)?, findings)
 }
 
-/// The blocks of all chains: what comes before a block decides how it is judged.
+/// The blocks of all chains. Validating a block requires its predecessors.
 struct Chains<'a> {
     folder: &'a Folder,
     cases: Vec<Case>,
@@ -75,7 +75,7 @@ impl Chains<'_> {
         Ok(())
     }
 
-    /// Cases of the same chain, as the same orderer has it, with lower numbers.
+    /// Returns the earlier blocks of the same chain from the same orderer.
     fn before<'a>(&'a self, case: &'a Case) -> impl Iterator<Item = &'a Case> {
         self.cases.iter().filter(|other| {
             other.chain() == case.chain()
@@ -84,7 +84,8 @@ impl Chains<'_> {
         })
     }
 
-    /// The config in force before the block: that of the newest config block below it, at least the genesis block.
+    /// Returns the config that applies to the block: that of the newest preceding config block, or of the genesis
+    /// block.
     fn config_before(&self, case: &Case) -> Result<Arc<Bundle>, String> {
         let newest = self
             .before(case)
@@ -97,7 +98,7 @@ impl Chains<'_> {
 }
 
 impl Case {
-    /// Name of the folder that the block lies in: the channel.
+    /// Returns the channel, which is the name of the block's folder.
     fn chain(&self) -> &str {
         self.file.rsplit('/').nth(1).unwrap_or_default()
     }

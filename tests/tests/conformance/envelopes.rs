@@ -1,4 +1,4 @@
-//! Messages as Broadcast receives them: the status that the processor gives (`docs/spec/rules.md` §3, §4).
+//! The status that the processor returns for Broadcast messages (`docs/spec/rules.md` §3, §4).
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -44,15 +44,15 @@ pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> R
     Ok(())
 }
 
-/// The rules of the one channel that there is.
+/// Returns the rules if `name` is the only existing channel.
 fn rules_of(rules: &Arc<Rules>, name: &str) -> Option<Arc<Rules>> {
     (rules.bundle().channel_id().as_str() == name).then(|| rules.clone())
 }
 
-/// So many signatures of one key, and each way to verify them has been used.
+/// Number of signatures by one key that exercises every verification path.
 const BATCH: usize = 20;
 
-/// As [`processor::process`], but the signature is verified as one of a batch: the way of a busy stream.
+/// Like [`processor::process`], but verifies the signature in a batch, as a busy stream does.
 fn in_a_batch(received: Bytes, rules: &Arc<Rules>, now: SystemTime) -> Result<Verdict, ProcessError> {
     let opened = processor::open(received)?;
     let rules = rules_of(rules, &opened.channel_header.channel_id).ok_or(ProcessError::UnknownChannel)?;

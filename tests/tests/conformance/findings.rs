@@ -1,18 +1,18 @@
-//! What differed in a case.
+//! Collects the mismatches of a case.
 
 use std::fmt::Display;
 
 use libtest_mimic::Failed;
 
-/// Longest expected or found value shown in full, in characters.
+/// Maximum length, in characters, of a value that is shown in full.
 const SHOWN_MAX: usize = 160;
 
-/// What differed between a vector and the node. Empty: the case passed.
+/// Mismatches between a vector and the node. The case passes if there are none.
 #[derive(Default)]
 pub(crate) struct Findings(Vec<String>);
 
 impl Findings {
-    /// Compares one stated value with the one found.
+    /// Compares an expected value with the actual value.
     pub(crate) fn equal<T: PartialEq + Display>(&mut self, what: &str, expected: &T, got: &T) {
         if expected != got {
             let (expected, got) = (shortened(expected), shortened(got));
@@ -20,12 +20,12 @@ impl Findings {
         }
     }
 
-    /// Compares bytes with what is stated of them in hex.
+    /// Compares bytes with their expected hex encoding.
     pub(crate) fn hex(&mut self, what: &str, expected: &str, got: impl AsRef<[u8]>) {
         self.equal(what, &expected, &hex::encode(got).as_str());
     }
 
-    /// Compares a stated verdict with the node's, whose reason is shown.
+    /// Compares the expected verdict with the node's, and shows the node's reason on a mismatch.
     pub(crate) fn verdict<E: Display>(&mut self, what: &str, expected: bool, got: &Result<(), E>) {
         match got {
             Ok(()) if !expected => self.0.push(format!("{what}: expected a refusal, got acceptance")),
@@ -34,7 +34,7 @@ impl Findings {
         }
     }
 
-    /// Compares two lists as lists, and names what one has and the other has not.
+    /// Compares two lists, and reports missing and unexpected items.
     pub(crate) fn same_list(&mut self, what: &str, expected: &[String], got: &[String]) {
         let lacking = expected.iter().filter(|line| !got.contains(line));
         let surplus = got.iter().filter(|line| !expected.contains(line));
@@ -50,12 +50,12 @@ impl Findings {
         }
     }
 
-    /// Notes something that no single expected value describes.
+    /// Records a free-form mismatch.
     pub(crate) fn note(&mut self, text: String) {
         self.0.push(text);
     }
 
-    /// What came of the case.
+    /// Returns the result of the case.
     pub(crate) fn outcome(self) -> Result<(), Failed> {
         if self.0.is_empty() {
             Ok(())

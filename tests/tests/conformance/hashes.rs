@@ -18,7 +18,7 @@ struct File {
     tx_ids: Vec<Value>,
 }
 
-/// They have no field in common that says which one it is.
+/// Untagged, because the cases have no common discriminator field.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Case {
@@ -29,7 +29,7 @@ enum Case {
 
 #[derive(Deserialize)]
 struct HeaderCase {
-    /// In decimal; a text, since it may be above what JSON numbers carry safely.
+    /// A decimal string, because the value may exceed the safe range of JSON numbers.
     number: String,
     previous_hash_hex: Hex,
     data_hash_hex: Hex,

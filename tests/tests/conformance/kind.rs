@@ -1,4 +1,4 @@
-//! Makes a test of every vector.
+//! Creates a test for each vector.
 
 use std::sync::Arc;
 
@@ -8,13 +8,13 @@ use serde_json::Value;
 use crate::findings::Findings;
 use crate::vectors::{Folder, Named};
 
-/// Vectors that are listed and checked in one way.
+/// A group of vectors that share a listing function and a check function.
 pub(crate) struct Kind {
-    /// Also the name of its folder.
+    /// Name of the kind and of its folder.
     pub(crate) name: &'static str,
-    /// Names all cases; an error means that they cannot be read as a whole.
+    /// Lists all cases. Fails if the list itself cannot be read.
     pub(crate) list: fn(&Folder, &str) -> Result<Vec<Named>, String>,
-    /// Runs one case. An error, such as a file that is missing, is a finding too.
+    /// Runs one case. An error, such as a missing file, also fails the case.
     pub(crate) check: fn(&Folder, &Value, &mut Findings) -> Result<(), String>,
 }
 

@@ -1,9 +1,8 @@
 //! Runs the conformance vectors through the code paths of the node.
 //!
-//! `cargo suite conformance [WORD]` runs every case of the folder, whatever their number, as a test of its own:
-//! `ecdsa::policies::ID`, `tools::decode ID`. `ORDAIN_VECTORS` names another folder of vectors, relative to the
-//! workspace root (default `tests/vectors`). The default folder must have every kind; what another one lacks is
-//! ignored.
+//! `cargo suite conformance [WORD]` runs every case in the folder as a separate test, such as `ecdsa::policies::ID` or
+//! `tools::decode ID`. `ORDAIN_VECTORS` selects another vector folder, relative to the workspace root (default
+//! `tests/vectors`). The default folder must contain every kind. Kinds missing from another folder are skipped.
 
 mod bft;
 mod blocks;
@@ -28,7 +27,7 @@ use libtest_mimic::{Arguments, Trial};
 use kind::Kind;
 use vectors::{Folder, Vectors};
 
-/// Sets of the same kinds, one for each type of keys.
+/// Vector sets with the same kinds, one per key type.
 const KEYS: [&str; 2] = ["ecdsa", "ed25519"];
 
 static KINDS: [Kind; 8] = [
@@ -74,7 +73,7 @@ static KINDS: [Kind; 8] = [
     },
 ];
 
-/// One set of each, not split by type of keys.
+/// Kinds that are not split by key type.
 static UNKEYED: [Kind; 3] = [
     Kind {
         name: "bft",

@@ -1,4 +1,5 @@
-//! What Fabric's orderers sent to a member that had no log yet, given to the raft core (`docs/spec/wire.md` §12).
+//! Feeds the Raft core with messages that Fabric's orderers sent to a member with an empty log (`docs/spec/wire.md`
+//! §12).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,17 +28,17 @@ use crate::vectors::{Base64, Folder, parse};
 #[derive(Deserialize)]
 struct Case {
     genesis: String,
-    /// Whom the messages were sent to.
+    /// Recipient of the messages.
     consenter: u64,
     messages: Vec<Received>,
-    /// Those that the member takes from the log, as the sender has them.
+    /// Blocks that the member writes from the log, as stored by the sender.
     blocks: Vec<Written>,
 }
 
 #[derive(Deserialize)]
 struct Received {
     from: u64,
-    /// Since the message before.
+    /// Ticks since the previous message.
     ticks: u32,
     step_request_b64: Base64,
 }
@@ -75,7 +76,7 @@ pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> R
 fn read(received: &Received) -> Result<(ClusterMessage, raftpb::Message), String> {
     let request = StepRequest::decode(received.step_request_b64.0.clone());
     let Some(Payload::ConsensusRequest(request)) = request.map_err(|error| error.to_string())?.payload else {
-        return Err("a StepRequest holds no message of raft".to_owned());
+        return Err("a StepRequest contains no Raft message".to_owned());
     };
     let raft = raftpb::Message::decode(request.payload.clone()).map_err(|error| error.to_string())?;
     let message = ClusterMessage::Consensus {
@@ -85,21 +86,21 @@ fn read(received: &Received) -> Result<(ClusterMessage, raftpb::Message), String
     Ok((message, raft))
 }
 
-/// A core whose disks take no time.
+/// A Raft core with instantaneous disk I/O.
 struct Member {
     core: RaftCore,
-    /// Its certificate.
+    /// The member's certificate.
     shown: Bytes,
     configs: Configs,
     checks: Checks,
-    /// The newest one that came in place of entries.
+    /// The newest snapshot received from the leader.
     leader_state: Option<raftpb::Snapshot>,
     written: Vec<String>,
     sent: Vec<raftpb::Message>,
 }
 
 impl Member {
-    /// A member that has the genesis block of a channel in which others have ordered already.
+    /// Creates a member that has only the genesis block of a channel with existing blocks.
     fn open(genesis: &Block, id: ConsenterId) -> Result<Self, String> {
         let mut configs = Configs::default();
         let rules = configs.first(genesis)?;
@@ -151,7 +152,7 @@ impl Member {
         Ok(())
     }
 
-    /// Carries out one action; gives what is to be reported of it.
+    /// Executes one action and returns the resulting event, if any.
     fn carry_out(&mut self, action: Action) -> Result<Option<Event>, String> {
         Ok(match action {
             Action::Persist { number, .. } => Some(Event::Persisted { number }),
@@ -187,7 +188,7 @@ impl Member {
         self.written.push(format!("{} {hash}", header.number));
     }
 
-    /// The ledger gets the blocks that the leader's state stands for; the last one is in it.
+    /// Simulates catching up to the leader's snapshot, which contains the last block.
     fn caught_up(&self) -> Result<Event, String> {
         let state = self
             .leader_state
@@ -202,14 +203,14 @@ impl Member {
         })
     }
 
-    /// Whether the sender of `message` got what it waits for.
+    /// Checks that the sender of `message` got the expected response.
     fn has_answered(&self, message: &raftpb::Message) -> Result<(), String> {
         let answer = match message.r#type() {
             MessageType::App | MessageType::Snap => MessageType::AppResp,
             MessageType::Heartbeat => MessageType::HeartbeatResp,
             MessageType::PreVote => MessageType::PreVoteResp,
             MessageType::Vote => MessageType::VoteResp,
-            // It is to lead, and asks for votes.
+            // The recipient of a leadership transfer requests votes.
             MessageType::TimeoutNow => MessageType::Vote,
             _ => return Ok(()),
         };

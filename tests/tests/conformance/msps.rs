@@ -1,4 +1,4 @@
-//! MSP configs: is an organisation with such a one accepted (`docs/spec/rules.md` §8.1, §10.1)?
+//! Validation of an organisation's MSP config (`docs/spec/rules.md` §8.1, §10.1).
 
 use configtx::Bundle;
 use configtx::capability::encode_capabilities;

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::findings::Findings;
 use crate::vectors::{Base64, Folder, parse};
 
-/// Name given to a policy that a case brings along.
+/// Name given to a policy that the case supplies.
 const OWN: &str = "Own";
 
 #[derive(Deserialize)]
@@ -22,24 +22,24 @@ struct Case {
     asked: Asked,
 }
 
-/// What is asked about the config of the case.
+/// The query to evaluate against the case's config.
 #[derive(Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 enum Asked {
-    /// Is this policy, which the config does not have, met by the signers?
+    /// Whether the signers satisfy this policy, which is not part of the config.
     Signature {
         policy_b64: Base64,
         policy_compiles: bool,
         #[serde(default)]
         signers: Vec<Signer>,
     },
-    /// Is the config's policy at this path met by the signers?
+    /// Whether the signers satisfy the config's policy at this path.
     Path {
         policy_path: String,
         #[serde(default)]
         signers: Vec<Signer>,
     },
-    /// Does this identity satisfy the principal?
+    /// Whether this identity satisfies the principal.
     Principal {
         principal_b64: Base64,
         identity_b64: Base64,
@@ -116,7 +116,8 @@ fn evaluate(tree: &PolicyTree, path: &str, signers: &[Signer]) -> Result<(), Str
         .map_err(|error| error.to_string())
 }
 
-/// The outer error: the case itself is broken. The inner one: the identity does not satisfy the principal.
+/// The outer error means that the case is malformed. The inner error means that the identity does not satisfy the
+/// principal.
 fn satisfies(bundle: &Bundle, principal: Bytes, identity: &Bytes) -> Result<Result<(), String>, String> {
     let principal = MspPrincipal::decode(principal).map_err(|error| format!("principal: {error}"))?;
     let identity = match bundle.msps().identity(identity) {
@@ -127,6 +128,6 @@ fn satisfies(bundle: &Bundle, principal: Bytes, identity: &Bytes) -> Result<Resu
     Ok(if satisfied {
         Ok(())
     } else {
-        Err("the identity does not satisfy it".to_owned())
+        Err("the identity does not satisfy the principal".to_owned())
     })
 }

@@ -1,8 +1,8 @@
-//! Config updates as Broadcast receives them: the status that the processor gives, and the config that comes of an
-//! accepted one (`docs/spec/rules.md` §4, §7, §8).
+//! Config updates received by Broadcast: the processor's status, and the config that results from an accepted update
+//! (`docs/spec/rules.md` §4, §7, §8).
 //!
-//! No chain runs: the processor is given what a chain would tell it of its members. An accepted config is also taken
-//! through the checks that the block writer makes before it commits one.
+//! No chain runs, so the test supplies the membership information to the processor. An accepted config must also pass
+//! the block writer's pre-commit checks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,10 +27,10 @@ use crate::blocks::Listing;
 use crate::findings::Findings;
 use crate::vectors::{Folder, Named, parse};
 
-/// The node that the vectors were made on.
+/// The node on which the vectors were generated.
 const NODE_MSP: &str = "OrdererMSP";
 const NODE_FOLDER: &str = "crypto/ordererOrganizations/ord.vec.test/orderers/o1.ord.vec.test/msp";
-/// Config block a config is derived from, through at most as many updates.
+/// Maximum number of updates between a config and the config block that it derives from.
 const CHAINED_MAX: usize = 16;
 
 #[derive(Deserialize)]
@@ -51,7 +51,8 @@ struct Expected {
     reference_info: Option<String>,
 }
 
-/// What marks a text that tools compare (`docs/spec/dropin.md` §3): ours begins with the reference's whole text then.
+/// Fragments of the messages that tools compare (`docs/spec/dropin.md` §3). For these, Ordain's message must begin with
+/// Fabric's full text.
 const COMPARED: [&str; 9] = [
     "nodes are alive, configuration will result in quorum loss",
     "must be greater than HeartbeatTick",
@@ -64,7 +65,7 @@ const COMPARED: [&str; 9] = [
     "normal transactions are rejected",
 ];
 
-/// Updates that the reference takes and this program refuses, and why (`docs/spec/rules.md` §10.3).
+/// Updates that Fabric accepts and Ordain rejects, with the reason (`docs/spec/rules.md` §10.3).
 const REFUSED: [(&str, &str); 2] = [
     (
         "ed25519/updates/migrate-to-bft.pb",
@@ -85,7 +86,7 @@ pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> R
     judge(folder, &case, &current, &node, findings)
 }
 
-/// The config that a case starts from: that of a block, or what an update before has led to.
+/// Returns a case's initial config, which comes from a block or from a previous update.
 fn config_in_force(folder: &Folder, cases: &[Named], path: &str) -> Result<Arc<Bundle>, String> {
     let origin = origin(cases, path)?;
     let genesis = folder.bundle(&origin)?;
@@ -99,7 +100,7 @@ fn config_in_force(folder: &Folder, cases: &[Named], path: &str) -> Result<Arc<B
         .map_err(|error| format!("{path}: {error}"))
 }
 
-/// The block at the beginning of a row of updates.
+/// Returns the block at the start of a series of updates.
 fn origin(cases: &[Named], path: &str) -> Result<String, String> {
     let mut path = path.to_owned();
     for _ in 0..CHAINED_MAX {
@@ -217,7 +218,7 @@ fn compare_text(expected: &Expected, ours: &str, findings: &mut Findings) {
     }
 }
 
-/// The config in the envelope that was made, whose last update must be the received one.
+/// Extracts the config from the generated envelope, whose last update must be the received update.
 fn open_config(checked: &ValidEnvelope, received: &Bytes, findings: &mut Findings) -> Result<Made, String> {
     let opened = Opened::open(checked.envelope.entry().clone()).map_err(|error| error.to_string())?;
     findings.equal(
@@ -235,7 +236,7 @@ fn open_config(checked: &ValidEnvelope, received: &Bytes, findings: &mut Finding
     })
 }
 
-/// What was made of an update.
+/// The result of applying an update.
 struct Made {
     config: Config,
     /// The serialized config envelope.
@@ -255,7 +256,7 @@ fn compare_config(
     if decoded != made.config {
         findings.note(format!("the config is not that of {path}"));
     }
-    // The reference wrote it with its maps in order, as this node writes every config.
+    // Fabric wrote the config with sorted maps, as this node always does.
     let bytes = encode_config(&made.config);
     findings.equal(
         "bytes of the config",
@@ -275,7 +276,7 @@ fn contains(whole: &[u8], part: &[u8]) -> bool {
     whole.windows(part.len()).any(|window| window == part)
 }
 
-/// What differs between two configs, as the vectors write it.
+/// Lists the differences between two configs, in the format of the vectors.
 fn changes(old: &Config, new: &Config) -> Result<Vec<String>, String> {
     let (before, after) = (lines(old)?, lines(new)?);
     let mut changed = Vec::new();
@@ -293,7 +294,7 @@ fn changes(old: &Config, new: &Config) -> Result<Vec<String>, String> {
     Ok(changed)
 }
 
-/// Kind and path of each element, and what stands there.
+/// Maps the kind and path of each element to its content.
 fn lines(config: &Config) -> Result<BTreeMap<String, String>, String> {
     let mut listing = Listing::default();
     listing.add(&config.channel_group.clone().unwrap_or_default())?;
@@ -311,7 +312,7 @@ fn lines(config: &Config) -> Result<BTreeMap<String, String>, String> {
     Ok(of_kind.collect())
 }
 
-/// A block of that envelope must pass as a committed one.
+/// Checks that a block with this envelope passes commit validation.
 fn commit(checked: &ValidEnvelope, current: &Bundle, made: &Made, findings: &mut Findings) {
     let block = block::next(BlockNumber(1), &[0; 32], vec![checked.envelope.entry().clone()]);
     match validator::validate(current, &block) {
@@ -321,7 +322,7 @@ fn commit(checked: &ValidEnvelope, current: &Bundle, made: &Made, findings: &mut
     }
 }
 
-/// Made anew from its last update, the config must be the same.
+/// Checks that recomputing the config from its last update gives the same result.
 fn again(
     checked: &ValidEnvelope,
     rules: &Arc<Rules>,

@@ -1,4 +1,4 @@
-//! The folder of vectors: where it is, and how its files are read.
+//! Locates the vector folder and reads its files.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(crate) struct Vectors {
 }
 
 impl Vectors {
-    /// The folder that `ORDAIN_VECTORS` names, counted from the workspace root; else the one of the repository.
+    /// Opens the folder in `ORDAIN_VECTORS`, relative to the workspace root, or else the repository's folder.
     pub(crate) fn from_env() -> Result<Self, String> {
         let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let own = workspace.join(DEFAULT);
@@ -37,12 +37,12 @@ impl Vectors {
         })
     }
 
-    /// Whether this is the folder of the repository, which must be complete.
+    /// Whether this is the repository's folder, which must be complete.
     pub(crate) fn is_default(&self) -> bool {
         self.is_default
     }
 
-    /// One of its sets, such as the cases made with keys of one type.
+    /// Returns one vector set, such as the cases for one key type.
     pub(crate) fn set(&self, name: &str) -> Folder {
         Folder {
             root: self.root.join(name),
@@ -50,7 +50,7 @@ impl Vectors {
     }
 }
 
-/// A set of cases, a folder for each kind. Paths inside the cases count from here.
+/// A set of cases, with a folder for each kind. Paths in the cases are relative to it.
 pub(crate) struct Folder {
     root: PathBuf,
 }
@@ -73,19 +73,19 @@ impl Folder {
             .map_err(|error| format!("{path}: {error}"))
     }
 
-    /// A file that holds one serialized block.
+    /// Reads a serialized block.
     pub(crate) fn block(&self, path: &str) -> Result<Block, String> {
         Block::decode(self.bytes(path)?).map_err(|error| format!("{path}: {error}"))
     }
 
-    /// The config that a file with a serialized config block holds.
+    /// Reads the config from a serialized config block.
     pub(crate) fn bundle(&self, path: &str) -> Result<Arc<Bundle>, String> {
         Bundle::from_block(&self.block(path)?)
             .map(Arc::new)
             .map_err(|error| format!("{path}: {error}"))
     }
 
-    /// A file that holds one serialized config.
+    /// Reads a serialized config.
     pub(crate) fn config(&self, path: &str) -> Result<Config, String> {
         Config::decode(self.bytes(path)?).map_err(|error| format!("{path}: {error}"))
     }
@@ -107,12 +107,12 @@ impl Folder {
         serde_json::from_slice(&self.bytes(path)?).map_err(|error| format!("{path}: {error}"))
     }
 
-    /// The cases of `kind/cases.json` with their names, still unread, so that one broken case fails alone.
+    /// Returns the named cases of `kind/cases.json`, unparsed, so that a malformed case does not fail the others.
     pub(crate) fn cases(&self, kind: &str) -> Result<Vec<Named>, String> {
         self.json(&format!("{kind}/cases.json")).map(named)
     }
 
-    /// Names of the files in `folder` that end in `.extension`, without it, in order.
+    /// Returns the sorted stems of the files in `folder` that have this extension.
     pub(crate) fn names(&self, folder: &str, extension: &str) -> Result<Vec<String>, String> {
         let listed = |error: std::io::Error| format!("{folder}: {error}");
         let mut names = Vec::new();
@@ -129,15 +129,15 @@ impl Folder {
     }
 }
 
-/// Reads one case into its type.
+/// Deserializes one case.
 pub(crate) fn parse<T: DeserializeOwned>(case: &Value) -> Result<T, String> {
     T::deserialize(case).map_err(|error| format!("case does not read: {error}"))
 }
 
-/// A case, and what tells it from the others of its kind.
+/// A case with a name that is unique within its kind.
 pub(crate) type Named = (String, Value);
 
-/// Names cases by their id, else by their file, else by their place in the list.
+/// Names each case by its ID, or else by its file, or else by its index.
 pub(crate) fn named(cases: Vec<Value>) -> Vec<Named> {
     let name = |index: usize, case: &Value| {
         let own = case

@@ -1,4 +1,4 @@
-//! An Ethereum node on this machine with a chain of its own, and the escrow contract on it.
+//! A local Ethereum node with a private chain and the escrow contract.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,41 +16,41 @@ use tests::fixture::ports;
 
 use super::{TIMEOUT, until};
 
-/// Chain id of every such node.
+/// Chain ID of the local node.
 pub(crate) const CHAIN: u64 = 31_337;
 /// Seconds from one block to the next, until mining is first paused.
 const BLOCK_TIME: &str = "0.2";
 /// `deposit(bytes32)`.
 const DEPOSIT: &str = "b214faa5";
-/// Wei in a unit of the asset.
+/// Wei per unit of the asset.
 const UNIT: u128 = 1_000_000_000;
 const END_TIME_MAX: Duration = Duration::from_secs(10);
-/// Requests that are sent as one.
+/// Maximum number of requests per batch.
 const BATCH_MAX: usize = 50;
-/// It knows the key of this address, and signs for it. The voters have the next four keys.
+/// Anvil has the key of this address and signs for it. The voters use the next four keys.
 const DEPOSITOR: &str = "0xf39fd6e51aad88f6f4ce6ab8827279cfffb92266";
 
-/// The node, ended when it is dropped.
+/// The node, which is stopped on drop.
 pub(crate) struct Anvil {
     url: String,
     http: Client,
     pub(crate) contract: String,
-    /// Number of the block with it.
+    /// Number of the block in which the contract was deployed.
     deployed: u64,
     process: Process,
 }
 
-/// The command of npm starts another process, which it ends only if it is asked to end itself.
+/// The npm wrapper starts a child process, which it stops only on a graceful shutdown.
 impl Drop for Anvil {
     fn drop(&mut self) {
-        // Whatever goes wrong here: the process is killed next.
+        // Errors are ignored because the process is killed next.
         let _ = self.process.signal(Signal::TERM);
         let _ = self.process.wait_for_end(END_TIME_MAX);
     }
 }
 
 impl Anvil {
-    /// Starts it, and deploys the contract for a channel with these voters, who have a power of 1 each.
+    /// Starts the node and deploys the contract for a channel with these voters, each with a voting power of 1.
     pub(crate) async fn start(folder: &Path, channel: &ChannelTag, voters: &[&str]) -> Self {
         let port = ports::free();
         let mut command = Command::new("anvil");
@@ -80,7 +80,7 @@ impl Anvil {
         anvil
     }
 
-    /// Where providers' requests go.
+    /// Returns the JSON-RPC URL for providers.
     pub(crate) fn url(&self) -> &str {
         &self.url
     }
@@ -101,7 +101,7 @@ impl Anvil {
         answer.unwrap_or_else(|| panic!("{method} has no result"))
     }
 
-    /// One answer for each of these parameters, in their order.
+    /// Returns one response per parameter set, in order.
     async fn ask_all(&self, method: &str, all: &[Value]) -> Vec<Value> {
         let mut answers = Vec::new();
         for some in all.chunks(BATCH_MAX) {
@@ -118,7 +118,7 @@ impl Anvil {
     async fn deploy(&self, channel: &ChannelTag, voters: &[&str]) -> Value {
         let escrow: Value = serde_json::from_str(ESCROW).expect("the compiled contract");
         let mut data = escrow["bytecode"].as_str().expect("bytecode").to_owned();
-        // An array begins after the place where it begins, with its length.
+        // An array is encoded as its offset, followed by its length.
         data += &format!("{}{:064x}{:064x}", hex::encode(channel.0), 64, voters.len());
         for voter in voters {
             data += &format!("{:0>64}{:064x}", voter.trim_start_matches("0x"), 1);
@@ -141,8 +141,8 @@ impl Anvil {
 
     /// Makes deposits for accounts, a batch in each block, and returns the hashes of their transactions.
     ///
-    /// Nothing is mined while a batch is sent: anvil 1.7.1 may leave a transaction queued for ever if it arrives while
-    /// the one with the nonce before is being mined.
+    /// Mining is paused while a batch is sent: anvil 1.7.1 may leave a transaction queued forever if it arrives while
+    /// the one with the previous nonce is being mined.
     pub(crate) async fn deposit(&self, deposits: &[(String, u64)]) -> Vec<Value> {
         self.pause_mining().await;
         let mut hashes = Vec::new();
@@ -160,7 +160,7 @@ impl Anvil {
         self.ask("anvil_setIntervalMining", json!([0])).await;
     }
 
-    /// A block each second: the call takes no fractions.
+    /// Mines one block per second, because the call accepts only whole seconds.
     async fn resume_mining(&self) {
         self.ask("anvil_setIntervalMining", json!([1])).await;
     }
@@ -183,7 +183,7 @@ impl Anvil {
         self.ask_all("eth_sendTransaction", &transactions).await
     }
 
-    /// Which of these transactions are in no block, by their places.
+    /// Returns the indices of the transactions that are not in any block.
     pub(crate) async fn missing(&self, hashes: &[Value]) -> Vec<usize> {
         let params: Vec<_> = hashes.iter().map(|hash| json!([hash])).collect();
         let receipts = self.ask_all("eth_getTransactionReceipt", &params).await;
@@ -198,7 +198,8 @@ impl Anvil {
         number(&self.ask("eth_blockNumber", json!([])).await)
     }
 
-    /// Replaces the last blocks by others. With `keeps` their transactions come again, each in a later block; else they are gone.
+    /// Replaces the last `depth` blocks. With `keeps`, their transactions are included again in later blocks. Otherwise
+    /// they are dropped.
     pub(crate) async fn reorganise(&self, depth: u64, keeps: bool) {
         until("the contract is old enough to stay", async || {
             self.newest().await > self.deployed + depth
@@ -220,7 +221,7 @@ impl Anvil {
         self.resume_mining().await;
     }
 
-    /// What these addresses have, in units of the asset.
+    /// Returns the balances of these addresses, in units of the asset.
     pub(crate) async fn balances(&self, addresses: &[String]) -> Vec<u64> {
         let params: Vec<_> = addresses
             .iter()

@@ -1,12 +1,12 @@
-//! Ether that comes to a channel and leaves it again, with a real Ethereum node and a cluster of orderers.
+//! Ether deposits and redemptions, with a real Ethereum node and a cluster of orderers.
 //!
 //! ```text
 //! 1,000 deposits ─► anvil ─► four voters, processes of their own ─► three orderers ─► accounts
 //! 200 addresses  ◄─ anvil ◄─ signatures of the voters            ◄─ redemptions ◄────────┘
 //! ```
 //!
-//! Meanwhile one voter is killed and comes back, another one tells of deposits that were never made, the chain is reorganised, and
-//! each orderer is killed once. In the end every amount has arrived once, and the sums are equal on both sides.
+//! During the test, one voter is killed and restarted, another reports fake deposits, the chain is reorganised, and
+//! each orderer is killed once. Every amount must arrive exactly once, and the totals on both sides must match.
 //!
 //! Needs `anvil` on the PATH, so it is a target with `test = false`, named in `.ci/run`. The script `check` in
 //! `agent/listeners/contract` installs it.
@@ -29,25 +29,25 @@ use tokio::time::{Instant, sleep};
 use anvil::Anvil;
 use voters::{Channel, VOTERS, addresses, liar, own_folder, vote};
 
-/// Name of the test below, by which a voter's process is started.
-const TEST: &str = "deposits_and_redemptions_count_once_whatever_voters_orderers_and_the_chain_go_through";
+/// Name of the test below, used to start a voter process.
+const TEST: &str = "deposits_and_redemptions_count_once_despite_faults";
 const ETHER: &str = "eth";
 const DEPOSITS: u64 = 1000;
 const REDEMPTIONS: u64 = 200;
-/// Accounts that get deposits in turn. The first one is that of who redeems.
+/// Number of accounts that receive deposits in turn. The first account also redeems.
 const ACCOUNTS: u64 = 5;
-/// Longer than anything takes here.
+/// Upper bound for any step of these tests.
 const TIMEOUT: Duration = Duration::from_mins(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Blocks that are replaced before they count, and after.
+/// Reorganisation depths before and after the blocks are confirmed.
 const SHALLOW: u64 = 4;
 const DEEP: u64 = 12;
 
-/// Each test takes the whole machine.
+/// Each test needs the whole machine.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 #[test]
-fn the_demo_shows_a_deposit_arriving_and_leaving_again() {
+fn demo_deposits_and_redeems_ether() {
     let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let output = Command::new(binaries::agent())
         .args(["demo", "--bridge"])
@@ -63,7 +63,7 @@ fn the_demo_shows_a_deposit_arriving_and_leaving_again() {
 }
 
 #[test]
-fn deposits_and_redemptions_count_once_whatever_voters_orderers_and_the_chain_go_through() {
+fn deposits_and_redemptions_count_once_despite_faults() {
     let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let runtime = Runtime::new().expect("a runtime");
     match own_folder() {
@@ -88,7 +88,7 @@ fn balance(member: &Member, account: Account) -> u64 {
         .map_or(0, |(_, amount)| *amount)
 }
 
-/// Who gets the deposit with this number.
+/// Returns the recipient of the deposit with this number.
 fn receiver(user: &Member, number: u64) -> Account {
     match u8::try_from(number % ACCOUNTS).expect("a few") {
         0 => user.account(),
@@ -96,7 +96,7 @@ fn receiver(user: &Member, number: u64) -> Account {
     }
 }
 
-/// Deposits these numbers; each has an amount of its own.
+/// Makes the deposits with these numbers, each with a distinct amount.
 async fn deposit(anvil: &Anvil, user: &Member, numbers: &[u64]) -> Vec<serde_json::Value> {
     let deposit = |number: &u64| (receiver(user, *number).to_string(), amount(*number));
     let deposits: Vec<_> = numbers.iter().map(deposit).collect();
@@ -141,14 +141,14 @@ async fn bring_and_redeem() {
     user.stop().await;
 }
 
-/// All deposits are made and credited, while much goes wrong.
+/// Makes all deposits and waits until they are credited, while injecting faults.
 async fn bring(channel: &mut Channel, anvil: &Anvil, user: &Member) {
     let numbers: Vec<u64> = (0..DEPOSITS).collect();
     let (first, second) = numbers.split_at(numbers.len() / 2);
     let hashes = deposit(anvil, user, first).await;
     channel.kill_voter(0);
     anvil.reorganise(SHALLOW, false).await;
-    // Whoever has paid in one of those blocks has to pay again.
+    // Deposits in the replaced blocks must be made again.
     let lost: Vec<u64> = anvil
         .missing(&hashes)
         .await
@@ -178,7 +178,7 @@ async fn bring(channel: &mut Channel, anvil: &Anvil, user: &Member) {
     .await;
 }
 
-/// One after the other, so that the leader is among them while it leads.
+/// Kills and restarts each orderer in turn, so that the leader is killed too.
 fn kill_orderers(channel: &mut Channel) {
     for node in &mut channel.nodes {
         node.kill();
@@ -186,7 +186,7 @@ fn kill_orderers(channel: &mut Channel) {
     }
 }
 
-/// Redeems to as many addresses, which are returned. Each gets an amount of its own.
+/// Redeems a distinct amount to each of `REDEMPTIONS` addresses, and returns the addresses.
 async fn redeem(channel: &mut Channel, anvil: &Anvil, user: &Member) -> Vec<String> {
     let mut addresses = Vec::new();
     for number in 0..REDEMPTIONS {

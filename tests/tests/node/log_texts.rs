@@ -20,7 +20,7 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
     (
         "`Beginning to serve requests`",
         &[
-            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_told_in_order",
+            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order",
             "tests/tests/node/log_texts.rs::a_start_is_told_with_the_number_of_chains_and_followers",
         ],
     ),
@@ -30,27 +30,27 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
     ),
     (
         "`Raft leader changed: 0 -> 1 channel=Ch node=1`",
-        &["tests/tests/cluster/told.rs::a_lone_member_leads_at_once_and_says_so"],
+        &["tests/tests/cluster/told.rs::sole_member_leads_immediately_and_logs_it"],
     ),
     (
         "`Raft leader changed: [0-9] -> `",
         &[
-            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_told_in_order",
-            "tests/tests/cluster/told.rs::leaders_are_told_again_after_a_restart",
-            "tests/tests/cluster/told.rs::the_first_leader_is_the_one_that_the_channels_name_decides",
+            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order",
+            "tests/tests/cluster/told.rs::leaders_are_logged_again_after_restart",
+            "tests/tests/cluster/told.rs::channel_name_determines_the_first_leader",
         ],
     ),
     (
         "`Start accepting requests as Raft leader`",
         &[
-            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_told_in_order",
-            "tests/tests/cluster/told.rs::a_lone_member_leads_at_once_and_says_so",
+            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order",
+            "tests/tests/cluster/told.rs::sole_member_leads_immediately_and_logs_it",
         ],
     ),
     (
         "`Store ActiveNodes`",
         &[
-            "tests/tests/cluster/told.rs::leaders_are_told_again_after_a_restart",
+            "tests/tests/cluster/told.rs::leaders_are_logged_again_after_restart",
             "tests/tests/node/log_texts.rs::a_new_member_joins_without_an_error_in_any_log",
             "consensus/src/raft/core/tests/elections.rs::\
              a_follower_says_who_is_active_when_it_or_the_members_change_and_not_again_and_again",
@@ -58,15 +58,15 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
     ),
     (
         "`Current active nodes in cluster are: ",
-        &["tests/tests/cluster/told.rs::leaders_and_active_nodes_are_told_in_order"],
+        &["tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order"],
     ),
     (
         "`N stepped down to follower since quorum is not active`",
-        &["tests/tests/cluster/told.rs::a_leader_that_loses_its_majority_says_so"],
+        &["tests/tests/cluster/told.rs::leader_logs_loss_of_quorum"],
     ),
     (
         "`TickIntervalOverride is set",
-        &["tests/tests/cluster/told.rs::a_tick_interval_that_is_overridden_is_told"],
+        &["tests/tests/cluster/told.rs::overridden_tick_interval_is_logged"],
     ),
     (
         "`Raft node stopped channel=Ch`",
@@ -74,17 +74,17 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
     ),
     (
         "`Suspecting our own eviction from the channel`",
-        &["tests/tests/cluster/told.rs::an_evicted_node_tells_how_it_found_out"],
+        &["tests/tests/cluster/told.rs::evicted_node_logs_how_it_detected_eviction"],
     ),
     (
         "`Detected our own eviction from the channel in block",
-        &["tests/tests/cluster/told.rs::an_evicted_node_tells_how_it_found_out"],
+        &["tests/tests/cluster/told.rs::evicted_node_logs_how_it_detected_eviction"],
     ),
     (
         "`certificate extracted from TLS connection isn't authorized`",
         &[
-            "tests/tests/cluster/told.rs::an_evicted_node_tells_how_it_found_out",
-            "tests/tests/cluster/refused.rs::callers_without_a_members_certificate_are_refused",
+            "tests/tests/cluster/told.rs::evicted_node_logs_how_it_detected_eviction",
+            "tests/tests/cluster/refused.rs::callers_without_member_certificate_are_rejected",
         ],
     ),
     (

@@ -17,7 +17,7 @@ const ORDER: Purpose = Purpose {
     kind: "order",
 };
 
-/// The bank is the only agent, and has `money`.
+/// Starts a channel whose only agent is the bank, with a balance of `money`.
 async fn channel_with(rules: RulesVersion, money: u64) -> (Members, Member) {
     let mut members = Members::new();
     members.start().await;

@@ -1,5 +1,5 @@
-//! The server that does the work of the service: a process of its own, which is this program again, told by a variable where to
-//! listen.
+//! The backend server of the service. It runs as a separate process of this test binary, with its listen address in an
+//! environment variable.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -13,13 +13,13 @@ use tests::fixture::ports;
 use super::TIMEOUT;
 use super::killed::TEST;
 
-/// Set in the process: the address.
+/// Environment variable that holds the backend's listen address.
 const ADDRESS: &str = "ORDAIN_BACK_END";
 const READY: &str = "the back end answers";
-/// What it says to everybody.
+/// Body of every response.
 pub(crate) const ANSWER: &str = "sun";
 
-/// It can be killed and started again on the same port.
+/// A backend process that can be killed and restarted on the same port.
 pub(crate) struct BackEnd {
     address: String,
     folder: TempDir,
@@ -39,7 +39,7 @@ impl BackEnd {
         format!("http://{}", self.address)
     }
 
-    /// Starts it, and waits until it answers.
+    /// Starts the backend and waits until it is ready.
     pub(crate) fn start(&mut self) {
         let mut command = Command::new(std::env::current_exe().expect("this program has a path"));
         command
@@ -52,24 +52,24 @@ impl BackEnd {
         self.running = Some(process);
     }
 
-    /// Ends it at once, with all its connections.
+    /// Kills the backend, dropping all its connections.
     pub(crate) fn kill(&mut self) {
         let process = self.running.take().expect("it runs");
         process.kill().expect("a process of ours can be killed");
     }
 }
 
-/// Where this process listens, if it is the back end.
+/// Returns the listen address if this process is the backend.
 pub(crate) fn own_address() -> Option<String> {
     std::env::var(ADDRESS).ok()
 }
 
-/// Answers until it is killed.
+/// Serves requests until the process is killed.
 pub(crate) fn serve(address: &str) {
     let listener = TcpListener::bind(address).expect("its port is free");
     eprintln!("{READY}");
     for stream in listener.incoming().map_while(Result::ok) {
-        thread::spawn(move || answer(stream)); // whoever goes away ends it
+        thread::spawn(move || answer(stream)); // errors only mean that the client disconnected
     }
 }
 

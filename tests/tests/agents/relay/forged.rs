@@ -1,4 +1,4 @@
-//! A supplier that claims requests which there were not: it is asked for some of them, and the proof that it forges costs its bond.
+//! A supplier claims requests that were never made. It is challenged, and its forged proof forfeits its bond.
 
 use relayer::relay::{RelayRequest, RelayResponse, relay as kept};
 use services::account::{AccountKey, ChannelTag, Purpose};
@@ -12,11 +12,11 @@ use smst::{Leaf, SumTree};
 
 use super::*;
 
-/// Requests that it claims.
+/// Number of requests claimed.
 const CLAIMED: u64 = 1000;
 const CLAIM_BOND: u64 = (CLAIMED + 1) * PRICE;
 
-/// The bank's account, which sells what it does not have.
+/// The bank's account, acting as a fraudulent supplier.
 struct Forger {
     bank: Member,
     tag: ChannelTag,
@@ -38,7 +38,7 @@ impl Forger {
         assert_eq!(code.expect("an answer"), Code::Ok, "{}", key.escape_ascii());
     }
 
-    /// Offers the service where nobody listens.
+    /// Offers the service at an address with no listener.
     async fn offer(&self) {
         let set = |number| SetService {
             number,
@@ -70,7 +70,7 @@ impl Forger {
         }
     }
 
-    /// A request that the application has never sent: the supplier has signed it in its place.
+    /// Builds a request that the application never sent, signed by the supplier instead.
     fn forge(&self, session: &SessionHeader, number: u64) -> smst::LeafProof {
         let key = self.bank.key();
         let request = Request {
@@ -90,7 +90,7 @@ impl Forger {
         }
     }
 
-    /// Claims forged requests. Returns the tree, and its leaves by their numbers.
+    /// Claims forged requests. Returns the leaf proofs, indexed by number.
     async fn claim(&self, session: &SessionHeader) -> Vec<LeafProof> {
         let forged: Vec<_> = (0..CLAIMED).map(|number| self.forge(session, number)).collect();
         let leaves = forged
@@ -114,7 +114,7 @@ impl Forger {
         placed.into_iter().map(|(_, leaf)| leaf).collect()
     }
 
-    /// What the application asks for.
+    /// Returns the application's challenge, if any.
     fn challenge(&self, session: &SessionHeader) -> Option<services::wire::relay::Challenged> {
         let account = self.bank.account();
         let claimed = self
@@ -137,7 +137,7 @@ impl Forger {
     }
 }
 
-/// A channel on which the bank offers the service, and north has money.
+/// Starts a channel on which the bank offers the service and north has funds.
 async fn market() -> (Members, Forger) {
     let mut members = Members::new();
     members.start().await;
@@ -162,7 +162,7 @@ async fn market() -> (Members, Forger) {
 
 /// Has the gateway open a session, and waits until it can be claimed.
 async fn ended_session(forger: &Forger, client: &Caller) -> SessionHeader {
-    // Nobody listens there, which the gateway finds out in a session.
+    // The supplier is unreachable, but the gateway opens a session before it finds out.
     until("a session is opened", async || {
         let (status, text) = client.get("/today").await.expect("an answer of the gateway");
         status == 503 && text.contains("cannot be reached")
@@ -211,7 +211,7 @@ async fn named_challenger_challenges_while_the_buyer_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forged_proof_costs_the_bond_of_its_maker() {
+async fn forged_proof_forfeits_the_suppliers_bond() {
     let (members, forger) = market().await;
     let (account, buying) = (forger.bank.account(), members.settings("north").key.account());
     let (mut north, client) = buyer(&members);

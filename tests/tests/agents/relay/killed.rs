@@ -1,22 +1,21 @@
-//! Sessions are claimed, challenged and paid although the miner, the nodes' leader and the back end are killed in each stage.
+//! Sessions are claimed, challenged and paid even if the miner, the leader and the backend are killed in each stage.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::*;
 
-/// Name of the test below, by which the back end's process is started.
-pub(crate) const TEST: &str =
-    "relay::killed::sessions_are_paid_although_miner_nodes_and_back_end_are_killed_in_each_stage";
+/// Name of the test below, used to start the backend process.
+pub(crate) const TEST: &str = "relay::killed::sessions_are_paid_despite_kills_in_every_stage";
 const NODES: usize = 3;
-/// In the order of a session.
+/// Session stages, in order.
 const STAGES: [&str; 4] = ["active", "claiming", "claimed", "proving"];
-/// Requests that are served before anything is killed.
+/// Number of requests served before the first kill.
 const SERVED_MIN: u64 = 20;
-/// Sessions that are open at a time: a request that was broken off may count in each of them.
+/// Maximum number of concurrent sessions. An interrupted request may be counted in each of them.
 const OPEN_MAX: u64 = 2;
 
-/// What north's application has got.
+/// Responses received by north's application.
 #[derive(Default)]
 struct Answers {
     good: u64,
@@ -38,7 +37,7 @@ async fn keep_asking(client: Caller, is_over: Arc<AtomicBool>) -> Answers {
 }
 
 impl Market {
-    /// Waits until the first session of south has come to this stage. Returns where it is then.
+    /// Waits until south's first session reaches this stage. Returns its current stage.
     async fn comes_to(&self, place: usize) -> &'static str {
         let first = async || {
             let sessions = sessions(&self.south).await?;
@@ -56,7 +55,7 @@ impl Market {
                 sleep(PAUSE).await;
             }
         };
-        timeout(TIMEOUT, found).await.expect("the session goes on")
+        timeout(TIMEOUT, found).await.expect("the session should advance")
     }
 
     fn kill_and_start(&mut self, runtime: &Runtime) {
@@ -85,7 +84,7 @@ fn stage(name: &str) -> usize {
 }
 
 #[test]
-fn sessions_are_paid_although_miner_nodes_and_back_end_are_killed_in_each_stage() {
+fn sessions_are_paid_despite_kills_in_every_stage() {
     if let Some(address) = back_end::own_address() {
         return back_end::serve(&address);
     }
@@ -96,7 +95,7 @@ fn sessions_are_paid_although_miner_nodes_and_back_end_are_killed_in_each_stage(
     for place in 0..STAGES.len() {
         let met = runtime.block_on(market.comes_to(place));
         println!("killed while the session is {met}");
-        // Another session may be open by now, and none is opened after it.
+        // Another session may already be open, but no further one is opened.
         is_over.store(place > 0, Ordering::Relaxed);
         market.kill_and_start(&runtime);
     }
@@ -121,7 +120,7 @@ fn sessions_are_paid_although_miner_nodes_and_back_end_are_killed_in_each_stage(
     println!("{good} good answers, {bad} others; {claimed} requests claimed");
     assert_eq!(income, claimed * PRICE);
     assert!(claimed <= good + OPEN_MAX * bad, "a request counts twice");
-    // A crash costs the miner what it has served in the last moment.
+    // A crash loses the requests that the miner served just before it.
     assert!(claimed > good / 2, "what was served is not claimed");
     market.check_money(income);
 }

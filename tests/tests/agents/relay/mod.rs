@@ -1,18 +1,18 @@
-//! Metered service between members, with real processes: a miner, a gateway, the nodes of the channel, and a server behind it all.
+//! Metered service between members, with real processes: a miner, a gateway, the ordering nodes and a backend server.
 //!
 //! ```text
 //! HTTP client ─> north: gateway ─> south: miner ─> back end
 //!                        └── channel of the nodes ──┘ <── bank: sees what is claimed and paid
 //! ```
 //!
-//! | file | what happens |
+//! | file | scenario |
 //! |---|---|
 //! | `killed` | miner, nodes and back end are killed in each stage of a session |
-//! | `forged` | somebody claims requests that there were not, and shows forged ones |
-//! | `told` | a request is sent again and again, and monitoring sees it all |
-//! | `back_end` | the server that does the work |
+//! | `forged` | a supplier claims requests that were never made and submits forged proofs |
+//! | `told` | a request is replayed, and monitoring reports the session |
+//! | `back_end` | the backend server |
 //!
-//! The miner's member is the only one that ticks, so the clock stands still while its agent is down, and windows can be short.
+//! Only the miner's member sends ticks, so the clock stops while its agent is down and the windows can be short.
 
 mod back_end;
 mod forged;
@@ -46,13 +46,13 @@ use back_end::BackEnd;
 const SERVICE: &str = "weather";
 const PRICE: u64 = 3;
 const BOND: u64 = 300;
-/// What north begins with, and what it stakes for a session.
+/// North's initial balance, and its stake per session.
 const MONEY: u64 = 1_000_000;
 const STAKE: u64 = 30_000;
 /// Staked by suppliers. The bond of a claim exceeds its payout.
 const SUPPLIER_STAKE: u64 = 10 * STAKE;
 const PAUSE: Duration = Duration::from_millis(10);
-/// Longer than anything takes here.
+/// Upper bound for any step of these tests.
 const TIMEOUT: Duration = Duration::from_mins(2);
 const EVENTS_MAX: usize = 1000;
 
@@ -68,7 +68,7 @@ fn windows() -> Windows {
     }
 }
 
-/// Waits for something that takes a look at other processes.
+/// Polls a condition that depends on other processes until it is true.
 async fn until(what: &str, holds: impl AsyncFn() -> bool) {
     let held = async {
         while !holds().await {
@@ -79,7 +79,7 @@ async fn until(what: &str, holds: impl AsyncFn() -> bool) {
     assert!(held.is_ok(), "not within {TIMEOUT:?}: {what}");
 }
 
-/// Gives the channel its rules, and members some money.
+/// Sets up the channel's rules and funds the members.
 async fn begin(members: &Members, bank: &Member, ticker: &str, money: &[(Account, u64)]) {
     let code = bank.setup(members.setup_with(&[ticker], windows())).await;
     assert_eq!(code.expect("an answer"), Code::Ok);
@@ -89,7 +89,8 @@ async fn begin(members: &Members, bank: &Member, ticker: &str, money: &[(Account
     }
 }
 
-/// The agent of north with a gateway that doubts every claim. Not started. Returns who uses it.
+/// Creates north's agent, with a gateway that challenges every claim, and a client of that gateway. Does not start the
+/// agent.
 fn buyer(members: &Members) -> (Agent, Caller) {
     let (agent, gateway) = (members.agent("north"), format!("127.0.0.1:{}", ports::free()));
     agent.tell(&format!(
@@ -104,7 +105,7 @@ struct Market {
     bank: Member,
     north: Agent,
     south: Agent,
-    /// Where gateways reach south.
+    /// Address at which gateways reach south.
     miner: String,
     back_end: BackEnd,
     client: Caller,
@@ -165,7 +166,7 @@ impl Market {
         left.expect("a state").is_empty()
     }
 
-    /// South has all that it has staked and earned, and nothing is reserved any more.
+    /// Asserts that south has its full stake and income, and that nothing is still reserved.
     fn check_money(&self, income: u64) {
         let supplier = self.supplier();
         let staked = self
@@ -184,7 +185,7 @@ impl Market {
     }
 }
 
-/// What an agent says of its sessions. None: it does not answer.
+/// Returns the sessions that an agent reports, or `None` if it does not respond.
 async fn sessions(agent: &Agent) -> Option<Vec<RelaySession>> {
     let target = Target {
         address: agent.api().parse().expect("an address"),
@@ -196,7 +197,7 @@ async fn sessions(agent: &Agent) -> Option<Vec<RelaySession>> {
     Some(answer.into_inner().sessions)
 }
 
-/// What became of a supplier's part in a session.
+/// Outcome of a supplier's part in a session.
 struct Part {
     session: Bytes,
     supplier: Account,
@@ -204,7 +205,7 @@ struct Part {
     settled: Option<Settled>,
 }
 
-/// All parts of which the channel has told, the oldest first. Nothing is claimed twice.
+/// Returns all parts reported by channel events, oldest first. Asserts that none is claimed twice.
 fn parts(bank: &Member) -> Vec<Part> {
     let (mut parts, mut next): (Vec<Part>, u64) = (Vec::new(), 0);
     loop {
@@ -219,7 +220,7 @@ fn parts(bank: &Member) -> Vec<Part> {
             }
             let told = RelayEvent::decode(event.data).expect("an event");
             let Ok(supplier) = Account::from_bytes(&told.supplier) else {
-                continue; // it is about the whole session
+                continue; // the event concerns the whole session
             };
             let known = parts
                 .iter()

@@ -1,4 +1,4 @@
-//! A session without trouble: a request that is sent again and again counts once, and whoever looks sees what becomes of it all.
+//! A session without faults: a replayed request counts once, and monitoring reports the session's progress.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,11 +10,11 @@ use tests::fixture::metrics::Scrape;
 
 use super::*;
 
-/// Requests through the gateway.
+/// Number of requests sent through the gateway.
 const REQUESTS: u64 = 30;
-/// Far from those that the gateway gives out.
+/// A request number far above those that the gateway assigns.
 const NUMBER: u64 = 1_000_000;
-/// How often the same request is sent.
+/// Number of times the same request is sent.
 const AGAIN: usize = 5;
 /// Pages that explain the metrics of an agent.
 const PAGES: [&str; 3] = [
@@ -25,7 +25,7 @@ const PAGES: [&str; 3] = [
 const DASHBOARD: &str = "operating/grafana-agent.json";
 
 impl Market {
-    /// A request as north's gateway would sign it.
+    /// Signs a request as north's gateway would.
     fn sign(&self, path: &str) -> RelayRequest {
         let sessions = self
             .bank
@@ -42,7 +42,7 @@ impl Market {
         RelayRequest::sign(&self.members.settings("north").key, &self.members.tag(), request)
     }
 
-    /// Returns the status of each answer.
+    /// Returns the status of each response.
     async fn send_again_and_again(&self) -> Vec<u16> {
         let signed = self.sign("/today");
         let caller = Caller::plain(&self.miner.parse().expect("an address"));
@@ -62,14 +62,14 @@ fn docs(name: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Names of an agent's metrics in a text.
+/// Extracts the agent metric names from a text.
 fn names_in(text: &str) -> BTreeSet<String> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let names = words.filter(|word| word.starts_with("ordain_agent_") || word.starts_with("process_"));
     names.map(str::to_owned).collect()
 }
 
-/// Names in the queries of the dashboard.
+/// Returns the metric names used in the dashboard's queries.
 fn dashboard() -> BTreeSet<String> {
     let dashboard: serde_json::Value = serde_json::from_str(&docs(DASHBOARD)).expect("JSON");
     let panels = dashboard["panels"].as_array().expect("panels").iter();
@@ -98,7 +98,7 @@ fn check_names(scrapes: &[Scrape]) {
 }
 
 #[test]
-fn a_signed_request_counts_once_and_monitoring_sees_its_session() {
+fn replayed_request_counts_once_and_appears_in_monitoring() {
     let runtime = Runtime::new().expect("a runtime");
     let market = Market::start(&runtime, 1);
     let (is_good, client) = (|answer: &(u16, String)| answer.0 == 200, &market.client);

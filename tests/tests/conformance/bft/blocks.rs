@@ -1,4 +1,4 @@
-//! Blocks of a channel from the proposal to the ledger and back.
+//! Conversion of a channel's blocks from proposals to ledger blocks and back.
 
 use consensus::bft::proposal::{self, CheckedProposal, Decision, ExpectedBlock};
 use consensus::bft::signature::{check_block_signature, distinct_valid, sign_block};
@@ -27,7 +27,7 @@ struct Genesis {
     last_decision: DigestCase,
 }
 
-/// One block. Sequences are those of the configs before and after it.
+/// One block, with the config sequences before and after it.
 #[derive(Deserialize)]
 struct Step {
     block: Hex,
@@ -133,7 +133,7 @@ impl Step {
             let signer = ConsenterId(known.signer);
             let verdict = check_block_signature(&signature, signer, &proposal, &config, &keys);
             findings.verdict("signature", true, &verdict);
-            // Behind the heads of three elements, the member's id and the head of the nonce.
+            // The nonce follows three element headers, the member ID and its own header.
             let nonce = known.msg.0[8..32].try_into().unwrap_or_default();
             let made = sign_block(&proposal, signer, nonce, &keys).expect("a signature");
             findings.hex("signed bytes", &hex::encode(&known.signed_bytes.0), made.value);

@@ -1,4 +1,4 @@
-//! View changes: what is in flight, and whether the evidence for a new view is taken.
+//! View changes: in-flight proposals and validation of new-view evidence.
 
 use bytes::Bytes;
 use consensus::bft::core::evidence::{NewViewVerdict, ViewDataVerdict, judge_new_view, judge_view_data};
@@ -18,14 +18,14 @@ use super::members::{self, Signatures};
 use crate::findings::Findings;
 use crate::vectors::{Hex, parse};
 
-/// The view that all cases are about.
+/// The view used by all cases.
 const VIEW: u64 = 1;
 
 #[derive(Deserialize)]
 struct InFlightCase {
     members: usize,
     outcome: String,
-    /// One for each member that reports, separated by blanks.
+    /// One state per reporting member, separated by spaces.
     states: Vec<String>,
 }
 
@@ -144,7 +144,7 @@ pub(super) fn new_view(cases: &Value, findings: &mut Findings) -> Result<(), Str
 }
 
 impl Entry {
-    /// With a real block in place of the one byte that stands for a decision.
+    /// Signs the view data, after replacing the one-byte decision placeholder with a real block.
     fn signed(&self) -> Result<SignedViewData, String> {
         let mut data = ViewData::decode(self.view_data.0.clone()).map_err(|error| error.to_string())?;
         data.last_decision = data.last_decision.as_ref().map(block_for);
@@ -212,7 +212,7 @@ fn decision(sequence: u64) -> Decision {
     }
 }
 
-/// The block that a stated decision stands for: that of [`decision`], unless the case says "other".
+/// Returns the block for a decision placeholder: the block of [`decision`], unless the case specifies "other".
 fn block_for(stated: &Proposal) -> Proposal {
     let metadata = view_metadata(stated);
     let Some(before) = metadata.latest_sequence.checked_sub(1) else {

@@ -1,4 +1,4 @@
-//! Members whose signatures are answered from a table.
+//! Members whose signatures are verified by table lookup.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ fn member(id: u64) -> Member {
     }
 }
 
-/// Signs with the message itself, and says by member, message and signature which signatures are valid.
+/// Uses the message as its own signature. The closure decides validity from the member, message and signature.
 pub(super) struct Signatures<F>(pub(super) F);
 
 impl<F: Fn(&str, &[u8], &[u8]) -> bool + Send + Sync> Keys for Signatures<F> {

@@ -20,7 +20,7 @@ struct Case {
     bytes: String,
 }
 
-/// The messages are made in the order of the file.
+/// The messages are built in file order.
 pub(super) fn check(cases: &Value, findings: &mut Findings) -> Result<(), String> {
     let cases: Vec<Case> = parse(cases)?;
     let mut made: Vec<Vec<u8>> = contents().into_iter().map(encode).collect();

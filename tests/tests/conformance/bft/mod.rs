@@ -122,7 +122,7 @@ struct Identity {
 }
 
 impl Identity {
-    /// Whether it is that of the request in `entry`.
+    /// Checks that this is the identity of the request in `entry`.
     fn check(&self, what: &str, entry: &Bytes, findings: &mut Findings) {
         let found = RequestInfo(entry.clone()).to_string();
         findings.equal(what, &format!("{}:{}", self.client, self.id), &found);

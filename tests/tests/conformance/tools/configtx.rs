@@ -62,7 +62,7 @@ fn genesis(case: &Value, context: &Context) -> Result<(), String> {
     difference::values(&expected, &got)
 }
 
-/// What differs with every run, and still follows rules.
+/// Checks the fields that differ between runs but must still be consistent.
 fn check_volatile(block: &Block) -> Result<(), String> {
     let data = block.data.as_ref().ok_or("no data")?;
     let entry = data.data.first().ok_or("no entry")?;
@@ -102,7 +102,7 @@ fn genesis_error(case: &Value, context: &Context) -> Result<(), String> {
     not_written(&file)
 }
 
-/// A flag of the reference as `ordain` spells it; anything else as it is.
+/// Translates a Fabric flag to its `ordain` equivalent. Other arguments are unchanged.
 fn own_flag(arg: &Value) -> Result<&str, String> {
     Ok(
         match arg.as_str().ok_or("args holds something that is no text")? {
@@ -119,7 +119,7 @@ fn with_output<'a>(args: &[&'a str], file: &'a Path) -> Result<Vec<&'a str>, Str
     Ok([args, &["--output", file]].concat())
 }
 
-/// Runs `ordain genesis` in the case's folder, with its environment, and nothing else that says where files are.
+/// Runs `ordain genesis` in the case's folder, with only the case's environment to locate files.
 fn ordain(case: &Value, context: &Context, args: &[&str]) -> Result<Ended, String> {
     let folder = context.path(text(case, "dir")?);
     let invocation = context.ordain([&["genesis"], args].concat()).in_folder(&folder);

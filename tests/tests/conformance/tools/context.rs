@@ -1,4 +1,4 @@
-//! Where a case finds its files, and how it runs `ordain`.
+//! File locations of a case, and helpers to run `ordain`.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// A context whose cases lie in `folder`.
+    /// Creates a context for the cases in `folder`.
     pub(crate) fn new(folder: &Path) -> Result<Self, String> {
         let scratch = tempfile::tempdir().map_err(|error| format!("no temporary folder: {error}"))?;
         Ok(Self {
@@ -24,7 +24,7 @@ impl Context {
         })
     }
 
-    /// A path of a case, which counts from the folder of the cases, as a full path.
+    /// Resolves a path relative to the folder of the cases.
     pub(crate) fn path(&self, relative: &str) -> PathBuf {
         self.folder.join(relative)
     }
@@ -34,12 +34,12 @@ impl Context {
         std::fs::read(self.path(relative)).map_err(|error| format!("{relative}: {error}"))
     }
 
-    /// A path in the case's own folder, which starts empty and goes with the context.
+    /// Returns a path in the case's temporary folder, which is deleted with the context.
     pub(crate) fn scratch(&self, name: &str) -> PathBuf {
         self.scratch.path().join(name)
     }
 
-    /// `ordain`, to be run in the case's own folder.
+    /// Prepares to run `ordain` in the case's temporary folder.
     pub(crate) fn ordain<A: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = A>) -> Invocation {
         let mut command = Command::new(binaries::ordain());
         command.args(args).current_dir(self.scratch.path());
@@ -47,11 +47,11 @@ impl Context {
     }
 }
 
-/// A call of `ordain` that has not started yet.
+/// An `ordain` invocation that has not started yet.
 pub(crate) struct Invocation(Command);
 
 impl Invocation {
-    /// Runs it in another folder.
+    /// Sets the working directory.
     pub(crate) fn in_folder(mut self, folder: &Path) -> Self {
         self.0.current_dir(folder);
         self
@@ -63,13 +63,13 @@ impl Invocation {
         self
     }
 
-    /// Sets a variable of its environment.
+    /// Sets an environment variable.
     pub(crate) fn env(mut self, name: &str, value: &str) -> Self {
         self.0.env(name, value);
         self
     }
 
-    /// Runs it to its end, with nothing on its standard input.
+    /// Runs the command to completion with empty standard input.
     pub(crate) fn run(mut self) -> Result<Ended, String> {
         let output = self.0.stdin(Stdio::null()).output();
         let output = output.map_err(|error| format!("ordain does not start: {error}"))?;
@@ -81,16 +81,16 @@ impl Invocation {
     }
 }
 
-/// What a call of `ordain` left behind.
+/// The exit code and output of an `ordain` invocation.
 pub(crate) struct Ended {
-    /// None: a signal ended it.
+    /// `None` if the process was killed by a signal.
     code: Option<i32>,
     pub(crate) stdout: Vec<u8>,
     pub(crate) stderr: String,
 }
 
 impl Ended {
-    /// The exit code is 0.
+    /// Checks that the exit code is 0.
     pub(crate) fn succeeded(&self) -> Result<(), String> {
         match self.code {
             Some(0) => Ok(()),
@@ -98,7 +98,7 @@ impl Ended {
         }
     }
 
-    /// A refusal: exit code 1 or 2 (not that of a crash), and a message with every text of `must_contain`.
+    /// Checks that the command failed with exit code 1 or 2, not a crash, and printed every text in `must_contain`.
     pub(crate) fn refused(&self, case: &Value) -> Result<(), String> {
         if !matches!(self.code, Some(1 | 2)) {
             return Err(format!("expected a refusal, got {}", self.shown()));
@@ -127,7 +127,7 @@ impl Ended {
     }
 }
 
-/// A file that must not have been written, since the command failed.
+/// Checks that a failed command did not write this file.
 pub(crate) fn not_written(path: &Path) -> Result<(), String> {
     if path.exists() {
         return Err(format!("a failed command wrote {}", path.display()));

@@ -1,4 +1,4 @@
-//! What differs between the expected result and the one found, so that a person knows where to look.
+//! Human-readable differences between expected and actual results.
 
 use serde_json::Value;
 
@@ -27,7 +27,7 @@ pub(crate) fn texts(expected: &[u8], got: &[u8]) -> Result<(), String> {
     Err(format!("line {number}: expected {expected}, got {got}"))
 }
 
-/// Compares two JSON documents as values, and names the places that differ as JSON pointers.
+/// Compares two JSON documents by value, and reports the differences as JSON pointers.
 pub(crate) fn values(expected: &Value, got: &Value) -> Result<(), String> {
     let mut places = Vec::new();
     compare("", expected, got, &mut places);

@@ -1,4 +1,4 @@
-//! The tools of operators (`docs/spec/tools.md`), run as the binary `ordain`.
+//! The operator tools (`docs/spec/tools.md`), run through the `ordain` binary.
 //!
 //! | module | kinds of `tools/cases.json` |
 //! |---|---|
@@ -6,7 +6,7 @@
 //! | [`configtx`] | `genesis`, `printorg`, and `*_error` of each |
 //! | [`cryptogen`] | `cryptogen`, `cryptogen_error` |
 //! | [`context`] | the folder of the cases, a temporary folder, the process |
-//! | [`difference`] | what differs between two texts or JSON documents, for a person |
+//! | [`difference`] | human-readable differences between two texts or JSON documents |
 //!
 //! How results are compared: `tests/vectors/README.md`, section "Tools".
 
@@ -23,7 +23,7 @@ use crate::findings::Findings;
 use crate::vectors::{Folder, Named, named};
 use context::Context;
 
-/// Runs one case; an error says what differs.
+/// Runs one case. The error describes the mismatch.
 type Run = fn(&Value, &Context) -> Result<(), String>;
 
 #[derive(Deserialize)]
@@ -49,12 +49,12 @@ pub(crate) fn check(folder: &Folder, case: &Value, _: &mut Findings) -> Result<(
     run(case, &Context::new(&folder.path("tools"))?)
 }
 
-/// The kind of a case; nothing when it has none.
+/// Returns the kind of a case, or an empty string.
 fn kind(case: &Value) -> &str {
     case.get("kind").and_then(Value::as_str).unwrap_or_default()
 }
 
-/// What a case is about, whether it succeeds or fails.
+/// Returns the kind of a case without its `_error` suffix.
 fn task(case: &Value) -> &str {
     let kind = kind(case);
     kind.strip_suffix("_error").unwrap_or(kind)

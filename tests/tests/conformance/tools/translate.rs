@@ -1,4 +1,4 @@
-//! The JSON form of messages, config updates computed from two configs, and blocks shown.
+//! JSON encoding of messages, computation of config updates, and block inspection.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use super::context::{Context, not_written};
 use super::difference;
 use crate::vectors::{Hex, parse};
 
-/// Where a command writes its result, in the case's own folder.
+/// Output file of a command, in the case's temporary folder.
 const RESULT: &str = "result";
 
 pub(crate) fn run(case: &Value, context: &Context) -> Result<(), String> {
@@ -52,7 +52,7 @@ struct Translation {
 #[derive(Deserialize)]
 struct Input {
     input: String,
-    /// For inputs that lie outside of the folder of the tools.
+    /// Set for inputs outside the tools folder.
     input_sha256: Option<Hex>,
 }
 
@@ -73,7 +73,7 @@ struct Inspection {
 }
 
 impl Input {
-    /// The full path, once the file is known to be the one that the result was made of.
+    /// Returns the full input path, after verifying that the expected result was generated from this file.
     fn path(&self, context: &Context) -> Result<String, String> {
         if let Some(expected) = &self.input_sha256 {
             let found = Sha256::digest(context.bytes(&self.input)?);
@@ -123,8 +123,8 @@ fn decode(case: &Translation, context: &Context) -> Result<(), String> {
     stable(&case.type_name, &got)
 }
 
-/// What was shown encodes, and is shown so again. An empty message inside of bytes is the one thing that changes: it is
-/// shown laid open once, and as null when its bytes are gone. So the second encoding must be the first.
+/// Checks that the JSON output survives a round trip. Only an empty message inside a bytes field changes: it is
+/// expanded the first time, and is null once its bytes are gone. The second encoding must therefore equal the first.
 fn stable(type_name: &str, shown: &[u8]) -> Result<(), String> {
     let options = Options::default();
     let encode = |text: &str| {
@@ -164,13 +164,13 @@ fn inspect(case: &Inspection, context: &Context) -> Result<(), String> {
     difference::texts(&wanted(context, case.output.as_deref())?, &ended.stdout)
 }
 
-/// What the command writes to its output file.
+/// Runs the command and returns its output file.
 fn result(context: &Context, args: &[String]) -> Result<Vec<u8>, String> {
     let path = context.scratch(RESULT);
     let ended = context.ordain(args).arg("--output", &path).run()?;
     ended.succeeded()?;
     if !ended.stdout.is_empty() {
-        return Err("the result went to a file, and something else to standard output".to_owned());
+        return Err("the command wrote to standard output although an output file was given".to_owned());
     }
     std::fs::read(&path).map_err(|error| format!("the output file: {error}"))
 }
@@ -198,7 +198,7 @@ fn same_bytes(type_name: &str, expected: &[u8], got: &[u8]) -> Result<(), String
     ))
 }
 
-/// Equality with all bytes fields as bytes and maps in any order.
+/// Compares messages with bytes fields taken literally and maps in any order.
 fn same_message<T: Message + Default + PartialEq>(
     type_name: &str,
     expected: &[u8],

@@ -1,4 +1,4 @@
-//! One certificate against what the vectors say of it, its key and its issuer.
+//! Checks a certificate, its key and its issuer against the vectors.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,14 +10,14 @@ use x509_parser::prelude::*;
 use super::super::difference;
 use super::{Tree, copies};
 
-/// A certificate begins this much before it is made.
+/// A certificate's validity starts this long before its creation.
 const BACKDATED: Duration = Duration::from_mins(5);
-/// Beginnings are rounded to minutes, and a run takes a moment.
+/// Allows for the rounding of start times to minutes, and for the run time.
 const TOLERANCE: Duration = Duration::from_mins(1);
 /// Columns of a full PEM line.
 const PEM_COLUMNS: usize = 64;
 
-/// Checks the certificate at `path`, made between `began` and now.
+/// Checks the certificate at `path`, created between `began` and now.
 pub(super) fn check(path: &str, expected: &Value, tree: &Tree, began: SystemTime) -> Result<(), String> {
     let text = tree.text(path)?;
     check_pem(text)?;
@@ -49,7 +49,8 @@ pub(super) fn check(path: &str, expected: &Value, tree: &Tree, began: SystemTime
     Ok(())
 }
 
-/// What is different on purpose: a node without host name gets no empty DNS name, and the keys of TLS are always P-256.
+/// Applies the intentional differences: a node without a host name gets no empty DNS name, and TLS keys are always
+/// P-256.
 fn as_ours(path: &str, expected: &Value) -> Value {
     let mut expected = expected.clone();
     if path.contains("/tls/") || path.contains("/tlsca/") {
@@ -62,7 +63,7 @@ fn as_ours(path: &str, expected: &Value) -> Value {
     expected
 }
 
-/// One block of full lines.
+/// Checks that the text is a single PEM block with full-width lines.
 fn check_pem(text: &str) -> Result<(), String> {
     let lines: Vec<_> = text.lines().collect();
     let [first, body @ .., _, last] = lines.as_slice() else {
@@ -96,10 +97,10 @@ fn check_issuer(certificate: &X509Certificate<'_>, issuer: &str) -> Result<(), S
     let issuer = Certificate::from_pem(issuer.as_bytes()).map_err(|error| format!("issuer: {error}"))?;
     let (own, authority) = key_identifiers(certificate);
     if [own, authority].into_iter().flatten().any(|id| id.len() != 32) {
-        return Err("a key identifier has not 32 bytes".to_owned());
+        return Err("a key identifier is not 32 bytes long".to_owned());
     }
     if authority.is_some() && authority != issuer.subject_key_id() {
-        return Err("the authority's key identifier is not that of its issuer".to_owned());
+        return Err("the authority key identifier does not match the issuer".to_owned());
     }
     let signature = &certificate.signature_value.data;
     let signed = certificate.tbs_certificate.as_ref();
@@ -109,7 +110,7 @@ fn check_issuer(certificate: &X509Certificate<'_>, issuer: &str) -> Result<(), S
     Ok(())
 }
 
-/// Own and authority's key identifier.
+/// Returns the subject and authority key identifiers.
 fn key_identifiers<'a>(certificate: &'a X509Certificate<'_>) -> (Option<&'a [u8]>, Option<&'a [u8]>) {
     let mut found = (None, None);
     for extension in certificate.extensions() {
@@ -139,7 +140,7 @@ fn describe(certificate: &X509Certificate<'_>) -> Result<Value, String> {
     Ok(out)
 }
 
-/// Whole days as a number; anything else cannot be what is expected.
+/// Converts whole days to a number. Any other duration becomes a string, which never matches.
 fn days(seconds: i64) -> Value {
     match seconds % 86400 {
         0 => (seconds / 86400).into(),
@@ -170,7 +171,7 @@ fn describe_extension(extension: &X509Extension<'_>, out: &mut Value) -> Result<
         }
         ParsedExtension::AuthorityKeyIdentifier(aki) => {
             if aki.authority_cert_serial.is_some() || aki.authority_cert_issuer.is_some() {
-                return Err("names its authority by more than the key".to_owned());
+                return Err("identifies its CA by more than the key".to_owned());
             }
             out["aki"] = true.into();
             false
@@ -208,7 +209,8 @@ fn key_usage(usage: KeyUsage) -> Value {
         .collect()
 }
 
-/// In encoded order, which the parser does not keep: SEQUENCE of object identifiers of one length.
+/// Returns the usages in encoded order, which the parser does not preserve. The encoding is a SEQUENCE of equal-length
+/// object identifiers.
 fn extended_key_usage(der: &[u8]) -> Vec<String> {
     let oids = der.get(2..).unwrap_or_default().chunks(10);
     oids.map(|oid| match oid.last() {

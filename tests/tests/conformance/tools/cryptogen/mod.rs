@@ -2,8 +2,8 @@
 //!
 //! | module | |
 //! |---|---|
-//! | [`tree`] | the folders and files that were made, and their modes |
-//! | [`certificate`] | a certificate in the words of the vectors |
+//! | [`tree`] | the generated folders and files, and their modes |
+//! | [`certificate`] | a certificate, in the format of the vectors |
 
 mod certificate;
 mod tree;
@@ -20,7 +20,7 @@ use super::difference;
 use crate::vectors::parse;
 use tree::Tree;
 
-/// Where a case makes its tree.
+/// Folder in which a case generates its tree.
 const TREE: &str = "tree";
 
 #[derive(Deserialize)]
@@ -28,7 +28,7 @@ struct Case {
     kind: String,
     command: String,
     config: Option<String>,
-    /// Makes the tree that is then extended.
+    /// Generates the initial tree, which is then extended.
     first: Option<String>,
     stdout: Option<String>,
     expected: Option<String>,
@@ -38,10 +38,10 @@ struct Case {
 struct Expected {
     directories: Vec<String>,
     files: Vec<String>,
-    /// By the path of the first copy.
+    /// Keyed by the path of the first copy.
     certificates: BTreeMap<String, Value>,
     config_yaml: Vec<ConfigYaml>,
-    /// Of the first tree.
+    /// Files of the initial tree.
     #[serde(default)]
     unchanged: Vec<String>,
     #[serde(default)]
@@ -131,7 +131,7 @@ fn copies(certificate: &Value) -> impl Iterator<Item = &str> {
     copies.into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// What extending has left as it was, which is all of it.
+/// Checks that extending left every existing file unchanged.
 fn check_kept(expected: &Expected, before: &Tree, after: &Tree) -> Result<(), String> {
     same(
         "file of the first tree",

@@ -1,4 +1,4 @@
-//! A tree of folders and files as it lies on disk.
+//! A snapshot of a directory tree.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +15,7 @@ pub(super) struct Tree {
 }
 
 impl Tree {
-    /// Reads everything below `root`; nothing, if it does not exist.
+    /// Reads everything below `root`. Returns an empty tree if `root` does not exist.
     pub(super) fn read(root: &Path) -> Result<Self, String> {
         let mut tree = Self::default();
         if root.exists() {
@@ -64,7 +64,7 @@ impl Tree {
         std::str::from_utf8(self.bytes(path)?).map_err(|error| format!("{path}: {error}"))
     }
 
-    /// Folders 0755, private keys 0600, the rest 0666, less what the umask of this process takes away.
+    /// Checks the modes: 0755 for folders, 0600 for private keys and 0666 for other files, masked by the process umask.
     pub(super) fn check_modes(&self, context: &Context) -> Result<(), String> {
         let umask = umask(context).map_err(|error| format!("a file for its mode: {error}"))?;
         let is_private = |path: &str| ["_sk", ".key"].iter().any(|end| path.ends_with(end));
