@@ -44,7 +44,8 @@ const ASSET_KEYS: [&str; 6] = [
     "smallest_redemption",
 ];
 const RELAY_KEYS: [&str; 5] = ["session", "grace", "claim", "challenge", "proof"];
-const MODULES_MISSING: &str = "modules is missing, and only the first setup has a default; next: copy those that ordain-agent setup make prints";
+const MODULES_MISSING: &str = "modules is missing, and only the first setup has a default; next: copy the modules from the output of \
+     ordain-agent setup make";
 
 pub(crate) fn parse(file: &Path, text: &str) -> Result<SignedSetup, YamlError> {
     let document = yaml::parse(file, text)?;
@@ -52,7 +53,7 @@ pub(crate) fn parse(file: &Path, text: &str) -> Result<SignedSetup, YamlError> {
         file: file.to_owned(),
         line: None,
         path: String::new(),
-        fault: YamlFault::Value("is empty; ordain-agent setup make prints one to begin with".to_owned()),
+        fault: YamlFault::Value("is empty; ordain-agent setup make prints a first draft".to_owned()),
     })?;
     check_keys(&root, &KEYS)?;
     let sequence = number(&required(&root, "sequence")?)?;
@@ -62,7 +63,7 @@ pub(crate) fn parse(file: &Path, text: &str) -> Result<SignedSetup, YamlError> {
         from_block: value_or(&root, "from_block", defaults.from_block, number)?,
         interval_ms: value_or(&root, "interval", defaults.interval_ms, millis)?,
         modules: match root.get("modules")? {
-            // Later setups would raise the rules of the channel by the way.
+            // A default in later setups would raise the channel's rules version as a side effect.
             None if sequence == defaults.sequence => defaults.modules,
             None => return Err(root.wrong(MODULES_MISSING)),
             Some(_) => each(&root, "modules", module)?,
@@ -251,7 +252,7 @@ fn voter((organisation, about): (&str, Cursor<'_>)) -> Result<Voter, YamlError> 
     })
 }
 
-/// Setups name the windows of payment channels always, and the others only if they differ from their defaults.
+/// A setup always contains the payment channel windows, and the other windows only if they differ from their defaults.
 fn windows(root: &Cursor<'_>) -> Result<Windows, YamlError> {
     let defaults = setup::defaults().windows.unwrap_or_default();
     let mut windows = Windows {
@@ -296,7 +297,7 @@ fn asset((name, about): (&str, Cursor<'_>)) -> Result<Asset, YamlError> {
     })
 }
 
-/// Setups have it among their modules.
+/// The minimum redemption is encoded as an entry in the setup's modules.
 fn smallest_redemption((name, about): (&str, Cursor<'_>)) -> Result<Option<Module>, YamlError> {
     let Some(smallest) = about.get("smallest_redemption")? else {
         return Ok(None);
@@ -306,7 +307,7 @@ fn smallest_redemption((name, about): (&str, Cursor<'_>)) -> Result<Option<Modul
     Ok(Some(setup::smallest_redemption(name, amount)))
 }
 
-/// Setups have it among their modules, in seconds.
+/// The voter delay is encoded, in seconds, as an entry in the setup's modules.
 fn voter_delay(root: &Cursor<'_>) -> Result<Option<Module>, YamlError> {
     let Some(resolution) = root.get("resolution")? else {
         return Ok(None);
@@ -326,7 +327,9 @@ fn voter_delay(root: &Cursor<'_>) -> Result<Option<Module>, YamlError> {
 
 fn outside(about: &Cursor<'_>) -> Result<Outside, YamlError> {
     let Some(contract) = about.get("contract")? else {
-        return Err(about.wrong("an asset has an issuer with a limit, or a contract on an outside chain"));
+        return Err(
+            about.wrong("an asset needs either an issuer with a limit, or a contract on an external chain")
+        );
     };
     Ok(Outside {
         chain_id: number(&required(about, "chain")?)?,
@@ -357,7 +360,7 @@ fn signature(about: &Cursor<'_>) -> Result<IdentitySignature, YamlError> {
 fn check_keys(map: &Cursor<'_>, known: &[&str]) -> Result<(), YamlError> {
     for (key, value) in map.entries()? {
         if !known.contains(&key) {
-            return Err(value.wrong(format!("unknown key; there are {}", known.join(", "))));
+            return Err(value.wrong(format!("unknown key; expected one of {}", known.join(", "))));
         }
     }
     Ok(())
@@ -412,7 +415,7 @@ fn millis(value: &Cursor<'_>) -> Result<u64, YamlError> {
     let millis = duration.and_then(|duration| u64::try_from(duration.as_millis()).ok());
     let millis = millis.filter(|millis| *millis > 0);
     millis.ok_or_else(|| {
-        value.wrong("should be a duration of a millisecond or more, such as 500ms, 10s, 1h or 720h")
+        value.wrong("should be a duration of at least one millisecond, such as 500ms, 10s, 1h or 720h")
     })
 }
 
@@ -459,7 +462,7 @@ resolution:
     }
 
     #[test]
-    fn a_setup_is_written_as_it_is_read() {
+    fn setup_round_trips_through_yaml() {
         let signed = read(TEXT).unwrap();
         let setup = Setup::decode(signed.body).unwrap();
         assert_eq!((setup.from_block, setup.interval_ms), (7, 10_000));
@@ -471,7 +474,7 @@ resolution:
     }
 
     #[test]
-    fn a_first_setup_has_defaults_for_what_it_leaves_out() {
+    fn first_setup_uses_defaults_for_omitted_keys() {
         let signed = read("sequence: 1\ntickers: [BankMSP]\n").unwrap();
         let setup = Setup::decode(signed.body).unwrap();
         let defaults = services::modules::setup::defaults();
@@ -490,7 +493,7 @@ resolution:
     }
 
     #[test]
-    fn signatures_follow_each_other_and_leave_the_rest_alone() {
+    fn signatures_are_appended_without_other_changes() {
         let signature = |byte| IdentitySignature {
             signature_header: vec![byte; 3].into(),
             signature: vec![byte; 4].into(),
@@ -509,7 +512,7 @@ resolution:
     }
 
     #[test]
-    fn mistakes_are_named_with_their_place() {
+    fn errors_include_their_location() {
         for (from, to, told) in [
             (
                 "interval: 10s",
@@ -522,7 +525,11 @@ resolution:
                 "limit: much",
                 "assets.eur.limit: should be a whole number",
             ),
-            ("    issuer: BankMSP\n", "", "assets.eur: an asset has an issuer"),
+            (
+                "    issuer: BankMSP\n",
+                "",
+                "assets.eur: an asset needs either an issuer",
+            ),
             ("tickers:", "ticker:", "ticker: unknown key"),
             ("unit: GWEI", "", "assets.eth: unit is missing"),
             ("\"0x01", "\"0xyz", "40 hexadecimal digits"),

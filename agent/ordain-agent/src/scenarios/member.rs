@@ -1,4 +1,4 @@
-//! The honest member: its requests to its agent, and the books that it keeps from the agent's reports.
+//! The honest member: its requests to its agent, and the accounts that it keeps based on the agent's reports.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -167,7 +167,8 @@ pub(super) fn start_gateway(member: &Member, config: &RelayConfig) -> Relays {
         .unwrap()
 }
 
-/// Has a request wait for a session, so that the gateway opens one. The request is never sent, since no supplier is simulated.
+/// Makes a request wait for a session, so that the gateway opens one. The request is never sent, since no supplier is
+/// simulated.
 pub(super) fn request_session(member: &Member, gateway: &Relays) {
     let (position, gateway) = (member.replica().position(), gateway.clone());
     tokio::spawn(async move {

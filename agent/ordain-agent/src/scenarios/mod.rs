@@ -6,17 +6,18 @@
 //!                           └──> partner: closes with any state, forks payment channels, replays blocks, changes its service
 //! ```
 //!
-//! The invariant: the member ends with at least what its agent reported. It holds under these assumptions of
-//! `docs/services/trust.md`, which the scenarios keep:
+//! The invariant: the member ends with at least the balance that its agent reported. It holds under these assumptions
+//! from `docs/services/trust.md`, which the scenarios respect:
 //!
-//! - The channel has the newest rules, and its clock keeps its pace.
-//! - One orderer at most is faulty at a time, and it is Byzantine only on a BFT channel. Two orderers have all blocks.
+//! - The channel uses the newest rules, and its clock runs at the configured rate.
+//! - At most one orderer is faulty at a time, and it is Byzantine only on a BFT channel. Two orderers have all blocks.
 //! - While an old state is registered, an agent that has the newest one runs during the last two minutes of the window.
 //! - Records are rolled back or restored only if the member has a guard, and the guard keeps its own records.
 //!
-//! A seed fixes the plan. Nonces, jitter and the order of ready tasks stay random, so a failure may need several runs to repeat.
+//! A seed determines the plan. Nonces, jitter and the order of ready tasks stay random, so reproducing a failure may
+//! take several runs.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `plan` | the events of a seed |
 //! | `world` | the event loop, the assumptions and the invariant |
@@ -45,11 +46,11 @@ use plan::Plan;
 use trace::Trace;
 use world::World;
 
-/// Seeds of a plain test run.
+/// Seeds for a regular test run.
 const SHARE: Range<u64> = 0..60;
-/// Seeds of the long run.
+/// Seeds for the long run.
 const ALL: Range<u64> = 0..5000;
-/// Runs of a single seed.
+/// Number of runs when a single seed is selected.
 const REPETITIONS: usize = 20;
 const LONG_RUN: &str = "cargo test -p ordain-agent --lib scenarios::many_seeds -- --ignored";
 
@@ -70,9 +71,9 @@ fn run_all(seeds: impl Iterator<Item = u64>) -> usize {
 }
 
 #[test]
-fn member_keeps_what_its_agent_reported() {
+fn member_never_loses_reported_funds() {
     let received = run_all(SHARE);
-    // An agent that accepts nothing would lose nothing either.
+    // An agent that accepts no payments would satisfy the invariant trivially.
     assert!(
         received >= SHARE.count(),
         "only {received} payments were received"

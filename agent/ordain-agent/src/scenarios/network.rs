@@ -107,7 +107,7 @@ pub(super) fn key(org: &str) -> AccountKey {
     AccountKey::from_seed(seed)
 }
 
-/// In memory where the machine offers that, since the agents sync every write.
+/// Creates a folder in memory if the machine supports it, since the agents sync every write.
 pub(super) fn temporary_folder() -> TempDir {
     let in_memory = tempfile::tempdir_in("/dev/shm");
     in_memory.or_else(|_| tempfile::tempdir()).unwrap()

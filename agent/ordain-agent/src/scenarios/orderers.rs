@@ -24,7 +24,7 @@ use tonic::Status;
 
 use super::chain::Chain;
 
-/// From the receipt of an envelope to its block.
+/// Delay between receiving an envelope and committing its block.
 const COMMIT_TIME: Duration = Duration::from_millis(20);
 /// The height that a forging node claims.
 const FORGED_HEIGHT: u64 = 1_000_000;
@@ -40,13 +40,13 @@ pub(super) enum Fault {
     Lagging(u64),
     /// Byzantine: has only this many blocks, and acknowledges envelopes without ordering them.
     Censoring(u64),
-    /// Byzantine: serves blocks that no quorum has signed, and claims a great height.
+    /// Byzantine: serves blocks that no quorum has signed, and claims a very large height.
     Forging,
 }
 
 pub(super) struct Orderers {
     chain: Mutex<Chain>,
-    /// The faulty node. Also notifies of new blocks.
+    /// The faulty node. Also signals new blocks.
     fault: watch::Sender<Option<(usize, Fault)>>,
     /// The first block of each node, except for the genesis block, which is never pruned.
     pruned_below: Mutex<Vec<u64>>,

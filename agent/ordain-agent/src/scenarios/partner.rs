@@ -1,5 +1,5 @@
-//! The dishonest partner. It speaks the real protocol ([`Pair`]), sees every block at once, and keeps every state that was signed.
-//! It has no runtime: the world polls it.
+//! The dishonest partner. It speaks the real protocol ([`Pair`]), sees every block immediately, and keeps every signed
+//! state. It has no runtime: the world polls it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -56,10 +56,10 @@ pub(super) struct Partner {
     random: StdRng,
     switch: Arc<Switch>,
     link: Link,
-    /// Whether it answers when the member asks for the newest state.
+    /// Whether the partner responds when the member requests the latest state.
     answers_recall: bool,
     channels: BTreeMap<Id, Channel>,
-    /// The payment channel in which it pays.
+    /// The payment channel in which the partner pays.
     current: Option<Id>,
     payments: u64,
 }
@@ -206,7 +206,7 @@ impl Partner {
         steps.ledger.send.into_iter().for_each(|kind| self.send(id, kind));
     }
 
-    /// Sends its unanswered messages again.
+    /// Resends unacknowledged messages.
     pub(super) fn repeat(&mut self) {
         for id in self.ids() {
             self.step(&id, Pair::resume);
@@ -278,14 +278,15 @@ impl Partner {
         }
     }
 
-    /// Continues from the saved records, and so signs other states with versions that exist already.
+    /// Resumes from the saved records, and so signs conflicting states for existing versions.
     pub(super) fn rewind(&mut self) {
         for channel in self.channels.values_mut() {
             channel.pair = Pair::new(channel.saved.clone(), Vec::new(), self.key.clone());
         }
     }
 
-    /// Closes the current payment channel with its newest state or an older one, behind `flood` other blocks, and does not tell the member.
+    /// Closes the current payment channel with its latest state or an older one, after `flood` other blocks, without
+    /// notifying the member.
     pub(super) fn close(&mut self, chain: &mut Chain, is_newest: bool, flood: u64) {
         for _ in 0..flood {
             chain.send_bytes(PARTNER, "noise", Bytes::new());
@@ -382,7 +383,7 @@ impl Partner {
         info!("partner replays a message for {}: {code:?}", message.module);
     }
 
-    /// Prices its service in an asset, and offers it.
+    /// Prices the partner's service in an asset, and offers it.
     pub(super) fn sell(&self, chain: &mut Chain, asset: &str) {
         let (service, asset) = (SERVICE.to_owned(), asset.to_owned());
         self.order(

@@ -37,7 +37,7 @@ pub(super) struct Setting {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
-    /// Has no effect while a payment channel is open and not in dispute; neither has `PartnerOpens`.
+    /// Has no effect while a payment channel is open and not in dispute, like `PartnerOpens`.
     MemberOpens,
     MemberPays(u64),
     MemberTransfers(u64),
@@ -65,7 +65,7 @@ pub(super) enum Event {
 
 type Generator = fn(&mut StdRng) -> Event;
 
-/// A seed enables one of these, or none.
+/// A seed enables at most one of these faults.
 const CRASH_FAULTS: [Generator; 5] = [
     |random| orderer_fault(random, Fault::Down),
     |random| slow_orderer(random, Fault::Slow),
@@ -74,7 +74,7 @@ const CRASH_FAULTS: [Generator; 5] = [
     |random| orderer_fault(random, Fault::Lagging(0)),
 ];
 
-/// Further choices on a BFT channel.
+/// Additional faults on a BFT channel.
 const BYZANTINE_FAULTS: [Generator; 2] = [
     |random| stale_orderer(random, Fault::Censoring),
     |random| orderer_fault(random, Fault::Forging),
@@ -105,7 +105,7 @@ const KINDS: [(f64, &[Generator]); 8] = [
     (0.15, &[|_| Event::OrderersRecover, |_| Event::Prune(0)]),
 ];
 
-/// Further groups for a member with a guard.
+/// Additional groups for a member with a guard.
 const GUARD_KINDS: [(f64, &[Generator]); 3] = [
     (
         0.25,
@@ -121,7 +121,7 @@ const GUARD_KINDS: [(f64, &[Generator]); 3] = [
     ),
 ];
 
-/// Further kinds for a member with a gateway.
+/// Additional kinds for a member with a gateway.
 const GATEWAY_KINDS: [Generator; 2] = [
     |_| Event::MemberBuys,
     |random| Event::PartnerSellsFor([EURO, GOLD].choose(random).unwrap()),
@@ -150,7 +150,7 @@ impl Plan {
     }
 }
 
-/// Some business, then events of the enabled kinds, and sometimes a close.
+/// Generates a round: regular activity, then events of the enabled kinds, and sometimes a close.
 fn round(random: &mut StdRng, kinds: &[Generator], opportunism: f64) -> Vec<(Duration, Event)> {
     let opening = *[Event::MemberOpens, Event::PartnerOpens].choose(random).unwrap();
     let pause = if random.random_bool(0.2) {
@@ -210,7 +210,7 @@ fn millis(random: &mut StdRng, range: Range<u64>) -> Duration {
     Duration::from_millis(random.random_range(range))
 }
 
-/// From the middle of a protocol step to well after it.
+/// Returns a delay that ranges from the middle of a protocol step to well after it.
 fn short_delay(random: &mut StdRng) -> Duration {
     Duration::from_millis(1 << random.random_range(2..13))
 }
@@ -226,14 +226,14 @@ fn closing(random: &mut StdRng) -> Event {
     }
 }
 
-/// Much shorter or longer than a window.
+/// Generates an outage that is either much shorter or longer than a window.
 fn outage(random: &mut StdRng, event: fn(Outage, Duration) -> Event, outages: &[Outage]) -> Event {
     let times = [0..2000, 0..2000, 0..30_000, 250_000..350_000];
     let time = times.choose(random).unwrap().clone();
     event(*outages.choose(random).unwrap(), millis(random, time))
 }
 
-/// Stays below the time after which a client takes an orderer for dead.
+/// Keeps the delay below the timeout after which a client considers an orderer dead.
 fn slow_orderer(random: &mut StdRng, fault: fn(Duration) -> Fault) -> Event {
     let delay = millis(random, 5000..9900);
     orderer_fault(random, fault(delay))
@@ -244,7 +244,7 @@ fn stale_orderer(random: &mut StdRng, fault: fn(u64) -> Fault) -> Event {
     orderer_fault(random, fault(percent))
 }
 
-/// Mostly of the first node, which clients prefer.
+/// Usually affects the first node, which clients prefer.
 fn orderer_fault(random: &mut StdRng, fault: Fault) -> Event {
     Event::OrdererFault(*[0, 0, 0, 0, 0, 0, 1, 2].choose(random).unwrap(), fault)
 }

@@ -16,7 +16,7 @@ pub(super) struct Trace(Arc<Mutex<Lines>>);
 struct Lines {
     text: String,
     now: Duration,
-    /// The agent that is running, or nothing.
+    /// The running agent, or empty.
     source: &'static str,
 }
 

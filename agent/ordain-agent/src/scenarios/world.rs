@@ -27,11 +27,11 @@ const BUSY_STEP: Duration = Duration::from_millis(8);
 const IDLE_STEP: Duration = Duration::from_secs(1);
 /// An old state is defended from this many beats before the end of its window: twice the delay that agents allow for a message.
 const DEFENCE_BEATS: u64 = 4;
-/// Lets new agents catch up, and the partner use the end of an outage.
+/// Time for new agents to catch up, and for the partner to exploit the end of an outage.
 const SETTLING_TIME: Duration = Duration::from_secs(10);
 /// How long the member waits for the newest states before it closes from its backup.
 const RECOVERY_TIME: Duration = Duration::from_mins(5);
-/// Money that is not paid out so long after all faults have ended counts as locked.
+/// Funds that are not paid out this long after the last fault count as locked.
 const CLOSING_TIMEOUT: Duration = Duration::from_mins(20);
 
 pub(super) struct World {
@@ -54,7 +54,7 @@ pub(super) struct World {
     was_rolled_back: bool,
     /// An old state is registered and its window is about to end, so no outage may begin.
     is_defending: bool,
-    /// The partner repeats its messages until then.
+    /// The partner resends its messages until this time.
     pressure_until: Duration,
 }
 
@@ -130,7 +130,7 @@ impl World {
         Ok(self.books.payments_received())
     }
 
-    /// Has the member close its payment channels, and waits until they are paid out.
+    /// Makes the member close its payment channels, and waits until they are paid out.
     fn close_all(&mut self) -> Result<(), String> {
         let began = self.now;
         while !self.are_all_closing() || self.has_old_state() {
@@ -317,7 +317,7 @@ impl World {
 
     fn begin_member_outage(&mut self, outage: Outage, time: Duration) {
         if !matches!(outage, Outage::Pause | Outage::Suspend | Outage::Isolate) {
-            self.gateway = None; // it keeps the agent's files open
+            self.gateway = None; // the gateway keeps the agent's files open
         }
         if matches!(outage, Outage::Rollback | Outage::Restore) {
             self.was_rolled_back = true;
@@ -357,7 +357,7 @@ fn settings(network: &Network, org: &str, has_guard: bool) -> MemberSettings {
     }
 }
 
-/// Settings with bare numbers, written while the service is priced in euros.
+/// Returns settings whose amounts name no asset, written while the service is priced in euros.
 fn relay_config() -> RelayConfig {
     let folder = temporary_folder();
     let file = folder.path().join("agent.yaml");

@@ -1,4 +1,4 @@
-//! The ordering channels of an agent. One that fails to start does not affect the others.
+//! The ordering channels of an agent. A channel that fails to start does not affect the others.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,10 +29,10 @@ use super::voting;
 use crate::config::{ChannelConfig, Config};
 use crate::{key_file, owner, refusal};
 
-/// How long a channel may take to stop. All its commitments are on disk anyway.
+/// Timeout for stopping a channel. All its commitments are already on disk.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// What the program has, whatever its settings say.
+/// The modules and extensions compiled into the binary.
 #[derive(Clone, Copy)]
 pub(crate) struct Program<'a> {
     pub(crate) rules: &'a Rules,
@@ -51,7 +51,7 @@ pub(crate) struct Channels {
     running: BTreeMap<String, Channel>,
     /// Channels that failed to start, with the reason.
     broken: BTreeMap<String, String>,
-    /// Payment channels over two of those that run.
+    /// Swap channels, each of which spans two running channels.
     pub(crate) swaps: Option<Swaps>,
 }
 
@@ -64,12 +64,12 @@ pub(crate) struct Channel {
     /// Payments made through the API.
     pub(crate) sent: Counter,
     pub(crate) pending: Arc<PendingPayments>,
-    /// MSP ids of the organisations that it guards for.
+    /// MSP ids of the organisations that this agent guards.
     pub(crate) guard_for: Vec<String>,
 }
 
 impl Channels {
-    /// Starts all channels of the settings.
+    /// Starts all configured channels.
     pub(super) async fn start(
         config: &Config,
         key: &AccountKey,
@@ -82,15 +82,13 @@ impl Channels {
             let file = ConnectionFile::read(&settings.connection)?;
             let name = file.channel_id()?.as_str().to_owned();
             if channels.running.contains_key(&name) || channels.broken.contains_key(&name) {
-                let message = format!("two connection files of the settings are of channel {name}");
-                return Err(
-                    Failure::new(message).hint("leave one of them out of Channel and FurtherChannels")
-                );
+                let message = format!("two connection files in the settings refer to channel {name}");
+                return Err(Failure::new(message).hint("remove one of them from Channel or FurtherChannels"));
             }
             let folder = config.folder.join(&name);
             match Channel::start(settings, &folder, key, program, &name, &counters).await {
                 Ok(channel) => {
-                    tracing::info!("channel {name} is followed as {}", channel.member.organisation());
+                    tracing::info!("following channel {name} as {}", channel.member.organisation());
                     ledgers.push(SwapLedger::new(
                         &name,
                         channel.member.payments(),
@@ -99,7 +97,7 @@ impl Channels {
                     channels.running.insert(name, channel);
                 }
                 Err(reason) => {
-                    tracing::error!("channel {name} is not followed: {reason}");
+                    tracing::error!("cannot follow channel {name}: {reason}");
                     channels.broken.insert(name, reason);
                 }
             }
@@ -113,7 +111,7 @@ impl Channels {
         Ok(channels)
     }
 
-    /// The channel with this name; the only one if the name is empty.
+    /// Returns the channel with this name, or the only channel if the name is empty.
     pub(crate) fn get(&self, name: &str) -> Result<&Channel, Status> {
         if let Some(channel) = self.running.get(name) {
             return Ok(channel);
@@ -129,7 +127,7 @@ impl Channels {
                 "this agent follows several channels; name one of them: {names}"
             ))),
             _ => Err(Status::not_found(format!(
-                "this agent does not follow channel {name}, but {names}"
+                "this agent does not follow channel {name}; it follows {names}"
             ))),
         }
     }
@@ -143,7 +141,7 @@ impl Channels {
         self.broken.iter()
     }
 
-    /// Resolves with the name of the first channel whose member has stopped by itself.
+    /// Resolves with the name of the first channel whose member stops unexpectedly.
     pub(super) async fn failed(&self) -> &str {
         let ended = self.running.iter().map(|(name, channel)| {
             Box::pin(async move {
@@ -160,7 +158,9 @@ impl Channels {
             channel.relay.stop().await;
             let stopping = channel.member.clone().stop();
             if timeout(STOP_TIME_MAX, stopping).await.is_err() {
-                tracing::warn!("channel {name} did not stop within {STOP_TIME_MAX:?}; ending without it");
+                tracing::warn!(
+                    "channel {name} did not stop within {STOP_TIME_MAX:?}; exiting without waiting for it"
+                );
             }
         });
         join_all(stopping).await;

@@ -1,4 +1,4 @@
-//! What the channel would refuse with a code alone, or take although it does harm.
+//! Checks for requests that the channel would reject with only a code, or accept despite their harmful effect.
 
 use listeners::ethereum::parse_address;
 use prost::Message as _;
@@ -12,7 +12,7 @@ use tonic::Status;
 use crate::api::v1::RedeemRequest;
 use crate::refusal::failed;
 
-/// Money that was paid to a mistyped address is lost.
+/// Validates a redemption. Funds paid to a mistyped address are lost.
 pub(super) fn redemption(setup: &Setup, request: &RedeemRequest) -> Result<(), String> {
     let RedeemRequest {
         asset, amount, to, ..
@@ -31,32 +31,33 @@ pub(super) fn redemption(setup: &Setup, request: &RedeemRequest) -> Result<(), S
     let address = parse_address(to).map_err(|error| format!("to is '{to}', but {error}"))?;
     if contracts.any(|(_, contract)| contract[..] == address) {
         return Err(format!(
-            "to is '{to}', the contract that holds the money, which takes none back"
+            "to is '{to}', which is the escrow contract itself; it does not accept payouts"
         ));
     }
     Ok(())
 }
 
-/// What is wrong with a channel that takes envelopes of at most `limit` bytes.
+/// Checks that a limit of `limit` bytes per envelope is large enough.
 pub(super) fn envelope_limit(limit: u32) -> Result<(), String> {
     if limit >= ENVELOPE_BYTES_MAX {
         return Ok(());
     }
     Err(format!(
-        "the channel takes envelopes of at most {limit} bytes; votes and proofs of metered services can have {ENVELOPE_BYTES_MAX}, and \
-         would never be in a block"
+        "the channel accepts envelopes of at most {limit} bytes; votes and proofs of metered services can \
+         reach {ENVELOPE_BYTES_MAX} bytes, and would never be ordered"
     ))
 }
 
-/// What to do about it.
+/// Returns the advice for an envelope limit that is too low.
 pub(super) fn raise_envelope_limit() -> String {
     format!(
         "raise absolute_max_bytes: ordain config set-batch --absolute-bytes {ENVELOPE_BYTES_MAX}, or more"
     )
 }
 
-/// Names an unknown organisation, or the assets that a setup would make inaccessible, where the channel would only answer a
-/// code. The channel takes rules that nobody has, and no later setup can remove them once they are in force.
+/// Validates a setup before submission. The error names an unknown organisation, or the assets that would become
+/// inaccessible, where the channel would return only a code. The channel also accepts rules that no agent implements,
+/// and no later setup can remove them once they are active.
 pub(super) fn setup(member: &Member, signed: &SignedSetup) -> Result<(), Status> {
     // The channel reports invalid setups.
     let Ok(next) = Setup::decode(signed.body.clone()) else {
@@ -68,8 +69,8 @@ pub(super) fn setup(member: &Member, signed: &SignedSetup) -> Result<(), Status>
         .any(|entry| setup::smallest_redemption_in(entry).is_some());
     if names_smallest && RulesVersion::of(&next) == RulesVersion::V1 {
         return Err(failed(
-            "smallest_redemption comes with newer rules; next: leave it out, or begin with what ordain-agent setup make --rules newest \
-             prints",
+            "smallest_redemption requires newer rules; next: remove it, or start from the output of \
+             ordain-agent setup make --rules newest",
         ));
     }
     let position = member.replica().position().borrow().clone();
@@ -85,9 +86,9 @@ pub(super) fn setup(member: &Member, signed: &SignedSetup) -> Result<(), Status>
     let is_next = next.from_block <= position.height + 1;
     if let Some(FoldError::NoRules { module, version, .. }) = member.missing(&next).filter(|_| is_next) {
         return Err(failed(format!(
-            "the setup names version {version} of `{module}`, which this agent does not have, and would stop it at the next block; \
-             next: correct the version, or install a program that has it with every member; or name a later from_block, which \
-             leaves time for that"
+            "the setup names version {version} of `{module}`, which this agent does not have, and would halt \
+             the agent at the next block; next: correct the version, upgrade every member to a binary that \
+             supports it, or choose a later from_block to leave time for the upgrade"
         )));
     }
     let read = member.replica().read(|state| {
@@ -102,12 +103,12 @@ pub(super) fn setup(member: &Member, signed: &SignedSetup) -> Result<(), Status>
     if let Err(error) = escrows
         && has_new_rules
     {
-        return Err(failed(format!("the setup cannot hold: {error}")));
+        return Err(failed(format!("the setup is invalid: {error}")));
     }
     if let Some(name) = unknown.filter(|_| has_new_rules) {
         return Err(failed(format!(
-            "the setup names {name}, and no organisation of the channel has this MSP id; next: correct it, delete the key \
-             signatures, and let everybody sign again"
+            "the setup names {name}, but no organisation of the channel has this MSP id; next: correct it, \
+             delete the signatures key and have all administrators sign again"
         )));
     }
     let Some(money) = money else {
@@ -122,7 +123,8 @@ pub(super) fn setup(member: &Member, signed: &SignedSetup) -> Result<(), Status>
         .read(|state| asset::next_redemption(state, asset));
     let end = end.map_err(failed)?;
     Err(failed(format!(
-        "{money}. Once all is paid, the voters say so: ordain-agent resolutions vote redemptions_paid asset={asset} number={end}"
+        "{money}. Once everything is paid, the voters confirm it with: ordain-agent resolutions vote \
+         redemptions_paid asset={asset} number={end}"
     )))
 }
 
@@ -158,21 +160,21 @@ mod tests {
     }
 
     #[test]
-    fn a_channel_that_is_too_narrow_for_proofs_is_noticed() {
+    fn envelope_limit_too_low_for_proofs_is_reported() {
         assert_eq!(envelope_limit(128 << 10), Ok(()));
         let error = envelope_limit(64 << 10).unwrap_err();
         assert!(error.contains("at most 65536 bytes"), "{error}");
     }
 
     #[test]
-    fn money_is_not_redeemed_to_an_address_that_nobody_has() {
+    fn redemption_to_an_invalid_address_is_rejected() {
         assert_eq!(redeem("eth", 100, GOOD), Ok(()));
         assert_eq!(redeem("eur", 1, "an account at the bank"), Ok(()));
         let contract = format!("0x{}", "07".repeat(20));
         let zero = format!("0x{}", "0".repeat(40));
         for (amount, to, told) in [
             (100, GOOD.replace("6053", "6063"), "checksum"),
-            (100, contract, "the contract that holds the money"),
+            (100, contract, "the escrow contract itself"),
             (100, zero, "zero address"),
             (99, GOOD.to_owned(), "the smallest redemption of eth is 100"),
         ] {

@@ -1,4 +1,4 @@
-//! Measures how long a channel has waited for its next beat. After some time, the tickers must be down.
+//! Measures how long a channel's next beat is overdue. A long delay means that the tickers are down.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use services::modules::clock;
 use services::replica::Replica;
 
-/// None if no beat is due.
+/// Holds `None` if no beat is due.
 #[derive(Debug, Default)]
 pub(crate) struct BeatDelay(Mutex<Option<Instant>>);
 

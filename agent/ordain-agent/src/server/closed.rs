@@ -18,7 +18,7 @@ use super::streams::until_stopped;
 use crate::api::v1::{self, arbitrator_server::Arbitrator};
 use crate::refusal::failed;
 
-/// Names in the API and in labels.
+/// Names used in the API and in metric labels.
 const KINDS: [(CloseKind, &str); 4] = [
     (CloseKind::Cooperative, "cooperative"),
     (CloseKind::Local, "local"),
@@ -36,7 +36,7 @@ const OUTCOMES: [(ContractOutcome, &str); 6] = [
 
 pub(super) struct Service {
     pub(super) channels: Arc<Channels>,
-    /// Ends endless calls.
+    /// Terminates streaming calls on shutdown.
     pub(super) stop: CancellationToken,
 }
 
@@ -53,7 +53,7 @@ impl Arbitrator for Service {
         let records = if request.follow {
             history.follow(request.first)
         } else {
-            // At once, so that a record which moves meanwhile is not there twice.
+            // Read everything in one pass, so that a record that is renumbered concurrently does not appear twice.
             let all = history.list(request.first, usize::MAX).map_err(failed)?;
             stream::iter(all).map(Ok).boxed()
         };
@@ -73,7 +73,7 @@ fn closed_channel(closed: ClosedChannel) -> v1::ClosedChannel {
         number: closed.number,
         id: hex::encode(&closed.id),
         kind: name(&KINDS, &closed.kind()),
-        // A partner without a name goes by its account.
+        // The history identifies an unnamed partner by its account.
         partner_name: Some(closed.partner_name)
             .filter(|name| *name != partner)
             .unwrap_or_default(),
@@ -104,7 +104,8 @@ fn contract_result(result: ContractResult) -> v1::ContractResult {
     }
 }
 
-/// Gauges, since they are read from the agent's records: a close can change its kind, and a restore takes them back.
+/// These are gauges because they are read from the agent's records: a close can change its kind, and a restore can
+/// decrease them.
 pub(super) struct Gauges {
     channels: Family<Gauge>,
     contracts: Family<Gauge>,
@@ -115,12 +116,12 @@ impl Gauges {
         Self {
             channels: registry.gauges(
                 "ordain.agent.closed_payment_channels",
-                "Payment channels that were closed, by how: cooperative, local, remote or breach.",
+                "Closed payment channels, by kind: cooperative, local, remote or breach.",
                 &["channel", "kind"],
             ),
             contracts: registry.gauges(
                 "ordain.agent.resolved_contracts",
-                "Balances and payments of resolved payment channels, by what came of them.",
+                "Balances and payments of resolved payment channels, by outcome.",
                 &["channel", "outcome"],
             ),
         }

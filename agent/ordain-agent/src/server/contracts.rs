@@ -46,7 +46,7 @@ pub(super) fn list(member: &Member) -> Result<ListContractsResponse, Status> {
     })
 }
 
-/// The API has milliseconds.
+/// Converts a duration to milliseconds, the API's unit.
 pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
@@ -59,8 +59,8 @@ pub(super) fn warnings(place: &str, contracts: &[OpenContract]) -> Vec<Finding> 
         let until = contract.left.map_or_else(String::new, |left| {
             format!(" within {}", duration(millis(left)))
         });
-        let what = format!("{amount} {asset} have to be claimed{until}: {}", contract.next);
-        let next = "keep the agent running, which does that by itself; ordain-agent payment contracts shows how it goes";
+        let what = format!("{amount} {asset} must be claimed{until}: {}", contract.next);
+        let next = "keep the agent running; it claims the funds automatically. ordain-agent payment contracts shows the progress";
         Finding::warning(place, what, next)
     });
     warnings.collect()
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_are_warned_of_what_can_be_lost_with_the_time_that_is_left() {
+    fn urgent_contract_warning_includes_time_left() {
         let contract = |amount, is_urgent| OpenContract {
             id: vec![1; 32].into(),
             what: "incoming",
@@ -87,7 +87,7 @@ mod tests {
         let warnings = warnings("channel trade", &[contract(5, false), contract(250, true)]);
         assert_eq!(warnings.len(), 1);
         assert_eq!(warnings[0].severity, Severity::Warning);
-        let expected = "250 eur have to be claimed within 40m: the agent claims it";
+        let expected = "250 eur must be claimed within 40m: the agent claims it";
         assert_eq!(warnings[0].what, expected);
     }
 }

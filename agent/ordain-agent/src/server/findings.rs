@@ -1,5 +1,5 @@
-//! The state of an agent on an ordering channel, and a pure function that judges it, for readiness, `ordain-agent
-//! doctor` and metrics.
+//! The state of an agent on an ordering channel, and a pure function that evaluates it for readiness,
+//! `ordain-agent doctor` and metrics.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use super::voting::VotingStatus;
 use super::{checks, contracts, relay};
 use crate::orderers;
 
-/// A beat is usually due for one interval. After this many, the tickers must be down.
+/// A beat is normally due for one interval. After this many intervals, the tickers are assumed to be down.
 const INTERVALS_MAX: u32 = 10;
 const OWED_TIME_MIN: Duration = Duration::from_mins(1);
 
@@ -28,21 +28,21 @@ const OWED_TIME_MIN: Duration = Duration::from_mins(1);
 pub(crate) struct Snapshot {
     /// Blocks read by the agent.
     pub(crate) height: u64,
-    /// 0 if none has answered.
+    /// The orderers' height, or 0 if none has responded.
     pub(crate) orderer_height: u64,
-    /// Why none has answered the last time, if that is so.
+    /// The errors from the last attempt, if no orderer responded.
     pub(crate) no_orderer: Option<String>,
-    /// The last reason for which the agent stopped following.
+    /// The most recent error that interrupted following the channel.
     pub(crate) trouble: Option<String>,
-    /// The error that keeps the agent from writing files.
+    /// The error that prevents the agent from writing its files.
     pub(crate) disk: Option<String>,
-    /// Why the HSM with the organisation's key does not sign.
+    /// The signing error of the HSM that holds the organisation's key.
     pub(crate) hsm: Option<String>,
-    /// Set if most agents have another state.
+    /// Set if this agent's state differs from that of most agents.
     pub(crate) difference: Option<Difference>,
-    /// Money that does not add up.
+    /// Assets whose balances do not add up.
     pub(crate) wrong_sums: Vec<WrongSum>,
-    /// A feature that a later block needs and this program lacks.
+    /// A feature that a later block needs and this binary lacks.
     pub(crate) lacks: Option<String>,
     pub(crate) has_setup: bool,
     /// A name in the setup that no organisation of the channel has.
@@ -51,7 +51,7 @@ pub(crate) struct Snapshot {
     pub(crate) missing_role: Option<String>,
     /// Names in `Channel.GuardFor` that no organisation of the channel has.
     pub(crate) unknown_guarded: Vec<String>,
-    /// Version of the rules in force.
+    /// The active rules version.
     pub(crate) rules: RulesVersion,
     /// Interval between beats.
     pub(crate) interval: Duration,
@@ -59,9 +59,9 @@ pub(crate) struct Snapshot {
     pub(crate) gate: Option<Closed>,
     /// How long the next beat has been due.
     pub(crate) owed: Duration,
-    /// Reasons for which orderers refused messages of this agent.
+    /// The reasons why orderers rejected this agent's messages.
     pub(crate) refusals: Vec<String>,
-    /// What is wrong with the largest size of envelopes.
+    /// Set if the channel's maximum envelope size is too low.
     pub(crate) envelope_limit: Option<String>,
     /// Consensus type, such as `etcdraft`.
     pub(crate) consensus: String,
@@ -112,7 +112,7 @@ impl Snapshot {
             consensus: position.config.orderer().consensus_type.kind.clone(),
             restored: restored.map(|channel| channel.partner_name).collect(),
             partners: PartnersStatus::of(member.payments()),
-            // Errors are in the log.
+            // Errors are logged elsewhere.
             contracts: member.arbitrator().contracts().unwrap_or_default(),
             relay: relay::Snapshot::of(&channel.relay).unwrap_or_default(),
             voting: VotingStatus::of(member)?,
@@ -128,13 +128,17 @@ impl Snapshot {
         let place = format!("channel {channel}");
         let mut findings = vec![self.position(&place), self.trust(&place)];
         findings.extend(self.disk.as_ref().map(|reason| {
-            let what = format!("the agent's files cannot be written, and its payments wait: {reason}");
-            let next = "make room on the disk, or mend it; the agent goes on by itself";
+            let what = format!("the agent cannot write its files, so its payments are blocked: {reason}");
+            let next = "free up space on the disk or repair it; the agent resumes automatically";
             Finding::problem(&place, what, next)
         }));
         findings.extend(self.hsm.as_ref().map(|fault| {
-            let what = format!("the agent's messages to the channel wait, since {fault}");
-            Finding::problem(&place, what, "bring the token back; the agent goes on by itself")
+            let what = format!("the agent's messages to the channel are blocked because {fault}");
+            Finding::problem(
+                &place,
+                what,
+                "reconnect the token; the agent resumes automatically",
+            )
         }));
         findings.extend(
             self.difference
@@ -143,16 +147,16 @@ impl Snapshot {
         );
         findings.extend(self.wrong_sums.iter().map(|sum| wrong_sum(&place, sum)));
         findings.extend(self.lacks.as_ref().map(|lacks| {
-            let next = "do that before this block comes; until then everything goes on";
+            let next = "upgrade before the channel reaches this block; until then the agent works normally";
             Finding::warning(&place, lacks, next)
         }));
         findings.extend(self.setup(&place));
         findings.extend(self.unknown_name.as_ref().map(|name| {
             let what = format!(
-                "the setup names {name}, and no organisation of the channel has this MSP id: its votes and ticks do not count, and \
-                 the others decide alone"
+                "the setup names {name}, but no organisation of the channel has this MSP id: its votes and \
+                 ticks do not count, so the other organisations decide alone"
             );
-            let next = "if it is mistyped, have the administrators sign a setup with the right one";
+            let next = "if it is mistyped, have the administrators sign a setup with the correct id";
             Finding::warning(&place, what, next)
         }));
         findings.extend(self.missing_role.as_ref().map(|name| missing_role(&place, name)));
@@ -169,8 +173,8 @@ impl Snapshot {
                 .map(|reason| Finding::warning(&place, reason, checks::raise_envelope_limit())),
         );
         findings.extend(self.refusals.iter().map(|refusal| {
-            let what = format!("a message of this agent is not taken by the orderers: {refusal}");
-            let next = "the agent tries again by itself; check the identity of the connection file";
+            let what = format!("the orderers reject a message from this agent: {refusal}");
+            let next = "the agent retries automatically; check the identity in the connection file";
             Finding::warning(&place, what, next)
         }));
         findings.extend(self.restored.iter().map(|partner| restored(&place, partner)));
@@ -188,26 +192,29 @@ impl Snapshot {
             .as_ref()
             .filter(|_| behind > 0 || self.gate.is_some());
         if let Some(trouble) = trouble {
-            let what = format!("the agent has {height} blocks and does not go on: {trouble}");
+            let what = format!("the agent is stalled at {height} blocks: {trouble}");
             return Finding::problem(place, what, orderers::advice(trouble));
         }
         if let Some(reason) = &self.no_orderer {
-            let what = format!("the agent has {height} blocks, and no orderer answers: {reason}");
+            let what = format!("the agent has {height} blocks, and no orderer responds: {reason}");
             return Finding::problem(place, what, orderers::advice(reason));
         }
         match &self.gate {
             Some(closed) => gate_closed(place, height, closed),
-            None => Finding::ok(place, format!("the agent has {height} blocks, as the orderers")),
+            None => Finding::ok(
+                place,
+                format!("the agent has {height} blocks, the same as the orderers"),
+            ),
         }
     }
 
-    /// Not a problem, but members should know.
+    /// Describes the trust model. Informational only.
     fn trust(&self, place: &str) -> Finding {
         let what = match self.consensus.as_str() {
             "BFT" => "most orderers must sign a block".to_owned(),
             other => format!(
-                "one orderer's signature makes a block (consensus type {other}), so the members trust everybody who runs one; \
-                 type BFT needs most of them"
+                "a single orderer's signature makes a block valid (consensus type {other}), so members must \
+                 trust every orderer operator; type BFT requires most orderers to sign"
             ),
         };
         Finding::ok(place, what)
@@ -223,22 +230,22 @@ impl Snapshot {
         let open: Vec<_> = self.rules.leaves_open().collect();
         let (rules, newest) = (self.rules as u32, RulesVersion::NEWEST as u32);
         let what = format!(
-            "the channel goes by version {rules} of all rules, which leaves open what version {newest} does not: {}",
+            "the channel uses rules version {rules}, which has weaknesses that version {newest} fixes: {}",
             open.join("; ")
         );
-        let next = "when every member has an agent of this version, have the administrators sign what ordain-agent setup make \
-                    --rules newest prints";
+        let next = "once every member runs an agent of this version, have the administrators sign the output of \
+             ordain-agent setup make --rules newest";
         (self.has_setup && !open.is_empty()).then(|| Finding::warning(place, what, next))
     }
 
     fn clock(&self, place: &str) -> Option<Finding> {
         let time_max = OWED_TIME_MIN.max(self.interval.saturating_mul(INTERVALS_MAX));
         let what = format!(
-            "the channel's clock has stood still for {} s, and something waits for it",
+            "the channel's clock has been stalled for {} s, and a deadline depends on it",
             self.owed.as_secs()
         );
-        let next = "more than half of the organisations that tick need an agent that runs, with the role that the setup names; \
-                    ordain-agent setup show names them (none: those of the orderers)";
+        let next = "more than half of the ticker organisations need a running agent with the role that the setup names; \
+             ordain-agent setup show lists them (if it lists none, the orderer organisations tick)";
         (self.owed > time_max).then(|| Finding::problem(place, what, next))
     }
 }
@@ -246,19 +253,22 @@ impl Snapshot {
 fn gate_closed(place: &str, height: u64, closed: &Closed) -> Finding {
     let (what, next) = match closed {
         Closed::FastClock => (
-            "the channel's clock runs faster than its interval, so dispute windows end early; the agent answers old states, and accepts \
-             no payments"
+            "the channel's clock runs faster than its interval, so dispute windows end early; the agent \
+             refutes old states but accepts no payments"
                 .to_owned(),
-            "more than half of the organisations that tick have to agree on that; ordain-agent setup show names them (none: those of \
-             the orderers). If it goes on, close the payment channels",
+            "this requires more than half of the ticker organisations; ordain-agent setup show lists them \
+             (if it lists none, the orderer organisations tick). If it continues, close the payment channels",
         ),
         Closed::Behind { blocks } => (
-            format!("the agent has {height} blocks, {blocks} fewer than the orderers, and accepts no payments"),
+            format!(
+                "the agent has {height} blocks, {blocks} fewer than the orderers, and accepts no payments"
+            ),
             "wait; if it does not catch up, run ordain doctor to check the orderers",
         ),
         Closed::CannotSubmit(reason) => (
-            format!("the agent accepts no payments, since it cannot send messages to the channel: {reason}"),
-            "check the identity of the connection file: its certificate, its HSM, and its permission to write to the channel",
+            format!("the agent accepts no payments because it cannot send messages to the channel: {reason}"),
+            "check the identity in the connection file: its certificate, its HSM, and its permission to \
+             write to the channel",
         ),
         Closed::Difference | Closed::Stuck => (
             format!("the agent has {height} blocks and accepts no payments: {closed}"),
@@ -266,7 +276,7 @@ fn gate_closed(place: &str, height: u64, closed: &Closed) -> Finding {
         ),
         _ => (
             format!("the agent has {height} blocks and may be out of date: {closed}"),
-            "wait for the next block; if none comes, run ordain doctor to check the orderers",
+            "wait for the next block; if none arrives, run ordain doctor to check the orderers",
         ),
     };
     Finding::problem(place, what, next)
@@ -274,16 +284,16 @@ fn gate_closed(place: &str, height: u64, closed: &Closed) -> Finding {
 
 fn missing_role(place: &str, name: &str) -> Finding {
     let what = format!(
-        "the setup names {name}, and this agent's identity lacks that role: its ticks or votes do not count"
+        "the setup names {name}, but this agent's identity lacks that role: its ticks or votes do not count"
     );
-    let next = "give the connection file an identity with that role, or have the administrators sign a setup without it. Nothing is \
-                needed if another agent of the organisation has the role";
+    let next = "use an identity with that role in the connection file, or have the administrators sign a setup without \
+         the role. No action is needed if another agent of the organisation has the role";
     Finding::warning(place, what, next)
 }
 
 fn unknown_guarded(place: &str, name: &str) -> Finding {
     let what = format!(
-        "Channel.GuardFor names {name}, and no organisation of the channel has this MSP id: nobody is guarded by that name"
+        "Channel.GuardFor names {name}, but no organisation of the channel has this MSP id, so the entry has no effect"
     );
     let next =
         "if it is mistyped, correct it and restart the agent; if that organisation has left, remove it";
@@ -292,40 +302,41 @@ fn unknown_guarded(place: &str, name: &str) -> Finding {
 
 /// The finding for a channel that failed to start.
 pub(super) fn did_not_start(channel: &str, reason: &str) -> Finding {
-    let what = format!("it did not start: {reason}");
+    let what = format!("the channel did not start: {reason}");
     Finding::problem(
         format!("channel {channel}"),
         what,
-        "mend that, and restart the agent",
+        "fix the cause, then restart the agent",
     )
 }
 
 fn differs(place: &str, difference: &Difference) -> Finding {
     let (first, last) = difference.blocks;
     let what = format!(
-        "the agent has another state of the module {} than most others, since one of the blocks {first} to {last}",
+        "the agent's state of module {} differs from that of most other agents; it diverged between blocks \
+         {first} and {last}",
         difference.module
     );
-    let next = "compare the versions of the agents; then run ordain-agent state rebuild and restart this one. Until both are \
-                equal it signs no payment";
+    let next = "compare the agents' versions, then run ordain-agent state rebuild and restart this agent. It signs no \
+         payments until the states match";
     Finding::problem(place, what, next)
 }
 
 fn wrong_sum(place: &str, sum: &WrongSum) -> Finding {
-    let next = "accept nothing of it, and ask other members what their doctor says: if theirs is well, run ordain-agent state rebuild and \
-                restart this agent; else the rules have a fault, which should be reported";
-    Finding::problem(place, format!("the sums of money are wrong: {sum}"), next)
+    let next = "do not accept this asset, and ask other members to run their doctor: if it reports no problem, run \
+         ordain-agent state rebuild and restart this agent; otherwise report a bug in the rules";
+    Finding::problem(place, format!("the balances do not add up: {sum}"), next)
 }
 
 fn restored(place: &str, partner: &str) -> Finding {
     let what = format!(
-        "a payment channel with {partner} comes from a backup, or has no record here; it is closed as soon as the partner or a \
-         guard has shown its newest state"
+        "a payment channel with {partner} comes from a backup, or has no local record; it will be closed as \
+         soon as the partner or a guard provides its latest state"
     );
     let next = format!(
-        "start one of them, and check their addresses in the settings; if nobody has that state any more, ordain-agent payment \
-         close {partner} --from-backup closes it as it was when the backup was made, and what was paid to this member since then \
-         is lost"
+        "start the partner or a guard, and check their addresses in the settings; if the latest state is \
+         lost, ordain-agent payment close {partner} --from-backup closes the payment channel with the state \
+         from the backup, and payments received since then are lost"
     );
     Finding::warning(place, what, next)
 }
@@ -354,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_keeps_up_is_well() {
+    fn up_to_date_agent_reports_no_problem() {
         assert_eq!(worst(&good()).0, Severity::Ok);
         // An old error does not matter once the agent has every block.
         let mended = Snapshot {
@@ -383,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_in_the_setup_that_no_organisation_has_is_named() {
+    fn unknown_organisation_in_setup_is_reported() {
         let mistyped = Snapshot {
             unknown_name: Some("ShpoMSP".to_owned()),
             ..good()
@@ -394,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn each_fault_is_told_with_what_to_do() {
+    fn each_fault_is_reported_with_advice() {
         let stopped = Snapshot {
             orderer_height: 11,
             trouble: Some("no rules for `votes`".to_owned()),
@@ -462,20 +473,20 @@ mod tests {
             ..good()
         };
         for (snapshot, severity, told) in [
-            (narrow, Severity::Warning, "would never be in a block"),
+            (narrow, Severity::Warning, "would never be ordered"),
             (made_up, Severity::Problem, "stakes have 7 eur, and should have 5"),
             (fast, Severity::Problem, "clock runs faster than its interval"),
             (stopped, Severity::Problem, "no rules for `votes`"),
-            (alone, Severity::Problem, "no orderer answers: 127.0.0.1:7050"),
+            (alone, Severity::Problem, "no orderer responds: 127.0.0.1:7050"),
             (behind, Severity::Problem, "490 fewer than the orderers"),
-            (full, Severity::Problem, "its payments wait: no space left"),
+            (full, Severity::Problem, "its payments are blocked: no space left"),
             (
                 other,
                 Severity::Problem,
-                "module asset than most others, since one of the blocks 3 to 7",
+                "module asset differs from that of most other agents; it diverged between blocks 3 and 7",
             ),
             (old, Severity::Warning, "from block 20 on"),
-            (still, Severity::Problem, "stood still for 180 s"),
+            (still, Severity::Problem, "been stalled for 180 s"),
             (bare, Severity::Warning, "there is no setup"),
             (
                 first_rules,
@@ -498,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_to_close_a_payment_channel_by_hand_is_told_the_whole_command() {
+    fn restored_channel_advice_includes_full_close_command() {
         let next = restored("channel trade", "shop").next.unwrap();
         assert!(next.contains("payment close shop --from-backup"), "{next}");
     }

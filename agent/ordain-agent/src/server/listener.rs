@@ -1,4 +1,4 @@
-//! The API listener: gRPC over the crate `http-server`, with server reflection and the standard health service.
+//! The API listener: gRPC on top of the `http-server` crate, with server reflection and the standard health service.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ use crate::api::v1::votes_server::VotesServer;
 use crate::api::v1::watcher_server::WatcherServer;
 use crate::config::Listener;
 
-/// For the TLS handshake, and for the first bytes of a connection.
+/// Timeout for the TLS handshake, and for the first bytes of a connection.
 pub(super) const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Limits for the applications of one member.
@@ -89,7 +89,10 @@ impl Serve for Services {
     }
 
     fn too_many_connections(&self) -> Response<Body> {
-        let text = format!("the agent serves {} connections already", LIMITS.connections);
+        let text = format!(
+            "the agent has reached its limit of {} connections",
+            LIMITS.connections
+        );
         Status::unavailable(text).into_http()
     }
 
@@ -126,7 +129,7 @@ pub(super) async fn start(
     let acceptor = Acceptor::for_grpc(settings.tls.as_ref(), HANDSHAKE_TIME_MAX).map_err(tls)?;
     let failed = |error| {
         Failure::new(format!("cannot listen on {}: {error}", settings.listen))
-            .hint("another agent may run there; API.ListenAddress chooses another port")
+            .hint("another agent may be using this address; set API.ListenAddress to a different port")
     };
     let bound = bind(&settings.listen).await.map_err(failed)?;
     let bounds = Bounds::of(&LIMITS, Counter::default());
@@ -154,7 +157,7 @@ pub(super) async fn start(
 
 /// Older clients use the previous name of the reflection service.
 fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
-    let failed = |error| Failure::new(format!("the API has no description: {error}"));
+    let failed = |error| Failure::new(format!("cannot load the API descriptors: {error}"));
     let relay = relay::Service {
         channels: Arc::clone(&service.channels),
         stop: service.stop.clone(),

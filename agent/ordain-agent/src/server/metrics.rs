@@ -1,4 +1,4 @@
-//! The agent's metrics. Gauges are read on request.
+//! The agent's metrics. Gauges are sampled on each scrape.
 
 use bytes::Bytes;
 use metrics::family::Family;
@@ -48,7 +48,7 @@ impl Metrics {
         let mut registry = Registry::default();
         let version = registry.gauges(
             "ordain.agent.version",
-            "1, with the program's version.",
+            "Always 1, labelled with the agent's version.",
             &["version"],
         );
         version.with(&[env!("CARGO_PKG_VERSION")]).set(1.0);
@@ -67,7 +67,11 @@ impl Metrics {
                 CHANNEL,
             ),
             height: gauges(registry, "ordain.agent.height", "Blocks that the agent has read."),
-            beat: gauges(registry, "ordain.agent.beat", "The beat in force."),
+            beat: gauges(
+                registry,
+                "ordain.agent.beat",
+                "The current beat (logical clock tick) of the channel.",
+            ),
             behind: gauges(
                 registry,
                 "ordain.agent.blocks_behind",
@@ -81,7 +85,7 @@ impl Metrics {
             payment_channels: gauges(
                 registry,
                 "ordain.agent.payment_channels",
-                "Payment channels that are not over.",
+                "Payment channels that have not been paid out.",
             ),
             contracts: gauges(
                 registry,
@@ -91,17 +95,17 @@ impl Metrics {
             urgent: gauges(
                 registry,
                 "ordain.agent.urgent_contracts",
-                "Those of them by which money can be lost if the agent stops.",
+                "Open contracts that can lose funds if the agent stops.",
             ),
             balance: registry.gauges(
                 "ordain.agent.balance",
-                "What the agent's account has, payment channels aside, in the asset's unit.",
+                "Balance of the agent's account, excluding payment channels, in the asset's unit.",
                 &["channel", "asset"],
             ),
             differs: gauges(
                 registry,
                 "ordain.agent.state_differs",
-                "1 if most other agents have another state of a module.",
+                "1 if this agent's state of a module differs from that of most other agents.",
             ),
             relay: relay::Families::new(registry),
             voting: Gauges::new(registry),

@@ -7,18 +7,18 @@
 //! signal ─► health NOT_SERVING, API, channels, operations listener
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`channels`] | the members |
-//! | [`findings`] | their state, judged |
-//! | `checks` | what is refused before the channel sees it |
+//! | [`findings`] | diagnostics of their state |
+//! | `checks` | validation of requests before they reach the channel |
 //! | `service`, `status`, `streams`, `orders`, `pay`, `payments`, `contracts`, `votes` | the calls of the API |
 //! | `closed`, `modules`, `watcher` | closed payment channels; modules and payment channels of applications |
 //! | `parse` | accounts and ids in requests |
-//! | `pending` | payments whose callers have gone |
-//! | `partners` | what is wrong between the agent, its partners and guards |
+//! | `pending` | payments whose callers have disconnected |
+//! | `partners` | problems between the agent, its partners and its guards |
 //! | [`relay`] | metered services, with their calls |
-//! | `swaps` | the calls about payment channels over two ordering channels |
+//! | `swaps` | the calls for swap channels |
 //! | `voting` | listeners and votes |
 //! | `listener` | the API listener |
 //! | `operations`, `metrics` | probes and monitoring |
@@ -86,7 +86,7 @@ const RUNTIME_STOP_TIME_MAX: Duration = Duration::from_secs(1);
 const CALLS_TIME_MAX: Duration = Duration::from_secs(3);
 /// How often TLS files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
-/// Names in the health service: the program, and each service of the API.
+/// Names registered with the health service: the server as a whole, and each API service.
 const HEALTH_NAMES: [&str; 10] = [
     "",
     "ordain.agent.v1.Agent",
@@ -109,7 +109,7 @@ pub(crate) fn run(config: &Config, program: Program<'_>, logging: Logging) -> Re
         .map_err(|error| Failure::new(format!("cannot start: {error}")))?;
     let served = runtime.block_on(serve(config, program, Arc::new(logging)));
     runtime.shutdown_timeout(RUNTIME_STOP_TIME_MAX);
-    // Stopped last, so that probes get an answer.
+    // Stopped last, so that probes get a response.
     served.map(Operations::stop)
 }
 
@@ -147,13 +147,13 @@ async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> 
     tell(&health, ServingStatus::NotServing).await;
     stop.cancel();
     if timeout(CALLS_TIME_MAX, api.serving).await.is_err() {
-        tracing::warn!("calls were still under way after {CALLS_TIME_MAX:?}, and are cut off");
+        tracing::warn!("cancelling calls that are still in flight after {CALLS_TIME_MAX:?}");
     }
     channels.stop().await;
     match failure {
         None => Ok(operations),
         Some(failure) => {
-            Err(Failure::new(failure).hint("start the agent again, and report this bug with the log"))
+            Err(Failure::new(failure).hint("restart the agent, and report this bug with the log"))
         }
     }
 }
@@ -173,7 +173,9 @@ async fn start_operations(
     started.map_err(|error| match error {
         StartError::Tls(error) => Failure::new(format!("Operations.TLS: {error}")),
         StartError::Listen(error) => Failure::new(format!("cannot listen on {}: {error}", settings.listen))
-            .hint("another agent may run there; Operations.ListenAddress chooses another port"),
+            .hint(
+                "another agent may be using this address; set Operations.ListenAddress to a different port",
+            ),
         error @ StartError::Thread(_) => Failure::new(error),
     })
 }
@@ -191,7 +193,7 @@ async fn tell(health: &HealthReporter, status: ServingStatus) {
 
 fn read_again(acceptor: &Acceptor) {
     if let Err(error) = acceptor.reload() {
-        tracing::error!("TLS files are kept as they were: {error}");
+        tracing::error!("cannot reload the TLS files, keeping the previous ones: {error}");
     }
 }
 
@@ -213,7 +215,7 @@ mod tests {
     use crate::api::DESCRIPTORS;
 
     #[test]
-    fn the_health_service_knows_each_service_of_the_api() {
+    fn health_service_lists_every_api_service() {
         let described = DescriptorPool::decode(DESCRIPTORS).unwrap();
         let names: Vec<String> = described
             .services()

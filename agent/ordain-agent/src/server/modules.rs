@@ -1,4 +1,4 @@
-//! The service `ordain.agent.v1.Modules`: messages and records of an application's own modules.
+//! The service `ordain.agent.v1.Modules`: messages and records of custom modules.
 
 use std::sync::Arc;
 
@@ -15,9 +15,9 @@ use crate::api::v1::{
 };
 use crate::refusal::failed;
 
-/// Records in one response.
+/// Maximum number of records per response.
 const PAGE_RECORDS_MAX: usize = 1000;
-/// A response is cut at this size, far below the 4 MiB that clients accept, but has at least one record.
+/// Size limit of a response, well below the 4 MiB that clients accept. A response always has at least one record.
 const PAGE_BYTES: usize = 1 << 20;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -105,7 +105,7 @@ pub(super) fn status(error: MessageError) -> Status {
 mod tests {
     use super::*;
 
-    /// How many records of these sizes a page has, and the key with which the next one begins.
+    /// Returns how many records of these sizes fit in a page, and the first key of the next page.
     fn cut(sizes: &[usize], limit: usize) -> (usize, Option<u8>) {
         let records = (0..=u8::MAX).cycle().zip(sizes);
         let page = page(records.map(|(key, size)| Ok((vec![key], vec![0; *size]))), limit).unwrap();
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_bounded_and_names_the_record_that_it_has_left_out() {
+    fn page_is_bounded_and_returns_the_next_key() {
         assert_eq!(cut(&[1, 1, 1], 3), (3, None));
         assert_eq!(cut(&[1, 1, 1], 2), (2, Some(2)));
         assert_eq!(cut(&[2 * PAGE_BYTES, 1], 0), (1, Some(1)));

@@ -1,4 +1,4 @@
-//! The operations listener's `/readyz` and version. The crate `http-server` has the rest.
+//! The operations listener's `/readyz` and version. The `http-server` crate provides the other routes.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,7 +15,7 @@ use super::findings::{Snapshot, did_not_start};
 
 #[derive(Default)]
 pub(super) struct AgentProbe {
-    /// Unset until they have started.
+    /// Unset until the channels have started.
     channels: OnceLock<Arc<Channels>>,
 }
 
@@ -57,7 +57,7 @@ fn findings(channels: &Channels) -> Vec<Finding> {
             Err(error) => vec![Finding::problem(
                 format!("channel {name}"),
                 error.to_string(),
-                "check the disk and the folder of the agent",
+                "check the disk and the agent's data folder",
             )],
         });
     let broken = channels

@@ -1,4 +1,4 @@
-//! Orders that are in no block yet, and whom they pay.
+//! Pending orders and their recipients.
 
 use services::account::Account;
 use services::member::{self, Member, MemberError};
@@ -13,11 +13,11 @@ use super::receipts;
 use crate::api::v1::{Done, ListOpenOrdersResponse, OpenOrder};
 use crate::refusal::{accept, failed, refuse_because};
 
-/// An order about money, as its refusal names it.
+/// The kind of an order, which determines how its rejection is explained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Issue,
-    /// It needs money of the account: a transfer, or a redemption.
+    /// An order that spends from the account: a transfer or a redemption.
     Spend,
 }
 
@@ -37,7 +37,7 @@ pub(super) fn list(member: &Member) -> ListOpenOrdersResponse {
     }
 }
 
-/// The account that `text` names: its digits, or a partner's name. `field` is that of the request.
+/// Resolves `text`, an account or a partner's name, to an account. `field` names the request field in errors.
 pub(super) fn recipient(
     member: &Member,
     field: &str,
@@ -49,19 +49,21 @@ pub(super) fn recipient(
     }
     let account = text.parse::<Account>().map_err(|error| {
         Status::invalid_argument(format!(
-            "{field} is '{text}': {error}, and no partner that has connected has this name"
+            "{field} is '{text}': {error}, and no connected partner has this name"
         ))
     })?;
     if known_only && !member.has_seen(account).map_err(failed)? {
         return Err(failed(format!(
-            "neither the channel nor a partner has shown the account {account} yet; if a digit is mistyped, the money is lost. Next: name \
-             it as its owner's `ordain-agent account` does, with capital letters, or compare it and add --new-account"
+            "the account {account} is unknown to the channel and to all partners; if it is mistyped, the \
+             funds are lost. Next: enter it with its checksum (capital letters) as printed by its owner's \
+             `ordain-agent account`, or verify it and add --new-account"
         )));
     }
     Ok(account)
 }
 
-/// The open order that another one would repeat. A note tells payments apart; without one, the amount does.
+/// Returns the pending order that a new one would duplicate. Orders are compared by note, and also by amount if the
+/// note is empty.
 fn repeated(
     open: Vec<member::OpenOrder>,
     kind: &str,
@@ -75,7 +77,7 @@ fn repeated(
     open.into_iter().find(is_same)
 }
 
-/// Refuses an order while the same one is open. `to`: who or what gets it.
+/// Rejects an order while an identical one is pending. `to` is the recipient.
 pub(super) fn check_once(
     member: &Member,
     kind: &str,
@@ -92,8 +94,8 @@ pub(super) fn check_once(
         format!(" with the note '{note}'")
     };
     Err(failed(format!(
-        "the {kind} of {amount} {asset} to {to}{note} is open and will still be carried out: {waits_for}. Next: wait for it; \
-         --again makes a second one"
+        "the {kind} of {amount} {asset} to {to}{note} is pending and will still be executed: {waits_for}. \
+         Next: wait for it, or pass --again to submit a second one"
     )))
 }
 
@@ -159,9 +161,9 @@ mod tests {
         }
     }
 
-    /// Its caller has given up, and it would be carried out twice.
+    /// The first order's caller has given up, so a retry would be executed twice.
     #[test]
-    fn an_order_that_is_open_is_not_made_again_by_mistake() {
+    fn duplicate_of_a_pending_order_is_detected() {
         let transfer = open("transfer", "south", 5, "rent");
         let redemption = open("redeem", "DE02", 5, "");
         let is_repeated =

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use services::Account;
 use tonic::Status;
 
-/// An empty text means the own account.
+/// An empty string means the agent's own account.
 pub(super) fn account(text: &str, own: Account) -> Result<Account, Status> {
     if text.is_empty() {
         return Ok(own);
@@ -16,7 +16,7 @@ pub(super) fn account(text: &str, own: Account) -> Result<Account, Status> {
 /// Parses the id of a payment channel or sub-channel.
 pub(super) fn id(text: &str) -> Result<Bytes, Status> {
     let id = hex::decode(text).ok().filter(|id| id.len() == 32);
-    let what = || format!("id is '{text}'; a payment channel's has 64 hexadecimal digits");
+    let what = || format!("id is '{text}', but a payment channel id has 64 hexadecimal digits");
     id.map(Bytes::from)
         .ok_or_else(|| Status::invalid_argument(what()))
 }
@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accounts_and_ids_are_read_or_refused_with_their_form() {
+    fn malformed_account_or_id_error_names_expected_form() {
         let own = Account([7; 32]);
         assert_eq!(account("", own).unwrap(), own);
         assert_eq!(account(&own.to_string(), Account([8; 32])).unwrap(), own);

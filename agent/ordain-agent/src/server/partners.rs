@@ -1,4 +1,4 @@
-//! What is wrong between this agent, its partners and its guards.
+//! Problems between this agent, its partners and its guards.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use services::payments::{GuardTrouble, OtherAgent};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PartnersStatus {
-    /// Partners of payment channels that are closed since the agent's records were an old copy.
+    /// Partners of payment channels that are being closed because the agent's records were outdated.
     copies: BTreeSet<String>,
     other_agents: Vec<OtherAgent>,
     guards: Vec<GuardTrouble>,
@@ -31,11 +31,12 @@ impl PartnersStatus {
         let guards = self.guards.iter().map(|guard| of_guard(place, guard));
         let copies = self.copies.iter().map(|partner| {
             let what = format!(
-                "the agent's records of a payment channel with {partner} were a backup or an old copy; it has taken over the newest state \
-                 and closes the payment channel with it"
+                "the agent's records of a payment channel with {partner} were a backup or an old copy; it \
+                 has adopted the latest state and is closing the payment channel with it"
             );
             let next = format!(
-                "ordain-agent payment open {partner} ASSET --own AMOUNT makes a new one at once; the money of the old one comes when its window is over"
+                "ordain-agent payment open {partner} ASSET --own AMOUNT opens a new one immediately; the old \
+                 one is paid out when its dispute window ends"
             );
             Finding::warning(place, what, next)
         });
@@ -51,25 +52,26 @@ impl PartnersStatus {
 
 fn of_other(place: &str, other: &OtherAgent) -> Finding {
     let OtherAgent { partner, address, .. } = other;
-    let next = "one of the two runs on a copy of the other's folder, or on a backup: stop that one";
+    let next = "one of the two agents is running on a copy or backup of the other's folder: stop that agent";
     if other.is_refused {
         let what = format!(
-            "another agent with the key of this account answers {partner} from {address}; this one neither pays nor closes anything there"
+            "another agent with this account's key is connected to {partner} from {address}; this agent \
+             makes no payments and closes no channels with that partner"
         );
         return Finding::problem(place, what, next);
     }
     let what = format!(
-        "another agent with the key of this account has connected to {partner} from {address}, and was refused"
+        "another agent with this account's key tried to connect to {partner} from {address}, and was refused"
     );
     Finding::warning(place, what, next)
 }
 
 fn of_guard(place: &str, trouble: &GuardTrouble) -> Finding {
     let GuardTrouble { guard, reason, .. } = trouble;
-    let what = format!("the guard {guard} does not take the states of this agent: {reason}");
-    let next = "do what the reason says; docs/services/settings.md explains guards";
+    let what = format!("the guard {guard} does not accept this agent's states: {reason}");
+    let next = "fix the reported cause; docs/services/settings.md explains guards";
     if trouble.holds_up {
-        return Finding::problem(place, format!("payments wait, since {what}"), next);
+        return Finding::problem(place, format!("payments are blocked because {what}"), next);
     }
     Finding::warning(place, what, next)
 }
@@ -81,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_cannot_pay_is_told_why_as_a_problem() {
+    fn blocked_payments_are_reported_as_a_problem() {
         let guard = |holds_up| GuardTrouble {
             guard: "guard.example:9052".to_owned(),
             reason: "its disk is full".to_owned(),

@@ -1,4 +1,4 @@
-//! The call `Pay`: messages with many payments each, several of them processed concurrently.
+//! The `Pay` call: each message carries many payments, and several messages are processed concurrently.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -16,13 +16,13 @@ use super::channels::Channels;
 use super::parse::id;
 use crate::api::v1::{PayRequest, PayResponse, PayResult, Payment};
 
-/// Payments in one message.
+/// Maximum number of payments per message.
 const PAYMENTS_MAX: usize = 10_000;
 
 /// The state of a call.
 pub(super) struct PayCall {
     channels: Arc<Channels>,
-    /// The assets of each payment channel, in its order. They never change.
+    /// The assets of each payment channel, in state order. They never change.
     assets: BTreeMap<Bytes, Vec<String>>,
 }
 
@@ -54,8 +54,8 @@ impl PayCall {
         }
     }
 
-    /// Makes the payments of one message. If the message is invalid, each payment gets the error, and the call goes
-    /// on.
+    /// Makes the payments of one message. If the message is invalid, each payment gets the error and the call
+    /// continues.
     pub(super) fn pay(
         &mut self,
         request: Result<PayRequest, Status>,
@@ -91,7 +91,9 @@ impl PayCall {
     /// Either all payments of a message are valid, or none is made.
     fn prepare(&mut self, request: &PayRequest) -> Result<PreparedPayments, Status> {
         if request.payments.len() > PAYMENTS_MAX {
-            let text = format!("a message has at most {PAYMENTS_MAX} payments; nothing of this one was paid");
+            let text = format!(
+                "a message may contain at most {PAYMENTS_MAX} payments; no payment in this message was made"
+            );
             return Err(Status::invalid_argument(text));
         }
         let id = id(&request.id)?;
@@ -139,7 +141,7 @@ fn pay(payment: &Payment, assets: &[String]) -> Result<Pay, Status> {
     let place = place.and_then(|place| u32::try_from(place).ok());
     let place = place.ok_or_else(|| {
         Status::invalid_argument(format!(
-            "asset is '{}', but the payment channel has {}; nothing of this message was paid",
+            "asset is '{}', but the payment channel has {}; no payment in this message was made",
             payment.asset,
             assets.join(", ")
         ))
@@ -156,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_asset_may_be_left_out_where_there_is_one() {
+    fn asset_may_be_omitted_if_channel_has_only_one() {
         let payment = |asset: &str| Payment {
             asset: asset.to_owned(),
             amount: 5,
@@ -172,12 +174,12 @@ mod tests {
         assert_eq!(pay(&payment(""), &one).unwrap().asset, 0);
         for (name, assets) in [("", &two), ("usd", &one)] {
             let error = pay(&payment(name), assets).unwrap_err();
-            assert!(error.message().contains("nothing of this message"), "{error}");
+            assert!(error.message().contains("no payment in this message"), "{error}");
         }
     }
 
     #[test]
-    fn every_payment_of_a_refused_message_is_told_why() {
+    fn every_payment_in_rejected_message_gets_the_error() {
         let answer = refused(2, "no such payment channel");
         let told = answer.results.iter().map(|result| result.error.as_str());
         assert_eq!(told.collect::<Vec<_>>(), ["no such payment channel"; 2]);

@@ -1,4 +1,4 @@
-//! Calls for invoices and sub-channels, and the API's form of payment channels.
+//! Calls for invoices and sub-channels, and the API representation of payment channels.
 
 use services::member::{AssetBalance, PaymentChannelInfo};
 use tonic::Status;
@@ -63,7 +63,7 @@ pub(super) async fn settle_sub(channels: &Channels, request: &SubChannelRequest)
     Ok(Done {})
 }
 
-/// Open payment channels.
+/// Lists the open payment channels.
 pub(super) fn list(channel: &Channel) -> Vec<PaymentChannel> {
     let payments = channel.member.payments();
     let channels = payments.list().into_iter();
@@ -88,7 +88,7 @@ pub(super) fn list(channel: &Channel) -> Vec<PaymentChannel> {
     channels.collect()
 }
 
-/// Payments that go on without a caller: first those from before the agent's start.
+/// Returns the pending payments that have no caller, starting with those resumed from before the agent's start.
 fn pending(channel: &Channel, info: &PaymentChannelInfo) -> Vec<Payment> {
     let resumed = channel.member.payments().resumed(&info.id);
     let resumed = resumed.into_iter().take(PENDING_MAX).map(|pay| {

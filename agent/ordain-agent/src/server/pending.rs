@@ -1,4 +1,5 @@
-//! Payments whose callers have gone before the answer. They go on, and are listed, so that nobody repeats one unknowingly.
+//! Payments whose callers disconnected before the response. They continue and are listed, so that they are not repeated
+//! by accident.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use tokio::runtime::Handle;
 
 use crate::api::v1::Payment;
 
-/// Further ones may be paid too, but are not listed.
+/// Maximum number of listed payments. Additional payments may still be made, but are not listed.
 pub(super) const PENDING_MAX: usize = 1000;
 
 #[derive(Default)]
@@ -24,14 +25,15 @@ struct Entries {
 }
 
 impl PendingPayments {
-    /// Those in the payment channel `id`.
+    /// Returns the pending payments in the payment channel `id`.
     pub(super) fn of(&self, id: &Bytes) -> Vec<Payment> {
         let entries = self.0.lock();
         let own = entries.payments.values().filter(|(channel, _)| channel == id);
         own.map(|(_, payment)| payment.clone()).collect()
     }
 
-    /// Waits for `paying`. If this future is dropped before, `paying` goes on, and `payment` is listed until it ends.
+    /// Waits for `paying`. If this future is dropped first, `paying` continues in the background and `payment` is
+    /// listed until it completes.
     pub(super) async fn track<T: 'static>(
         self: &Arc<Self>,
         id: Bytes,
@@ -62,7 +64,7 @@ impl PendingPayments {
 
 struct DetachOnDrop<T: 'static> {
     pending: Arc<PendingPayments>,
-    /// None once the payment has its answer.
+    /// `None` once the payment has completed.
     entry: Option<(Bytes, Payment)>,
     paying: BoxFuture<'static, T>,
 }
@@ -99,7 +101,7 @@ mod tests {
     const ID: Bytes = Bytes::from_static(b"one");
 
     #[tokio::test]
-    async fn a_payment_is_listed_from_when_its_caller_has_gone_until_it_has_its_answer() {
+    async fn abandoned_payment_is_listed_until_it_completes() {
         let pending = Arc::<PendingPayments>::default();
         pending.track(ID, Payment::default(), async {}.boxed()).await;
         assert_eq!(pending.of(&ID), []);
@@ -110,13 +112,13 @@ mod tests {
         assert_eq!(pending.of(&ID), [Payment::default()]);
         assert_eq!(pending.of(&Bytes::from_static(b"other")), []);
 
-        answer.send(()).expect("the payment goes on");
+        answer.send(()).expect("the payment is still running");
         yield_now().await;
         assert_eq!(pending.of(&ID), []);
     }
 
     #[tokio::test]
-    async fn the_list_has_a_limit() {
+    async fn pending_list_is_bounded() {
         let pending = Arc::<PendingPayments>::default();
         for _ in 0..=PENDING_MAX {
             let endless = std::future::pending::<()>().boxed();

@@ -15,7 +15,7 @@ pub(super) fn attach<T>(mut response: Response<T>, member: &Member, receipt: Opt
     response
 }
 
-/// Adds the receipt of the newest change of the payment channel or swap channel `id`.
+/// Adds the receipt of the latest change to the payment channel or swap channel `id`.
 pub(super) fn attach_change<T>(response: Response<T>, member: &Member, id: &[u8]) -> Response<T> {
     attach(response, member, member.replica().newest_change(id))
 }

@@ -9,7 +9,7 @@ use services::store::StoreError;
 
 use crate::format::duration;
 
-/// A shorter voter delay leaves no time to notice a change and to redeem.
+/// A shorter voter delay leaves members no time to notice a change and redeem.
 const VOTER_DELAY_MIN: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Default)]
@@ -43,9 +43,11 @@ impl RulesStatus {
         let mut findings = Vec::new();
         if let Some(number) = self.replayable_order {
             let what = format!(
-                "order {number} of this account was rejected, and any member can replay it once the account has the money"
+                "order {number} of this account was rejected, and any member can replay it once the account \
+                 has sufficient funds"
             );
-            let next = "have a small amount sent to the account: the agent then voids the order. Check the statement before you repeat it";
+            let next = "have a small amount sent to the account, so that the agent can void the order. Check the \
+                 statement before you repeat the order";
             findings.push(Finding::warning(place, what, next));
         }
         if let Some(millis) = self.voter_change_ms {

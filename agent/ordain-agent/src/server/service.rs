@@ -34,16 +34,16 @@ use crate::refusal::{accept, failed};
 
 /// Default dispute window of a payment channel.
 const WINDOW: Duration = Duration::from_hours(24);
-/// The state's key for a setup that is not in force yet.
+/// State key of the pending setup.
 const NEXT_SETUP: &[u8] = b"next";
-/// Messages of one call that are processed concurrently. gRPC flow control holds back the others.
+/// Maximum number of messages per call that are processed concurrently. gRPC flow control holds back the rest.
 const CONCURRENT_MESSAGES_MAX: usize = 16;
 
 type Answer<T> = Result<Response<T>, Status>;
 
 pub(super) struct Service {
     pub(super) channels: Arc<Channels>,
-    /// Ends endless calls.
+    /// Terminates streaming calls on shutdown.
     pub(super) stop: CancellationToken,
 }
 
@@ -212,7 +212,7 @@ impl Agent for Service {
         let account = account(&request.account, member.account())?;
         let (from, until) = (request.from, request.until);
         let complete_from = member.replica().bookings_from().map_err(failed)?;
-        // Reading a long statement takes some time.
+        // Reading a long statement is slow, so keep it off the async workers.
         let reading = tokio::task::spawn_blocking(move || member.statement(account, from, until));
         let bookings = reading.await.map_err(failed)?.map_err(failed)?;
         let mut response = self.stream(streams::statement(bookings, until));
@@ -247,7 +247,7 @@ impl Agent for Service {
         let mut payer = PayCall::new(Arc::clone(&self.channels));
         let requests = request.into_inner();
         let answers = requests.map(move |request| payer.pay(request));
-        // Messages taken from the client are answered even when the agent stops.
+        // Messages already read from the client get a response even during shutdown.
         Ok(Response::new(answers.buffered(CONCURRENT_MESSAGES_MAX).boxed()))
     }
 
@@ -336,7 +336,7 @@ impl Agent for Service {
     async fn read_records(&self, request: Request<ChannelRequest>) -> Answer<Self::ReadRecordsStream> {
         let channel = self.channels.get(&request.get_ref().channel)?;
         let now = channel.member.records().view().map_err(failed)?;
-        // Not cut off when the agent stops: an incomplete backup could be taken for a complete one.
+        // Not cut off on shutdown: an incomplete backup could be mistaken for a complete one.
         Ok(Response::new(streams::records(now)))
     }
 

@@ -1,4 +1,4 @@
-//! SIGTERM and SIGINT stop the process gracefully, a second one at once. SIGHUP reloads TLS files.
+//! SIGTERM and SIGINT stop the process gracefully; a second signal stops it immediately. SIGHUP reloads the TLS files.
 
 use cli::Failure;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -15,8 +15,9 @@ pub(super) struct Signals {
 impl Signals {
     /// Replaces the signals' default actions. Must be called on a runtime.
     pub(super) fn install() -> Result<Self, Failure> {
-        let open =
-            |kind| signal(kind).map_err(|error| Failure::new(format!("cannot receive signals: {error}")));
+        let open = |kind| {
+            signal(kind).map_err(|error| Failure::new(format!("cannot install signal handlers: {error}")))
+        };
         Ok(Self {
             terminate: open(SignalKind::terminate())?,
             interrupt: open(SignalKind::interrupt())?,
@@ -24,7 +25,7 @@ impl Signals {
         })
     }
 
-    /// Resolves when the process is asked to stop. From then on another signal ends it at once.
+    /// Resolves when the process is asked to stop. Any later signal terminates it immediately.
     pub(super) async fn ended(mut self, reload: impl Fn()) {
         loop {
             tokio::select! {

@@ -15,18 +15,19 @@ use tonic::Status;
 use crate::api::v1;
 use crate::refusal::failed;
 
-/// Bookings and payments in one message, which keeps it far below the 4 MiB that clients accept.
+/// Maximum number of bookings or payments per message, which keeps it well below the 4 MiB that clients accept.
 const MESSAGE_ITEMS_MAX: usize = 1000;
-/// Events can be larger.
+/// Lower, because events can be larger.
 const EVENTS_MAX: usize = 100;
-/// Records can be larger still: messages are cut at this size, but have at least one record.
+/// Size limit for messages with records, which can be larger still. A message always has at least one record.
 const RECORD_BYTES: usize = 1 << 20;
 /// Sorts after all keys of records, which begin with a letter.
 const RECORDS_END: &[u8] = &[0xff];
 
 type Stream<T> = BoxStream<'static, Result<T, Status>>;
 
-/// Ends with an error when the agent stops, so that nobody takes a part for the whole.
+/// Ends the stream with an error when the agent stops, so that clients do not mistake a partial result for a complete
+/// one.
 pub(super) fn until_stopped<T: Send + 'static>(items: Stream<T>, stop: &CancellationToken) -> Stream<T> {
     let next = |(mut items, stop): (Stream<T>, CancellationToken)| async move {
         let next = stop.run_until_cancelled(items.next()).await;
@@ -61,7 +62,7 @@ fn booking(booking: Booking) -> v1::Booking {
     }
 }
 
-/// Payments from now on.
+/// Streams new payments.
 pub(super) fn payments(received: broadcast::Receiver<ReceivedPayment>) -> Stream<v1::WatchPaymentsResponse> {
     let incoming = PaymentStream { received, missed: 0 };
     stream::try_unfold(incoming, PaymentStream::next).boxed()
@@ -84,8 +85,8 @@ impl PaymentStream {
             Err(RecvError::Closed) => return Ok(None),
             Err(RecvError::Lagged(missed)) => {
                 return Err(Status::data_loss(format!(
-                    "{missed} payments came faster than this call has read them, and are not told here; they are in the \
-                     balance: call ListPaymentChannels, and then WatchPayments again"
+                    "{missed} payments arrived faster than this call read them and were skipped; they are \
+                     included in the balance: call ListPaymentChannels, then WatchPayments again"
                 )));
             }
         };
@@ -135,7 +136,7 @@ pub(super) fn received(
 struct ReceivedStream {
     payments: Payments,
     until: watch::Receiver<u64>,
-    /// `first` is advanced.
+    /// `first` advances as payments are sent.
     request: v1::ReadPaymentsRequest,
 }
 
@@ -174,7 +175,7 @@ pub(super) fn events(replica: Replica, request: v1::ReadEventsRequest) -> Stream
 struct EventStream {
     replica: Replica,
     position: watch::Receiver<Position>,
-    /// `first` is advanced.
+    /// `first` advances as events are sent.
     request: v1::ReadEventsRequest,
 }
 
@@ -269,7 +270,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn payments_that_a_call_was_too_slow_for_end_it() {
+    async fn lagging_payment_stream_ends_with_an_error() {
         let (sender, receiver) = broadcast::channel(4);
         let mut stream = payments(receiver);
         for amount in 1..=2 {
@@ -287,7 +288,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_statement_ends_before_its_last_second() {
+    async fn statement_excludes_its_end_time() {
         let at = |sent_at| Booking {
             block: 1,
             sent_at,
@@ -299,7 +300,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn records_of_one_moment_come_in_messages_of_a_bounded_size() {
+    async fn record_snapshot_is_streamed_in_bounded_messages() {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::open(&folder.path().join("own.redb")).unwrap();
         let record = |number: usize, bytes| (format!("{number:05}").into_bytes(), Some(vec![7; bytes]));

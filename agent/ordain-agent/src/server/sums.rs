@@ -1,4 +1,4 @@
-//! Adds up all money of a channel from time to time.
+//! Periodically verifies that all balances on a channel add up.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use services::replica::Replica;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// Every account is read, so that takes seconds where there are millions.
+/// The check reads every account, which takes seconds if there are millions.
 const CHECK_INTERVAL: Duration = Duration::from_hours(1);
 
-/// The sums that were wrong the last time.
+/// The sums that were wrong in the last check.
 #[derive(Debug, Default)]
 pub(crate) struct SumsCheck(Mutex<Vec<WrongSum>>);
 
@@ -28,8 +28,8 @@ impl SumsCheck {
             let read = replica.clone();
             match spawn_blocking(move || read.wrong_sums()).await {
                 Ok(Ok(wrong)) => self.note(wrong, &channel),
-                Ok(Err(error)) => tracing::warn!("channel {channel}: money cannot be added up: {error}"),
-                Err(error) => tracing::error!("channel {channel}: money cannot be added up: {error}"),
+                Ok(Err(error)) => tracing::warn!("channel {channel}: cannot audit the balances: {error}"),
+                Err(error) => tracing::error!("channel {channel}: cannot audit the balances: {error}"),
             }
             let stopped = async { while position.changed().await.is_ok() {} };
             if timeout(CHECK_INTERVAL, stopped).await.is_ok() {
@@ -40,7 +40,7 @@ impl SumsCheck {
 
     fn note(&self, wrong: Vec<WrongSum>, channel: &str) {
         for sum in &wrong {
-            tracing::error!("channel {channel}: the sums of money are wrong: {sum}");
+            tracing::error!("channel {channel}: the balances do not add up: {sum}");
         }
         *self.0.lock() = wrong;
     }

@@ -1,4 +1,4 @@
-//! The service `ordain.agent.v1.Swaps`: payment channels over two ordering channels.
+//! The service `ordain.agent.v1.Swaps`: payment channels that span two ordering channels.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +64,7 @@ impl swaps_server::Swaps for Service {
     async fn offer_exchange(&self, request: Request<v1::OfferExchangeRequest>) -> Answer<Done> {
         let request = request.into_inner();
         if request.valid_for_ms == 0 {
-            return Err(Status::invalid_argument("valid_for_ms has to be above 0"));
+            return Err(Status::invalid_argument("valid_for_ms must be greater than 0"));
         }
         let (id, exchange) = (id(&request.id)?, read_exchange(request.exchange)?);
         let valid_for = Duration::from_millis(request.valid_for_ms);
@@ -85,7 +85,7 @@ impl swaps_server::Swaps for Service {
         let withdrawn = self.swaps()?.withdraw(&id(&request.get_ref().id)?).await;
         if matches!(withdrawn, Ok(false)) {
             return Err(Status::not_found(
-                "this member has no offer there: it has ended, or the partner has accepted it",
+                "this member has no offer in the swap channel: it has expired, or the partner has accepted it",
             ));
         }
         done(withdrawn.map(drop))
@@ -101,7 +101,8 @@ impl swaps_server::Swaps for Service {
     }
 }
 
-/// What keeps the swap channels from going on that have their first half on this ordering channel.
+/// Returns warnings for blocked swap channels. Each is reported on the first of its ordering channels that the agent
+/// follows.
 pub(super) fn warnings(channels: &Channels, name: &str) -> Vec<Finding> {
     let all = channels.swaps.iter().flat_map(Swaps::list);
     let warnings = all.filter_map(|info| {
@@ -118,7 +119,8 @@ pub(super) fn warnings(channels: &Channels, name: &str) -> Vec<Finding> {
             info.trouble?
         );
         let next =
-            "it goes on by itself when that is mended; ordain-agent swap close ends it without the partner";
+            "the swap channel resumes automatically once the cause is fixed; ordain-agent swap close closes \
+             it unilaterally";
         Some(Finding::warning(format!("channel {name}"), what, next))
     });
     warnings.collect()

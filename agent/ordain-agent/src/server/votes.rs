@@ -20,7 +20,7 @@ use crate::api::v1;
 use crate::api::v1::votes_server::Votes;
 use crate::refusal::{accept, failed};
 
-/// Resolutions in one response, which keeps it far below the 4 MiB that clients accept.
+/// Maximum number of resolutions per response, which keeps it well below the 4 MiB that clients accept.
 const LISTED_MAX: usize = 1000;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -159,7 +159,7 @@ impl Votes for Service {
     }
 }
 
-/// The contract of an asset; without one the tag for a new contract.
+/// Returns the contract of an asset or, if no asset is given, the tag for a new contract.
 fn escrow(member: &Member, asset: &str) -> Result<v1::Escrow, Status> {
     let replica = member.replica();
     let next = replica.position().borrow().height;
@@ -180,7 +180,7 @@ fn escrow(member: &Member, asset: &str) -> Result<v1::Escrow, Status> {
         Some((contract, release::hand_overs(state, &contract, asset)))
     });
     let (contract, lists) = found.map_err(failed)?.ok_or_else(|| {
-        let text = format!("the channel has no asset {asset} that a contract on another chain holds");
+        let text = format!("the channel has no asset {asset} that is held by a contract on another chain");
         Status::not_found(text)
     })?;
     let list = |list: HandOver| v1::VoterList {
@@ -197,7 +197,7 @@ fn escrow(member: &Member, asset: &str) -> Result<v1::Escrow, Status> {
     })
 }
 
-/// Present and former voters, with their present power.
+/// Returns current and former voters, with their current power.
 fn voters(member: &Member) -> Result<Vec<(String, VoterRecord)>, StoreError> {
     let position = member.replica().position().borrow().clone();
     let config = position.config;
@@ -213,14 +213,15 @@ fn voters(member: &Member) -> Result<Vec<(String, VoterRecord)>, StoreError> {
     })
 }
 
-/// Refuses the vote of an organisation that is not a voter, as it would stay pending for ever.
+/// Rejects the vote of an organisation that is not a voter, because it would stay pending forever.
 fn check_seat(member: &Member) -> Result<(), Status> {
     let own = member.organisation();
     let voters = voters(member).map_err(failed)?;
     if voters.iter().any(|(name, voter)| name == own && voter.has_vote()) {
         return Ok(());
     }
-    let text = format!("{own} is no voter of this channel; ordain-agent resolutions voters shows who is");
+    let text =
+        format!("{own} is not a voter on this channel; ordain-agent resolutions voters lists the voters");
     Err(Status::failed_precondition(text))
 }
 
@@ -233,24 +234,24 @@ fn find(member: &Member, id: &str) -> Result<ResolutionInfo, Status> {
     match (found.next(), found.next()) {
         (Some(only), None) => Ok(only),
         (None, _) => {
-            let text = format!("there is no resolution {id}; ordain-agent resolutions list shows them");
+            let text = format!("there is no resolution {id}; see ordain-agent resolutions list");
             Err(Status::not_found(text))
         }
         _ => {
-            let text = format!("{id} can be several resolutions; give more of the id");
+            let text = format!("{id} matches several resolutions; specify more of the id");
             Err(Status::invalid_argument(text))
         }
     }
 }
 
-/// Type and body of a resolution. Nothing can be shown without them.
+/// Returns the type and body of a resolution. Fails if it was already executed or its body is unknown.
 fn type_and_body(info: ResolutionInfo) -> Result<(String, Bytes), Status> {
     let id = hex::encode(&info.id);
     let text = match info.stage {
-        Stage::Done { block } => format!("the resolution {id} was carried out in block {block}"),
+        Stage::Done { block } => format!("the resolution {id} was executed in block {block}"),
         _ if info.kind.is_empty() => {
             format!(
-                "the resolution {id} is not open, and its body is not known here; vote with type and body"
+                "the resolution {id} is not open, and this agent does not have its body; vote with type and body"
             )
         }
         _ => return Ok((info.kind, info.body)),
@@ -341,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_failed_is_shown_with_the_reason_and_when_it_can_be_tried_again() {
+    fn failed_resolution_shows_reason_and_retry_time() {
         let over = Stage::Over {
             failure: "no such parcel".to_owned(),
             next: Duration::from_secs(9),
@@ -357,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_votes_for_what_is_done_or_not_known() {
+    fn vote_for_executed_or_unknown_resolution_is_rejected() {
         let done = type_and_body(info("delivery", Stage::Done { block: 7 })).unwrap_err();
         assert!(done.message().contains("in block 7"), "{done}");
         let over = Stage::Over {

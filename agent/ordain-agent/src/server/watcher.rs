@@ -1,4 +1,4 @@
-//! The service `ordain.agent.v1.Watcher`: payment channels of an application's own protocol.
+//! The service `ordain.agent.v1.Watcher`: payment channels of an application's custom protocol.
 
 use std::sync::Arc;
 
@@ -32,16 +32,16 @@ use crate::api::v1::{
 };
 use crate::refusal::{accept, failed};
 
-/// Most payment channels of applications on one ordering channel: as many as a guard takes of one organisation.
+/// Maximum number of watched payment channels per ordering channel. Equals a guard's limit per organisation.
 const WATCHED_MAX: usize = 100_000;
 
 type Answer<T> = Result<Response<T>, Status>;
 
 pub(super) struct Service {
     channels: Arc<Channels>,
-    /// Ends endless calls.
+    /// Terminates streaming calls on shutdown.
     stop: CancellationToken,
-    /// Tells those who follow events that something is not watched any more.
+    /// Notifies event streams when a channel is no longer watched.
     unwatched: watch::Sender<()>,
 }
 
@@ -63,7 +63,7 @@ impl Service {
         watcher.ok_or_else(|| failed("the agent follows no channel"))
     }
 
-    /// None unless `id` is a watched multi-ledger channel.
+    /// Returns `None` unless `id` is a watched multi-ledger channel.
     fn multi_ledger_for(&self, id: &Bytes) -> Option<MultiLedgerWatcher> {
         self.multi_ledger().ok().filter(|watcher| watcher.is_watching(id))
     }
@@ -83,15 +83,17 @@ impl Watcher for Service {
             state: request.state,
         };
         let id = hex::encode(first.id());
-        // The handles are dropped: calls name the payment channel, and readers keep their own place among its events.
+        // The handles are dropped: calls identify the payment channel by id, and readers track their own position in
+        // its events.
         let started = if first.sub.is_some() {
             let parent = channel_id(&first.params);
             watcher.start_watching_sub_channel(Ct::new(), parent, first).await
         } else if watcher.count() < WATCHED_MAX {
             watcher.start_watching_ledger_channel(Ct::new(), first).await
         } else {
-            let text =
-                format!("{WATCHED_MAX} payment channels are watched; stop watching those that are over");
+            let text = format!(
+                "the limit of {WATCHED_MAX} watched payment channels is reached; stop watching closed channels"
+            );
             return Err(Status::resource_exhausted(text));
         };
         started.map_err(|error| not_watched(&error))?;
@@ -118,7 +120,7 @@ impl Watcher for Service {
         let (watcher, id) = (self.member(&request.channel)?.watcher(), id(&request.id)?);
         let preimage = <[u8; 32]>::try_from(&request.preimage[..]).map_err(|_| {
             Status::invalid_argument(format!(
-                "preimage has {} bytes, and not 32",
+                "preimage has {} bytes, expected 32",
                 request.preimage.len()
             ))
         })?;
@@ -253,7 +255,7 @@ impl Watcher for Service {
         };
         let agreement = first.agreement().ok_or_else(|| {
             Status::invalid_argument(
-                "params need two accounts and two ledgers with money on each, in at most 384 bytes",
+                "params must have two accounts and two ledgers with funds on each, and be at most 384 bytes",
             )
         })?;
         let started = self
@@ -288,7 +290,7 @@ struct EventStream {
     is_sub: bool,
     next: u64,
     follows: bool,
-    /// Ends the stream after the event that was sent last.
+    /// If set, ends the stream after the last event sent.
     late: Option<LateRefutation>,
     position: watch::Receiver<Position>,
     unwatched: watch::Receiver<()>,
@@ -356,7 +358,7 @@ fn not_watched(error: &WatchError) -> Status {
     let text = error.to_string();
     match error {
         WatchError::AlreadyWatching => {
-            Status::already_exists("it is watched already; PublishState takes newer states")
+            Status::already_exists("the channel is already watched; use PublishState for newer states")
         }
         WatchError::Unknown | WatchError::UnknownParent => Status::not_found(text),
         WatchError::MultiLedger | WatchError::ParentIsSub | WatchError::Virtual | WatchError::NotComplete => {

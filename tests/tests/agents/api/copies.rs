@@ -115,12 +115,16 @@ fn a_copy_beside_the_original_is_named_and_pays_nothing_while_the_original_goes_
         let is_told = async || {
             findings(&second)
                 .await
-                .contains("another agent with the key of this account answers")
+                .contains("another agent with this account's key is connected to")
         };
         until("the copy says that the original runs", is_told).await;
         assert!(pay_five(&second, &id).await.contains("another agent"));
         assert_eq!(pay_five(&agents[1], &id).await, "", "the original goes on");
-        let is_told = async || findings(&agents[1]).await.contains("another agent with the key");
+        let is_told = async || {
+            findings(&agents[1])
+                .await
+                .contains("another agent with this account's key")
+        };
         until("the original says that there is a copy", is_told).await;
     });
 }
@@ -144,7 +148,7 @@ fn a_backup_that_is_tried_out_closes_nothing_while_its_agent_runs() {
         let is_told = async || {
             findings(&trial)
                 .await
-                .contains("this one neither pays nor closes anything there")
+                .contains("this agent makes no payments and closes no channels with that partner")
         };
         until("the restored agent says that the other one runs", is_told).await;
         assert_eq!(pay_five(&agents[1], &id).await, "", "nothing was closed");

@@ -1,6 +1,6 @@
 //! Challenges claims on behalf of other accounts, whose own agents may be down for the whole challenge window.
 //!
-//! A challenger does not know how many requests were signed, so it challenges every claim that nobody has challenged yet.
+//! A challenger does not know how many requests were signed, so it challenges every claim that is still unchallenged.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use services::wire::relay::relay_message::Kind;
 use services::wire::relay::{RelayMessage, SampledChallenge, Signed};
 use services::{Account, Code, StateTx};
 
-/// Sessions of one account that are read at each beat.
+/// Maximum number of sessions read per account at each beat.
 const SESSIONS_MAX: usize = 1000;
 
 /// Runs until the replica stops.
@@ -25,7 +25,7 @@ pub(super) async fn run(member: Member, applications: BTreeSet<Account>) {
             .read(|state| due(state, member.account(), &applications))
         {
             Ok(due) => drop(join_all(due.into_iter().map(|challenge| submit(&member, challenge))).await),
-            Err(error) => tracing::warn!("claims cannot be read; retrying at the next beat: {error}"),
+            Err(error) => tracing::warn!("cannot read claims; retrying at the next beat: {error}"),
         }
         if position.wait_for(|position| position.beat != beat).await.is_err() {
             return;
@@ -33,7 +33,8 @@ pub(super) async fn run(member: Member, applications: BTreeSet<Account>) {
     }
 }
 
-/// Challenges with random numbers for the unchallenged claims in those sessions of `applications` that name `own`.
+/// Builds random challenges for the unchallenged claims in the sessions of `applications` that name `own` as a
+/// challenger.
 fn due(state: &StateTx<'_>, own: Account, applications: &BTreeSet<Account>) -> Vec<SampledChallenge> {
     let (beat, mut due) = (clock::beat(state), Vec::new());
     for application in applications {
@@ -78,6 +79,6 @@ async fn submit(member: &Member, challenge: SampledChallenge) {
     {
         Ok(Code::Ok | Code::Same) => {}
         Ok(code) => tracing::warn!("a challenge for another account was rejected: {code}"),
-        Err(error) => tracing::warn!("a challenge for another account was not sent: {error}"),
+        Err(error) => tracing::warn!("cannot send a challenge for another account: {error}"),
     }
 }

@@ -1,4 +1,4 @@
-//! The state of metered services, and a pure function that judges it.
+//! The state of metered services, and a pure function that evaluates it.
 
 use client::doctor::Finding;
 use relayer::channel::ChannelError;
@@ -18,7 +18,7 @@ pub(crate) struct Snapshot {
     sessions: Vec<Session>,
     /// Services in the settings.
     served: Vec<ServiceStatus>,
-    /// Services whose asset is not the one in which their gateway pays.
+    /// Services priced in an asset other than the one their gateway pays in.
     refused: Vec<RefusedService>,
 }
 
@@ -35,9 +35,9 @@ struct RefusedService {
 struct ServiceStatus {
     name: String,
     price_min: u64,
-    /// The asset of `price_min`. None: any.
+    /// The asset of `price_min`, or `None` for any asset.
     price_asset: Option<String>,
-    /// Its record on the channel.
+    /// The service's record on the channel.
     service: Option<Service>,
     is_offered: bool,
     /// This member's stake, in the asset of the service.
@@ -83,7 +83,8 @@ impl Snapshot {
 
     pub(crate) fn findings(&self, place: &str) -> Vec<Finding> {
         let errors = self.errors.iter();
-        let errors = errors.map(|error| Finding::problem(place, error, "mend that, and restart the agent"));
+        let errors =
+            errors.map(|error| Finding::problem(place, error, "fix the cause, then restart the agent"));
         let late = self.sessions.iter().filter(|session| session.is_late);
         let late = late.map(|session| late_step(place, session));
         let served = self.served.iter().filter_map(|served| served.findings(place));
@@ -104,11 +105,11 @@ impl RefusedService {
     }
 }
 
-/// A warning long before the window closes.
+/// Returns a warning for a late message, well before its window closes.
 fn late_step(place: &str, session: &Session) -> Finding {
     let (header, left) = (&session.header, session.left.as_millis());
     let what = format!(
-        "session {} of {} is about {} {}: {}, and no block has that yet; {} are left",
+        "session {} of {} is worth {} {}: {}, but that message is not in a block yet; time left: {}",
         short(&hex::encode(&header.id)),
         header.service,
         session.amount,
@@ -116,18 +117,19 @@ fn late_step(place: &str, session: &Session) -> Finding {
         session.next,
         duration(u64::try_from(left).unwrap_or(u64::MAX)),
     );
-    let next = "keep the agent running, and see that the orderers answer and enough is staked; the agent goes on by itself";
+    let next = "keep the agent running, and check that the orderers respond and the stake is sufficient; the agent \
+         retries automatically";
     Finding::warning(place, what, next)
 }
 
 impl ServiceStatus {
-    /// The first problem that keeps applications from using it.
+    /// Returns the first problem that prevents applications from using the service.
     fn findings(&self, place: &str) -> Option<Finding> {
         let name = &self.name;
         let Some(service) = &self.service else {
-            let what = format!("Relay.Services has {name}, and the channel has no such service");
-            let next =
-                "ordain-agent relay service set says what it costs, and list shows those that there are";
+            let what = format!("Relay.Services lists {name}, but the channel has no such service");
+            let next = "define it with ordain-agent relay service set; ordain-agent relay service list shows the \
+                 existing services";
             return Some(Finding::warning(place, what, next));
         };
         let Service {
@@ -137,7 +139,8 @@ impl ServiceStatus {
         let (what, next) = if !self.is_offered {
             (
                 format!(
-                    "Relay.Services has {name}, which this member does not offer on the channel, so nobody asks for it"
+                    "Relay.Services lists {name}, but this member does not offer it on the channel, so it \
+                     receives no requests"
                 ),
                 format!("ordain-agent relay offer {name} URL"),
             )
@@ -151,14 +154,15 @@ impl ServiceStatus {
         } else if self.price_min > *price {
             (
                 format!(
-                    "a request of {name} costs {price} {asset}, less than Relay.LowestPrices has, so each is refused"
+                    "a request to {name} costs {price} {asset}, less than the minimum in Relay.LowestPrices, \
+                     so all requests are refused"
                 ),
-                "lower that setting, or end the offer".to_owned(),
+                "lower that setting, or withdraw the offer".to_owned(),
             )
         } else if free < *bond {
             (
                 format!(
-                    "{free} {asset} are staked and free, less than the {bond} that a further session of {name} needs"
+                    "the free stake is {free} {asset}, less than the {bond} that another session of {name} needs"
                 ),
                 format!("ordain-agent relay stake {asset} {}", bond - free),
             )
@@ -203,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_keeps_applications_from_a_service_is_told() {
+    fn unusable_service_is_reported_with_its_cause() {
         let snapshot = |served| Snapshot {
             served: vec![served],
             ..Snapshot::default()
@@ -234,10 +238,10 @@ mod tests {
         };
         for (served, part) in [
             (unknown, "the channel has no such service"),
-            (unlisted, "does not offer on the channel"),
+            (unlisted, "does not offer it on the channel"),
             (cheap, "costs 3 eur, less than"),
             (other_asset, "priced in eur, but its lowest price is in gold"),
-            (poor, "49 eur are staked and free, less than the 50"),
+            (poor, "the free stake is 49 eur, less than the 50"),
         ] {
             let messages = messages(&snapshot(served));
             assert_eq!(messages.len(), 1);
@@ -247,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_that_closes_without_a_message_is_warned_of_with_the_time_that_is_left() {
+    fn late_message_warning_includes_time_left() {
         let session = |is_late| Session {
             header: header(),
             role: "supplier",
@@ -255,19 +259,19 @@ mod tests {
             requests: 20,
             amount: 60,
             left: Duration::from_mins(7),
-            next: "the agent claims what it has served",
+            next: "the agent claims the served requests",
             is_late,
         };
         let snapshot = Snapshot {
-            errors: vec!["other members are not served: the port is taken".to_owned()],
+            errors: vec!["cannot serve other members: the port is taken".to_owned()],
             sessions: vec![session(false), session(true)],
             ..Snapshot::default()
         };
         let messages = messages(&snapshot);
         assert_eq!(messages.len(), 2);
         assert_eq!(messages[0].0, Severity::Problem);
-        let expected = "session 8a8a8a8a of weather is about 60 eur: the agent claims what it has served, and no block has that \
-                        yet; 7m are left";
+        let expected = "session 8a8a8a8a of weather is worth 60 eur: the agent claims the served requests, but that message is \
+                        not in a block yet; time left: 7m";
         assert_eq!(messages[1], (Severity::Warning, expected.to_owned()));
     }
 }

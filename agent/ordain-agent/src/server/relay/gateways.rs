@@ -1,8 +1,8 @@
 //! Gateways of a member, through which HTTP clients on its machine use metered services.
 //!
-//! There is one for each service: two would sign requests with the same numbers and challenge each other's claims.
-//! When a gateway has ended while its sessions are open, another one without a listener takes over, since suppliers
-//! still claim the requests they have served, and these claims must be checked.
+//! There is one gateway per service: two would sign requests with the same numbers and challenge each other's claims.
+//! If a gateway stops while its sessions are open, a replacement without a listener takes over, because suppliers still
+//! claim the requests they served and those claims must be checked.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -29,19 +29,19 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::config::{GatewayConfig, RelayConfig};
 
-/// Sessions read at a time.
+/// Maximum number of sessions read at a time.
 const SESSIONS_MAX: usize = 1000;
-/// Longer than the 5 s that requests in flight get.
+/// Longer than the 5 s grace period for requests in flight.
 const STOP_TIME_MAX: Duration = Duration::from_secs(7);
 
 /// The gateways of a member on one channel.
 pub(crate) struct Gateways {
     member: Member,
     config: RelayConfig,
-    /// Of the services that the member sells.
+    /// Meter for the services that the member sells.
     meter: Option<RelayMeter>,
     sold: Arc<[String]>,
-    /// By service.
+    /// Running gateways, by service.
     running: Mutex<BTreeMap<String, Gateway>>,
     /// Held while a gateway starts or stops.
     changing: tokio::sync::Mutex<()>,
@@ -51,12 +51,12 @@ pub(crate) struct Gateways {
 #[derive(Clone)]
 struct Gateway {
     relays: Relays,
-    /// None without a listener.
+    /// `None` if the gateway has no listener.
     address: Option<SocketAddr>,
 }
 
 impl Gateways {
-    /// `meter` knows what the member has served.
+    /// `meter` tracks the requests that the member has served.
     pub(crate) fn new(member: &Member, config: &RelayConfig, meter: Option<RelayMeter>) -> Arc<Self> {
         Arc::new(Self {
             member: member.clone(),
@@ -69,7 +69,7 @@ impl Gateways {
         })
     }
 
-    /// At each beat, takes over the sessions of gateways that have ended.
+    /// At each beat, takes over the sessions of stopped gateways.
     pub(crate) fn watch(self: &Arc<Self>) {
         let gateways = Arc::clone(self);
         Task::permanent("gateway takeover").spawn(async move {
@@ -101,7 +101,7 @@ impl Gateways {
             .member
             .replica()
             .read(|state| relay::sessions_of(state, account, SESSIONS_MAX));
-        let mut sessions = sessions.unwrap_or_default(); // the next beat tries again
+        let mut sessions = sessions.unwrap_or_default(); // retried at the next beat
         sessions.retain(|session| session.application == account.0[..]);
         for session in sessions {
             let is_there = self.running.lock().contains_key(&session.service);
@@ -110,7 +110,7 @@ impl Gateways {
             }
             match self.start(GatewaySettings::new(&session.service), 0, None) {
                 Ok(relays) => self.insert(session.service, relays, None),
-                Err(reason) => tracing::warn!("claims for {} are not looked at: {reason}", session.service),
+                Err(reason) => tracing::warn!("cannot check claims for {}: {reason}", session.service),
             }
         }
     }
@@ -125,7 +125,7 @@ impl Gateways {
         let known = self.running.lock().get(&service).and_then(|known| known.address);
         if let Some(address) = known {
             return Err(format!(
-                "a gateway for {service} runs already, at http://{address}"
+                "a gateway for {service} is already running at http://{address}"
             ));
         }
         self.end(&service).await;
@@ -143,7 +143,7 @@ impl Gateways {
         }
     }
 
-    /// Starts a gateway that stops when the guard is dropped, or when the caller is cancelled before.
+    /// Starts a gateway that stops when the returned guard is dropped, or if the caller is cancelled first.
     pub(super) async fn open_while_held(
         self: &Arc<Self>,
         gateway: GatewayConfig,
@@ -155,7 +155,7 @@ impl Gateways {
         tokio::spawn(async move {
             let opened = gateways.open(gateway).await;
             let is_open = opened.is_ok();
-            let _ = sender.send(opened); // nobody may wait for it any more
+            let _ = sender.send(opened); // the caller may have been cancelled
             if is_open {
                 released.cancelled().await;
                 gateways.close(&service).await;
@@ -183,7 +183,7 @@ impl Gateways {
         self.running.lock().insert(service, gateway);
     }
 
-    /// Starts a gateway without a listener. `asset` is the one that the operator has named.
+    /// Starts a gateway without a listener. `asset` is the asset that the operator specified.
     pub(crate) fn start(
         &self,
         settings: GatewaySettings,
@@ -214,7 +214,8 @@ impl Gateways {
         Relays::start_with_assets(parts, settings, assets).map_err(|error| error.to_string())
     }
 
-    /// Whether the channel is one for trials: no other machine reaches its orderers, so all members are here.
+    /// Returns whether this is a local test channel: its orderers are reachable only on loopback, so all members run on
+    /// this machine.
     fn is_on_one_machine(&self) -> bool {
         let config = Arc::clone(&self.member.replica().position().borrow().config);
         let organisations = config.orderer().organizations.values();
@@ -256,17 +257,17 @@ async fn stop(relays: &Relays) {
     within(STOP_TIME_MAX, relays.stop()).await;
 }
 
-/// The last write of a gateway waits while the disk is full, but the agent must stop.
+/// Limits the time to stop: a gateway's final write blocks while the disk is full, but the agent must still exit.
 async fn within(time: Duration, stopping: impl Future<Output = Result<(), ChannelError>>) {
     let reason = match timeout(time, stopping).await {
         Ok(Ok(())) => return,
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("a gateway did not stop within {time:?}"),
     };
-    tracing::warn!("{reason}; some numbers of requests are left out by the next gateway");
+    tracing::warn!("{reason}; the next gateway will skip some request numbers");
 }
 
-/// Opens sessions for a member, and leaves it the bonds that it needs as a supplier.
+/// Opens sessions for a member, while reserving the bonds that the member needs as a supplier.
 #[derive(Clone)]
 struct Buyer {
     member: Member,
@@ -274,16 +275,16 @@ struct Buyer {
     /// Staked for each session.
     stake: u64,
     highest_difficulty: u64,
-    /// The asset that the operator has named.
+    /// The asset that the operator specified.
     asset: Option<String>,
-    /// None if it has served nothing.
+    /// `None` if the member has served no requests.
     meter: Option<RelayMeter>,
     /// Services that the member sells.
     sold: Arc<[String]>,
 }
 
 impl Buyer {
-    /// A channel whose sessions this buyer opens.
+    /// Returns a channel whose sessions this buyer opens.
     fn channel(self) -> MemberChannel {
         let member = self.member.clone();
         let open: Open = Arc::new(move |opening| {
@@ -339,7 +340,7 @@ impl Buyer {
         Ok(self.member.order(relay::OPEN_SESSION, body, message).await?)
     }
 
-    /// By version 1 of the rules a session reserves all that is free, so the bonds are staked after it.
+    /// Under rules version 1 a session reserves the entire free stake, so the bonds are staked after opening it.
     async fn open_with_all(
         &self,
         opening: OpenSession,
@@ -362,7 +363,8 @@ impl Buyer {
         Ok(self.channel.staked(self.member.account(), asset)?.free())
     }
 
-    /// For the claims of what was served, and for a further session of each service that the member sells.
+    /// Returns the bonds needed to claim served requests, and to open one more session of each service that the member
+    /// sells.
     fn bonds(&self, asset: &str) -> Result<u64, ChannelError> {
         let mut bonds = self.meter.as_ref().map_or(0, |meter| meter.bonds(asset));
         for name in self.sold.iter() {
@@ -383,7 +385,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_agent_ends_although_a_gateway_waits_for_its_disk() {
+    async fn stop_times_out_when_gateway_blocks_on_disk() {
         let ending = within(Duration::from_millis(1), pending());
         assert!(timeout(Duration::from_secs(30), ending).await.is_ok());
     }

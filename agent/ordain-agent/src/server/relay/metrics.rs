@@ -31,17 +31,18 @@ impl Families {
         Self {
             served: counters(
                 "ordain.agent.relay_served",
-                "Requests of other members that were served, and count.",
+                "Requests from other members that were served and are billable.",
                 CHANNEL,
             ),
             refused: counters(
                 "ordain.agent.relay_refused",
-                "Requests of other members that were refused, by reason.",
+                "Requests from other members that were refused, by reason.",
                 &["channel", "reason"],
             ),
             failed: counters(
                 "ordain.agent.relay_failed",
-                "Requests of other members that were begun and do not count: the server failed, or the client went away before the answer.",
+                "Requests from other members that were started but are not billable: the server failed, or \
+                 the client disconnected before the response.",
                 CHANNEL,
             ),
             paid: counters(
@@ -51,27 +52,27 @@ impl Families {
             ),
             lost: counters(
                 "ordain.agent.relay_sessions_lost",
-                "Sessions with other members that were not paid, although something was served.",
+                "Sessions with other members that were not paid, although requests were served.",
                 CHANNEL,
             ),
             income: counters(
                 "ordain.agent.relay_income",
-                "What sessions have paid, in the asset's unit.",
+                "Income from sessions, in the asset's unit.",
                 &["channel", "asset"],
             ),
             sessions: registry.gauges(
                 "ordain.agent.relay_sessions",
-                "Sessions that are not settled, by what this member is in them and how far they have come.",
+                "Unsettled sessions, by this member's role and by stage.",
                 STAGE,
             ),
             left: registry.gauges(
                 "ordain.agent.relay_stage_seconds_left",
-                "How long the session of each stage that ends first stays in it, at least; 0: there is none.",
+                "Minimum time until the first session in each stage leaves it, or 0 if there is none.",
                 STAGE,
             ),
             late: registry.gauges(
                 "ordain.agent.relay_late_steps",
-                "Claims, challenges and proofs that should be in a block by now.",
+                "Claims, challenges and proofs that are overdue for inclusion in a block.",
                 CHANNEL,
             ),
         }

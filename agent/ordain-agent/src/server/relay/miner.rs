@@ -21,9 +21,9 @@ use tokio::time::timeout;
 
 use crate::config::RelayConfig;
 
-/// Files with served requests, in the folder of the channel.
+/// Subfolder of the channel's folder that stores served requests.
 const FOLDER: &str = "relays";
-/// Longer than the 5 s that requests in flight get.
+/// Longer than the 5 s grace period for requests in flight.
 const STOP_TIME_MAX: Duration = Duration::from_secs(7);
 
 #[derive(Clone, Debug, Default)]
@@ -42,7 +42,7 @@ pub(crate) struct Miner {
 }
 
 impl Miner {
-    /// Without a config it only claims requests served earlier.
+    /// Starts the miner. Without a config, it only claims previously served requests.
     pub(crate) async fn start(
         member: &Member,
         folder: &Path,
@@ -109,7 +109,7 @@ impl Miner {
         self.assets.get(service)?.chosen()
     }
 
-    /// Knows the bonds that it needs.
+    /// Returns the meter, which tracks the required bonds.
     pub(super) fn meter(&self) -> RelayMeter {
         self.meter.clone()
     }
@@ -119,13 +119,15 @@ impl Miner {
         self.sessions.status()
     }
 
-    /// Stops it, with a timeout.
+    /// Stops the miner, with a timeout.
     pub(crate) async fn stop(&self) {
         match timeout(STOP_TIME_MAX, self.relays.stop(Ct::new())).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!("the relay miner has not stopped in order: {error}"),
+            Ok(Err(error)) => tracing::warn!("the relay miner did not stop cleanly: {error}"),
             Err(_) => {
-                tracing::warn!("the relay miner did not stop within {STOP_TIME_MAX:?}; ending without it");
+                tracing::warn!(
+                    "the relay miner did not stop within {STOP_TIME_MAX:?}; exiting without waiting for it"
+                );
             }
         }
     }

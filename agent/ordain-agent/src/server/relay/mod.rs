@@ -1,4 +1,4 @@
-//! Metered services of a member on one channel: those it sells, and the gateways through which it buys.
+//! A member's metered services on one channel: the services it sells, and the gateways through which it buys.
 //!
 //! ```text
 //! gateways of other members ─► Miner ─► HTTP servers in the settings
@@ -8,10 +8,10 @@
 //! applications of this one ─► Gateways ─► suppliers elsewhere
 //! ```
 //!
-//! Each agent has a relay miner, even without services to sell: earlier requests must still be claimed. Parts that
-//! fail to start are reported, and payments go on.
+//! Every agent has a relay miner, even with no services to sell, because earlier requests must still be claimed.
+//! Components that fail to start are reported, and payments continue.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
 //! | [`miner`] | the relay miner |
 //! | [`gateways`] | gateways, one for each service |
@@ -52,7 +52,7 @@ pub(crate) struct Relay {
     member: Member,
     config: RelayConfig,
     counts: Counts,
-    /// None if it failed to start, which is in `errors`.
+    /// `None` if the miner failed to start. The reason is in `errors`.
     miner: Option<Miner>,
     gateways: Arc<Gateways>,
     /// Parts that failed to start, with the reason.
@@ -60,7 +60,7 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
-    /// Starts the parts that the settings name.
+    /// Starts the configured components.
     pub(crate) async fn start(member: &Member, folder: &Path, config: &RelayConfig, counts: Counts) -> Self {
         let mut errors = Vec::new();
         let serving = (!config.services.is_empty()).then_some(config);
@@ -68,19 +68,19 @@ impl Relay {
         if serving.is_some()
             && let Err(reason) = &miner
         {
-            errors.push(format!("other members are not served: {reason}"));
+            errors.push(format!("cannot serve other members: {reason}"));
             miner = Miner::start(member, folder, None, &counts).await;
         }
         if let Err(reason) = &miner {
-            errors.push(format!("what was served is not claimed: {reason}"));
+            errors.push(format!("cannot claim served requests: {reason}"));
         }
         let meter = miner.as_ref().ok().map(Miner::meter);
         let gateways = Gateways::new(member, config, meter);
         if let Some(gateway) = &config.gateway {
             let service = &gateway.settings.service;
             match gateways.open(gateway.clone()).await {
-                Ok(address) => tracing::info!("{service} is served to applications at http://{address}"),
-                Err(reason) => errors.push(format!("there is no gateway for {service}: {reason}")),
+                Ok(address) => tracing::info!("serving {service} to applications at http://{address}"),
+                Err(reason) => errors.push(format!("cannot start the gateway for {service}: {reason}")),
             }
         }
         gateways.watch();

@@ -41,12 +41,12 @@ type Answer<T> = Result<Response<T>, Status>;
 
 pub(crate) struct Service {
     pub(crate) channels: Arc<Channels>,
-    /// Ends endless calls.
+    /// Terminates streaming calls on shutdown.
     pub(crate) stop: CancellationToken,
 }
 
 impl Service {
-    /// Submits a message in the name of the member's account.
+    /// Submits a message on behalf of the member's account.
     async fn order<B: prost::Message>(
         &self,
         channel: &str,
@@ -271,8 +271,8 @@ fn gateway(request: &RunGatewayRequest) -> Result<GatewayConfig, Status> {
     };
     let listen = Listen::parse(text).filter(Listen::is_loopback).ok_or_else(|| {
         invalid(format!(
-            "listen is '{text}', but an address of this machine is expected, such as 127.0.0.1:9055: whoever reaches a gateway \
-             spends the account's money"
+            "listen is '{text}', but a loopback address is expected, such as 127.0.0.1:9055: anyone who \
+             reaches a gateway spends the account's money"
         ))
     })?;
     let account = |text: &String| {
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_serves_this_machine_only() {
+    fn gateway_listens_only_on_loopback() {
         let gateway = gateway(&request()).unwrap();
         assert_eq!(gateway.listen.to_string(), FREE_PORT);
         assert_eq!(gateway.settings, GatewaySettings::new("weather"));
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_of_a_gateway_are_those_of_the_caller() {
+    fn gateway_uses_the_limits_in_the_request() {
         let account = Account([7; 32]);
         let limited = RunGatewayRequest {
             suppliers: vec![account.to_string()],

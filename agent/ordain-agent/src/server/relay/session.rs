@@ -15,13 +15,13 @@ pub(super) const CLAIMED: &str = "claimed";
 /// The supplier proves challenged requests.
 pub(super) const PROVING: &str = "proving";
 
-/// In order.
+/// All stages, in order.
 pub(super) const STAGES: [&str; 4] = [ACTIVE, CLAIMING, CLAIMED, PROVING];
 /// A member's role in a session.
 pub(super) const SUPPLIER: &str = "supplier";
 pub(super) const APPLICATION: &str = "application";
 
-/// A message is late when this part of its window has passed without it: long before the end.
+/// A message is late once 1/`LATE_AFTER` of its window has passed, well before the deadline.
 const LATE_AFTER: u64 = 4;
 
 /// A session that is not settled.
@@ -34,13 +34,13 @@ pub(crate) struct Session {
     pub(crate) stage: &'static str,
     /// Served or signed requests.
     pub(crate) requests: u64,
-    /// Their price, as far as the stake covers it.
+    /// Total price of the requests, capped by the stake.
     pub(crate) amount: u64,
     /// Minimum remaining time of the stage.
     pub(crate) left: Duration,
-    /// What the next stage is for.
+    /// Human-readable description of the next step.
     pub(crate) next: &'static str,
-    /// The agent should have sent a message that is in no block yet.
+    /// Whether a message from this agent is overdue for inclusion in a block.
     pub(crate) is_late: bool,
 }
 
@@ -60,7 +60,7 @@ impl Clock {
             .saturating_mul(u32::try_from(beats).unwrap_or(u32::MAX))
     }
 
-    /// Whether a message that is due in this window should have been sent.
+    /// Returns whether a message due in this window is overdue.
     fn is_late(self, first: u64, last: u64) -> bool {
         self.beat > first + last.saturating_sub(first) / LATE_AFTER
     }
@@ -71,13 +71,13 @@ pub(super) fn served(session: SessionStatus, claimed: Option<&Claimed>, clock: C
     let SessionStatus { header, relays, .. } = session;
     let is_asked = |claimed: &Claimed| claimed.challenges.iter().any(|paid| !paid.is_answered);
     let (stage, last, next, is_late) = match claimed {
-        None if clock.beat <= header.grace_end => (ACTIVE, header.grace_end, "requests are served", false),
+        None if clock.beat <= header.grace_end => (ACTIVE, header.grace_end, "serving requests", false),
         None => {
             let is_late = clock.is_late(header.grace_end + 1, header.claim_end);
             (
                 CLAIMING,
                 header.claim_end,
-                "the agent claims what it has served",
+                "the agent claims the served requests",
                 is_late,
             )
         }
@@ -87,14 +87,14 @@ pub(super) fn served(session: SessionStatus, claimed: Option<&Claimed>, clock: C
             (
                 PROVING,
                 header.proof_end,
-                "the agent shows the requests that it was asked for",
+                "the agent proves the challenged requests",
                 is_late,
             )
         }
         Some(_) => (
             CLAIMED,
             header.challenge_end,
-            "paid unless somebody asks for requests",
+            "the claim is paid unless it is challenged",
             false,
         ),
     };
@@ -119,25 +119,23 @@ pub(super) fn paid(session: ApplicationSession, clock: Clock) -> Session {
     } = session;
     let (stage, last, next) = match clock.beat {
         beat if beat <= header.session_end => (ACTIVE, header.session_end, "requests can be sent"),
-        beat if beat <= header.claim_end => (
-            CLAIMING,
-            header.claim_end,
-            "suppliers claim what they have served",
-        ),
+        beat if beat <= header.claim_end => {
+            (CLAIMING, header.claim_end, "suppliers claim the served requests")
+        }
         beat if beat <= header.challenge_end && is_doubted => (
             CLAIMED,
             header.challenge_end,
-            "the agent asks for requests that it doubts",
+            "the agent challenges suspicious claims",
         ),
         beat if beat <= header.challenge_end => (
             CLAIMED,
             header.challenge_end,
-            "claims can be doubted, and are paid then",
+            "claims can be challenged, and are then paid",
         ),
         _ => (
             PROVING,
             header.proof_end,
-            "suppliers show the requests that they were asked for",
+            "suppliers prove the challenged requests",
         ),
     };
     let all = header.share.saturating_mul(header.suppliers.len() as u64);
@@ -261,7 +259,7 @@ pub(super) mod tests {
         assert_eq!(
             summary(&seen(62, 5, true)),
             (CLAIMING, 10, false),
-            "it is too early to doubt it"
+            "too early to challenge"
         );
         assert_eq!(summary(&seen(63, 5, true)), (CLAIMED, 400, false));
         assert_eq!(summary(&seen(90, 5, true)), (CLAIMED, 130, true));

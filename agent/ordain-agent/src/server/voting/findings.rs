@@ -10,7 +10,7 @@ use super::VotingStatus;
 use crate::format::duration;
 use crate::server::contracts::millis;
 
-/// A listener that lags for longer has a fault, or much to catch up with.
+/// A listener that lags by more than this is faulty or has a large backlog.
 const BEHIND_MAX: Duration = Duration::from_mins(10);
 
 impl VotingStatus {
@@ -28,24 +28,25 @@ impl VotingStatus {
         listeners.chain(warnings).chain(others).collect()
     }
 
-    /// Once more than a third of the power is out of reach, nobody gets money back from the other chain.
+    /// Warns about voters that have left. Once more than a third of the voting power is gone, no funds can be withdrawn
+    /// to the other chain.
     fn gone(&self, place: &str) -> Option<Finding> {
         let gone = self.gone.join(", ");
         let (what, next) = if self.is_payable {
             (
                 format!(
-                    "{gone} left the channel and still counts for contracts on other chains: if others leave too, these pay nobody \
-                     any more"
+                    "{gone} left the channel but still counts as a voter for contracts on other chains: if \
+                     others leave too, these contracts stop paying out"
                 ),
-                "take it out of the voters first, and wait until ordain-agent escrow show ASSET names no list",
+                "remove it from the voters first, and wait until ordain-agent escrow show ASSET shows no pending list",
             )
         } else {
             (
                 format!(
-                    "{gone} left the channel, and without their signatures contracts on other chains pay nobody"
+                    "{gone} left the channel, and without their signatures contracts on other chains cannot pay out"
                 ),
-                "take them out of the voters, and bring their signatures for the new list (ordain-agent escrow show ASSET, escrow \
-                 sign)",
+                "remove them from the voters, and submit their signatures for the new list (ordain-agent \
+                 escrow show ASSET, escrow sign)",
             )
         };
         (!self.gone.is_empty()).then(|| Finding::warning(place, what, next))
@@ -60,8 +61,8 @@ impl VotingStatus {
             let what = format!(
                 "this organisation has not voted for {resolutions} that others opened more than 10 minutes ago"
             );
-            let next = "ordain-agent resolutions list shows them: vote for what has happened. ordain-agent listeners says \
-                        whether a listener has missed it";
+            let next = "review them with ordain-agent resolutions list, and vote for the events that occurred. \
+                 ordain-agent listeners shows whether a listener missed them";
             return Finding::warning(place, what, next);
         }
         let what = format!(
@@ -74,14 +75,15 @@ impl VotingStatus {
 }
 
 fn any_amount(place: &str, asset: &str) -> Finding {
-    let what = format!("any amount of {asset} can be redeemed, also less than its payment costs the members");
-    let next = "name its smallest_redemption in the next setup";
+    let what =
+        format!("any amount of {asset} can be redeemed, even less than the members' cost of paying it out");
+    let next = "set its smallest_redemption in the next setup";
     Finding::warning(place, what, next)
 }
 
 fn hand_over(place: &str, asset: &str, list: &HandOver) -> Finding {
     let what = format!(
-        "the contract of {asset} cannot be told of the newest voters: list {} waits for signatures of {}",
+        "the contract of {asset} cannot be updated to the latest voters: list {} needs signatures from {}",
         list.number,
         list.missing.join(", ")
     );
@@ -93,22 +95,24 @@ fn listener(place: &str, info: &ListenerInfo) -> Option<Finding> {
     let name = &info.name;
     if let ListenerState::Failed { reason, .. } = &info.state {
         let what = format!("the listener {name} has failed: {reason}");
-        let next = "correct that; the agent calls the listener again by itself. New settings need a restart";
+        let next = "fix the cause; the agent restarts the listener automatically. Changed settings require an agent restart";
         return Some(Finding::warning(place, what, next));
     }
     let behind = info.behind.filter(|behind| *behind > BEHIND_MAX)?;
     let what = format!(
-        "the listener {name} has not read all that is new outside for {}",
+        "the listener {name} has been behind its source for {}",
         duration(millis(behind))
     );
-    let next = "the agent's log says what it waits for; after a first start it may have much to read";
+    let next =
+        "check the agent's log for the cause; after its first start, a listener may have a large backlog";
     Some(Finding::warning(place, what, next))
 }
 
 /// Warnings from the listener itself.
 fn warnings(place: &str, info: &ListenerInfo) -> Vec<Finding> {
     let warning = |warning: &String| {
-        let usual = "nothing while the listener keeps up; if this goes on, correct or replace what it names";
+        let usual = "no action is needed while the listener keeps up; if the warning persists, fix or replace the \
+             component that it names";
         let (warning, next) = warning
             .split_once("; next: ")
             .unwrap_or((warning.as_str(), usual));
@@ -138,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn organisations_whose_votes_are_missing_are_named() {
+    fn missing_votes_are_reported_by_organisation() {
         let late = voting("north", &[(&["south"], 11), (&["south"], 12), (&["north"], 11)]);
         let messages = messages(&late);
         assert_eq!(messages.len(), 2);
@@ -153,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_whose_signatures_contracts_need_are_named_before_they_leave_and_after() {
+    fn needed_signers_are_reported_before_and_after_leaving() {
         let list = HandOver {
             number: 2,
             digest: [0; 32],
@@ -169,17 +173,17 @@ mod tests {
         };
         let before = messages(&voting);
         assert!(
-            before[0].ends_with("list 2 waits for signatures of south"),
+            before[0].ends_with("list 2 needs signatures from south"),
             "{before:?}"
         );
         assert!(before[1].starts_with("any amount of eth"), "{before:?}");
         assert!(before[2].contains("if others leave too"), "{before:?}");
         voting.is_payable = false;
-        assert!(messages(&voting)[2].contains("pay nobody"));
+        assert!(messages(&voting)[2].contains("cannot pay out"));
     }
 
     #[test]
-    fn listeners_that_fail_or_are_far_behind_are_named() {
+    fn failed_or_lagging_listeners_are_reported() {
         let info = |name: &str, state, minutes| ListenerInfo {
             name: name.to_owned(),
             state,

@@ -23,7 +23,7 @@ impl Gauges {
         Self {
             open: registry.gauges(
                 "ordain.agent.open_resolutions",
-                "Resolutions that the channel votes on.",
+                "Open resolutions on the channel.",
                 CHANNEL,
             ),
             missing: registry.gauges(
@@ -33,17 +33,17 @@ impl Gauges {
             ),
             waiting: registry.gauges(
                 "ordain.agent.waiting_events",
-                "Events that the agent has seen elsewhere and that the channel has not decided.",
+                "External events that the agent has observed and the channel has not decided yet.",
                 CHANNEL,
             ),
             behind: registry.gauges(
                 "ordain.agent.listener_behind_seconds",
-                "How long ago a listener has read all that there was outside.",
+                "Seconds since a listener was last caught up with its source.",
                 LISTENER,
             ),
             failed: registry.gauges(
                 "ordain.agent.listener_failed",
-                "1 if a listener has failed and is called again after a while.",
+                "1 if a listener has failed and is waiting to be restarted.",
                 LISTENER,
             ),
         }

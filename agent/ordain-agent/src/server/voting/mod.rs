@@ -1,6 +1,6 @@
 //! Listeners and votes.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `findings` | problems, for `/readyz` and `ordain-agent doctor` |
 //! | `metrics` | metrics |
@@ -25,34 +25,34 @@ use tokio::time::sleep;
 
 pub(super) use self::metrics::Gauges;
 
-/// Resolutions read at a time. A single voter can have opened a thousand.
+/// Maximum number of resolutions read at a time. A single voter can open a thousand.
 const RESOLUTIONS_MAX: usize = 10_000;
 /// A missing vote counts as late after this time, since voters do not see events simultaneously.
 const LATE_AFTER: Duration = Duration::from_mins(10);
-/// Pause after an attempt to sign voter lists.
+/// Delay between attempts to sign voter lists.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A snapshot of a channel's votes and listeners.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VotingStatus {
     open: usize,
-    /// Resolutions without the vote of each present or former voter.
+    /// Number of resolutions that lack each current or former voter's vote.
     missing: BTreeMap<String, usize>,
-    /// Resolutions that have been open for long without the vote of each voter. Other organisations count only if
-    /// this one has voted.
+    /// Number of long-open resolutions that lack each voter's vote. Other organisations are counted only if this one
+    /// has voted.
     late: BTreeMap<String, usize>,
     /// This agent's organisation.
     own: String,
-    /// Events that it has seen and that are not decided.
+    /// Number of observed events that are still undecided.
     waiting: usize,
     listeners: Vec<ListenerInfo>,
-    /// Lists of voters that contracts on other chains cannot be told of yet, by asset.
+    /// Voter lists that cannot be submitted to their contracts yet, by asset.
     hand_overs: Vec<(String, HandOver)>,
-    /// Assets there of which any amount can be redeemed.
+    /// Escrowed assets that have no minimum redemption.
     any_amount: Vec<String>,
-    /// Voters who release money there, and have left the channel.
+    /// Voters that sign releases and have left the channel.
     gone: Vec<String>,
-    /// Whether the others can release it without them.
+    /// Whether the remaining voters can sign releases without them.
     is_payable: bool,
 }
 
@@ -107,7 +107,7 @@ impl VotingStatus {
     }
 }
 
-/// Starts the listeners of the settings, until the member stops.
+/// Starts the configured listeners, which run until the member stops.
 pub(super) fn listen(member: &Member, listeners: &BTreeMap<String, Settings>) {
     for (name, settings) in listeners {
         if let Err(error) = member.listeners().run(name, settings.clone()) {
@@ -127,7 +127,7 @@ async fn sign_lists(member: Member, settings: Settings) {
         match ethereum::sign_lists(Ct::new(), service).await {
             Ok(()) | Err(ListenError::Cancelled) => return,
             // The listener logs the same error as a warning.
-            Err(error) => tracing::debug!("no list of voters is signed: {error}"),
+            Err(error) => tracing::debug!("cannot sign voter lists: {error}"),
         }
         sleep(RETRY_INTERVAL).await;
         if position.changed().await.is_err() {
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_is_late_if_this_organisation_has_voted_long_ago() {
+    fn vote_is_late_only_after_own_vote_and_timeout() {
         let voting = voting(
             "north",
             &[
