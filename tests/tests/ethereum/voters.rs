@@ -1,6 +1,6 @@
-//! A channel that three nodes order, with four voters as processes of their own, and somebody who has money.
+//! A channel ordered by three nodes, with four voter processes and a user who holds funds.
 //!
-//! A voter's process is this program again, told by a variable who it is.
+//! Each voter is a separate process of this test binary, identified by an environment variable.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -29,18 +29,18 @@ use tests::fixture::process::Node;
 use super::anvil::{Anvil, CHAIN};
 use super::{ETHER, TEST, TIMEOUT};
 
-/// Set in a voter's process: its folder.
+/// Environment variable that holds a voter process's folder.
 const VOTER: &str = "ORDAIN_VOTER";
-/// What such a process says when it votes.
+/// Printed by a voter process once it is ready.
 const READY: &str = "this voter votes";
 const LIAR: &str = "liar";
-/// A deposit that was never made.
+/// A fake deposit.
 const FALSE: u64 = 666;
 const NODES: usize = 3;
-/// Those who vote, and one who does not.
+/// The voting members, followed by the non-voting user.
 pub(crate) const VOTERS: [&str; 4] = ["north", "south", "east", "west"];
 const USER: &str = "user";
-/// Keys for Ethereum with their addresses. Every development chain has given them ether.
+/// Ethereum keys with their addresses. Every development chain funds these accounts.
 const KEYS: [[&str; 2]; 4] = [
     [
         "59c6995e998f97a5a0044966f0945389dc9e86dae88c7a8412f4603b6b78690d",
@@ -60,7 +60,7 @@ const KEYS: [[&str; 2]; 4] = [
     ],
 ];
 
-/// Addresses of the voters in the order that the contract wants.
+/// Returns the voters' addresses in the order that the contract requires.
 pub(crate) fn addresses() -> Vec<&'static str> {
     let mut addresses = KEYS.map(|[_, address]| address);
     addresses.sort_by_key(|address| address.to_lowercase());
@@ -83,7 +83,7 @@ impl Channel {
         let files = devnet::members::make_with_nodes(folder.path(), &channel, &members, NODES);
         let node = |number: usize| {
             let own = folder.path().join(format!("orderer{number}"));
-            // Its settings name files from its own folder on.
+            // The node's settings use paths relative to its own folder.
             let mut node = Node::new(&own).within(&["env", "-C", own.to_str().expect("text")]);
             node.start();
             node
@@ -111,7 +111,7 @@ impl Channel {
             .into()
     }
 
-    /// The agent of the one who has money, in this process.
+    /// Starts the user's agent in this process.
     pub(crate) async fn user(&self) -> Member {
         let own = &self.files[VOTERS.len()].folder;
         Member::start(settings(own), Rules::default())
@@ -119,7 +119,7 @@ impl Channel {
             .expect("an agent")
     }
 
-    /// Gives the channel its voters, and ether that this contract holds.
+    /// Configures the channel's voters and an ether asset backed by this contract.
     pub(crate) async fn set_up(&self, user: &Member, contract: &str) {
         let contract = hex::decode(contract.trim_start_matches("0x")).expect("an address");
         let outside = Outside {
@@ -161,7 +161,7 @@ impl Channel {
         SignedSetup { body, signatures }
     }
 
-    /// Writes what each voter is told. The last one also lies.
+    /// Writes each voter's settings. The last voter is also made Byzantine.
     pub(crate) fn tell_voters(&self, anvil: &Anvil) {
         for (place, (files, [key, _])) in self.files.iter().zip(&KEYS).enumerate() {
             let file = files.folder.join("ethereum.key");
@@ -200,7 +200,7 @@ impl Channel {
         self.voters[voter] = Some(process);
     }
 
-    /// Ends a voter at once, as a power cut would.
+    /// Kills a voter, simulating a power failure.
     pub(crate) fn kill_voter(&mut self, voter: usize) {
         let process = self.voters[voter].take().expect("it runs");
         process.kill().expect("a process of ours can be killed");
@@ -236,12 +236,12 @@ fn settings(folder: &Path) -> MemberSettings {
     }
 }
 
-/// The folder of the voter that this process is, if it is one.
+/// Returns the voter's folder if this process is a voter.
 pub(crate) fn own_folder() -> Option<PathBuf> {
     std::env::var_os(VOTER).map(PathBuf::from)
 }
 
-/// Votes until it is killed.
+/// Votes until the process is killed.
 pub(crate) async fn vote(folder: &Path) {
     listeners::register().expect("names that are free");
     let text = fs::read_to_string(folder.join("eth_deposits.json")).expect("settings");
@@ -263,7 +263,7 @@ pub(crate) async fn vote(folder: &Path) {
     std::future::pending().await
 }
 
-/// Tells of deposits for its own account that nobody has made.
+/// Reports fake deposits to the Byzantine voter's own account.
 async fn lie(service: Service, store: Arc<dyn EventStore>) -> Result<(), services::listeners::ListenError> {
     let contract = hex::decode(service.settings["contract"].trim_start_matches("0x")).expect("an address");
     for number in 0..100_u8 {
@@ -283,7 +283,7 @@ async fn lie(service: Service, store: Arc<dyn EventStore>) -> Result<(), service
     Ok(())
 }
 
-/// Who gains if a lie is believed.
+/// Returns the account that the fake deposits would credit.
 pub(crate) fn liar() -> AccountKey {
     AccountKey::from_seed([0xee; 32])
 }

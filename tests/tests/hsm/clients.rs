@@ -14,9 +14,9 @@ use tests::fixture::members::{EURO, Members, set_up};
 use crate::assert_contains;
 use crate::softhsm::{PIN, SoftHsm};
 
-/// Administrator, client and node have their keys in one token.
+/// The administrator, the client and the node share one token.
 #[tokio::test(flavor = "multi_thread")]
-async fn ordain_signs_a_config_update_and_envelopes_with_keys_in_a_token() {
+async fn ordain_signs_updates_and_envelopes_with_token_keys() {
     let hsm = SoftHsm::behind_proxy(0);
     let mut cluster = Cluster::new(&ClusterSpec {
         key: KeyType::P256,
@@ -50,7 +50,7 @@ async fn ordain_signs_a_config_update_and_envelopes_with_keys_in_a_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_keeps_a_message_that_its_token_cannot_sign_yet_also_when_it_is_killed() {
+async fn agent_keeps_unsigned_message_across_kill() {
     let (hsm, mut members) = (SoftHsm::behind_proxy(0), Members::new());
     members.start().await;
     let north = members.member("north").await;

@@ -1,14 +1,14 @@
-//! Keys in an HSM, with real programs and SoftHSM: `cargo suite hsm [WORD]`.
+//! Tests of HSM keys, with the real binaries and SoftHSM: `cargo suite hsm [WORD]`.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `softhsm` | a token of its own for each test, and a library in front of it that is slow or hangs |
-//! | `start` | how a node finds its key, and what it says if it cannot |
-//! | `ordering` | solo, Raft and BFT with a token that is slow, hangs, or is gone for a while |
+//! | `softhsm` | a separate token for each test, and a proxy library that can be slow or hang |
+//! | `start` | key lookup at startup, and its error messages |
+//! | `ordering` | solo, Raft and BFT with a token that is slow, hangs or is temporarily unavailable |
 //! | `clients` | `ordain` and an agent with their keys in a token |
 //!
-//! Needs Debian's package `softhsm2`, so it is a target with `test = false`, named in `.ci/run`. `ORDAIN_SOFTHSM` names
-//! the library where it is elsewhere.
+//! Needs Debian's `softhsm2` package, so the target has `test = false` and is listed in `.ci/run`. Set `ORDAIN_SOFTHSM`
+//! if the library is in another location.
 
 #![allow(clippy::doc_markdown, reason = "SoftHSM is a name")]
 

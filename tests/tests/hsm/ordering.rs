@@ -1,4 +1,4 @@
-//! Nodes that order with their keys in a token that is slow, hangs, or is gone for a while.
+//! Ordering with a token that is slow, hangs or is temporarily unavailable.
 
 use std::fs;
 use std::time::Duration;
@@ -58,7 +58,8 @@ async fn until_logged(cluster: &Cluster, node: usize, text: &str) {
     until(text, TIMEOUT, || cluster.members[node].node.log().contains(text)).await;
 }
 
-/// The leader's token goes while all nodes have clients. The others go on, and it has every block in the end.
+/// Removes the leader's token while all nodes are under load. The others must keep ordering, and the old leader must
+/// catch up.
 async fn leader_loses_its_token(spec: ClusterSpec) -> Cluster {
     let tokens: Vec<_> = (0..spec.members).map(|_| SoftHsm::new()).collect();
     let cluster = start(spec, &tokens).await;
@@ -95,13 +96,13 @@ async fn leader_loses_its_token(spec: ClusterSpec) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_raft_leader_whose_token_goes_under_load_steps_aside_and_loses_nothing() {
+async fn raft_leader_without_token_steps_down_without_loss() {
     let mut cluster = leader_loses_its_token(ClusterSpec::of(3)).await;
     cluster.stop(&cluster.all());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bft_leader_whose_token_goes_under_load_is_replaced_and_catches_up() {
+async fn bft_leader_without_token_is_replaced_and_catches_up() {
     let patient = ClusterSpec {
         leader_silence: Duration::from_secs(3),
         ..ClusterSpec::bft(4)
@@ -110,9 +111,9 @@ async fn a_bft_leader_whose_token_goes_under_load_is_replaced_and_catches_up() {
     cluster.stop(&cluster.all());
 }
 
-/// With a key of Ed25519, which the others do not have.
+/// Uses an Ed25519 key, which the other tests do not cover.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_solo_node_has_accepted_waits_for_its_token() {
+async fn solo_node_keeps_accepted_envelopes_until_token_returns() {
     let (hsm, mut network) = (SoftHsm::new(), Network::new(&NetworkSpec::default()));
     hsm.take_key(&network.node_folders()[0]);
     hsm.configure(&mut network.node);
@@ -137,7 +138,7 @@ async fn what_a_solo_node_has_accepted_waits_for_its_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_token_signs_each_block_once_and_many_at_a_time() {
+async fn slow_token_signs_blocks_once_and_concurrently() {
     let tokens = [SoftHsm::behind_proxy(20)];
     let batch = BatchSpec {
         max_message_count: 1,
@@ -176,7 +177,7 @@ async fn a_slow_token_signs_each_block_once_and_many_at_a_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_that_hangs_fails_until_it_answers_again() {
+async fn hanging_token_fails_until_it_responds_again() {
     let tokens = [SoftHsm::behind_proxy(0)];
     let (cluster, oracle) = (start(ClusterSpec::of(1), &tokens).await, oracle());
     let load = Load::start(&cluster, &[0], &oracle, LoadSpec::default());
@@ -194,7 +195,7 @@ async fn a_token_that_hangs_fails_until_it_answers_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pin_that_a_token_has_begun_to_refuse_is_tried_once() {
+async fn newly_rejected_pin_is_tried_only_once() {
     let tokens = [SoftHsm::behind_proxy(0)];
     let (cluster, oracle) = (start(ClusterSpec::of(1), &tokens).await, oracle());
     let hsm = &tokens[0];

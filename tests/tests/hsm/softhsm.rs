@@ -11,7 +11,7 @@ use tests::fixture::process::Node;
 use tests::fixture::variables;
 
 pub(crate) const LABEL: &str = "ForOrdain";
-/// With a leading zero, which a reader that takes it for a number would lose.
+/// Has a leading zero, which would be lost if the PIN were parsed as a number.
 pub(crate) const PIN: &str = "098765432101";
 const DEBIAN_LIBRARY: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
@@ -34,7 +34,7 @@ impl SoftHsm {
         hsm
     }
 
-    /// A token behind `proxy.c`, which finds SoftHSM's settings by itself.
+    /// Creates a token behind `proxy.c`, which locates SoftHSM's settings automatically.
     pub(crate) fn behind_proxy(delay_ms: u32) -> Self {
         let mut hsm = Self::new();
         let proxy = hsm.path("proxy.so");
@@ -71,12 +71,12 @@ impl SoftHsm {
         ]);
     }
 
-    /// Moves the key of an MSP folder into the token, with the id that Fabric gives it.
+    /// Moves the key of an MSP folder into the token, with the ID that Fabric would assign.
     pub(crate) fn take_key(&self, msp: &Path) {
         self.take_key_as(msp, &ski(msp), &["--no-public-key"]);
     }
 
-    /// The same with an `id` in hexadecimal, and more arguments for the import.
+    /// Like `take_key`, with a hexadecimal `id` and extra import arguments.
     pub(crate) fn take_key_as(&self, msp: &Path, id: &str, more: &[&str]) {
         let key = only_file(&msp.join("keystore"));
         let import = ["--import", key.to_str().unwrap(), "--id", id, "--label", "key"];
@@ -84,7 +84,7 @@ impl SoftHsm {
         fs::remove_file(key).unwrap();
     }
 
-    /// Fabric's variables for a node that uses the token.
+    /// Configures a node to use the token, through Fabric's environment variables.
     pub(crate) fn configure(&self, node: &mut Node) {
         for (name, value) in self.variables() {
             node.set_variable(name, &value);
@@ -101,13 +101,13 @@ impl SoftHsm {
         ]
     }
 
-    /// Has the tools that read an MSP folder use the token.
+    /// Configures an MSP folder so that the tools use the token.
     pub(crate) fn name_in(&self, msp: &Path, pin: &str) {
         let settings = format!("Library: {}\nLabel: {LABEL}\nPin: {pin}\n", self.library());
         fs::write(msp.join("pkcs11.yaml"), settings).unwrap();
     }
 
-    /// Takes the token away from programs that use it.
+    /// Makes the token unavailable to running processes.
     pub(crate) fn unplug(&self) {
         self.move_token("tokens", "away");
     }
@@ -122,7 +122,7 @@ impl SoftHsm {
         fs::rename(token, place).unwrap();
     }
 
-    /// What the proxy has noted of each call with this name.
+    /// Returns the value that the proxy recorded for each call with this name.
     pub(crate) fn calls(&self, name: &str) -> Vec<u64> {
         let text = fs::read_to_string(self.path("calls")).unwrap();
         let numbers = text.lines().filter_map(|line| line.strip_prefix(name));

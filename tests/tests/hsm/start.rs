@@ -1,4 +1,4 @@
-//! How a node finds its key, and what it says if it cannot.
+//! Key lookup at startup, and its error messages.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,7 +15,7 @@ use crate::softhsm::{LABEL, PIN, SoftHsm, ski};
 
 const SIGNED: &str = "General.BCCSP.PKCS11: token \"ForOrdain\" has signed in ";
 
-/// A node that is to use an empty token, with its MSP folder.
+/// Creates a node configured for an empty token, and returns it with its MSP folder.
 fn node() -> (SoftHsm, Network, PathBuf) {
     let hsm = SoftHsm::new();
     let mut network = Network::new(&NetworkSpec {
@@ -28,7 +28,7 @@ fn node() -> (SoftHsm, Network, PathBuf) {
     (hsm, network, msp)
 }
 
-/// The last line of a start that fails.
+/// Returns the last log line of a failed start.
 fn refusal(network: &mut Network) -> String {
     let status = network.node.start_in_vain(TIMEOUT);
     let log = network.node.stderr();
@@ -37,7 +37,7 @@ fn refusal(network: &mut Network) -> String {
     log.lines().last().unwrap().to_owned()
 }
 
-/// What `orderer config check` prints.
+/// Returns the output of `orderer config check`.
 fn check(hsm: &SoftHsm, network: &Network, variables: &[(&str, &str)]) -> String {
     let output = Command::new(binaries::orderer())
         .args(["config", "check"])
@@ -53,7 +53,7 @@ fn check(hsm: &SoftHsm, network: &Network, variables: &[(&str, &str)]) -> String
 }
 
 #[test]
-fn a_missing_library_ends_the_start_although_the_key_is_in_a_file() {
+fn missing_library_fails_startup_despite_key_file() {
     let (hsm, mut network, _) = node();
     let missing = hsm.path("missing.so");
     network
@@ -64,7 +64,7 @@ fn a_missing_library_ends_the_start_although_the_key_is_in_a_file() {
 }
 
 #[test]
-fn an_unknown_label_ends_the_start_with_the_labels_that_there_are() {
+fn unknown_label_fails_startup_and_lists_labels() {
     let (_hsm, mut network, _) = node();
     network
         .node
@@ -90,7 +90,7 @@ fn start_waits_for_an_unreachable_token() {
 }
 
 #[test]
-fn a_wrong_or_missing_pin_ends_the_start_and_is_not_printed() {
+fn bad_pin_fails_startup_and_is_not_printed() {
     let (hsm, mut network, msp) = node();
     hsm.take_key(&msp);
     network
@@ -103,7 +103,7 @@ fn a_wrong_or_missing_pin_ends_the_start_and_is_not_printed() {
 }
 
 #[test]
-fn a_key_that_is_not_in_the_token_ends_the_start_with_library_labels_and_id() {
+fn missing_key_error_names_library_label_and_id() {
     let (hsm, mut network, msp) = node();
     let said = refusal(&mut network);
     for expected in ["has no private key", hsm.library(), LABEL, &ski(&msp)] {
@@ -112,7 +112,7 @@ fn a_key_that_is_not_in_the_token_ends_the_start_with_library_labels_and_id() {
 }
 
 #[test]
-fn a_key_with_another_id_is_found_by_alt_id_or_key_ids() {
+fn key_is_found_by_alt_id_or_key_ids() {
     let (hsm, network, msp) = node();
     hsm.take_key_as(&msp, &hex::encode("node-1"), &["--no-public-key"]);
     assert_contains(&check(&hsm, &network, &[]), "has no private key");
@@ -136,7 +136,7 @@ fn key_id_is_accepted_in_hexadecimal() {
 }
 
 #[test]
-fn keys_that_share_an_id_are_told_apart() {
+fn keys_sharing_an_id_are_distinguished() {
     let ((hsm, network, msp), (_, _other_network, other_msp)) = (node(), node());
     for msp in [&msp, &other_msp] {
         hsm.take_key_as(msp, "01", &["--force"]);
@@ -156,7 +156,7 @@ fn label_of_two_tokens_is_reported_as_ambiguous() {
 }
 
 #[test]
-fn a_key_is_found_by_its_public_point_with_a_pin_from_a_file() {
+fn key_is_found_by_public_point_with_pin_file() {
     let (hsm, network, msp) = node();
     hsm.take_key_as(&msp, "0a0b", &[]);
     let file = hsm.path("pin");
@@ -169,7 +169,7 @@ fn a_key_is_found_by_its_public_point_with_a_pin_from_a_file() {
 }
 
 #[test]
-fn a_key_on_p384_signs_but_not_for_another_certificate() {
+fn p384_key_signs_only_for_its_certificate() {
     let (hsm, network, _) = node();
     let vector = Path::new(env!("CARGO_MANIFEST_DIR")).join("vectors/ecdsa/crypto/extra/p384");
     let msp = hsm.path("msp");

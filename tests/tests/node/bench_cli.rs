@@ -1,4 +1,4 @@
-//! `ordain bench` and `ordain channel` as a shell sees them, over a real node with two channels.
+//! `ordain bench` and `ordain channel` as processes, against a real node with two channels.
 
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
@@ -11,13 +11,13 @@ use tokio::runtime::Runtime;
 
 const SECOND: &str = "second";
 
-/// How long a bench may take to get under way.
+/// Timeout for a benchmark to start producing blocks.
 const STEP_TIME_MAX: Duration = Duration::from_mins(1);
 
-/// How many blocks of load show that a bench is under way.
+/// Number of blocks that shows that a benchmark is running.
 const BLOCKS_MIN: u64 = 3;
 
-/// A running node with two channels, and the connection file to it.
+/// A running node with two channels, and its connection file.
 struct Setting {
     network: Network,
     runtime: Runtime,
@@ -54,7 +54,7 @@ impl Setting {
         self.ordain(arguments).output().expect("ordain runs")
     }
 
-    /// Starts a bench of both channels that would take minutes, and waits until blocks of it are there.
+    /// Starts a benchmark of both channels that would run for minutes, and waits for its first blocks.
     fn start_long_bench(&self) -> Child {
         let both = format!("{} --channel {SECOND}", self.network.channel());
         let arguments = format!("bench --json -n 50000 --rate 200 --patience 2s --channel {both}");
@@ -68,7 +68,7 @@ impl Setting {
                 }
             };
             let waited = tokio::time::timeout(STEP_TIME_MAX, under_way).await;
-            waited.expect("a bench gets under way");
+            waited.expect("the benchmark should start");
         });
         bench
     }
@@ -83,7 +83,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Exactly one line, and JSON.
+/// Parses the output, which must be exactly one line of JSON.
 fn json(output: &Output) -> Value {
     let stdout = text(&output.stdout);
     assert_eq!(stdout.lines().count(), 1, "{stdout}{}", text(&output.stderr));
@@ -91,7 +91,7 @@ fn json(output: &Output) -> Value {
 }
 
 #[test]
-fn a_load_on_two_channels_comes_back_once_and_is_read_again() {
+fn two_channel_load_is_delivered_once_and_reread() {
     let setting = Setting::new();
     let both = format!(
         "--json --channel {} --channel {SECOND}",
@@ -132,7 +132,7 @@ fn a_load_on_two_channels_comes_back_once_and_is_read_again() {
 }
 
 #[test]
-fn a_stream_for_each_envelope_is_measured_with_the_nodes_processor_time() {
+fn stream_per_envelope_bench_reports_node_cpu_time() {
     let setting = Setting::new();
     let node = setting.network.node.id();
     let output = setting.run(&format!(
@@ -163,7 +163,7 @@ fn a_stream_for_each_envelope_is_measured_with_the_nodes_processor_time() {
 }
 
 #[test]
-fn a_channel_that_the_node_does_not_have_is_exit_code_1_before_anything_is_signed() {
+fn unknown_channel_exits_with_1_before_signing() {
     let setting = Setting::new();
     let output = setting.run("bench --channel third");
     let errors = text(&output.stderr);
@@ -173,7 +173,7 @@ fn a_channel_that_the_node_does_not_have_is_exit_code_1_before_anything_is_signe
 }
 
 #[test]
-fn ctrl_c_ends_a_load_with_a_report_of_what_was_done() {
+fn ctrl_c_stops_bench_with_partial_report() {
     let setting = Setting::new();
     let bench = setting.start_long_bench();
     let id = i32::try_from(bench.id()).ok().and_then(Pid::from_raw);
@@ -193,7 +193,7 @@ fn ctrl_c_ends_a_load_with_a_report_of_what_was_done() {
 }
 
 #[test]
-fn a_node_that_dies_under_a_bench_is_exit_code_1_with_the_reason() {
+fn node_crash_during_bench_exits_with_1_and_reason() {
     let mut setting = Setting::new();
     let bench = setting.start_long_bench();
     setting.network.node.kill();

@@ -1,4 +1,4 @@
-//! BFT channels as operators and their scripts see them: REST, readiness, and the process log.
+//! Operator-visible behaviour of BFT channels: REST, readiness and the process log.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ async fn info(cluster: &Cluster, node: usize) -> ChannelInfo {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_is_active_at_once_ready_with_a_quorum_and_a_follower_once_removed() {
+async fn member_status_tracks_join_quorum_and_removal() {
     let mut cluster = Cluster::new(&ClusterSpec::bft(4));
     cluster.launch(&[1]);
     cluster.join(&[1]).await;
@@ -53,11 +53,11 @@ async fn a_member_is_active_at_once_ready_with_a_quorum_and_a_follower_once_remo
     assert!(refused.contains("he is a follower"), "{refused}");
 }
 
-/// Loggers, functions and the last field are as scripts search them.
+/// Logger names, function names and the last field must match the patterns that scripts search for.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_of_a_member_has_the_lines_that_scripts_search_for() {
+async fn member_log_has_the_lines_that_scripts_expect() {
     let mut spec = ClusterSpec::bft(4);
-    // The lines are those of view 0, which must last until all have joined and the first block is there.
+    // The lines refer to view 0, which must last until all members have joined and the first block is written.
     spec.leader_silence = Duration::from_secs(5);
     let logging = "info:orderer.consensus.smartbft=debug:grpc=debug".to_owned();
     spec.variables = vec![("FABRIC_LOGGING_SPEC".to_owned(), logging)];

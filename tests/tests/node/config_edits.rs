@@ -1,6 +1,7 @@
-//! The edits of `ordain config` on the channels of the vectors, as a node would judge the updates that they lead to.
+//! Applies the edits of `ordain config` to the channels of the vectors, and validates the resulting updates as a node
+//! would.
 //!
-//! An update passes what every node checks, and then the raft consenter's own validator.
+//! Each update goes through the common checks and then through the Raft consenter's validator.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -27,7 +28,7 @@ use protos::wire::common::{Block, Config};
 const KEY_FOLDERS: [&str; 2] = ["ecdsa", "ed25519"];
 const CHANNEL: &str = "raft-three";
 
-/// The vectors of one kind of key.
+/// The vectors for one key type.
 struct Vectors(PathBuf);
 
 impl Vectors {
@@ -52,7 +53,7 @@ impl Vectors {
         SigningIdentity::new("OrdererMSP", &read("cert.pem"), &read("key.pem")).expect("an identity")
     }
 
-    /// What nodes say to the change, all of whose consenters are alive.
+    /// Validates the change as nodes would with all consenters alive.
     fn judge(&self, edited: &Config) -> Result<(), String> {
         let current = self.current();
         let update = compute_update(CHANNEL, current.config(), edited).expect("an update");
@@ -88,7 +89,7 @@ fn address(text: &str) -> Address {
 }
 
 #[test]
-fn every_step_of_membership_is_one_that_the_raft_validator_takes() {
+fn raft_validator_accepts_every_membership_edit() {
     for keys in KEY_FOLDERS {
         let vectors = Vectors::of(keys);
         let config = || vectors.current().config().clone();
@@ -123,7 +124,7 @@ fn every_step_of_membership_is_one_that_the_raft_validator_takes() {
 }
 
 #[test]
-fn two_steps_at_once_are_one_too_many() {
+fn two_membership_changes_in_one_update_are_rejected() {
     for keys in KEY_FOLDERS {
         let vectors = Vectors::of(keys);
         let current = vectors.current();
@@ -136,7 +137,7 @@ fn two_steps_at_once_are_one_too_many() {
 }
 
 #[test]
-fn what_is_no_matter_of_consensus_passes_as_well() {
+fn edits_unrelated_to_consensus_are_accepted() {
     for keys in KEY_FOLDERS {
         let vectors = Vectors::of(keys);
         let change = BatchChange {

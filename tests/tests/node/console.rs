@@ -1,5 +1,5 @@
-//! `ordain console` and `ordain find` over three real nodes, one of which is killed. With `ORDAIN_OTHER`, also over that program:
-//! the orderer of Hyperledger Fabric, v2.5 or v3.
+//! `ordain console` and `ordain find` against three real nodes, one of which is killed. If `ORDAIN_OTHER` is set, the
+//! test also covers Hyperledger Fabric's orderer (v2.5 or v3).
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -48,7 +48,7 @@ impl Page {
         }
     }
 
-    /// None for errors, which are there while nodes are down.
+    /// Returns `None` for error responses, which occur while nodes are down.
     async fn get(&self, path: &str) -> Option<Value> {
         let (status, body) = self.browser.get(path).await.expect("the console answers");
         (status == 200).then(|| serde_json::from_str(&body).expect("JSON"))
@@ -75,7 +75,7 @@ async fn start(program: &Program) -> Cluster {
     cluster
 }
 
-/// Has a transaction ordered, waits until the page finds it, and returns its id.
+/// Orders a transaction, waits until the console finds it, and returns its ID.
 async fn order_and_find(cluster: &Cluster, node: usize, page: &Page) -> String {
     let envelope = cluster.signer().transaction(Bytes::from_static(b"{\"car\":7}"));
     cluster.submit(node, envelope.bytes).await.expect("it is ordered");
@@ -91,10 +91,10 @@ async fn order_and_find(cluster: &Cluster, node: usize, page: &Page) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_console_shows_a_cluster_and_its_blocks_while_the_leader_is_killed() {
+async fn console_shows_cluster_and_blocks_despite_leader_kill() {
     let other = Program::other();
     if other.is_none() {
-        println!("without Fabric's orderer, since ORDAIN_OTHER names none");
+        println!("skipping Fabric's orderer: ORDAIN_OTHER is not set");
     }
     for program in [Program::ours()].into_iter().chain(other) {
         let mut cluster = start(&program).await;

@@ -1,9 +1,9 @@
-//! Deployment folders of Fabric's tools, as they lie in the vectors, on this node: started with nothing but environment
-//! variables over the shipped `orderer.yaml`, or over one in the shape of Fabric's sample. Each is walked through: join,
-//! order, read, update, restart, remove, join again.
+//! Runs a node on the deployment folders in the vectors, which Fabric's tools generated. The node is configured only by
+//! environment variables, on top of the shipped `orderer.yaml` or a file like Fabric's sample. Each case joins, orders,
+//! reads, updates, restarts, removes and rejoins.
 //!
-//! Here one node orders alone and is dialled as `localhost`. Three that know each other by the names of the folder are in
-//! the suite `deployment_netns`.
+//! These cases use a single node, dialled as `localhost`. The `deployment` module of the `root` suite tests three nodes
+//! that use the folder's host names.
 
 use tests::fixture::cluster::Cluster;
 use tests::fixture::cluster::deployment::{DeploymentSpec, KeySet, SettingsFile, local_addresses};
@@ -21,21 +21,21 @@ async fn one_node(keys: KeySet, file: SettingsFile) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_ecdsa_folder_runs_with_the_shipped_sample_and_variables_alone() {
+async fn ecdsa_deployment_runs_with_shipped_sample() {
     one_node(KeySet::Ecdsa, SettingsFile::Shipped).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_ecdsa_folder_runs_over_a_file_in_the_shape_of_fabrics_sample() {
+async fn ecdsa_deployment_runs_with_fabric_style_sample() {
     one_node(KeySet::Ecdsa, SettingsFile::SampleLike).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_ed25519_folder_runs_with_the_shipped_sample_and_variables_alone() {
+async fn ed25519_deployment_runs_with_shipped_sample() {
     one_node(KeySet::Ed25519, SettingsFile::Shipped).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_ed25519_folder_runs_over_a_file_in_the_shape_of_fabrics_sample() {
+async fn ed25519_deployment_runs_with_fabric_style_sample() {
     one_node(KeySet::Ed25519, SettingsFile::SampleLike).await;
 }

@@ -1,4 +1,4 @@
-//! `ordain doctor` and `orderer doctor` over real nodes: what they find where something is wrong, and what they say to do.
+//! The findings and advice of `ordain doctor` and `orderer doctor`, against real nodes.
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -10,7 +10,7 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 use super::operations::status_until;
 
-/// How long anything may take on a busy machine.
+/// Timeout for any step, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -27,7 +27,7 @@ fn ordain_doctor(cluster: &Cluster) -> Output {
         .expect("ordain runs")
 }
 
-/// Runs it until it ends with `code`, as nodes need a moment to find each other.
+/// Repeats a command until it exits with `code`, because nodes need time to connect to each other.
 fn until(code: i32, run: impl Fn() -> Output) -> String {
     let began = Instant::now();
     loop {
@@ -50,7 +50,7 @@ fn address(cluster: &Cluster, node: usize) -> String {
     cluster.members[node].addresses().cluster.to_string()
 }
 
-/// The text of the finding at `place`, with what to do.
+/// Returns the text and advice of the finding for `place`.
 fn finding(shown: &str, place: &str) -> String {
     let from = shown
         .find(place)
@@ -64,7 +64,7 @@ fn finding(shown: &str, place: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_is_well_is_told_to_be_and_its_consenters_were_dialled() {
+async fn healthy_cluster_passes_and_consenters_are_dialled() {
     let cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let shown = until(0, || ordain_doctor(&cluster));
     assert!(
@@ -77,7 +77,7 @@ async fn a_cluster_that_is_well_is_told_to_be_and_its_consenters_were_dialled() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_node_is_found_with_what_that_means_for_the_quorum() {
+async fn stopped_node_is_reported_with_quorum_impact() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     cluster.members[1].node.kill();
     let shown = until(3, || ordain_doctor(&cluster));
@@ -99,7 +99,7 @@ async fn a_stopped_node_is_found_with_what_that_means_for_the_quorum() {
     );
 }
 
-/// A cluster of three whose last node runs with a TLS pair that no config knows.
+/// Starts a cluster of three whose last node uses a TLS key pair that is not in the config.
 async fn with_another_pair() -> Cluster {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let node = &mut cluster.members[2].node;
@@ -112,7 +112,7 @@ async fn with_another_pair() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_another_tls_pair_than_the_config_has_is_found_with_both_certificates() {
+async fn tls_mismatch_is_reported_with_both_certificates() {
     let cluster = with_another_pair().await;
     let shown = until(3, || ordain_doctor(&cluster));
     let place = format!(
@@ -132,7 +132,7 @@ async fn a_node_with_another_tls_pair_than_the_config_has_is_found_with_both_cer
 }
 
 #[tokio::test]
-async fn a_channel_in_quarantine_is_found_with_its_reason_and_the_way_back() {
+async fn quarantined_channel_is_reported_with_reason_and_remedy() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let node = &mut cluster.members[0].node;
     node.terminate();
@@ -164,7 +164,7 @@ async fn a_channel_in_quarantine_is_found_with_its_reason_and_the_way_back() {
     );
 }
 
-/// `orderer doctor` as a node's user runs it.
+/// Runs `orderer doctor` as the node's user would.
 fn orderer_doctor(cluster: &Cluster, node: usize, more: &[&str]) -> Output {
     Command::new(binaries::orderer())
         .arg("doctor")
@@ -175,7 +175,7 @@ fn orderer_doctor(cluster: &Cluster, node: usize, more: &[&str]) -> Output {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn beside_a_running_node_the_doctor_finds_its_place_and_its_fellows() {
+async fn local_doctor_reports_membership_and_peers() {
     let cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let shown = until(0, || orderer_doctor(&cluster, 0, &[]));
     for part in [
@@ -196,7 +196,7 @@ async fn beside_a_running_node_the_doctor_finds_its_place_and_its_fellows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bft_member_is_recognised_by_its_enrolment_key() {
+async fn bft_member_is_recognised_by_enrolment_key() {
     let cluster = Cluster::start(&ClusterSpec::bft(4)).await;
     let shown = until(0, || orderer_doctor(&cluster, 0, &[]));
     let own = address(&cluster, 0);
@@ -217,9 +217,9 @@ async fn a_bft_member_is_recognised_by_its_enrolment_key() {
     );
 }
 
-/// As with the MSP id of another organisation in `orderer.yaml`: the node would run, and its blocks be refused.
+/// Simulates another organisation's MSP ID in `orderer.yaml`: the node would run, but its blocks would be rejected.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_blocks_nobody_would_take_is_told_so() {
+async fn unacceptable_block_signer_is_reported() {
     let cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let doctor = || {
         let mut command = Command::new(binaries::orderer());
@@ -253,7 +253,7 @@ fn bft_cluster() -> (Cluster, String) {
 }
 
 #[test]
-fn a_stopped_bft_member_is_told_of_a_wrong_msp_id_and_of_a_wrong_enrolment_key() {
+fn stopped_bft_member_reports_wrong_msp_id_and_key() {
     let (cluster, block) = bft_cluster();
     let own_place = |name: &str, value: &str| {
         let mut doctor = Command::new(binaries::orderer());
@@ -292,7 +292,7 @@ fn a_stopped_bft_member_is_told_of_a_wrong_msp_id_and_of_a_wrong_enrolment_key()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_bft_member_with_a_wrong_msp_id_is_not_ready_until_it_is_corrected() {
+async fn bft_member_with_wrong_msp_id_is_not_ready() {
     let (mut cluster, _) = bft_cluster();
     let (all, variable) = (cluster.all(), "ORDERER_GENERAL_LOCALMSPID");
     cluster.members[3].node.set_variable(variable, "OtherMSP");
@@ -309,7 +309,7 @@ async fn a_running_bft_member_with_a_wrong_msp_id_is_not_ready_until_it_is_corre
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn beside_a_node_with_another_tls_pair_the_doctor_shows_both_certificates() {
+async fn local_doctor_shows_both_certificates_on_tls_mismatch() {
     let cluster = with_another_pair().await;
     let file = cluster.folder().join("config.block");
     let block = cluster
@@ -332,9 +332,9 @@ async fn beside_a_node_with_another_tls_pair_the_doctor_shows_both_certificates(
     }
 }
 
-/// Nobody else could order a config update then, so it has to be told before the files are exchanged.
+/// No other node could order a config update, so the config must be updated before the files are replaced.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_only_orderer_with_another_tls_pair_says_so_wherever_it_is_asked() {
+async fn sole_orderer_reports_tls_mismatch_on_every_interface() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let node = &mut cluster.members[0].node;
     node.terminate();
@@ -364,7 +364,7 @@ async fn the_only_orderer_with_another_tls_pair_says_so_wherever_it_is_asked() {
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_start_is_told_why_and_what_to_do() {
+async fn startup_failure_is_reported_with_cause_and_advice() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let node = &mut cluster.members[0].node;
     node.terminate();
@@ -402,9 +402,9 @@ async fn a_node_that_cannot_start_is_told_why_and_what_to_do() {
     );
 }
 
-/// Members of BFT know each other by their enrolment keys, and need more than a majority.
+/// BFT members identify each other by their enrolment keys, and their quorum is larger than a majority.
 #[tokio::test(flavor = "multi_thread")]
-async fn on_a_bft_channel_the_doctor_looks_at_the_enrolment_key_and_the_quorum() {
+async fn doctor_checks_bft_enrolment_key_and_quorum() {
     let mut cluster = Cluster::start(&ClusterSpec::bft(4)).await;
     let own = address(&cluster, 3);
     let shown = until(0, || orderer_doctor(&cluster, 3, &[]));

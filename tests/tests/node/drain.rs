@@ -1,7 +1,7 @@
-//! A node that is told to end (SIGTERM) under load first orders what it has accepted.
+//! A node that receives SIGTERM under load orders all accepted envelopes before it exits.
 //!
-//! Clients send at level `accepted`, where SUCCESS comes before the envelope is on disk. Such an acknowledgement may be
-//! lost when the process is killed, but not when it ends in order.
+//! Clients submit at level `accepted`, where SUCCESS is returned before the envelope is on disk. Such an envelope may
+//! be lost if the process is killed, but not in a graceful shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tests::fixture::clients::{Load, LoadSpec, read_chain, until};
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::oracle::Oracle;
 
-/// How often the node is ended.
+/// Number of shutdowns.
 const ENDS: usize = 3;
 
 const LOAD: LoadSpec = LoadSpec {
@@ -24,7 +24,7 @@ const LOAD: LoadSpec = LoadSpec {
     acknowledge: Acknowledge::Accepted,
 };
 
-/// Connections with a stream for each envelope, and how many at a time on each.
+/// Number of connections that open a stream per envelope, and the number of concurrent streams on each.
 const CONNECTIONS: usize = 4;
 const AT_ONCE: usize = 16;
 
@@ -32,7 +32,7 @@ const ACKNOWLEDGED_MIN: usize = 1_000;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
-fn what_was_accepted_is_ordered_before_a_node_ends() {
+fn accepted_envelopes_are_ordered_before_shutdown() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let mut network = Network::new(&NetworkSpec::default());
     let oracle = Arc::new(Oracle::default());
@@ -52,7 +52,7 @@ fn what_was_accepted_is_ordered_before_a_node_ends() {
 }
 
 #[test]
-fn what_was_accepted_on_a_stream_of_its_own_is_ordered_before_a_node_ends() {
+fn single_envelope_streams_are_ordered_before_shutdown() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let mut network = Network::new(&NetworkSpec::default());
     let oracle = Arc::new(Oracle::default());
@@ -88,7 +88,7 @@ fn what_was_accepted_on_a_stream_of_its_own_is_ordered_before_a_node_ends() {
     );
 }
 
-/// Submits envelopes, each on a stream of its own, until one is not accepted.
+/// Submits envelopes, each on a new stream, until one is not accepted.
 async fn submit_singly(connection: Connection, signer: EnvelopeSigner, oracle: Arc<Oracle>) {
     let options = BroadcastOptions {
         acknowledge: Some(Acknowledge::Accepted),
@@ -107,7 +107,7 @@ async fn submit_singly(connection: Connection, signer: EnvelopeSigner, oracle: A
     }
 }
 
-/// Loads the running node and tells it to end; returns when every client has noticed.
+/// Sends SIGTERM to the node under load, and waits until every client has stopped.
 async fn end_under_load(network: &mut Network, oracle: &Arc<Oracle>) {
     let before = oracle.counts();
     let load = Load::start(network, oracle, LOAD).await;
@@ -126,8 +126,8 @@ async fn end_under_load(network: &mut Network, oracle: &Arc<Oracle>) {
     );
 }
 
-/// A client can tell that the node is going, and not that its envelope is at fault or the network broke: the answer to
-/// an envelope is "service unavailable", or the status of the stream says so.
+/// Whether the error identifies a shutdown, as opposed to an invalid envelope or a network failure. Either the response
+/// is "service unavailable" or the stream's status reports the shutdown.
 fn is_clear(end: &BroadcastError) -> bool {
     match end {
         BroadcastError::Refused { status, .. } => *status == Status::ServiceUnavailable as i32,

@@ -1,4 +1,4 @@
-//! What tools and scripts take for granted about one node (`docs/spec/dropin.md`) and no other suite shows.
+//! Single-node behaviour that tools and scripts rely on (`docs/spec/dropin.md`) and that no other suite covers.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,11 +16,11 @@ use protos::SealedBlock;
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::process::Node;
 
-/// How long anything may take on a busy machine.
+/// Timeout for any step, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// Certificates are made for ten years.
+/// Longer than the ten-year validity of certificates.
 const LONG_AGO: Duration = Duration::from_hours(11 * 365 * 24);
-/// How a socket that listens is marked in `/proc/net/tcp`.
+/// State of a listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
 const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
@@ -42,7 +42,7 @@ async fn chain(network: &Network, signer: EnvelopeSigner) -> Vec<SealedBlock> {
     blocks
 }
 
-/// Addresses that a process listens on, from what the kernel says of its sockets.
+/// Returns the addresses that a process listens on, according to the kernel.
 fn listeners(node: &Node) -> BTreeSet<String> {
     let process = Path::new("/proc").join(node.id().to_string());
     let links = fs::read_dir(process.join("fd")).expect("its open files");
@@ -62,14 +62,14 @@ fn listeners(node: &Node) -> BTreeSet<String> {
     found
 }
 
-/// As `/proc/net/tcp` writes an address.
+/// Formats an address as in `/proc/net/tcp`.
 fn as_the_kernel_writes(address: SocketAddrV4) -> String {
     let ip = u32::from_ne_bytes(address.ip().octets());
     format!("{ip:08X}:{:04X}", address.port())
 }
 
 #[test]
-fn a_node_listens_where_it_was_told_and_nowhere_else() {
+fn node_listens_only_on_configured_addresses() {
     let mut network = Network::new(&NetworkSpec::default());
     network.node.start();
     let addresses = [
@@ -82,7 +82,7 @@ fn a_node_listens_where_it_was_told_and_nowhere_else() {
     assert_eq!(listeners(&network.node), BTreeSet::from(told));
 }
 
-/// The orderers' organisation once more, with the same names, made so long ago that everything has expired.
+/// Generates a copy of the orderer organisation with the same names and expired certificates.
 fn expired_twin(network: &Network) -> OrgPaths {
     let org = OrgSpec::new(OrgKind::Orderer, "orderers.example", KeyType::Ed25519);
     let org = org.with_node("o1", &["localhost", "127.0.0.1"]);
@@ -92,7 +92,7 @@ fn expired_twin(network: &Network) -> OrgPaths {
 }
 
 #[test]
-fn a_node_whose_tls_certificate_has_expired_starts() {
+fn node_starts_with_expired_tls_certificate() {
     let mut network = Network::new(&NetworkSpec::default());
     let [msp, tls] = network.node_folders();
     let twin = expired_twin(&network);
@@ -105,7 +105,7 @@ fn a_node_whose_tls_certificate_has_expired_starts() {
     assert_warned(&network.node, "server.crt");
 }
 
-/// A line of level WARN has `text`.
+/// Asserts that a WARN line contains `text`.
 fn assert_warned(node: &Node, text: &str) {
     let log = node.log();
     let mut warnings = log.lines().filter(|line| line.contains(" WARN "));
@@ -116,7 +116,7 @@ fn assert_warned(node: &Node, text: &str) {
 }
 
 #[test]
-fn a_node_whose_own_certificate_has_expired_starts() {
+fn node_starts_with_expired_signing_certificate() {
     let mut network = Network::new(&NetworkSpec::default());
     let [msp, _] = network.node_folders();
     let twin = expired_twin(&network).node_msp("o1.orderers.example");
@@ -127,7 +127,7 @@ fn a_node_whose_own_certificate_has_expired_starts() {
     network.node.start();
 }
 
-/// Copies the files of a folder into another one, which is made.
+/// Copies the files of a folder into a new folder.
 fn copy_files(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a folder");
     for entry in fs::read_dir(from).expect("files") {
@@ -137,7 +137,7 @@ fn copy_files(from: &Path, to: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_checks_of_expiry_an_expired_signer_is_let_in() {
+async fn expired_signer_is_accepted_without_expiry_checks() {
     let spec = NetworkSpec {
         has_expired_org: true,
         ..NetworkSpec::default()
@@ -155,7 +155,7 @@ async fn without_checks_of_expiry_an_expired_signer_is_let_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_envelope_that_is_sent_again_is_ordered_again() {
+async fn resent_envelope_is_ordered_again() {
     let mut network = Network::new(&NetworkSpec::default());
     network.node.start();
     network.join().await;
@@ -177,7 +177,7 @@ async fn an_envelope_that_is_sent_again_is_ordered_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_join_is_told_in_the_log() {
+async fn join_is_logged() {
     let mut network = Network::new(&NetworkSpec::default());
     network.node.start();
     network.join().await;
@@ -188,13 +188,13 @@ async fn a_join_is_told_in_the_log() {
     assert!(place("Joining channel fixture") < place(told), "{log}");
 }
 
-/// Connections, and what each sends, one envelope after the other.
+/// Number of connections, and of envelopes that each sends sequentially.
 const CONNECTIONS: usize = 50;
 const ENVELOPES_EACH: usize = 100;
 
-/// `docs/spec/dropin.md` §7: each envelope is a block of its own.
+/// `docs/spec/dropin.md` §7: each envelope gets its own block.
 #[tokio::test(flavor = "multi_thread")]
-async fn fifty_connections_with_one_envelope_on_the_way_each_get_more_than_500_a_second() {
+async fn fifty_sequential_clients_exceed_500_envelopes_per_second() {
     let mut spec = NetworkSpec::default();
     spec.batch.max_message_count = 1;
     let mut network = Network::new(&spec);

@@ -21,7 +21,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::raw::{RawConnection, Rpc, framed};
 use tests::fixture::{binaries, memory};
 
-/// Runs a command with at most 1 GiB of writable memory, half of what the Helm chart allows.
+/// Runs a command with at most 1 GiB of writable memory, half of the Helm chart's limit.
 const MEMORY_CAP: [&str; 4] = ["sh", "-c", "ulimit -d 1048576 && exec \"$@\"", "sh"];
 
 fn element(number: u32, content: &[u8]) -> Vec<u8> {

@@ -1,9 +1,8 @@
-//! A node that is killed in the middle of load, again and again, keeps every promise it made.
+//! A node that is repeatedly killed under load loses nothing that it has acknowledged.
 //!
-//! Clients send at level `committed` and one follows the blocks. At some point after acknowledgements have come,
-//! and while at least a block's worth of envelopes is sent and not answered, the process gets SIGKILL. It is started again on the
-//! same folder with nothing done to it. At the end the whole chain is read, verified, and held against all that
-//! clients were told.
+//! Clients submit at level `committed`, and one client follows the blocks. The process gets SIGKILL after some
+//! acknowledgements, while at least a block's worth of envelopes is in flight. It is then restarted on the unmodified
+//! folder. Finally, the whole chain is read, verified and compared with all responses that the clients received.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +12,11 @@ use tests::fixture::clients::{Load, LoadSpec, read_chain, until};
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::oracle::Oracle;
 
-/// How many kills have to fall while a block's worth of envelopes is in flight.
+/// Required number of kills with a block's worth of envelopes in flight.
 const KILLS: u64 = 24;
 
-/// How often the node is killed at most. On a busy machine the process may get to answer all it was sent between
-/// the count and the signal; such a kill tests less and is not counted.
+/// Maximum number of kills. On a busy machine, the process may respond to all envelopes between the count and the
+/// signal. Such a kill tests less and is not counted.
 const KILLS_MAX: u64 = 4 * KILLS;
 
 /// Several streams, so that a block holds envelopes of more than one.
@@ -27,14 +26,14 @@ const LOAD: LoadSpec = LoadSpec {
     acknowledge: Acknowledge::Committed,
 };
 
-/// What must have come between a start and the kill after it.
+/// Minimum progress between a start and the next kill.
 const ACKNOWLEDGED_MIN: usize = 200;
 const DELIVERED_MIN: usize = 3;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
-fn a_node_killed_in_the_middle_of_load_loses_nothing_that_clients_were_told() {
+fn killed_node_loses_nothing_acknowledged_or_delivered() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let spec = NetworkSpec::default();
     let block_size = usize::try_from(spec.batch.max_message_count).expect("a small number");
@@ -69,8 +68,8 @@ fn a_node_killed_in_the_middle_of_load_loses_nothing_that_clients_were_told() {
     );
 }
 
-/// Loads the running node and kills it; returns when every client has noticed, with how many envelopes the node
-/// had been sent and never answered.
+/// Kills the node under load and waits until every client has stopped. Returns the number of envelopes that were sent
+/// but got no response.
 async fn kill_under_load(network: &mut Network, oracle: &Arc<Oracle>, kill: u64) -> usize {
     let before = oracle.counts();
     let load = Load::start(network, oracle, LOAD).await;
@@ -88,11 +87,11 @@ async fn kill_under_load(network: &mut Network, oracle: &Arc<Oracle>, kill: u64)
         .iter()
         .find(|end| matches!(end, BroadcastError::Refused { .. }));
     assert!(refused.is_none(), "the node refused a good envelope: {refused:?}");
-    // Each stream may hold one envelope that waited for its turn and was not sent.
+    // Each stream may hold one queued envelope that was never sent.
     oracle.unanswered(before.sent..sent).saturating_sub(LOAD.streams)
 }
 
-/// Kills fall at different places between two blocks: 0 to 10 ms later, in steps that do not repeat soon.
+/// Varies the kill time between two blocks: a delay of 0 to 10 ms, in a sequence with a long period.
 fn pause_before(kill: u64) -> Duration {
     Duration::from_micros(kill * 1_730 % 10_000)
 }

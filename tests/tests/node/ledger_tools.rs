@@ -1,7 +1,7 @@
-//! `orderer ledger` and `ordain backup` as processes, beside nodes that run, are killed, and move.
+//! `orderer ledger` and `ordain backup` as processes, with running, killed and relocated nodes.
 //!
-//! What they find in damaged folders is tested in `orderer/src/tools/ledger/tests`; the pages `docs/operating/backup.md`
-//! and `recover.md` are run by the test `ledger_pages`.
+//! Their findings for corrupt folders are tested in `orderer/src/tools/ledger/tests`. The `pages` suite runs
+//! `docs/operating/backup.md` and `recover.md`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use tests::fixture::process::Node;
 
 const CHANNEL: &str = "fixture";
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// Kills of an import, spread over the time that one takes.
+/// Number of times an import is killed, spread over its duration.
 const KILLS: u32 = 12;
 
 fn runtime() -> tokio::runtime::Runtime {
@@ -48,7 +48,7 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&both).into_owned()
 }
 
-/// What a command printed that ended with this code.
+/// Asserts the exit code of a command and returns its output.
 fn ended(output: &Output, code: i32) -> String {
     assert_eq!(output.status.code(), Some(code), "{}", text(output));
     text(output)
@@ -59,7 +59,7 @@ fn report(output: &Output, code: i32) -> Value {
     serde_json::from_slice(&output.stdout).expect("one JSON object")
 }
 
-/// Has envelopes of these sizes ordered, each acknowledged as committed.
+/// Orders envelopes of these sizes at level `committed`.
 async fn order(network: &Network, sizes: &[usize]) {
     let options = BroadcastOptions {
         acknowledge: Some(Acknowledge::Committed),
@@ -107,7 +107,7 @@ fn path(path: &Path) -> &str {
     path.to_str().expect("a path of UTF-8")
 }
 
-/// Everything in a folder: paths and contents.
+/// Returns the paths and contents of all files in a folder.
 fn picture(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
     while let Some(folder) = folders.pop() {
@@ -126,7 +126,7 @@ fn picture(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[test]
-fn a_running_nodes_folder_is_checked_and_copied_beside_it() {
+fn running_nodes_folder_can_be_verified_and_copied() {
     let mut network = started(&NetworkSpec::default(), &[1000; 25]);
     let folder = network.node.folder().to_owned();
     let checked = report(&ledger(&folder, &["verify", "--json"]), 0);
@@ -157,7 +157,7 @@ fn a_running_nodes_folder_is_checked_and_copied_beside_it() {
 }
 
 #[test]
-fn a_node_does_not_start_while_its_folder_is_checked_and_a_lock_is_told() {
+fn lock_held_by_verification_blocks_startup_and_is_reported() {
     let mut network = started(&NetworkSpec::default(), &[10]);
     stop(&mut network);
     let lock = fs::File::open(network.data_folder().join("ordain.lock")).expect("the lock");
@@ -168,7 +168,7 @@ fn a_node_does_not_start_while_its_folder_is_checked_and_a_lock_is_told() {
 }
 
 #[test]
-fn a_channel_goes_to_another_folder_by_export_and_import_and_its_node_goes_on() {
+fn channel_resumes_after_export_and_import() {
     let mut network = started(&NetworkSpec::default(), &[1000; 25]);
     let folder = network.node.folder().to_owned();
     stop(&mut network);
@@ -213,14 +213,14 @@ fn a_channel_goes_to_another_folder_by_export_and_import_and_its_node_goes_on() 
     });
 }
 
-/// The genesis block as a file.
+/// Returns the serialized genesis block.
 fn protos_bytes(network: &Network) -> Vec<u8> {
     use prost::Message as _;
     network.genesis().encode_to_vec()
 }
 
 #[test]
-fn a_copy_of_another_network_is_refused_by_the_genesis_block() {
+fn copy_of_another_network_fails_genesis_check() {
     let mut network = started(&NetworkSpec::default(), &[10]);
     let folder = network.node.folder().to_owned();
     let copy = folder.join("copy");
@@ -244,7 +244,7 @@ fn a_copy_of_another_network_is_refused_by_the_genesis_block() {
 }
 
 #[test]
-fn large_blocks_are_copied_and_an_import_killed_at_any_moment_leaves_all_or_nothing() {
+fn killed_import_of_large_blocks_is_atomic() {
     let spec = NetworkSpec {
         batch: BatchSpec {
             absolute_max_bytes: 40 << 20,
@@ -273,7 +273,7 @@ fn large_blocks_are_copied_and_an_import_killed_at_any_moment_leaves_all_or_noth
         let target = folder.join(format!("target-{kill}"));
         let mut child = import(&target).spawn().expect("orderer runs");
         std::thread::sleep(took * kill / (KILLS - 2));
-        let _ = child.kill(); // it may have ended
+        let _ = child.kill(); // the process may have exited already
         child.wait().expect("it ends");
         if target.join("chains").join(CHANNEL).exists() {
             whole += 1;
@@ -292,12 +292,12 @@ fn large_blocks_are_copied_and_an_import_killed_at_any_moment_leaves_all_or_noth
         );
         fs::remove_dir_all(target).expect("removed");
     }
-    println!("{whole} imports were whole, of {nothing} nothing was there");
+    println!("{whole} imports completed, {nothing} left nothing behind");
     assert!(nothing > 0);
 }
 
 #[test]
-fn a_backup_of_a_running_node_is_verified_goes_on_where_it_ended_and_can_be_imported() {
+fn online_backup_is_verified_resumable_and_importable() {
     let network = started(&NetworkSpec::default(), &[1000; 25]);
     let folder = network.node.folder().to_owned();
     let connection = network.connection_file();
@@ -316,7 +316,7 @@ fn a_backup_of_a_running_node_is_verified_goes_on_where_it_ended_and_can_be_impo
     assert_eq!(second["height"].as_u64(), Some(height));
     assert!(second["added"].as_u64() < second["height"].as_u64() && second["added"].as_u64() > Some(0));
     assert_eq!(report(&backup(), 0)["added"], 0);
-    // As an interrupted run leaves it.
+    // Simulate an interrupted run.
     let whole = fs::read(&copy).expect("the copy");
     fs::write(&copy, &whole[..whole.len() - 100]).expect("cut");
     let again = backup();
@@ -333,7 +333,7 @@ fn a_backup_of_a_running_node_is_verified_goes_on_where_it_ended_and_can_be_impo
         0,
     );
     assert_eq!(checked["channels"][0]["height"].as_u64(), Some(height));
-    // Another channel's copy is never gone on with.
+    // A backup of another channel is never extended.
     let other = started(&NetworkSpec::default(), &[10; 25]);
     let refused = Command::new(binaries::ordain())
         .args(["backup", "-c", path(&other.connection_file()), "-o", path(&copy)])
@@ -344,7 +344,7 @@ fn a_backup_of_a_running_node_is_verified_goes_on_where_it_ended_and_can_be_impo
 }
 
 #[test]
-fn folders_of_a_reference_orderer_are_refused_by_name_and_nothing_in_them_changes() {
+fn fabric_data_folders_are_rejected_and_left_unchanged() {
     let mut network = Network::new(&NetworkSpec::default());
     let data = network.data_folder();
     let log = data.join("etcdraft/wal/ch1/0000000000000000-0000000000000000.wal");
@@ -377,7 +377,7 @@ fn folders_of_a_reference_orderer_are_refused_by_name_and_nothing_in_them_change
 }
 
 #[test]
-fn a_join_that_a_reference_orderer_had_noted_and_not_begun_is_named_to_be_joined_again() {
+fn pending_fabric_join_is_reported_for_rejoining() {
     let network = Network::new(&NetworkSpec::default());
     let folder = network.node.folder().to_owned();
     let reference = folder.join("reference");
@@ -391,7 +391,7 @@ fn a_join_that_a_reference_orderer_had_noted_and_not_begun_is_named_to_be_joined
         said.contains("is not the data folder of a Fabric orderer"),
         "{said}"
     );
-    // One of them has a block file, and no block in it yet.
+    // One of the channels has an empty block file.
     fs::create_dir(reference.join("chains/begun")).expect("made");
     fs::write(reference.join("chains/begun/blockfile_000000"), b"").expect("written");
     for name in ["noted", "begun"] {
@@ -411,7 +411,7 @@ fn a_join_that_a_reference_orderer_had_noted_and_not_begun_is_named_to_be_joined
 }
 
 #[test]
-fn what_cannot_be_done_is_refused_with_code_1() {
+fn invalid_operations_exit_with_code_1() {
     let folder = tempfile::tempdir().expect("a folder");
     let empty = folder.path().join("empty");
     fs::create_dir(&empty).expect("made");
@@ -465,7 +465,7 @@ fn what_cannot_be_done_is_refused_with_code_1() {
     }
 }
 
-/// A member's blocks as a data folder of a reference orderer; its own data and log go aside, as `before`.
+/// Writes a member's blocks as a Fabric data folder, and moves its own data and log to `before`.
 fn as_reference(cluster: &Cluster, node: usize) -> PathBuf {
     let member = &cluster.members[node];
     let reference = member.folder().join("reference");
@@ -488,7 +488,7 @@ fn as_reference(cluster: &Cluster, node: usize) -> PathBuf {
 }
 
 #[test]
-fn three_members_go_over_from_reference_folders_together_and_order() {
+fn three_members_migrate_together_from_fabric_folders() {
     let runtime = runtime();
     let oracle = oracle();
     let mut cluster = runtime.block_on(Cluster::start(&ClusterSpec::of(3)));
@@ -511,13 +511,15 @@ fn three_members_go_over_from_reference_folders_together_and_order() {
         let folder = cluster.members[node].folder().to_owned();
         let fabric = ["import", "--fabric", path(&reference)];
         let said = ended(&ledger(&folder, &[&fabric[..], &["--dry-run"]].concat()), 0);
-        let (_, token) = said.split_once("--all-stopped-at ").expect("what all must say");
+        let (_, token) = said
+            .split_once("--all-stopped-at ")
+            .expect("the output should contain the common stop token");
         let token = token.lines().next().expect("a line").trim().to_owned();
         assert!(
             said.contains(&format!("raft member {} of [1, 2, 3]", node + 1)),
             "{said}"
         );
-        // Without being told that all are stopped, or with another block, it is refused.
+        // The import is rejected without `--all-stopped-at`, or with a different block.
         let said = ended(&ledger(&folder, &fabric), 1);
         assert!(
             said.contains("--all-stopped-at") && said.contains("nothing of it was imported"),
@@ -537,7 +539,7 @@ fn three_members_go_over_from_reference_folders_together_and_order() {
         words.push(token);
     }
     assert_eq!(words[0], words[1], "the members say the same");
-    // The third one is started with its old log, by mistake: it must not do any harm, and takes part.
+    // The third member is mistakenly started with its old log. It must cause no harm and must vote.
     cluster.launch(&all);
     runtime.block_on(async {
         cluster.orders(&all, &oracle).await;
@@ -554,7 +556,7 @@ fn three_members_go_over_from_reference_folders_together_and_order() {
 }
 
 #[test]
-fn one_member_goes_over_while_the_others_run_and_takes_part_once_it_was_taken_off_the_list_and_put_back() {
+fn member_migrated_alone_votes_after_being_readded() {
     let runtime = runtime();
     let oracle = oracle();
     let mut cluster = runtime.block_on(Cluster::start(&ClusterSpec::of(3)));
@@ -572,7 +574,7 @@ fn one_member_goes_over_while_the_others_run_and_takes_part_once_it_was_taken_of
     runtime.block_on(async {
         cluster.orders(&[0, 1], &oracle).await;
         cluster.members[2].node.start();
-        // The leader remembers what this member has confirmed.
+        // The leader remembers the entries that this member has acknowledged.
         let height = cluster.equal_heights(&[0, 1], cluster.channel()).await;
         cluster.until_height(2, height).await;
         cluster.mend(0, 2);
@@ -584,7 +586,7 @@ fn one_member_goes_over_while_the_others_run_and_takes_part_once_it_was_taken_of
 }
 
 #[test]
-fn a_log_from_an_old_copy_is_found_by_verify_and_such_a_member_only_follows() {
+fn stale_log_fails_verify_and_member_only_follows() {
     let runtime = runtime();
     let oracle = oracle();
     let mut cluster = runtime.block_on(Cluster::start(&ClusterSpec::of(3)));

@@ -1,4 +1,4 @@
-//! What a listener lets in, and what it does with clients who want more, over real sockets.
+//! Listener limits, and the handling of clients that exceed them, over real sockets.
 
 use std::future::poll_fn;
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ async fn running(variables: &'static [(&'static str, &'static str)]) -> Network 
     network
 }
 
-/// The value of a series of the running node that has this beginning; 0 where there is none yet.
+/// Returns the value of the series that starts with `begin`, or 0 if it does not exist yet.
 async fn metric(network: &Network, begin: &str) -> u64 {
     let text = metrics(network).await;
     let line = text.lines().find(|line| line.starts_with(begin));
@@ -50,7 +50,7 @@ async fn metrics(network: &Network) -> String {
     text
 }
 
-/// A connection that speaks HTTP/2 by itself.
+/// A raw HTTP/2 connection.
 struct Raw {
     requests: SendRequest<Bytes>,
     connection: JoinHandle<Result<(), h2::Error>>,
@@ -76,12 +76,12 @@ where
 }
 
 impl Raw {
-    /// Pings and waits for the answer; false when the connection is over.
+    /// Sends a ping and waits for the acknowledgement. Returns `false` if the connection is closed.
     async fn ping(&mut self) -> bool {
         self.pings.ping(Ping::opaque()).await.is_ok()
     }
 
-    /// Any call, to its end.
+    /// Makes an arbitrary call and waits for it to complete.
     async fn call(&self) {
         let mut requests = self.requests.clone().ready().await.expect("the connection lives");
         let request = http::Request::post("https://node/no.such/Method")
@@ -94,7 +94,7 @@ impl Raw {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_above_the_bound_are_told_so_and_room_that_is_given_back_is_used() {
+async fn excess_connections_are_rejected_and_freed_slots_reused() {
     let network = running(&[
         ("ORDERER_GENERAL_LIMITS_CONNECTIONS", "2"),
         ("ORDERER_METRICS_PROVIDER", "prometheus"),
@@ -132,7 +132,7 @@ async fn connections_above_the_bound_are_told_so_and_room_that_is_given_back_is_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_block_that_is_too_large_to_join_with_is_refused_and_the_log_names_the_limit() {
+async fn oversized_join_block_is_rejected_and_limit_logged() {
     let mut network = Network::new(&NetworkSpec {
         variables: &[("ORDERER_CHANNELPARTICIPATION_MAXREQUESTBODYSIZE", "2k")],
         ..NetworkSpec::default()
@@ -147,7 +147,7 @@ async fn a_block_that_is_too_large_to_join_with_is_refused_and_the_log_names_the
     network.node.wait_for(limit, TIMEOUT);
 }
 
-/// Whether the admin listener has no place, so many times in a row. It must say so.
+/// Whether the admin listener rejects this many consecutive requests for lack of capacity. It must report the reason.
 async fn is_refused(caller: &Caller, times: u32) -> bool {
     for _ in 0..times {
         let (status, text) = caller.get("/participation/v1/channels").await.expect("an answer");
@@ -162,7 +162,7 @@ async fn is_refused(caller: &Caller, times: u32) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_admin_listener_has_the_same_bound_and_says_so_in_its_own_way() {
+async fn admin_listener_enforces_the_connection_limit() {
     let network = running(&[("ORDERER_GENERAL_LIMITS_CONNECTIONS", "1")]).await;
     let address = network.admin_address().to_string();
     let [_, tls] = network.node_folders();
@@ -172,10 +172,10 @@ async fn the_admin_listener_has_the_same_bound_and_says_so_in_its_own_way() {
         &tls.join("ca.crt"),
         Some((&pair.0, &pair.1)),
     );
-    // The place of the connection that joined the channel is given back a moment later: until then nobody else has it.
+    // The connection that joined the channel releases its slot with a short delay.
     let deadline = Instant::now() + TIMEOUT;
     let held = loop {
-        // Not even a handshake: whoever holds a place has it.
+        // A connection occupies a slot even before its handshake.
         let held = TcpStream::connect(&address).await.expect("a connection");
         if is_refused(&caller, 5).await {
             break held;
@@ -196,12 +196,12 @@ async fn the_admin_listener_has_the_same_bound_and_says_so_in_its_own_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_has_so_many_calls_at_a_time_and_no_more() {
+async fn concurrent_calls_per_connection_are_limited() {
     let network = running(&[("ORDERER_GENERAL_LIMITS_STREAMSPERCONNECTION", "3")]).await;
     let stream = network.target().open().await.expect("a connection");
     let (_requests, mut connection) = h2::client::handshake(stream).await.expect("HTTP/2");
     let mut pings = connection.ping_pong().expect("pings");
-    // Once an answer is here, the settings before it are, too.
+    // Once the ping is acknowledged, the preceding SETTINGS frame has arrived too.
     let mut ping = std::pin::pin!(pings.ping(Ping::opaque()));
     poll_fn(|context| {
         let _ = std::pin::Pin::new(&mut connection).poll(context);
@@ -213,7 +213,7 @@ async fn a_connection_has_so_many_calls_at_a_time_and_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_pings_too_often_is_asked_to_calm_down() {
+async fn too_frequent_pings_get_enhance_your_calm() {
     let network = running(&[("ORDERER_METRICS_PROVIDER", "prometheus")]).await;
     let mut client = raw(&network.target()).await;
     for number in 0..3 {
@@ -235,7 +235,7 @@ async fn a_client_that_pings_too_often_is_asked_to_calm_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pings_around_answers_and_pings_that_keep_their_distance_are_fine() {
+async fn spaced_pings_and_pings_around_responses_are_allowed() {
     let network = running(&[("ORDERER_GENERAL_KEEPALIVE_SERVERMININTERVAL", "50ms")]).await;
     let mut client = raw(&network.target()).await;
     for number in 0..10 {
@@ -249,17 +249,18 @@ async fn pings_around_answers_and_pings_that_keep_their_distance_are_fine() {
     }
 }
 
-/// Reads until the other side closes; what came, and the time since `began`, which is before the node starts its timer.
+/// Reads until the peer closes. Returns the data and the time since `began`, which precedes the start of the node's
+/// timer.
 async fn read_to_the_end(mut stream: impl AsyncRead + Unpin, began: Instant) -> (Vec<u8>, Duration) {
     let mut read = Vec::new();
     let end = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut read)).await;
-    // Without a farewell of TLS it is an error, which is an end as well.
+    // A close without TLS `close_notify` is an error, but also ends the stream.
     let _ = end.expect("the node ends the connection");
     (read, began.elapsed())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_connects_and_never_speaks_is_put_out() {
+async fn silent_connections_are_closed() {
     let network = running(&[("ORDERER_GENERAL_CONNECTIONTIMEOUT", "700ms")]).await;
     let bounds = Duration::from_millis(500)..Duration::from_secs(10);
     // Without a handshake, on each kind of listener.
@@ -275,7 +276,7 @@ async fn whoever_connects_and_never_speaks_is_put_out() {
         let (read, took) = read_to_the_end(silent, began).await;
         assert!(read.is_empty() && bounds.contains(&took), "{address}: {took:?}");
     }
-    // With a handshake, and nothing behind it.
+    // With a handshake, but no further data.
     let began = Instant::now();
     let silent = network.target().open().await.expect("a handshake");
     let (_, took) = read_to_the_end(silent, began).await;
@@ -284,11 +285,11 @@ async fn whoever_connects_and_never_speaks_is_put_out() {
 
 /// Preface and empty SETTINGS of a client.
 const BEGIN: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-/// The head of HEADERS of 100 bytes that do not end the head of the request.
+/// The start of a 100-byte HEADERS frame that does not complete the request headers.
 const HALF_A_HEAD: &[u8] = b"\0\0\x64\x01\0\0\0\0\x01\x82";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_head_of_a_request_must_end_in_time_and_a_message_need_not() {
+async fn header_timeout_does_not_apply_to_messages() {
     let network = running(&[
         ("ORDERER_GENERAL_LIMITS_HEADERTIME", "400ms"),
         ("ORDERER_METRICS_PROVIDER", "prometheus"),
@@ -323,7 +324,7 @@ async fn the_head_of_a_request_must_end_in_time_and_a_message_need_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handshakes_that_are_never_finished_delay_others_by_their_time_at_most() {
+async fn stalled_handshakes_delay_others_only_until_timeout() {
     let network = running(&[
         ("ORDERER_GENERAL_LIMITS_HANDSHAKES", "2"),
         ("ORDERER_GENERAL_CONNECTIONTIMEOUT", "1s"),
@@ -336,7 +337,7 @@ async fn handshakes_that_are_never_finished_delay_others_by_their_time_at_most()
     }
     let began = Instant::now();
     drop(network.connect().await);
-    // Two rounds of two, each of a second.
+    // Two rounds of two handshakes, each lasting one second.
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
     until("the silent ones are put out", TIMEOUT, || {
         silent

@@ -1,5 +1,5 @@
-//! The log texts that tools search for (`docs/spec/dropin.md` §2): each row of that table has a test over real nodes,
-//! here or in another suite, and [`PROVEN_BY`] says which.
+//! The log texts that tools search for (`docs/spec/dropin.md` §2). Each row of that table is tested against real nodes,
+//! here or in another suite, and [`PROVEN_BY`] lists the tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,18 +15,18 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::process::Node;
 
-/// How a row of the table begins, and the tests that prove it: `file::name` below the root of the repository.
+/// The start of each table row, and the tests that cover it, as `file::name` relative to the repository root.
 const PROVEN_BY: &[(&str, &[&str])] = &[
     (
         "`Beginning to serve requests`",
         &[
             "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order",
-            "tests/tests/node/log_texts.rs::a_start_is_told_with_the_number_of_chains_and_followers",
+            "tests/tests/node/log_texts.rs::startup_logs_number_of_chains_and_followers",
         ],
     ),
     (
         "`Registrar initializing without a system channel`",
-        &["tests/tests/node/log_texts.rs::a_start_is_told_with_the_number_of_chains_and_followers"],
+        &["tests/tests/node/log_texts.rs::startup_logs_number_of_chains_and_followers"],
     ),
     (
         "`Raft leader changed: 0 -> 1 channel=Ch node=1`",
@@ -51,7 +51,7 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
         "`Store ActiveNodes`",
         &[
             "tests/tests/cluster/told.rs::leaders_are_logged_again_after_restart",
-            "tests/tests/node/log_texts.rs::a_new_member_joins_without_an_error_in_any_log",
+            "tests/tests/node/log_texts.rs::new_member_joins_without_logged_errors",
             "consensus/src/raft/core/tests/elections.rs::\
              a_follower_says_who_is_active_when_it_or_the_members_change_and_not_again_and_again",
         ],
@@ -70,7 +70,7 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
     ),
     (
         "`Raft node stopped channel=Ch`",
-        &["tests/tests/node/log_texts.rs::a_member_that_is_removed_stops_and_follows"],
+        &["tests/tests/node/log_texts.rs::removed_member_halts_and_follows"],
     ),
     (
         "`Suspecting our own eviction from the channel`",
@@ -89,26 +89,26 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
     ),
     (
         "`Received msg to 5, my ID is probably wrong",
-        &["tests/tests/node/log_texts.rs::a_member_addressed_by_another_id_halts_and_follows"],
+        &["tests/tests/node/log_texts.rs::member_addressed_by_another_id_halts_and_follows"],
     ),
     (
         "`tls: bad certificate`",
         &[
-            "tests/tests/node/log_texts.rs::a_client_that_refuses_the_certificate_is_told",
+            "tests/tests/node/log_texts.rs::client_rejecting_the_certificate_is_logged",
             "orderer/tests/process.rs::a_client_that_refuses_an_expired_certificate_is_told_in_the_log",
         ],
     ),
     (
         "`channel does not exist`",
-        &["tests/tests/node/log_texts.rs::an_envelope_for_no_channel_is_told_with_channel_and_client"],
+        &["tests/tests/node/log_texts.rs::unknown_channel_is_logged_with_channel_and_client"],
     ),
     (
         "`broadcast client identity expired`",
-        &["tests/tests/node/log_texts.rs::an_expired_client_is_told_of_by_both_services"],
+        &["tests/tests/node/log_texts.rs::expired_client_is_logged_by_both_services"],
     ),
     (
         "`Received status:FORBIDDEN from",
-        &["tests/tests/node/log_texts.rs::a_node_that_may_not_pull_says_so"],
+        &["tests/tests/node/log_texts.rs::forbidden_block_pull_is_logged"],
     ),
     (
         "`Received signal: `",
@@ -119,7 +119,7 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
     ),
     (
         "`ERRO` must **not** appear",
-        &["tests/tests/node/log_texts.rs::a_new_member_joins_without_an_error_in_any_log"],
+        &["tests/tests/node/log_texts.rs::new_member_joins_without_logged_errors"],
     ),
 ];
 
@@ -139,7 +139,7 @@ fn rows() -> Vec<String> {
 }
 
 #[test]
-fn every_row_of_the_table_has_its_test() {
+fn every_table_row_has_a_test() {
     let rows = rows();
     assert!(rows.len() >= 20, "{rows:?}");
     for row in &rows {
@@ -160,7 +160,7 @@ fn every_row_of_the_table_has_its_test() {
     }
 }
 
-/// The line of a log with this text, which must be there by now.
+/// Waits for a log line that contains `text` and returns it.
 fn line(node: &Node, text: &str) -> String {
     node.wait_for(text, TIMEOUT);
     let log = node.log();
@@ -168,7 +168,7 @@ fn line(node: &Node, text: &str) -> String {
     found.expect("it was there a moment ago").to_owned()
 }
 
-/// That level and logger, then the text and the fields at the end of the line.
+/// Asserts that a line has this level and logger, and ends with this text and these fields.
 fn assert_line(node: &Node, level_and_logger: &str, text_and_fields: &str) {
     let line = line(node, text_and_fields);
     assert!(line.contains(level_and_logger), "{line}");
@@ -183,7 +183,7 @@ fn no_errors(members: &[Member]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_is_told_with_the_number_of_chains_and_followers() {
+async fn startup_logs_number_of_chains_and_followers() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1).with_spares(1)).await;
     cluster.launch(&[1]);
     cluster.join_with(1, cluster.genesis()).await;
@@ -213,13 +213,13 @@ async fn a_start_is_told_with_the_number_of_chains_and_followers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_member_joins_without_an_error_in_any_log() {
+async fn new_member_joins_without_logged_errors() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3).with_spares(1)).await;
     let (all, oracle) = ([0, 1, 2, 3], oracle());
     cluster.orders(&[0, 1, 2], &oracle).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    // Before it is a member, and before it has the channel, the others call it in vain.
+    // Calls from the others fail until the node is a member and has the channel.
     cluster.add(leader, 3).await;
     cluster.launch(&[3]);
     let block = cluster.config_block(leader).await;
@@ -248,9 +248,9 @@ async fn a_new_member_joins_without_an_error_in_any_log() {
     cluster.agree(&all, &oracle).await;
 }
 
-/// The leader tells the list again and again; a follower says it once.
+/// The leader sends the list repeatedly, but a follower logs it only once.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_of_active_members_that_stays_the_same_is_said_once() {
+async fn unchanged_active_list_is_logged_once() {
     let mut spec = ClusterSpec::of(3);
     // A member that stalls for an election timeout changes the list, or the leader.
     spec.options.election_tick = 30;
@@ -276,7 +276,7 @@ async fn a_list_of_active_members_that_stays_the_same_is_said_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_is_removed_stops_and_follows() {
+async fn removed_member_halts_and_follows() {
     let cluster = Cluster::start(&ClusterSpec::of(4)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
@@ -294,7 +294,7 @@ async fn a_member_that_is_removed_stops_and_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_addressed_by_another_id_halts_and_follows() {
+async fn member_addressed_by_another_id_halts_and_follows() {
     let cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
@@ -320,11 +320,11 @@ async fn a_member_addressed_by_another_id_halts_and_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_refuses_the_certificate_is_told() {
+async fn client_rejecting_the_certificate_is_logged() {
     let cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let other = Cluster::new(&ClusterSpec::of(1));
     let mut target = cluster.target(0);
-    // It knows another authority only.
+    // The client trusts only a different CA.
     target.tls = Some(other.admin_tls_files().client());
     for _ in 0..100 {
         assert!(target.connect().await.is_err());
@@ -341,7 +341,7 @@ async fn a_client_that_refuses_the_certificate_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_envelope_for_no_channel_is_told_with_channel_and_client() {
+async fn unknown_channel_is_logged_with_channel_and_client() {
     let cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let nowhere = protos::ChannelId::parse("nowhere").expect("a name");
     let envelope = || {
@@ -367,7 +367,7 @@ async fn an_envelope_for_no_channel_is_told_with_channel_and_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expired_client_is_told_of_by_both_services() {
+async fn expired_client_is_logged_by_both_services() {
     let mut network = Network::new(&NetworkSpec {
         has_expired_org: true,
         ..NetworkSpec::default()
@@ -395,9 +395,9 @@ async fn an_expired_client_is_told_of_by_both_services() {
     assert!(seconds.parse::<f64>().is_ok(), "{told}");
 }
 
-/// A node of other organisations is given the channel's first block.
+/// A node from unrelated organisations joins with the channel's genesis block.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_may_not_pull_says_so() {
+async fn forbidden_block_pull_is_logged() {
     let cluster = Cluster::start(&ClusterSpec::of(1)).await;
     cluster.orders(&[0], &oracle()).await;
     let mut strangers = Cluster::new(&ClusterSpec::of(1));
@@ -406,7 +406,7 @@ async fn a_node_that_may_not_pull_says_so() {
         .admin(0)
         .join(cluster.genesis().encode_to_vec().into())
         .await;
-    joined.expect("whoever administrates the node decides what it follows");
+    joined.expect("the node's administrator should be able to join any channel");
     let node = &strangers.members[0].node;
     let source = &cluster.members[0].addresses().cluster;
     let text =
@@ -415,6 +415,6 @@ async fn a_node_that_may_not_pull_says_so() {
     no_errors(&strangers.members);
     let refused = line(&cluster.members[0].node, "may not read channel 'fixture'");
     assert!(refused.contains("WARN [common.deliver]"), "{refused}");
-    // Certificates do not belong into a log line of every try.
+    // Certificates must not be logged on every attempt.
     assert!(!cluster.members[0].node.log().contains("BEGIN CERTIFICATE"));
 }

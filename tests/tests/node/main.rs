@@ -1,32 +1,32 @@
-//! The program `orderer` as a process, mostly a single node, and what operators and clients do with it.
+//! Tests of the `orderer` process, mostly as a single node, as operators and clients use it.
 //!
-//! `cargo suite node [WORD]`; the word may be one of these:
+//! Run with `cargo suite node [WORD]`, where the word can be a module name:
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `kill` | a node killed in the middle of load, again and again |
-//! | `drain` | a node told to end orders what it accepted |
-//! | `faults` | the faults of one node, each while another channel goes on |
-//! | `limits` | connections, calls, handshakes, heads and pings above their bounds |
+//! | `kill` | a node killed repeatedly under load |
+//! | `drain` | a graceful shutdown orders all accepted envelopes |
+//! | `faults` | single-node faults, while another channel keeps ordering |
+//! | `limits` | limits on connections, calls, handshakes, headers and pings |
 //! | `input_limits` | the worst input just below and just above each limit, under a memory cap |
 //! | `throttling` | a client above its share of the rate |
-//! | `settings` | listener combinations, files that change, what is private, `orderer config check` |
-//! | `config_updates` | config updates from the signature to the node on which they are in force |
-//! | `config_edits` | the edits of `ordain config` on the channels of the vectors, as nodes would judge them |
-//! | `migrate_to_raft` | a channel of one node alone that moves to Raft, and takes another node in |
-//! | `bench_cli` | `ordain bench` over a real node: two channels, Ctrl-C, a node that dies |
+//! | `settings` | listener combinations, file reloading, secrets and permissions, `orderer config check` |
+//! | `config_updates` | end-to-end config updates |
+//! | `config_edits` | validation of the edits of `ordain config` on the channels of the vectors |
+//! | `migrate_to_raft` | a solo channel that migrates to Raft and adds a node |
+//! | `bench_cli` | `ordain bench` against a real node: two channels, Ctrl-C, a node crash |
 //! | `console` | `ordain console` and `ordain find` over three nodes, whose leader is killed |
-//! | `doctor` | `ordain doctor` and `orderer doctor` where something is wrong |
-//! | `ledger_tools` | `orderer ledger` and `ordain backup`, beside nodes that run, are killed, and move |
-//! | `dropin`, `log_texts` | what tools and scripts take for granted about one node; the log texts that they search for |
+//! | `doctor` | `ordain doctor` and `orderer doctor` with faulty setups |
+//! | `ledger_tools` | `orderer ledger` and `ordain backup` with running, killed and relocated nodes |
+//! | `dropin`, `log_texts` | single-node behaviour and log texts that tools and scripts rely on |
 //! | `bft` | BFT channels as operators and scripts see them |
-//! | `deployment` | a folder of Fabric's tools, walked through with settings from the environment alone |
-//! | `packaging` | unit, image and health check against the node |
-//! | `quickstart` | the main job from an empty folder: resumed, with nodes that die and start again, with three nodes whose leader is killed |
-//! | `operations`, `metrics`, `telemetry` | what nodes tell: readiness and status, what they count, traces of envelopes |
-//! | `stored` | data that earlier versions have stored, opened and gone on with |
+//! | `deployment` | a deployment folder from Fabric's tools, configured only by environment variables |
+//! | `packaging` | the systemd unit, the image and the health check |
+//! | `quickstart` | the quickstart from an empty folder: resuming, node restarts, a killed leader |
+//! | `operations`, `metrics`, `telemetry` | readiness and status, metrics, envelope traces |
+//! | `stored` | opening and extending data written by earlier versions |
 
-// A module with parts is NAME/mod.rs.
+// A module with submodules is NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 mod bench_cli;

@@ -1,5 +1,5 @@
-//! What nodes count, seen from outside: scraped and compared with what was done, received as statsd, and compared with
-//! the page and the dashboard that operators are given.
+//! Node metrics, scraped or received through statsd, and compared with the actual activity, the documentation and the
+//! dashboard.
 
 #![expect(
     clippy::float_cmp,
@@ -54,7 +54,7 @@ async fn send_in_vain(network: &Network, envelope: Bytes) {
 }
 
 #[test]
-fn a_node_counts_what_passes() {
+fn node_counts_requests_and_blocks() {
     let runtime = runtime();
     let mut network = Network::new(&NetworkSpec::default());
     let scraper = Scraper::on(&mut network.node);
@@ -82,7 +82,8 @@ fn a_node_counts_what_passes() {
     assert_node(&scrape);
 }
 
-/// How many Broadcast streams this metric counts as ended. A client that is refused may go before the node ends its stream.
+/// Returns the number of Broadcast streams that this metric counts as ended. A rejected client may disconnect before
+/// the node closes its stream.
 fn ended(scrape: &Scrape, metric: &str) -> f64 {
     let count = |code: &str| {
         let labels = format!("code=\"{code}\",method=\"Broadcast\",service=\"orderer_AtomicBroadcast\"");
@@ -91,7 +92,7 @@ fn ended(scrape: &Scrape, metric: &str) -> f64 {
     count("OK") + count("Canceled")
 }
 
-/// The counts of what was sent and refused.
+/// Checks the counts of sent and rejected envelopes.
 fn assert_broadcast(scrape: &Scrape) {
     let sent = f64::from(2 * SENT);
     let success = "{channel=\"fixture\",status=\"SUCCESS\",type=\"ENDORSER_TRANSACTION\"}";
@@ -119,15 +120,15 @@ fn assert_broadcast(scrape: &Scrape) {
     assert_eq!(of("grpc_server_stream_messages_received", method), sent + 2.0);
     assert_eq!(of("grpc_server_stream_messages_sent", method), sent + 2.0);
     assert_eq!(ended(scrape, "grpc_server_stream_request_duration_count"), 4.0);
-    // Each of the clients has a connection of its own.
+    // Each client has its own connection.
     assert!(of("grpc_comm_conn_opened", "") >= 5.0);
     assert!(of("grpc_comm_conn_closed", "") <= of("grpc_comm_conn_opened", ""));
 }
 
-/// The counts of a chain of this height, which was read once.
+/// Checks the metrics of a chain of this height that was read once.
 fn assert_blocks(scrape: &Scrape, height: f64) {
     let channel = |name: &str| scrape.value(&format!("{name}{{channel=\"fixture\"}}"));
-    // The genesis block came with the join, and nobody cut it.
+    // The genesis block came from the join and was not cut.
     let cut = height - 1.0;
     assert_eq!(channel("ledger_blockchain_height"), height);
     assert_eq!(channel("ledger_blockstorage_commit_time_count"), cut);
@@ -169,7 +170,7 @@ fn assert_blocks(scrape: &Scrape, height: f64) {
     }
 }
 
-/// What the node says of itself.
+/// Checks the node-level metrics.
 fn assert_node(scrape: &Scrape) {
     let version = format!("fabric_version{{version=\"{}\"}}", env!("CARGO_PKG_VERSION"));
     assert_eq!(scrape.value(&version), 1.0);
@@ -188,7 +189,7 @@ fn assert_node(scrape: &Scrape) {
     }
     assert!(scrape.value("process_cpu_seconds_total") > 0.0);
     assert!(scrape.value("process_resident_memory_bytes") > 1e6);
-    // What tools search for.
+    // Metrics that tools search for.
     for (name, kind) in [
         ("grpc_server_stream_request_duration", "histogram"),
         ("grpc_comm_conn_opened", "counter"),
@@ -236,7 +237,7 @@ struct Scraped {
 }
 
 impl Scraped {
-    /// All of them join the channel.
+    /// Starts the nodes and joins all of them to the channel.
     async fn start(spec: &ClusterSpec) -> Self {
         let mut cluster = Cluster::new(spec);
         let members = cluster.members.iter_mut();
@@ -250,9 +251,9 @@ impl Scraped {
 }
 
 #[test]
-fn members_tell_who_leads_and_how_many_there_are() {
+fn members_report_leader_and_cluster_size() {
     runtime().block_on(async {
-        // The counts are those of one leader, and of envelopes that are taken at the first try.
+        // The expected counts assume a stable leader and no retried envelopes.
         let mut spec = ClusterSpec::of(3).with_spares(1);
         spec.options.election_tick = 50;
         let mut scraped = Scraped::start(&spec).await;
@@ -293,7 +294,7 @@ fn members_tell_who_leads_and_how_many_there_are() {
             assert!(value("consensus_etcdraft_data_persist_duration_count") >= newest);
             assert!(scrape.value("etcd_disk_wal_fsync_duration_seconds_count") >= 1.0);
             assert_eq!(value("participation_consensus_relation"), 1.0);
-            // One for each kind of message and peer, made when it is first needed.
+            // One connection per message kind and peer, opened on first use.
             let connections = scrape.value("cluster_comm_egress_tls_connection_count");
             assert!((2.0..=6.0).contains(&connections), "{connections}");
             assert!((2.0..=6.0).contains(&value("cluster_comm_egress_queue_workers")));
@@ -321,7 +322,7 @@ const STREAMS: &str = "cluster_comm_egress_stream_count{channel=\"fixture\"}";
 const CONNECTIONS: &str = "cluster_comm_egress_tls_connection_count";
 const STALLED: &str = "ordain_cluster_streams_stalled_count";
 
-/// What clients send, more than the windows of a stream to a peer hold.
+/// A load that exceeds the flow-control windows of a stream to a peer.
 const LARGE: LoadSpec = LoadSpec {
     pause: Duration::from_millis(50),
     in_flight_max: 8,
@@ -329,10 +330,10 @@ const LARGE: LoadSpec = LoadSpec {
     data_bytes: 400_000,
 };
 
-/// Envelopes that show that ordering goes on.
+/// Number of envelopes that demonstrates progress.
 const GOES_ON: usize = 10;
 
-/// Three members that give a stream up soon, and whose leader stays.
+/// Three members with a short stream timeout and a stable leader.
 fn members_with_short_timeouts() -> ClusterSpec {
     let mut spec = ClusterSpec::of(3);
     spec.variables = vec![("ORDERER_GENERAL_CLUSTER_RPCTIMEOUT".to_owned(), "1s".to_owned())];
@@ -342,9 +343,9 @@ fn members_with_short_timeouts() -> ClusterSpec {
     spec
 }
 
-/// The peer is stopped where it is (its connections stay, and nothing is read from them), then killed, then started.
+/// The peer is paused (its connections stay open but are not read), then killed, then restarted.
 #[test]
-fn a_peer_that_takes_nothing_and_one_that_is_gone_show_in_the_queues_and_streams_towards_them() {
+fn stalled_and_dead_peers_show_in_egress_metrics() {
     runtime().block_on(async {
         let Scraped {
             mut cluster,
@@ -361,7 +362,7 @@ fn a_peer_that_takes_nothing_and_one_that_is_gone_show_in_the_queues_and_streams
             [before.value(STALLED), before.value(&towards[0].dropped)],
             [0.0, 0.0]
         );
-        // Heartbeats and blocks have 100 places each; transactions are bounded by their bytes.
+        // The heartbeat and block queues hold 100 messages each. The transaction queue is bounded by bytes.
         assert_eq!(before.value(&towards[0].capacity), 200.0);
 
         let load = Load::start(&cluster, &[leader, well], &oracle, LARGE);
@@ -406,7 +407,7 @@ fn seen_gone(seen: &Scraper, towards: &Towards, before: &Scrape) -> Scrape {
     })
 }
 
-/// The series of what waits for one peer and is sent to it.
+/// The egress queue and stream series for one peer.
 struct Towards {
     capacity: String,
     length: String,
@@ -431,7 +432,7 @@ impl Towards {
     }
 }
 
-/// A metric of the page: type and labels.
+/// The documented metrics, with their types and labels.
 type Documented = BTreeMap<String, (String, BTreeSet<String>)>;
 
 fn docs(name: &str) -> String {
@@ -448,7 +449,7 @@ fn documented() -> Documented {
     let mut metrics = Documented::new();
     for row in rows {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
-        // There are tables of other things.
+        // Skip tables that do not list metrics.
         let Some(&[name, kind, labels]) = cells.first_chunk() else {
             continue;
         };
@@ -467,7 +468,7 @@ fn documented() -> Documented {
 }
 
 #[test]
-fn the_page_has_every_metric_with_its_type_and_labels() {
+fn every_metric_is_documented_with_type_and_labels() {
     let metrics = Metrics::default();
     let registered: Documented = metrics
         .registry()
@@ -490,7 +491,7 @@ fn the_page_has_every_metric_with_its_type_and_labels() {
 }
 
 #[test]
-fn every_metric_of_the_page_and_the_dashboard_is_in_a_real_scrape() {
+fn documented_and_dashboard_metrics_appear_in_scrape() {
     let scrapes = runtime().block_on(async {
         let scraped = Scraped::start(&ClusterSpec::of(3).with_spares(1)).await;
         let (cluster, oracle) = (&scraped.cluster, oracle());
@@ -505,7 +506,7 @@ fn every_metric_of_the_page_and_the_dashboard_is_in_a_real_scrape() {
     let documented = documented();
     let missing: Vec<_> = documented
         .keys()
-        .filter(|name| !is_of_bft(name)) // this channel has raft
+        .filter(|name| !is_of_bft(name)) // this is a Raft channel
         .filter(|name| !shown.contains(*name))
         .collect();
     assert!(missing.is_empty(), "on the page and not in a scrape: {missing:?}");
@@ -537,9 +538,9 @@ fn is_of_bft(name: &str) -> bool {
 }
 
 #[test]
-fn a_bft_channel_shows_the_metrics_of_its_kind() {
+fn bft_channel_exports_bft_metrics() {
     let scrapes = runtime().block_on(async {
-        // The scrapes are compared, so no view may change between them.
+        // The scrapes are compared, so the view must not change between them.
         let mut spec = ClusterSpec::bft(4);
         spec.leader_silence = Duration::from_secs(5);
         let scraped = Scraped::start(&spec).await;
@@ -588,7 +589,7 @@ fn alerts() -> BTreeSet<String> {
     queries.flat_map(names_in).collect()
 }
 
-/// Words of a query that are names: those with a prefix of a metric, outside of quotes and label lists.
+/// Returns the metric names in a query: words with a metric prefix, outside quotes and label lists.
 fn names_in(query: &str) -> BTreeSet<String> {
     const PREFIXES: [&str; 13] = [
         "broadcast_",
@@ -611,7 +612,7 @@ fn names_in(query: &str) -> BTreeSet<String> {
     names.map(str::to_owned).collect()
 }
 
-/// What `docs/spec/dropin.md` §9 lists, without the runtime of another language.
+/// The metrics listed in `docs/spec/dropin.md` §9, except those of another language's runtime.
 const STATSD: [&str; 11] = [
     "ordererorg_orderer.consensus.etcdraft.committed_block_number",
     "ordererorg_orderer.participation.consensus_relation",
@@ -629,7 +630,7 @@ const STATSD: [&str; 11] = [
 /// Everything that a statsd server has received.
 type Received = Arc<Mutex<String>>;
 
-/// A node that orders a raft channel alone and writes to this statsd server.
+/// Checks the output of a single-node Raft channel that writes to this statsd server.
 fn check_statsd(network: &str, address: &str, received: &Received) {
     runtime().block_on(async {
         let mut cluster = Cluster::new(&ClusterSpec::of(1));
@@ -667,7 +668,7 @@ fn check_statsd(network: &str, address: &str, received: &Received) {
     let text = received.lock().expect("the text").clone();
     let height = "ordererorg_orderer.ledger.blockchain_height.fixture:2.000000|g";
     assert!(text.lines().any(|line| line == height), "{text}");
-    // As differences: all of them together are what was sent.
+    // Counters are sent as deltas, whose sum must equal the number of envelopes sent.
     let processed = "ordererorg_orderer.broadcast.processed_count.fixture.ENDORSER_TRANSACTION.SUCCESS:";
     let counts = text.lines().filter_map(|line| line.strip_prefix(processed));
     assert_eq!(counts.collect::<Vec<_>>(), ["1.000000|c"]);

@@ -1,5 +1,5 @@
-//! A channel that one node orders by itself moves to Raft with `ordain config migrate-to-raft`, and another node joins it:
-//! the commands of an operator, with real nodes.
+//! A solo channel migrates to Raft with `ordain config migrate-to-raft`, and another node joins it. Uses the operator
+//! commands against real nodes.
 
 use std::time::SystemTime;
 
@@ -11,7 +11,7 @@ use protos::ChannelId;
 use tests::fixture::page::{Shell, Step};
 use tests::fixture::ports;
 
-/// Who changes the channel, for every command that does.
+/// Administrator flags for every command that changes the channel.
 const ADMIN: &str =
     "--yes --msp-id OrdererMSP --msp crypto/ordererOrganizations/example.com/users/Admin@example.com/msp";
 
@@ -68,7 +68,7 @@ impl Field {
         field
     }
 
-    /// A connection file for each node alone; the first one's is used where none is named.
+    /// Writes a separate connection file for each node. The first node's file is the default.
     fn split_connection(&self) {
         let path = network::connection_file(self.folder.path());
         let all = ConnectionFile::read(&path).expect("a connection file");
@@ -88,7 +88,7 @@ impl Field {
         })
     }
 
-    /// The steps that it took.
+    /// Runs the migration and returns the steps that it reports.
     fn migrate(&mut self) -> Vec<String> {
         let told = self.run(&format!("ordain config migrate-to-raft {ADMIN}"));
         let steps = told.lines().filter(|line| line.contains(" is in block "));
@@ -102,7 +102,7 @@ impl Field {
 }
 
 #[test]
-fn a_channel_of_one_node_moves_to_raft_goes_on_after_a_crash_and_takes_another_node_in() {
+fn solo_migrates_to_raft_despite_crash_and_adds_node() {
     let mut field = Field::new();
     field.start(1);
     field.run("ordain channel join");
@@ -121,7 +121,7 @@ fn a_channel_of_one_node_moves_to_raft_goes_on_after_a_crash_and_takes_another_n
     field.run("echo after | ordain broadcast --acknowledge committed");
     assert!(field.migrate().is_empty(), "it is done");
 
-    // As if it had been interrupted before its last step, and the node as well.
+    // Simulate a crash of both the command and the node before the last step.
     field.run(&format!("ordain config maintenance on {ADMIN}"));
     field.run("kill -9 $PID1; wait $PID1 || true");
     field.start(1);
@@ -154,7 +154,7 @@ fn a_channel_of_one_node_moves_to_raft_goes_on_after_a_crash_and_takes_another_n
 }
 
 #[test]
-fn a_consenter_that_is_another_node_is_refused_and_the_channel_goes_on() {
+fn migration_to_another_consenter_is_rejected_harmlessly() {
     let mut field = Field::new();
     field.start(1);
     field.run("ordain channel join");

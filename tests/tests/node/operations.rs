@@ -1,5 +1,5 @@
-//! The operations listener of real nodes, and `ordain status` over it: who may call what, what the answers are, and what
-//! they say when something is broken (`docs/spec/behaviour.md` §9, `docs/operating/operations.md`).
+//! The operations listener of real nodes, and `ordain status`: access control, responses, and fault reporting
+//! (`docs/spec/behaviour.md` §9, `docs/operating/operations.md`).
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use tests::fixture::http::Caller;
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::process::READY;
 
-/// How long anything may take on a busy machine.
+/// Timeout for any step, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -30,13 +30,13 @@ async fn running(settings: &'static str) -> Network {
     network
 }
 
-/// Somebody without a certificate.
+/// A caller without a certificate.
 fn anybody(network: &Network) -> Caller {
     let [_, tls] = network.node_folders();
     Caller::tls(network.operations_address(), &tls.join("ca.crt"), None)
 }
 
-/// Somebody with a certificate of the nodes' organisation.
+/// A caller with a certificate from the nodes' organisation.
 fn somebody(network: &Network) -> Caller {
     let [_, tls] = network.node_folders();
     let pair = (tls.join("server.crt"), tls.join("server.key"));
@@ -44,7 +44,7 @@ fn somebody(network: &Network) -> Caller {
     Caller::tls(network.operations_address(), &tls.join("ca.crt"), shows)
 }
 
-/// Somebody with a certificate that no authority of ours has issued.
+/// A caller with a certificate from an untrusted CA.
 fn stranger(network: &Network, folder: &Path) -> Caller {
     let org =
         OrgSpec::new(OrgKind::Orderer, "strangers.example", KeyType::P256).with_node("o9", &["localhost"]);
@@ -66,7 +66,7 @@ async fn json(caller: &Caller, path: &str) -> (u16, Value) {
 }
 
 #[tokio::test]
-async fn with_tls_probes_need_no_certificate_and_all_else_does() {
+async fn with_tls_only_probes_need_no_certificate() {
     let network = running("").await;
     let (anybody, somebody) = (anybody(&network), somebody(&network));
     for (path, alone, known) in [
@@ -89,7 +89,7 @@ async fn with_tls_probes_need_no_certificate_and_all_else_does() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_nobody_can_verify_is_refused_in_the_handshake() {
+async fn untrusted_certificate_fails_the_handshake() {
     let network = running("").await;
     let folder = tempfile::tempdir().expect("a folder");
     let error = stranger(&network, folder.path()).get("/healthz").await;
@@ -98,7 +98,7 @@ async fn a_certificate_that_nobody_can_verify_is_refused_in_the_handshake() {
 }
 
 #[tokio::test]
-async fn where_a_certificate_is_required_nothing_is_answered_without() {
+async fn required_client_certificate_applies_to_all_routes() {
     let mut network = Network::new(&NetworkSpec::default());
     network
         .node
@@ -111,7 +111,7 @@ async fn where_a_certificate_is_required_nothing_is_answered_without() {
 }
 
 #[tokio::test]
-async fn without_tls_everything_is_open_and_metrics_are_there_for_prometheus_alone() {
+async fn without_tls_routes_are_open_and_metrics_need_prometheus() {
     for (provider, expected) in [("disabled", 404), ("prometheus", 200)] {
         let mut network = Network::new(&NetworkSpec::default());
         network
@@ -128,7 +128,7 @@ async fn without_tls_everything_is_open_and_metrics_are_there_for_prometheus_alo
 }
 
 #[tokio::test]
-async fn a_logging_spec_that_is_put_changes_what_is_logged_at_once() {
+async fn new_logging_spec_applies_immediately() {
     let network = running("").await;
     let caller = somebody(&network);
     let put = async |spec: &str| {
@@ -163,7 +163,7 @@ async fn a_logging_spec_that_is_put_changes_what_is_logged_at_once() {
 }
 
 #[tokio::test]
-async fn the_listener_opens_before_the_channels_do_and_closes_after_them() {
+async fn listener_opens_before_and_closes_after_channels() {
     let mut network = running("").await;
     let log = network.node.log();
     let opened = log.find("Operations are served at https://127.0.0.1:");
@@ -174,7 +174,7 @@ async fn the_listener_opens_before_the_channels_do_and_closes_after_them() {
     assert!(opened < channels, "{log}");
     let caller = anybody(&network);
     network.node.terminate();
-    // Whatever is answered from now on says so; the rest is silence.
+    // From now on, every response must report the shutdown, until the listener closes.
     let mut told = Vec::new();
     while let Ok((status, body)) = caller.get("/readyz").await {
         told.push((status, body));
@@ -188,7 +188,7 @@ async fn the_listener_opens_before_the_channels_do_and_closes_after_them() {
 }
 
 #[test]
-fn without_a_section_it_listens_on_loopback_on_a_port_that_the_log_names() {
+fn default_listener_uses_loopback_and_logs_its_port() {
     let mut network = Network::new(&NetworkSpec::default());
     let file = network.node.folder().join("orderer.yaml");
     let text = std::fs::read_to_string(&file).expect("settings");
@@ -211,7 +211,7 @@ fn without_a_section_it_listens_on_loopback_on_a_port_that_the_log_names() {
 }
 
 #[test]
-fn a_taken_port_ends_the_start_with_1_and_its_name() {
+fn port_in_use_fails_startup_and_names_listener() {
     let mut network = Network::new(&NetworkSpec::default());
     let _taken = TcpListener::bind(("127.0.0.1", network.operations_address().port())).expect("a free port");
     let status = network.node.start_in_vain(TIMEOUT);
@@ -221,7 +221,7 @@ fn a_taken_port_ends_the_start_with_1_and_its_name() {
 }
 
 #[test]
-fn nothing_is_said_of_tls_files_that_a_listener_does_not_have() {
+fn absent_tls_files_are_not_mentioned() {
     let mut network = Network::new(&NetworkSpec::default());
     let node = &mut network.node;
     node.set_variable("ORDERER_OPERATIONS_TLS_ENABLED", "false");
@@ -234,7 +234,7 @@ fn nothing_is_said_of_tls_files_that_a_listener_does_not_have() {
 }
 
 #[test]
-fn sighup_reads_its_tls_files_again() {
+fn sighup_reloads_tls_files() {
     let mut network = Network::new(&NetworkSpec::default());
     network.node.start();
     network.node.reload();
@@ -243,7 +243,7 @@ fn sighup_reads_its_tls_files_again() {
         .wait_for("TLS files of the operations listener are read again", TIMEOUT);
 }
 
-/// A node with a good channel, and one whose last block was cut off while it was down.
+/// Starts a node with one healthy channel and one whose last block was truncated while the node was down.
 async fn with_a_broken_channel() -> Network {
     let mut network = running("").await;
     Bystander::join(&network).await.orders().await;
@@ -265,7 +265,7 @@ async fn with_a_broken_channel() -> Network {
 }
 
 #[tokio::test]
-async fn a_broken_channel_makes_the_node_not_ready_and_does_not_ask_for_a_restart() {
+async fn broken_channel_fails_readiness_but_not_liveness() {
     let network = with_a_broken_channel().await;
     let caller = somebody(&network);
     assert_eq!(status(&caller, "/healthz").await, 200);
@@ -313,7 +313,7 @@ fn stdout(output: &Output) -> String {
 }
 
 #[tokio::test]
-async fn status_shows_a_broken_channel_and_ends_with_3() {
+async fn status_shows_broken_channel_and_exits_with_3() {
     let network = with_a_broken_channel().await;
     let output = ordain(&network.connection_file(), &["status"]);
     let shown = stdout(&output);
@@ -329,7 +329,7 @@ async fn status_shows_a_broken_channel_and_ends_with_3() {
     assert!(!shown.contains('\x1b'), "{shown}");
 }
 
-/// Runs `ordain status` until it ends with `code` and prints `text`.
+/// Repeats `ordain status` until it exits with `code` and prints `text`.
 pub(crate) fn status_until(connection: &Path, code: i32, text: &str) -> String {
     until(connection, "status", code, text)
 }
@@ -353,7 +353,7 @@ fn until(connection: &Path, command: &str, code: i32, text: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_channel_that_no_node_has_is_a_problem_with_the_command_that_joins_it() {
+async fn unjoined_channel_is_reported_with_join_command() {
     let mut network = Network::new(&NetworkSpec::default());
     network.node.start();
     let connection = network.connection_file();
@@ -372,7 +372,7 @@ async fn a_channel_that_no_node_has_is_a_problem_with_the_command_that_joins_it(
 }
 
 #[tokio::test]
-async fn a_block_far_beyond_the_newest_is_refused_with_the_newest_one() {
+async fn seek_far_beyond_tip_reports_newest_block() {
     let network = running("").await;
     let output = ordain(&network.connection_file(), &["deliver", "--from", "999"]);
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -386,7 +386,7 @@ fn connection_of_all(cluster: &Cluster) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_shows_a_cluster_well_then_without_a_node_then_without_a_quorum() {
+async fn status_tracks_node_loss_and_quorum_loss() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let connection = connection_of_all(&cluster);
     let well = status_until(&connection, 0, "3 of 3\n");

@@ -1,4 +1,4 @@
-//! What `packaging` promises, against what the node is: times, folders, the container's health check.
+//! Checks `packaging` against the node: timeouts, folders and the container's health check.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ fn text(name: &str) -> String {
     fs::read_to_string(packaging(name)).expect("a file of packaging")
 }
 
-/// The last value of a key of the unit.
+/// Returns the last value of a key in the systemd unit.
 fn unit_value(key: &str) -> String {
     let unit = text("systemd/orderer.service");
     let mut values = unit
@@ -36,7 +36,7 @@ fn unit_value(key: &str) -> String {
 }
 
 #[test]
-fn the_unit_waits_longer_than_a_node_takes_to_stop() {
+fn unit_stop_timeout_exceeds_shutdown_bound() {
     let seconds = unit_value("TimeoutStopSec").parse().expect("seconds");
     assert!(Duration::from_secs(seconds) > orderer::server::shutdown::TIME_MAX);
     assert_eq!(unit_value("KillSignal"), "SIGTERM");
@@ -67,7 +67,7 @@ fn healthy_node_feeds_the_watchdog_of_the_unit() {
 }
 
 #[test]
-fn unit_folders_and_image_are_those_of_the_shipped_settings() {
+fn unit_and_image_folders_match_shipped_settings() {
     let file = packaging("orderer.yaml");
     let config = Config::read(&file, &Environment::new()).expect("the sample");
     let location = config.ledger.location.display().to_string();
@@ -109,7 +109,7 @@ fn health(variables: &[(String, String)]) -> Option<i32> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_health_check_tells_a_node_that_answers_from_one_that_does_not() {
+async fn health_check_detects_unresponsive_node() {
     for tls in [false, true] {
         let mut variables = vec![(
             "ORDERER_OPERATIONS_LISTENADDRESS".to_owned(),
@@ -150,9 +150,9 @@ async fn the_health_check_tells_a_node_that_answers_from_one_that_does_not() {
     }
 }
 
-/// What is installed has links to what is installed alone.
+/// Installed pages must link only to installed files.
 #[test]
-fn no_link_of_the_installed_pages_is_dead() {
+fn installed_pages_have_no_dead_links() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let root = folder.path().join("doc");
     let made = Command::new(packaging("pages")).arg(&root).status();

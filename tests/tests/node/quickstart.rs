@@ -1,4 +1,4 @@
-//! `orderer quickstart` as a newcomer runs it: the real binary, in an empty folder.
+//! `orderer quickstart` as a new user runs it: the real binary, in an empty folder.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::TcpStream;
@@ -11,16 +11,16 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tests::fixture::binaries;
 
-/// Bound on each single step. Machines that run tests are busy.
+/// Timeout for each step, allowing for a busy machine.
 const STEP_TIME_MAX: Duration = Duration::from_mins(5);
-/// How often a condition is looked at.
+/// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What the commands it prints order and read back.
+/// The payload that the printed commands order and read back.
 const HELLO_IN_BASE64: &str = "\"aGVsbG8=\"";
 
 fn quickstart(folder: &Path, arguments: &[&str]) -> Command {
-    // So that the commands it prints name the binary and not cargo.
+    // Build `ordain` first, so that the printed commands name the binary instead of cargo.
     binaries::ordain();
     let mut command = Command::new(binaries::orderer());
     command
@@ -32,11 +32,11 @@ fn quickstart(folder: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-/// A quickstart that goes on while the test does something. Killed when dropped.
+/// A quickstart running in the background. Killed on drop.
 struct Running {
     child: Child,
     lines: Receiver<String>,
-    /// What came on stdout so far.
+    /// Standard output received so far.
     stdout: String,
 }
 
@@ -86,7 +86,7 @@ impl Running {
         }
     }
 
-    /// Address and process of its node.
+    /// Returns the address and process ID of the quickstart's node.
     fn node(&mut self) -> (String, Pid) {
         let line = self.wait_for("serves on");
         let words: Vec<_> = line.split([' ', ',']).filter(|word| !word.is_empty()).collect();
@@ -120,7 +120,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended by itself; there is nothing to do about a failure here.
+        // The process may have exited already, so errors are ignored.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -161,7 +161,7 @@ fn height(text: &str) -> u64 {
 }
 
 #[test]
-fn a_second_run_goes_on_with_the_chain_of_the_first() {
+fn second_run_continues_the_first_chain() {
     let folder = folder();
     let run = || {
         let command = &mut quickstart(folder.path(), &["--exit", "--dir", "network", "--count", "2000"]);
@@ -191,7 +191,7 @@ fn run_to_end(folder: &TempDir, arguments: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), text_of(&output))
 }
 
-/// What stands before `after` and behind `before`, where both come in this order.
+/// Returns the text between `before` and the following `after`.
 fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
     let rest = text.split_once(before).map(|(_, rest)| rest);
     let found = rest
@@ -201,7 +201,7 @@ fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
 }
 
 #[test]
-fn three_nodes_have_equal_ledgers_with_every_envelope_once_and_go_on_with_their_chain() {
+fn three_nodes_agree_without_duplicates_and_resume() {
     let folder = folder();
     let run = || {
         let (code, text) = run_to_end(&folder, &["--nodes", "3", "--exit", "--count", "3000"]);
@@ -222,7 +222,7 @@ fn three_nodes_have_equal_ledgers_with_every_envelope_once_and_go_on_with_their_
 }
 
 #[test]
-fn a_leader_that_is_killed_in_the_middle_costs_no_envelope() {
+fn killed_leader_loses_no_envelope() {
     let folder = folder();
     let (code, text) = run_to_end(&folder, &["--kill-leader", "--exit"]);
     assert_eq!(code, Some(0), "{text}");
@@ -240,7 +240,7 @@ fn a_leader_that_is_killed_in_the_middle_costs_no_envelope() {
 }
 
 #[test]
-fn a_killed_leader_of_a_bft_channel_is_replaced_within_ten_seconds() {
+fn killed_bft_leader_is_replaced_within_ten_seconds() {
     let folder = folder();
     let (code, text) = run_to_end(&folder, &["--consensus", "bft", "--kill-leader", "--exit"]);
     assert_eq!(code, Some(0), "{text}");
@@ -258,7 +258,7 @@ fn a_killed_leader_of_a_bft_channel_is_replaced_within_ten_seconds() {
 }
 
 #[test]
-fn there_is_no_leader_to_kill_of_one_node() {
+fn kill_leader_is_rejected_for_single_node() {
     let folder = folder();
     let (code, text) = run_to_end(&folder, &["--nodes", "1", "--kill-leader", "--exit"]);
     assert_eq!(code, Some(1), "{text}");
@@ -267,7 +267,7 @@ fn there_is_no_leader_to_kill_of_one_node() {
 }
 
 #[test]
-fn a_network_of_another_size_is_refused_with_advice() {
+fn different_network_size_is_rejected_with_advice() {
     let folder = folder();
     let network = |nodes| {
         run_to_end(
@@ -285,7 +285,7 @@ fn a_network_of_another_size_is_refused_with_advice() {
 }
 
 #[test]
-fn a_node_that_dies_under_load_is_a_clear_error() {
+fn node_crash_under_load_gives_clear_error() {
     let folder = folder();
     let mut run = Running::start(quickstart(folder.path(), &["--count", "200000"]));
     let (_, node) = run.node();
@@ -303,7 +303,7 @@ fn a_node_that_dies_under_load_is_a_clear_error() {
 }
 
 #[test]
-fn one_of_several_nodes_that_is_killed_starts_again_while_the_others_go_on() {
+fn killed_node_restarts_while_others_continue() {
     let folder = folder();
     let mut run = Running::start(quickstart(folder.path(), &["--nodes", "3", "--count", "0"]));
     let (address, node) = run.node();
@@ -317,7 +317,7 @@ fn one_of_several_nodes_that_is_killed_starts_again_while_the_others_go_on() {
 }
 
 #[test]
-fn a_node_that_cannot_run_any_more_is_left_down_with_its_reason() {
+fn unstartable_node_stays_down_with_reason() {
     let folder = folder();
     let mut run = Running::start(quickstart(folder.path(), &["--nodes", "3", "--count", "0"]));
     let (_, node) = run.node();
@@ -333,7 +333,7 @@ fn a_node_that_cannot_run_any_more_is_left_down_with_its_reason() {
 }
 
 #[test]
-fn the_commands_it_prints_work_until_ctrl_c() {
+fn printed_commands_work_until_ctrl_c() {
     let folder = folder();
     let mut run = Running::start(quickstart(folder.path(), &["--count", "500"]));
     let (address, _) = run.node();
@@ -376,7 +376,7 @@ fn a_killed_quickstart_leaves_no_node_behind() {
 }
 
 #[test]
-fn a_folder_of_something_else_is_refused_with_advice() {
+fn unrelated_folder_is_rejected_with_advice() {
     let folder = folder();
     std::fs::write(folder.path().join("letter.txt"), "dear").expect("a file");
     let output = quickstart(folder.path(), &["--dir", ".", "--exit"])

@@ -1,5 +1,5 @@
-//! Settings of real processes: the listener combinations in use, files that change while the node runs, what is private,
-//! and `orderer config check` (`docs/spec/dropin.md` §1, `docs/spec/behaviour.md` §10).
+//! Settings of real processes: common listener combinations, file reloading, secrets and permissions, and
+//! `orderer config check` (`docs/spec/dropin.md` §1, `docs/spec/behaviour.md` §10).
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -21,9 +21,9 @@ use tests::fixture::process::Node;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// Certificates are made for ten years, these eleven years ago.
+/// Age of the expired certificates. Certificates are valid for ten years.
 const EXPIRED_BEFORE: Duration = Duration::from_hours(11 * 365 * 24);
-/// Takes handshakes back to when they were valid.
+/// Shifts the handshake clock back into the certificates' validity period.
 const SHIFT: &str = "26280h0m0s";
 const SHIFT_TIME: Duration = Duration::from_hours(3 * 365 * 24);
 
@@ -34,7 +34,7 @@ struct World {
 }
 
 impl World {
-    /// Whose certificates were made so long ago.
+    /// Creates identities whose certificates were issued `age` ago.
     fn aged(age: Duration) -> Self {
         let folder = TempDir::with_prefix("ordain-").expect("a temporary folder");
         let org = OrgSpec::new(OrgKind::Orderer, "o.example", KeyType::P256)
@@ -56,14 +56,14 @@ impl World {
         self.folder.path().join("not/there/yet")
     }
 
-    /// The node with these settings, in the shape that generators write.
+    /// Creates a node with these settings, in the layout that generators write.
     fn node(&self, listeners: &Listeners) -> Node {
         let yaml = listeners.yaml(self);
         fs::write(self.folder.path().join("orderer.yaml"), yaml).expect("orderer.yaml");
         Node::new(self.folder.path())
     }
 
-    /// A client that trusts the node's authority, and shows the node's own certificate or nothing.
+    /// Returns TLS settings that trust the node's CA and, if `shows` is set, present the node's certificate.
     fn client(&self, shows: bool) -> ClientTls {
         let read = |name: &str| fs::read(self.tls().join(name)).expect("a TLS file");
         let (certificate, key) = (read("server.crt"), read("server.key"));
@@ -80,11 +80,11 @@ impl World {
 struct Combination {
     name: &'static str,
     general_tls: bool,
-    /// A listener for orderers alone.
+    /// Whether there is a separate cluster listener.
     own_cluster: bool,
     admin_tls: bool,
     operations_tls: bool,
-    /// Certificates have expired, and the clocks of handshakes are set back.
+    /// Whether the certificates have expired and the handshake clock is shifted back.
     expired: bool,
 }
 
@@ -244,7 +244,7 @@ ChannelParticipation:
     }
 }
 
-/// Whether whoever listens at `target` answers in HTTP/2.
+/// Whether the server at `address` responds with HTTP/2.
 async fn speaks_http2(address: &Address, tls: Option<ClientTls>) -> bool {
     let target = Target {
         address: address.clone(),
@@ -310,7 +310,7 @@ async fn assert_serves(world: &World, listeners: &Listeners) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_listener_combination_in_use_starts_and_serves() {
+async fn common_listener_combinations_start_and_serve() {
     for combination in COMBINATIONS {
         let age = if combination.expired {
             EXPIRED_BEFORE
@@ -347,7 +347,7 @@ async fn each_listener_combination_in_use_starts_and_serves() {
 }
 
 #[test]
-fn without_a_file_the_places_searched_and_quickstart_are_named_with_exit_code_1() {
+fn missing_settings_file_lists_paths_and_suggests_quickstart() {
     let folder = TempDir::new().expect("a folder");
     let mut node = Node::new(folder.path());
     let status = node.start_in_vain(TIMEOUT);
@@ -362,7 +362,7 @@ fn without_a_file_the_places_searched_and_quickstart_are_named_with_exit_code_1(
     }
 }
 
-/// What `orderer config check` prints for the file in `folder`.
+/// Runs `orderer config check` on the file in `folder`.
 fn config_check(folder: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Output {
     let mut command = Command::new(binaries::orderer());
     command.args(["config", "check"]).args(arguments);
@@ -373,7 +373,7 @@ fn config_check(folder: &Path, arguments: &[&str], variables: &[(&str, &str)]) -
 }
 
 #[test]
-fn config_check_says_by_its_exit_code_whether_the_node_would_start() {
+fn config_check_exit_code_predicts_startup() {
     let (world, listeners) = (World::aged(Duration::ZERO), Listeners::of(COMBINATIONS[0]));
     let _node = world.node(&listeners);
     let folder = world.folder.path();
@@ -404,7 +404,7 @@ fn config_check_says_by_its_exit_code_whether_the_node_would_start() {
 }
 
 #[test]
-fn expired_certificates_are_told_by_config_check_and_keep_nobody_from_starting() {
+fn config_check_reports_expired_certificates_without_failing() {
     let world = World::aged(EXPIRED_BEFORE);
     let _node = world.node(&Listeners::of(COMBINATIONS[3]));
     let checked = config_check(world.folder.path(), &[], &[]);
@@ -413,16 +413,16 @@ fn expired_certificates_are_told_by_config_check_and_keep_nobody_from_starting()
     assert!(text.contains("warning  The enrollment certificate"), "{text}");
 }
 
-/// Puts another certificate, key and authority in place of the node's.
+/// Replaces the node's certificate, key and CA with those of `other`.
 fn replace(world: &World, other: &World) {
-    // The key comes last: until then the pair does not fit, so the node cannot take over a part of the files.
+    // Copy the key last. Until then the pair does not match, so the node cannot load a partial set of files.
     for name in ["server.crt", "ca.crt", "server.key"] {
         fs::copy(other.tls().join(name), world.tls().join(name)).expect("copied");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn certificates_that_change_are_used_without_a_restart_and_bad_ones_are_not() {
+async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
     let (world, other) = (World::aged(Duration::ZERO), World::aged(Duration::ZERO));
     let listeners = Listeners::of(COMBINATIONS[0]);
     let mut node = world
@@ -443,7 +443,8 @@ async fn certificates_that_change_are_used_without_a_restart_and_bad_ones_are_no
     .await;
     assert!(speaks_http2(&listeners.general, Some(new.clone())).await);
     assert!(!speaks_http2(&listeners.general, Some(old.clone())).await);
-    // Other orderers know the node by its key, so there it shows the old certificate, and verifies with the new authority.
+    // Other orderers identify the node by its key, so the cluster listener presents the old certificate but verifies
+    // with the new CA.
     assert!(told("takes effect on the next start"));
     let read = |name: &str| fs::read(other.tls().join(name)).expect("a TLS file");
     let (certificate, key) = (read("server.crt"), read("server.key"));
@@ -478,7 +479,7 @@ fn secret_lines(file: &Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_secret_is_in_what_a_node_prints_at_its_most_talkative() {
+async fn most_verbose_log_contains_no_secrets() {
     let (world, listeners) = (World::aged(Duration::ZERO), Listeners::of(COMBINATIONS[0]));
     let mut node = world
         .node(&listeners)
@@ -507,7 +508,7 @@ async fn no_secret_is_in_what_a_node_prints_at_its_most_talkative() {
     }
 }
 
-/// Everything below a folder that its group or others can do anything with.
+/// Collects the paths below a folder that grant any permission to group or others.
 fn open_to_others(folder: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("an entry").path();
@@ -522,7 +523,7 @@ fn open_to_others(folder: &Path, found: &mut Vec<PathBuf>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_node_makes_is_for_its_user_alone() {
+async fn created_files_are_private_to_the_user() {
     let mut network = Network::new(&NetworkSpec::default());
     network.node.start();
     network.join().await;
@@ -538,7 +539,7 @@ async fn what_a_node_makes_is_for_its_user_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_private_key_that_others_can_read_is_told_at_the_start() {
+async fn world_readable_private_key_is_reported_at_startup() {
     let (world, listeners) = (World::aged(Duration::ZERO), Listeners::of(COMBINATIONS[1]));
     let key = world.tls().join("server.key");
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).expect("changed");

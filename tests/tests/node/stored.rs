@@ -1,4 +1,4 @@
-//! What earlier versions have written is read to its end and gone on with: `tests/vectors/stored`.
+//! Data written by earlier versions (`tests/vectors/stored`) can be read completely and extended.
 
 use prost::Message as _;
 use protos::block::is_config_block;
@@ -7,12 +7,12 @@ use protos::{ChannelId, SealedBlock};
 use tests::fixture::cluster::Cluster;
 use tests::oracle::Oracle;
 
-/// The first version that was released.
+/// The first released version.
 const FIRST: &str = "7f6f75e";
 
-/// Node 0 orders two channels by itself, on solo and on raft, and a third one together with the others.
+/// Node 0 orders two channels alone, one solo and one Raft, and a third channel together with the other nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_go_on_with_what_the_first_release_has_stored() {
+async fn nodes_resume_from_data_stored_by_first_release() {
     let mut cluster = Cluster::stored(FIRST);
     let all = cluster.all();
     cluster.launch(&all);
@@ -39,7 +39,7 @@ async fn nodes_go_on_with_what_the_first_release_has_stored() {
         promises.push((channel, nodes, oracle));
     }
     cluster.leader().await;
-    // What this version has made of the disks is there after its next start.
+    // The data that this version wrote must survive a restart.
     cluster.stop(&all);
     cluster.launch(&all);
     for (channel, nodes, oracle) in promises {
@@ -50,7 +50,7 @@ async fn nodes_go_on_with_what_the_first_release_has_stored() {
     cluster.assert_no_error();
 }
 
-/// What was in the envelopes of clients, in order.
+/// Returns the payloads of the client envelopes, in order.
 fn texts(chain: &[SealedBlock]) -> Vec<String> {
     let envelopes = envelopes(chain).into_iter();
     let payloads = envelopes.map(|bytes| Envelope::decode(bytes).expect("an envelope").payload);

@@ -1,4 +1,4 @@
-//! The way of envelopes as a collector of OpenTelemetry is told: a real one receives OTLP over HTTP.
+//! Envelope traces, as received by an OpenTelemetry collector over OTLP/HTTP.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -10,12 +10,12 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Keeps the spans that it is sent.
+/// Stores the spans that it receives.
 #[derive(Clone, Default)]
 struct Collector(Arc<Mutex<Vec<Value>>>);
 
 impl Collector {
-    /// Serves at the address that it answers.
+    /// Starts the collector and returns it with its endpoint.
     async fn start() -> (Self, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
@@ -109,13 +109,13 @@ fn nanos(span: &Value, field: &str) -> u128 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_is_told_the_way_of_an_envelope_from_broadcast_to_deliver() {
+async fn envelope_is_traced_from_broadcast_to_deliver() {
     let (collector, endpoint) = Collector::start().await;
     let cluster = Cluster::start(&traced(3, &endpoint)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
     let chain = cluster.agree(&all, &oracle).await;
-    // Each node has ordered one, and delivered all.
+    // Each node has ordered one envelope and delivered all of them.
     let whole = async || {
         let traces = collector.traces();
         let names = ["broadcast", "validate", "order", "consensus", "write", "deliver"];
@@ -148,9 +148,9 @@ async fn a_collector_is_told_the_way_of_an_envelope_from_broadcast_to_deliver() 
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// It takes connections and never answers.
+/// The collector accepts connections and never responds.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_that_hangs_slows_nothing_down() {
+async fn hanging_collector_does_not_slow_ordering() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let endpoint = format!("http://{}/v1/traces", listener.local_addr().expect("an address"));
     let held = tokio::spawn(async move {

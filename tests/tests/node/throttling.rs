@@ -10,13 +10,14 @@ use client::broadcast::{self, Acknowledge, BroadcastOptions};
 use client::envelope::EnvelopeSigner;
 use tests::fixture::network::{Network, NetworkSpec};
 
-/// How often the rate is measured at most.
+/// Maximum number of rate measurements.
 const MEASUREMENTS_MAX: usize = 3;
 
-/// Streams, each on a connection of its own.
+/// Number of streams, each on its own connection.
 const CONNECTIONS: usize = 50;
 
-/// Envelopes a second of 50 connections that show one client certificate, each answered before the next, for `time`.
+/// Measures the envelopes per second over `time`, for 50 connections that share one client certificate and submit
+/// sequentially.
 async fn rate(network: &Network, time: Duration) -> f64 {
     let answered = Arc::new(AtomicU64::new(0));
     let mut connections = Vec::new();
@@ -55,14 +56,14 @@ async fn send_until(connection: Connection, signer: EnvelopeSigner, end: Instant
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fifty_connections_of_one_client_get_the_rate_and_no_refusal() {
+async fn fifty_connections_share_the_rate_without_rejections() {
     let mut network = Network::new(&NetworkSpec {
         variables: &[("ORDERER_GENERAL_THROTTLING_RATE", "500")],
         ..NetworkSpec::default()
     });
     network.node.start();
     network.join().await;
-    // A machine that is busy with other things may not get there each time; it is above the rate never.
+    // A busy machine may not reach the rate every time, but the rate must never be exceeded.
     let mut best: f64 = 0.0;
     for _ in 0..MEASUREMENTS_MAX {
         let rate = rate(&network, Duration::from_secs(10)).await;
@@ -77,7 +78,7 @@ async fn fifty_connections_of_one_client_get_the_rate_and_no_refusal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hundred_messages_at_a_rate_of_twenty_take_about_four_to_five_seconds() {
+async fn hundred_messages_at_rate_twenty_take_about_five_seconds() {
     let mut network = Network::new(&NetworkSpec {
         variables: &[("ORDERER_GENERAL_THROTTLING_RATE", "20")],
         ..NetworkSpec::default()

@@ -1,7 +1,7 @@
-//! The commands of the manual, run as they stand on its pages.
+//! Runs the commands of the manual verbatim.
 //!
-//! `cargo suite pages [WORD]`; the word may be a page, such as `upgrade`. The page on installation needs root and is a case
-//! of the suite `root`.
+//! Run with `cargo suite pages [WORD]`, where the word can be a page name such as `upgrade`. The installation page
+//! needs root and is tested in the `root` suite.
 
 mod bft;
 mod cluster;

@@ -1,8 +1,7 @@
-//! The commands of `docs/operating/migrate.md`, run as they stand there, on a data folder as the reference's orderer leaves
-//! it.
+//! Runs the commands of `docs/operating/migrate.md` verbatim on a data folder in the format of Fabric's orderer.
 //!
-//! No reference orderer runs here: its block files are written from the blocks of a node of ours, which have the same
-//! content (`docs/spec/dropin.md` §6.1 is the format), in the folder structure that it uses.
+//! Fabric's orderer does not run here. The test writes its block files and folder structure (`docs/spec/dropin.md`
+//! §6.1) from the blocks of an Ordain node, which have the same content.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +9,7 @@ use std::path::Path;
 use tests::fixture::page::{self, Shell, Step};
 use tests::fixture::ports;
 
-/// What went before: identities, a channel of one member with some blocks, its folder, and the settings of the node.
+/// Setup: identities, a single-member channel with some blocks, its folder, and the node's settings.
 const BEFORE: &str = r#"
 ordain crypto --orderer-org OrdererMSP:example.com --org Org1MSP:org1.example.com
 ordain genesis --channel mychannel --crypto crypto --consensus etcdraft --batch-timeout 250ms \
@@ -66,7 +65,7 @@ fn step(command: &str) -> Step {
 }
 
 #[test]
-fn the_commands_of_the_page_take_a_channel_over_and_it_goes_on() {
+fn page_commands_migrate_a_channel_that_keeps_ordering() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let old = folder.path().join("production");
     let variables = [

@@ -1,5 +1,5 @@
-//! `docs/operating/monitor.md`: the metrics that it names are ones that the node has. A running node answers at the addresses of
-//! `operations.md`, and the alert rules lead to the lines that say what to do.
+//! Checks `docs/operating/monitor.md`: the node exports the metrics that the page names, a running node responds at the
+//! routes of `operations.md`, and the alert rules link to their troubleshooting entries.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,13 +12,13 @@ use tests::fixture::http::Caller;
 const PAGE: &str = "docs/operating/monitor.md";
 const ALERTS: &str = "docs/operating/alerts.yaml";
 const TROUBLESHOOTING: &str = "docs/operating/troubleshoot.md";
-/// The page with the addresses, and the codes of `/readyz`.
+/// The page that lists the routes and the codes of `/readyz`.
 const OPERATIONS: &str = "docs/operating/operations.md";
-/// Codes without an alert: the first passes by itself, the second is in no metric.
+/// Codes without an alert: the first resolves automatically, and the second has no metric.
 const CODES_WITHOUT_ALERT: [&str; 2] = ["starting", "unreadable"];
-/// Where the node's metrics get their names.
+/// Source folders that define the metric names.
 const METRICS: [&str; 2] = ["orderer/src/metrics", "server-kit/metrics/src"];
-/// First words of the names of metrics. What else has an underscore is a label or a function.
+/// First words of metric names. Any other word with an underscore is a label or a function.
 const FIRST_WORDS: [&str; 12] = [
     "broadcast",
     "blockcutter",
@@ -33,7 +33,7 @@ const FIRST_WORDS: [&str; 12] = [
     "participation",
     "process",
 ];
-/// What Prometheus adds to the name of a histogram.
+/// Suffixes that Prometheus adds to histogram names.
 const OF_HISTOGRAMS: [&str; 3] = ["_bucket", "_sum", "_count"];
 
 fn read(path: &str) -> String {
@@ -54,7 +54,7 @@ fn paths(page: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_orders_answers_at_each_address_of_the_page() {
+async fn node_responds_at_every_documented_route() {
     let mut spec = ClusterSpec::of(1);
     "Metrics:\n  Provider: prometheus\n".clone_into(&mut spec.settings);
     let cluster = Cluster::start(&spec).await;
@@ -86,7 +86,7 @@ fn metrics(text: &str) -> BTreeSet<String> {
     words.filter(is_one).map(str::to_owned).collect()
 }
 
-/// The texts in double quotes of all files below a folder, with the dots of statsd's names as Prometheus writes them.
+/// Collects the string literals of all files below a folder, converting statsd's dots to Prometheus style.
 fn literals(folder: &Path, found: &mut BTreeSet<String>) {
     for entry in fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("an entry").path();
@@ -101,7 +101,7 @@ fn literals(folder: &Path, found: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn each_metric_of_the_page_is_one_that_the_node_has() {
+fn every_documented_metric_exists() {
     let mut known = BTreeSet::new();
     for folder in METRICS {
         literals(&workspace().join(folder), &mut known);
@@ -119,7 +119,7 @@ fn each_metric_of_the_page_is_one_that_the_node_has() {
     );
 }
 
-/// The alerts that the troubleshooting page has a line for, each with its codes of `/readyz`.
+/// Returns the alerts on the troubleshooting page, each with its `/readyz` codes.
 fn alerts_with_a_line() -> Vec<(String, Vec<String>)> {
     let page = read(TROUBLESHOOTING);
     let rows = page.lines().filter_map(|line| line.strip_prefix("| <a id=\""));
@@ -141,7 +141,7 @@ fn in_backticks(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn each_alert_leads_to_its_line_of_the_troubleshooting_page() {
+fn every_alert_links_to_its_troubleshooting_entry() {
     let rules = read(ALERTS);
     let values = |key: &str| -> Vec<String> {
         let values = rules.lines().filter_map(|line| line.trim().strip_prefix(key));
@@ -158,7 +158,7 @@ fn each_alert_leads_to_its_line_of_the_troubleshooting_page() {
 }
 
 #[test]
-fn each_problem_that_readyz_can_tell_of_has_an_alert() {
+fn every_readyz_problem_has_an_alert() {
     let page = read(OPERATIONS);
     let table = page.split("| Code | Scope | Meaning | Blocking |").nth(1);
     let rows = table.expect("the table of codes").lines().skip(2);

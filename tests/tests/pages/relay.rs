@@ -1,14 +1,14 @@
-//! The commands of `docs/services/relay.md`, run as they stand there, on free ports, behind those of the page that it goes on from.
+//! Runs the commands of `docs/services/relay.md` verbatim on free ports, after those of the preceding page.
 
 use tests::fixture::binaries;
 use tests::fixture::page::{self, Shell, Step};
 use tests::fixture::ports;
 
-/// Those that the page chooses.
+/// The ports that the page uses.
 const PORTS: [&str; 3] = ["9054", "9055", "8080"];
 
 #[test]
-fn the_commands_of_the_page_sell_a_file_and_buy_it() {
+fn page_commands_sell_and_buy_a_file() {
     assert!(binaries::agent().exists());
     let folder = tempfile::tempdir().expect("a temporary folder");
     let free = PORTS.map(|port| (port, ports::free().to_string()));
@@ -18,7 +18,7 @@ fn the_commands_of_the_page_sell_a_file_and_buy_it() {
         ports::free()
     );
     let with_free_ports = |text: String| {
-        // With what stands before it, since a free port may end like one of the page.
+        // Match the preceding character too, because a free port may end in the digits of a documented port.
         let text = free.iter().fold(text, |text, (shown, free)| {
             text.replace(&format!(":{shown}"), &format!(":{free}"))
                 .replace(&format!(" {shown}"), &format!(" {free}"))

@@ -1,5 +1,5 @@
-//! The commands of `docs/services/README.md`, run as they stand there, on free ports: from nothing to the first payment between two
-//! members. Then those of `votes.md`, where the same members vote.
+//! Runs the commands of `docs/services/README.md` verbatim on free ports, from an empty folder to the first payment
+//! between two members. Then runs those of `votes.md` with the same members.
 
 use std::fs;
 
@@ -10,11 +10,11 @@ use tests::fixture::ports;
 /// The page promises six commands to the first payment.
 const COMMANDS_MAX: usize = 6;
 
-/// Where the settings of all agents can have a listener. Port 0: each has a port of its own.
+/// Variable that adds a listener to the settings of all agents. With port 0, each agent gets its own port.
 const LISTENERS: &str = "ORDAIN_AGENT_CHANNEL_LISTENERS";
 
 #[test]
-fn the_commands_of_the_pages_lead_to_a_payment_and_to_a_vote() {
+fn page_commands_complete_a_payment_and_a_vote() {
     assert!(binaries::agent().exists());
     let folder = tempfile::tempdir().expect("a temporary folder");
     let secret = folder.path().join("webhook.secret");

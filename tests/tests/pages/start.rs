@@ -1,16 +1,16 @@
-//! The commands of `docs/start.md`, run as they stand there: by a shell, in an empty folder, with the real binaries, each
-//! right after the one before, as if all were pasted at once.
+//! Runs the commands of `docs/start.md` verbatim in a shell, in an empty folder, with the real binaries and without
+//! pauses, as if they were all pasted together.
 
 use client::Address;
 use client::connection_file::ConnectionFile;
 use tests::fixture::page::{self, Shell, Step};
 use tests::fixture::ports;
 
-/// The page promises six commands, two of which stand together.
+/// The page promises six commands, two of which share a code block.
 const BLOCKS_MAX: usize = 5;
 
 #[test]
-fn the_commands_of_the_page_lead_to_a_channel_that_two_organisations_share() {
+fn page_commands_create_a_two_organisation_channel() {
     let steps = page::read("start.md");
     assert!(steps.len() <= BLOCKS_MAX, "{} blocks", steps.len());
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -30,11 +30,11 @@ fn the_commands_of_the_page_lead_to_a_channel_that_two_organisations_share() {
     page::wait_until_listening(false, &ports);
 }
 
-/// What the commands of `ordain network init` order and read back.
+/// The payload that the commands printed by `ordain network init` order and read back.
 const HELLO_IN_BASE64: &str = "\"aGVsbG8=\"";
 
 #[test]
-fn the_commands_that_a_new_network_prints_start_a_cluster_and_use_it() {
+fn network_init_prints_working_commands() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut shell = Shell::start(folder.path(), &[]);
     let mut run = |command: String| {
@@ -55,7 +55,7 @@ fn the_commands_that_a_new_network_prints_start_a_cluster_and_use_it() {
         run(format!("({node} 2> orderer.log) &"));
     }
     let with_retries = |command: &str| {
-        // The nodes may still be choosing their leader.
+        // The nodes may still be electing a leader.
         if command.contains("broadcast") {
             format!("until {command}; do sleep 0.1; done")
         } else {
@@ -70,7 +70,7 @@ fn the_commands_that_a_new_network_prints_start_a_cluster_and_use_it() {
 }
 
 #[test]
-fn what_nodes_log_is_shown_and_changed_while_they_run() {
+fn log_level_is_shown_and_changed_at_runtime() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut shell = Shell::start(folder.path(), &[]);
     let mut run = |command: String| {

@@ -1,5 +1,5 @@
-//! Deployment folders of Fabric's tools with three nodes that dial each other by the names in their channel, in network
-//! namespaces of their own, with those names in their hosts file.
+//! Deployment folders from Fabric's tools, with three nodes in separate network namespaces. The nodes dial each other
+//! by the host names in the channel config, which are in their hosts file.
 
 use client::broadcast::Acknowledge;
 use tests::fixture::cluster::Cluster;
@@ -7,7 +7,7 @@ use tests::fixture::cluster::deployment::{DeploymentSpec, KeySet, SettingsFile, 
 use tests::fixture::cluster::netns::Net;
 use tests::fixture::cluster::walk::{Restarts, restart_under_load, walk};
 
-/// The channel's own ticks elect in five seconds and more, which would be most of a restart.
+/// With the channel's own tick interval, an election takes at least five seconds and would dominate a restart.
 const QUICK_TICKS: (&str, &str) = ("ORDERER_CONSENSUS_TICKINTERVALOVERRIDE", "50ms");
 
 async fn three_nodes(keys: KeySet, file: SettingsFile, variables: &[(&str, &str)]) -> (Net, Cluster) {
@@ -25,17 +25,17 @@ async fn three_nodes(keys: KeySet, file: SettingsFile, variables: &[(&str, &str)
     (net, Cluster::of_deployment(&spec))
 }
 
-pub(crate) async fn three_ecdsa_nodes_run_with_the_shipped_sample_and_variables_alone() {
+pub(crate) async fn three_ecdsa_nodes_run_with_shipped_sample() {
     let (_net, mut cluster) = three_nodes(KeySet::Ecdsa, SettingsFile::Shipped, &[]).await;
     walk(&mut cluster, KeySet::Ecdsa).await;
 }
 
-pub(crate) async fn three_ed25519_nodes_run_over_a_file_in_the_shape_of_fabrics_sample() {
+pub(crate) async fn three_ed25519_nodes_run_with_fabric_style_sample() {
     let (_net, mut cluster) = three_nodes(KeySet::Ed25519, SettingsFile::SampleLike, &[QUICK_TICKS]).await;
     walk(&mut cluster, KeySet::Ed25519).await;
 }
 
-pub(crate) async fn three_nodes_of_a_folder_stop_and_start_at_once_and_lose_nothing() {
+pub(crate) async fn simultaneous_restarts_of_three_nodes_lose_nothing() {
     const FEW: Restarts = Restarts {
         rounds: 6,
         acknowledged: 50,

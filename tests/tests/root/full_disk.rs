@@ -1,4 +1,4 @@
-//! A disk that is really full: the node's data lies on a small file system of its own.
+//! Full disks, with the node's data on a small dedicated file system.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -21,7 +21,7 @@ use tests::oracle::Oracle;
 
 const PAUSED: &str = "intake pauses until there is room: disk full while writing";
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Acknowledgements that show that ordering goes on.
+/// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 100;
 
 fn mount_small(folder: &Path, size: &str) {
@@ -36,15 +36,15 @@ fn mount_small(folder: &Path, size: &str) {
     );
 }
 
-/// Takes `bytes` of the room.
+/// Consumes `bytes` of disk space.
 fn take(file: &Path, bytes: usize) {
     fs::write(file, vec![0; bytes]).expect("written");
 }
 
 const MB: usize = 1 << 20;
 
-/// Stops below 20 MB, goes on at 30 MB.
-pub(crate) async fn intake_stops_before_the_disk_is_full_and_goes_on_only_with_room_to_spare() {
+/// Intake stops below 20 MB of free space and resumes at 30 MB.
+pub(crate) async fn intake_stops_before_disk_is_full_and_resumes_with_margin() {
     let mut network = Network::new(&NetworkSpec {
         variables: &[
             ("ORDERER_GENERAL_DISKGUARD_MINFREE", "20 MB"),
@@ -62,7 +62,7 @@ pub(crate) async fn intake_stops_before_the_disk_is_full_and_goes_on_only_with_r
     let free =
         orderer::server::disk_guard::free_bytes(&network.data_folder()).expect("the file system answers");
     let free = usize::try_from(free).expect("64 MB at most");
-    // 25 MB are left then: less than what lets intake go on, and more than what stops it.
+    // This leaves 25 MB, between the stop threshold and the resume threshold.
     take(&fillers[0], free - 25 * MB);
     orders(&network.connect().await, &network.signer()).await;
     take(&fillers[1], 10 * MB);
@@ -103,7 +103,7 @@ fn assert_says_no_room(info: &str) {
     );
 }
 
-/// Three members, each with small disks for its blocks and its log, which stop below 20 MB.
+/// Three members, each with small disks for its blocks and its log. Intake stops below 20 MB.
 async fn three_on_small_disks() -> Cluster {
     let mut spec = ClusterSpec::of(3);
     spec.variables = [("MINFREE", "20 MB"), ("INTERVAL", "20ms")]
@@ -121,7 +121,7 @@ async fn three_on_small_disks() -> Cluster {
     cluster
 }
 
-/// They order, and clients send through all three all the time.
+/// Starts the three members with continuous load through all of them.
 async fn three_under_load() -> (Cluster, Arc<Oracle>, Load) {
     let cluster = three_on_small_disks().await;
     let oracle = oracle();
@@ -130,7 +130,7 @@ async fn three_under_load() -> (Cluster, Arc<Oracle>, Load) {
     (cluster, oracle, load)
 }
 
-/// All take part again, have one chain, and it is the one that clients were told of.
+/// Asserts that all members vote again and have the same chain, which matches the clients' acknowledgements.
 async fn all_agree(cluster: &Cluster, oracle: &Oracle, load: Load) {
     let all = cluster.all();
     load.goes_on(GOES_ON).await;
@@ -138,8 +138,8 @@ async fn all_agree(cluster: &Cluster, oracle: &Oracle, load: Load) {
     cluster.assert_converged(&all, oracle).await;
 }
 
-/// The one that is full writes what the others order.
-pub(crate) async fn a_leader_whose_disk_gets_full_is_replaced_and_takes_part_again_when_there_is_room() {
+/// The member that is low on space keeps writing the blocks that the others order.
+pub(crate) async fn leader_low_on_space_is_replaced_and_later_recovers() {
     let (cluster, oracle, load) = three_under_load().await;
     let full = cluster.leader().await;
     let others = [(full + 1) % 3, (full + 2) % 3];
@@ -169,8 +169,8 @@ pub(crate) async fn a_leader_whose_disk_gets_full_is_replaced_and_takes_part_aga
     assert!(!cluster.members.iter().any(is_paused), "no write ever failed");
 }
 
-/// There is no room for a single block or entry of the log: the others need neither.
-pub(crate) async fn a_leader_whose_disks_are_full_all_at_once_holds_up_nobody() {
+/// The leader has no space for a single block or log entry. The others must not depend on either.
+pub(crate) async fn leader_with_suddenly_full_disks_blocks_nobody() {
     let (cluster, oracle, load) = three_under_load().await;
     let full = cluster.leader().await;
     let others = [(full + 1) % 3, (full + 2) % 3];
@@ -186,15 +186,15 @@ pub(crate) async fn a_leader_whose_disks_are_full_all_at_once_holds_up_nobody() 
     all_agree(&cluster, &oracle, load).await;
 }
 
-/// Takes all room there is; gives it back when the file is removed.
+/// Consumes all free space, until the file is removed.
 fn fill(file: &Path) {
     let mut out = File::create(file).expect("a file");
     let block = vec![0; 4096];
     while out.write_all(&block).is_ok() {}
 }
 
-pub(crate) async fn a_full_disk_pauses_intake_which_resumes_by_itself_when_there_is_room() {
-    // Without the guard, which would stop intake before.
+pub(crate) async fn full_disk_pauses_intake_until_space_is_freed() {
+    // Disable the disk guard, which would stop intake earlier.
     let mut network = Network::new(&NetworkSpec {
         variables: &[("ORDERER_GENERAL_DISKGUARD_MINFREE", "0")],
         ..NetworkSpec::default()
@@ -210,7 +210,7 @@ pub(crate) async fn a_full_disk_pauses_intake_which_resumes_by_itself_when_there
 
     fill(&filler);
     assert_paused(&network).await;
-    // Reading goes on, and so does the REST interface.
+    // Deliver and the REST interface keep working.
     assert_eq!(entries(&network.connect().await, &network.signer()).await, before);
     let info = network
         .admin()
@@ -226,7 +226,7 @@ pub(crate) async fn a_full_disk_pauses_intake_which_resumes_by_itself_when_there
     survive_a_kill(&mut network, &filler).await;
 }
 
-/// What is sent while the disk is full is told so, once a first one has found out.
+/// Asserts that submissions are rejected with the reason, once a first submission has hit the full disk.
 async fn assert_paused(network: &Network) {
     let signer = network.signer();
     let text = "intake is paused: the disk of this node is full";
@@ -234,12 +234,12 @@ async fn assert_paused(network: &Network) {
         acknowledge: Some(Acknowledge::Accepted),
         ..BroadcastOptions::default()
     };
-    // Larger than what may be left of the last page.
+    // Larger than any space left in the last page.
     let envelope = || signer.transaction(Bytes::from(vec![0; 20_000])).bytes;
     let told = || network.node.stderr().matches(PAUSED).count();
     let before = told();
     let first = submit_all(&network.connect().await, options, [envelope()]).await;
-    assert_eq!(first.expect("nobody knows yet that the disk is full"), 1);
+    assert_eq!(first.expect("the full disk should not be detected yet"), 1);
     until("the writer finds the disk full", TIMEOUT, || told() > before).await;
     match submit_all(&network.connect().await, options, [envelope()]).await {
         Err(BroadcastError::Refused {
@@ -256,7 +256,8 @@ async fn assert_paused(network: &Network) {
     }
 }
 
-/// Killed while its disk is full, and started on it: what was there is read, and ordering goes on with the first room.
+/// Kills and restarts the node on a full disk. Existing blocks must be readable, and ordering must resume as soon as
+/// there is space.
 async fn survive_a_kill(network: &mut Network, filler: &Path) {
     let before = entries(&network.connect().await, &network.signer()).await;
     fill(filler);

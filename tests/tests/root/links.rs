@@ -1,4 +1,4 @@
-//! Links that are cut, slow, or long.
+//! Partitioned, slow and high-latency links.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use tests::fixture::cluster::netns::Net;
 use tests::fixture::cluster::relay::Relay;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
-/// Acknowledgements that show that ordering goes on.
+/// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 100;
 
-/// How long a cut lasts that nobody can mend: some election timeouts.
+/// Duration of a partition without a quorum. Spans several election timeouts.
 const CUT: Duration = Duration::from_secs(4);
 
-/// Nodes on a network of their own, which order.
+/// Starts a working cluster on a private network.
 async fn on_a_network(nodes: usize) -> (Net, Cluster) {
     let net = Net::new(nodes);
     let mut spec = ClusterSpec::of(nodes);
@@ -25,15 +25,15 @@ async fn on_a_network(nodes: usize) -> (Net, Cluster) {
     (net, cluster)
 }
 
-pub(crate) async fn a_leader_cut_off_from_two_is_replaced_and_follows_after_the_cut_heals() {
+pub(crate) async fn isolated_leader_is_replaced_and_follows_after_healing() {
     cut_off_leader(3, 0).await;
 }
 
-pub(crate) async fn a_leader_with_one_of_five_is_replaced_by_the_other_three() {
+pub(crate) async fn leader_in_minority_of_five_is_replaced() {
     cut_off_leader(5, 1).await;
 }
 
-/// With `companions` on its side of the cut. Clients reach both sides.
+/// Partitions the leader together with `companions` other nodes. Clients can reach both sides.
 async fn cut_off_leader(nodes: usize, companions: usize) {
     let (net, cluster) = on_a_network(nodes).await;
     let (all, oracle) = (cluster.all(), oracle());
@@ -44,7 +44,7 @@ async fn cut_off_leader(nodes: usize, companions: usize) {
     net.cut_off(&minority);
     load.goes_on(GOES_ON).await;
     assert!(!minority.contains(&cluster.leader_other_than(leader).await));
-    // The minority promises nothing.
+    // The minority must not acknowledge anything.
     let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
     oracle.sent(&envelope);
     for node in &minority {
@@ -65,7 +65,7 @@ async fn cut_off_leader(nodes: usize, companions: usize) {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-pub(crate) async fn a_follower_cut_off_catches_up_and_does_not_disturb_the_leader() {
+pub(crate) async fn isolated_follower_catches_up_without_disrupting_leader() {
     let (net, cluster) = on_a_network(3).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
@@ -89,7 +89,7 @@ pub(crate) async fn a_follower_cut_off_catches_up_and_does_not_disturb_the_leade
     cluster.assert_converged(&all, &oracle).await;
 }
 
-pub(crate) async fn three_nodes_that_are_all_cut_off_order_again_when_the_cuts_heal() {
+pub(crate) async fn fully_partitioned_cluster_resumes_after_healing() {
     let (net, cluster) = on_a_network(3).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
@@ -106,8 +106,8 @@ pub(crate) async fn three_nodes_that_are_all_cut_off_order_again_when_the_cuts_h
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// Large envelopes, more than the link of one follower can carry.
-pub(crate) async fn a_follower_behind_a_slow_link_does_not_hold_up_the_others() {
+/// The load of large envelopes exceeds the bandwidth of one follower's link.
+pub(crate) async fn slow_follower_link_does_not_delay_others() {
     let (net, cluster) = on_a_network(3).await;
     let (all, oracle) = (cluster.all(), oracle());
     let leader = cluster.leader().await;
@@ -120,7 +120,7 @@ pub(crate) async fn a_follower_behind_a_slow_link_does_not_hold_up_the_others() 
     };
     let load = Load::start(&cluster, &[leader, quick], &oracle, spec);
     load.goes_on(3 * GOES_ON).await;
-    // Heartbeats do not wait behind blocks: the slow one has not lost its leader.
+    // Heartbeats are not queued behind blocks, so the slow follower keeps its leader.
     let log = cluster.members[slow].node.log();
     assert!(!log.contains("-> 0 channel"), "{log}");
     assert_eq!(cluster.leader().await, leader, "the leader stays");
@@ -149,7 +149,7 @@ pub(crate) async fn a_leader_behind_slow_links_keeps_leading() {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// 80 ms more each way, on every link.
+/// Adds 80 ms of delay in each direction on every link.
 pub(crate) async fn delayed_links_order_and_elect() {
     const DELAY: Duration = Duration::from_millis(80);
     let net = Net::new(3);

@@ -1,6 +1,7 @@
 //! A node whose archive is a real S3 server: `weed` of the package `seaweedfs`, which must be in `PATH`.
 //!
-//! `cargo suite s3`. `ORDAIN_ARCHIVE_MB` says how much the last case archives and reads back; `-- --nocapture` prints its figures.
+//! Run with `cargo suite s3`. `ORDAIN_ARCHIVE_MB` sets how much data the last case archives and reads back, and
+//! `-- --nocapture` prints its measurements.
 
 mod server;
 
@@ -15,7 +16,7 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::{memory, variables};
 use tests::oracle::Oracle;
 
-/// Ordering goes on, the node reports its archive, and no block leaves the disk that was not archived before.
+/// Asserts that ordering continues, the node reports the archive problem, and no unarchived block is pruned.
 async fn assert_waits(cluster: &Cluster, oracle: &Oracle) {
     let height = cluster.info(0).await.expect("an answer").height;
     cluster.grow(0, 6, oracle).await;
@@ -26,7 +27,7 @@ async fn assert_waits(cluster: &Cluster, oracle: &Oracle) {
     assert!(said.first_block < height, "{} of {height}", said.first_block);
 }
 
-/// All that may go has gone.
+/// Waits until all eligible blocks are pruned.
 async fn assert_catches_up(cluster: &Cluster) {
     let height = cluster.info(0).await.expect("an answer").height;
     let pruned = async || {
@@ -51,7 +52,7 @@ fn restart(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_lost_to_a_server_that_is_stopped_slow_silent_or_answers_half() {
+async fn stopped_slow_silent_or_truncating_server_loses_nothing() {
     let mut server = Server::new();
     let relay = Relay::before(server.address()).await;
     let spec = ClusterSpec::of(1)
@@ -99,7 +100,7 @@ async fn nothing_is_lost_to_a_server_that_is_stopped_slow_silent_or_answers_half
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_settings_are_named_and_another_prefix_stops_pruning() {
+async fn wrong_settings_are_reported_and_new_prefix_stops_pruning() {
     let server = Server::new();
     let spec = ClusterSpec::of(1)
         .with_small_segments()
@@ -151,13 +152,13 @@ async fn wrong_settings_are_named_and_another_prefix_stops_pruning() {
 #[tokio::test(flavor = "multi_thread")]
 async fn memory_stays_flat_while_blocks_are_archived_and_read_back() {
     const ENVELOPE_BYTES: usize = 1 << 20;
-    /// A segment, the cache of the archive, and what the allocator keeps.
+    /// Allows for one segment, the archive cache and memory retained by the allocator.
     const MORE_BYTES_MAX: u64 = 256 << 20;
     let blocks: u64 = variables::number("ORDAIN_ARCHIVE_MB", 640);
     let server = Server::new();
     let mut spec = archiving_at(ClusterSpec::of(1), server.address()).with_ledger("Retain", "64 MB");
     spec.batch.max_message_count = 1;
-    // glibc keeps freed memory for each thread that has read a part, and how many those are is chance.
+    // glibc retains freed memory for each thread that has read a part, and the number of such threads varies.
     spec.variables
         .push(("MALLOC_ARENA_MAX".to_owned(), "1".to_owned()));
     let mut cluster = Cluster::start(&spec).await;

@@ -1,4 +1,4 @@
-//! An S3 server on loopback, and a relay before it that misbehaves as told.
+//! An S3 server on loopback, behind a relay that injects faults.
 
 use std::fs;
 use std::io::Write as _;
@@ -23,7 +23,7 @@ const START_TIME_MAX: Duration = Duration::from_mins(3);
 /// `weed server`, with one bucket.
 pub(crate) struct Server {
     process: Option<Process>,
-    /// Of master, volume, filer and S3, each followed by that of its gRPC service.
+    /// Ports of the master, volume, filer and S3 services, each followed by its gRPC port.
     ports: [u16; 8],
     folder: TempDir,
 }
@@ -108,7 +108,7 @@ impl Server {
     }
 }
 
-/// Nodes whose archive is the bucket at `address`. With keys of their own they ask nobody else for credentials.
+/// Configures nodes to archive to the bucket at `address`. Explicit keys prevent credential lookups elsewhere.
 pub(crate) fn archiving_at(spec: ClusterSpec, address: SocketAddr) -> ClusterSpec {
     let mut spec = spec.with_ledger("Archive", &format!("s3://{BUCKET}/nodes/o1"));
     let endpoint = format!("http://{address}");
@@ -129,17 +129,17 @@ pub(crate) fn archiving_at(spec: ClusterSpec, address: SocketAddr) -> ClusterSpe
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     None,
-    /// Each piece takes 300 ms longer, each way.
+    /// Delays each chunk by 300 ms in each direction.
     Slow,
-    /// Nothing is passed on, and the connections stay.
+    /// Forwards nothing, but keeps the connections open.
     Silent,
-    /// The connection ends in the middle of the first long request,
+    /// Closes the connection in the middle of the first long request.
     HalfRequests,
-    /// or answer.
+    /// Closes the connection in the middle of the first long response.
     HalfAnswers,
 }
 
-/// Ends with the runtime.
+/// A fault-injecting TCP relay that stops with the runtime.
 pub(crate) struct Relay {
     pub(crate) address: SocketAddr,
     fault: Arc<watch::Sender<Fault>>,
@@ -181,7 +181,7 @@ async fn pass(
     mut fault: watch::Receiver<Fault>,
     halved_by: Fault,
 ) -> Option<()> {
-    // Longer than the head of any message.
+    // Longer than the headers of any message.
     const LONG_BYTES: usize = 2000;
     let mut buffer = vec![0; 64 << 10];
     loop {

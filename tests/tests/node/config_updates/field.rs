@@ -1,4 +1,4 @@
-//! A channel of three organisations on one node, and what it takes to change its config.
+//! Fixture for config updates: a channel of three organisations on one node.
 
 use std::fs;
 use std::path::Path;
@@ -30,7 +30,7 @@ use tests::fixture::ports;
 use tests::fixture::process::Node;
 
 pub(crate) const CHANNEL: &str = "changing";
-/// How long anything may take on a busy machine.
+/// Timeout for any step, allowing for a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 const HOST: &str = "o1";
 const LOCALHOST: &str = "127.0.0.1";
@@ -43,7 +43,7 @@ pub(crate) struct Org {
 }
 
 impl Org {
-    /// Makes identities below `root`: an administrator, and two users or one node.
+    /// Generates identities below `root`: an administrator, and either two users or one node.
     pub(crate) fn make(root: &Path, name: &'static str, kind: OrgKind) -> Self {
         Self::make_with(root, name, kind, KeyType::Ed25519)
     }
@@ -80,7 +80,7 @@ impl Org {
         &self.paths
     }
 
-    /// The enrolment certificate of its node.
+    /// Returns the enrolment certificate of the organisation's node.
     pub(crate) fn node_certificate(&self) -> Bytes {
         let path = self
             .paths
@@ -88,7 +88,7 @@ impl Org {
         fs::read(path).expect("a certificate").into()
     }
 
-    /// The value `MSP` of its group.
+    /// Returns the `MSP` value of the organisation's group.
     pub(crate) fn msp_value(&self) -> Bytes {
         let folder = msp_folder::MspFolder::read(&self.paths.msp(), self.name).expect("an MSP folder");
         folder.to_wire().encode_to_vec().into()
@@ -104,7 +104,7 @@ impl Org {
     }
 }
 
-/// The node, its channel and the channel's first organisations.
+/// The node, its channel and the channel's initial organisations.
 pub(crate) struct Field {
     pub(crate) node: Node,
     pub(crate) orderers: Org,
@@ -122,7 +122,8 @@ impl Field {
         Self::start_with(false).await
     }
 
-    /// As [`start`](Self::start); the node may ask every client for a certificate of one of the channel's organisations.
+    /// Like [`start`](Self::start), but the node can require a client certificate from one of the channel's
+    /// organisations.
     pub(crate) async fn start_with(client_auth: bool) -> Self {
         let mut field = Self::prepare(client_auth);
         field.node.start();
@@ -131,12 +132,12 @@ impl Field {
         field
     }
 
-    /// Makes everything and starts nothing.
+    /// Generates all files without starting the node.
     pub(crate) fn prepare(client_auth: bool) -> Self {
         Self::prepare_with(client_auth, KeyType::Ed25519)
     }
 
-    /// As [`prepare`](Self::prepare), with keys of another kind: Ed25519 needs channel capability `V3_0`.
+    /// Like [`prepare`](Self::prepare), with a given key type. Ed25519 needs channel capability `V3_0`.
     pub(crate) fn prepare_with(client_auth: bool, key: KeyType) -> Self {
         let folder = TempDir::with_prefix("ordain-").expect("a temporary folder");
         let root = folder.path().join("crypto");
@@ -159,7 +160,7 @@ impl Field {
         field
     }
 
-    /// A folder for more files.
+    /// Returns a folder for additional files.
     pub(crate) fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -168,12 +169,12 @@ impl Field {
         &self.admin_address
     }
 
-    /// First block of a channel whose applications are those of `orgs`.
+    /// Builds the genesis block of a channel with `orgs` as its application organisations.
     pub(crate) fn genesis(&self, channel: &str, orgs: &[&Org]) -> Block {
         self.genesis_of(channel, orgs, ConsensusSpec::Solo)
     }
 
-    /// First block of a raft channel of the first organisations.
+    /// Builds the genesis block of a Raft channel with the initial organisations.
     pub(crate) fn raft_genesis(&self) -> Block {
         let node = self
             .orderers
@@ -285,7 +286,7 @@ Admin:
         )
     }
 
-    /// The config in force, as the newest block tells.
+    /// Returns the current config, as referenced by the newest block.
     pub(crate) async fn config(&self) -> Config {
         let newest = self.block(Position::Newest).await;
         let number = block::last_config(&newest).expect("metadata");
@@ -301,7 +302,7 @@ Admin:
         block.decode().expect("a block")
     }
 
-    /// Blocks as `signer` gets them.
+    /// Opens a Deliver stream as `signer`.
     pub(crate) async fn deliver(&self, signer: &EnvelopeSigner, seek: Seek) -> DeliverStream {
         DeliverStream::new(&self.connect().await, signer.clone(), seek, Resume::NEVER)
     }
@@ -316,12 +317,12 @@ Admin:
         chain
     }
 
-    /// The update that `edit` makes of the config in force, approved by every administrator.
+    /// Builds the update that applies `edit` to the current config, signed by every administrator.
     pub(crate) async fn update(&self, edit: impl FnOnce(&mut ConfigGroup)) -> Bytes {
         self.update_of(&self.config().await, edit)
     }
 
-    /// The update that `edit` makes of `config`.
+    /// Builds the update that applies `edit` to `config`.
     pub(crate) fn update_of(&self, config: &Config, edit: impl FnOnce(&mut ConfigGroup)) -> Bytes {
         let mut updated = config.clone();
         edit(updated.channel_group.as_mut().expect("a root"));
@@ -343,7 +344,7 @@ Admin:
             .bytes
     }
 
-    /// Sends envelopes on a stream of their own.
+    /// Sends envelopes on a new stream.
     pub(crate) async fn send(
         &self,
         level: Acknowledge,
@@ -356,14 +357,14 @@ Admin:
         broadcast::submit_all(&self.connect().await, options, envelopes).await
     }
 
-    /// Has an update ordered; ready when it is in force.
+    /// Orders an update and waits until it is applied.
     pub(crate) async fn change(&self, edit: impl FnOnce(&mut ConfigGroup)) {
         let update = self.update(edit).await;
         let committed = self.send(Acknowledge::Committed, vec![update]).await;
         committed.expect("the update is ordered");
     }
 
-    /// Orders one message; ready when it is durable.
+    /// Orders one message and waits until it is durable.
     pub(crate) async fn order(&self, signer: &EnvelopeSigner) -> Result<u64, BroadcastError> {
         let message = signer.transaction(Bytes::from_static(b"message")).bytes;
         self.send(Acknowledge::Committed, vec![message]).await
@@ -388,7 +389,7 @@ fn approval(admin: &SigningIdentity, update: &[u8]) -> ConfigSignature {
     }
 }
 
-/// Replaces the content of a value, whose version the computed update raises.
+/// Replaces the content of a value. Computing the update increments its version.
 pub(crate) fn set_value(group: &mut ConfigGroup, key: &str, value: Bytes) {
     let old = group.values.get(key).cloned().unwrap_or_default();
     group.values.insert(key.to_owned(), ConfigValue { value, ..old });
@@ -401,7 +402,7 @@ pub(crate) fn group<'a>(root: &'a mut ConfigGroup, path: &[&str]) -> &'a mut Con
     })
 }
 
-/// Sets how many messages a block has.
+/// Sets the maximum number of messages per block.
 pub(crate) fn set_batch(root: &mut ConfigGroup, messages: u32) {
     let value = protos::wire::orderer::BatchSize {
         max_message_count: messages,
@@ -415,8 +416,8 @@ pub(crate) fn set_batch(root: &mut ConfigGroup, messages: u32) {
     );
 }
 
-/// Goes through a chain as an auditor would: each block is signed by whom the config before it asks for, each config
-/// follows the one before it, and each block names the newest config. Answers the last config.
+/// Audits a chain: each block must satisfy the signature policy of the preceding config, each config must be a valid
+/// successor, and each block must reference the newest config. Returns the last config.
 pub(crate) fn replay(chain: &[SealedBlock]) -> Bundle {
     let genesis = chain[0].decode().expect("a block");
     let mut bundle = Bundle::from_block(&genesis).expect("a config");
@@ -437,7 +438,7 @@ pub(crate) fn replay(chain: &[SealedBlock]) -> Bundle {
     bundle
 }
 
-/// What a refused envelope was answered.
+/// Returns the status and info of a rejection.
 pub(crate) fn refusal(outcome: Result<u64, BroadcastError>) -> (i32, String) {
     match outcome {
         Err(BroadcastError::Refused { status, info, .. }) => (status, info),

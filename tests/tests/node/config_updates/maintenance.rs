@@ -1,5 +1,5 @@
-//! Maintenance mode. A solo channel can enter and leave it; what only channels of other types may do there is asked
-//! of the processor, with the config of a raft channel.
+//! Maintenance mode. A solo channel can enter and leave it. Changes that only other consensus types allow are tested
+//! directly on the processor, with the config of a Raft channel.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -28,7 +28,7 @@ fn set_state(root: &mut ConfigGroup, state: State) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn in_maintenance_only_orderers_write_and_read_until_it_is_left() {
+async fn only_orderers_write_and_read_during_maintenance() {
     let field = Field::start().await;
     let user = field.alpha.signer("User1");
     field.order(&user).await.expect("ordered");
@@ -45,7 +45,7 @@ async fn in_maintenance_only_orderers_write_and_read_until_it_is_left() {
     assert!(matches!(denied, Err(DeliverError::Refused { status }) if status == forbidden));
 
     field.change(|root| set_batch(root, 3)).await;
-    // The stream that was open loses its right before block 3, the first one made in maintenance.
+    // The open stream loses access before block 3, the first block written in maintenance.
     let lost = loop {
         match open.next().await {
             Ok(Some(block)) => assert!(block.number().0 < 3, "an orderers' block"),
@@ -60,7 +60,7 @@ async fn in_maintenance_only_orderers_write_and_read_until_it_is_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn maintenance_is_entered_with_nothing_else_in_the_same_update() {
+async fn entering_maintenance_allows_no_other_change() {
     let field = Field::start().await;
     let both = field
         .update(|root| {
@@ -78,7 +78,7 @@ async fn maintenance_is_entered_with_nothing_else_in_the_same_update() {
     assert!(info.starts_with(expected), "{info}");
 }
 
-/// What the processor makes of `edit` on a raft channel under `bundle`.
+/// Returns the processor's result for `edit` on a Raft channel with config `bundle`.
 fn propose(
     field: &Field,
     bundle: &Arc<Bundle>,
@@ -88,7 +88,7 @@ fn propose(
     let update = field.update_of(bundle.config(), edit);
     let (now, identity) = (SystemTime::now(), field.orderers.admin());
     let Verdict::Update(admitted) = processor::process(update, |_| Some(rules), now)? else {
-        panic!("it is an update");
+        panic!("expected a config update");
     };
     let checked = admitted.propose(&Proposer {
         identity: &identity,
@@ -98,13 +98,13 @@ fn propose(
         now,
     })?;
     let next = block::next(BlockNumber(1), &[0; 32], vec![checked.envelope.into_entry()]);
-    let next = validator::validate(bundle, &next).expect("what is proposed may be committed");
+    let next = validator::validate(bundle, &next).expect("the proposed config should pass commit validation");
     Ok(Arc::new(next))
 }
 
-/// The field's channel is of type solo, so this asks the processor.
+/// The fixture's channel is solo, so this test calls the processor directly.
 #[test]
-fn a_raft_channel_enters_and_leaves_maintenance_with_nothing_else_in_the_same_update() {
+fn raft_maintenance_transitions_allow_no_other_change() {
     let field = Field::prepare(false);
     let genesis = Arc::new(Bundle::from_block(&field.raft_genesis()).expect("a config"));
     let combined = propose(&field, &genesis, |root| {
@@ -121,7 +121,7 @@ fn a_raft_channel_enters_and_leaves_maintenance_with_nothing_else_in_the_same_up
     assert_eq!(left.orderer().consensus_type.kind, "etcdraft");
 }
 
-/// What a step to BFT writes, faults and all.
+/// The values that a migration step to BFT writes, including any injected faults.
 struct Step {
     state: State,
     kind: &'static str,
@@ -129,12 +129,12 @@ struct Step {
     consenters: Vec<Consenter>,
     endpoints: bool,
     batch: bool,
-    /// The policy for blocks follows from the consenters.
+    /// Whether the block validation policy is derived from the consenters.
     validation: bool,
 }
 
 impl Step {
-    /// One that passes the maintenance checks, for the consenters of `bundle`. They have no identities yet.
+    /// Builds a step that passes the maintenance checks for the consenters of `bundle`, which have no identities yet.
     fn right(bundle: &Bundle) -> Self {
         let metadata = &bundle.orderer().consensus_type.metadata;
         let raft = RaftMetadata::read(metadata, Severity::Intake).expect("raft metadata");
@@ -190,7 +190,7 @@ impl Step {
     }
 }
 
-/// The raft channel in maintenance, under this capability of the channel.
+/// Returns the Raft channel in maintenance, with this channel capability.
 fn in_maintenance(field: &Field, capability: &str) -> Arc<Bundle> {
     let genesis = Bundle::from_block(&field.raft_genesis()).expect("a config");
     let mut config = genesis.config().clone();
@@ -207,9 +207,9 @@ const APPLYING: &str = "error applying config update to existing channel 'changi
 const STEPPING: &str = "config update for existing channel did not pass maintenance checks: config transaction \
                         inspection failed: ";
 
-/// Which fault is told of when there are several, and its first words: tools compare both (`docs/spec/rules.md` §8.4).
+/// Tools compare which of several faults is reported, and the start of its message (`docs/spec/rules.md` §8.4).
 #[test]
-fn a_step_to_bft_that_may_not_be_made_is_refused_in_the_words_tools_compare() {
+fn invalid_bft_migration_is_rejected_with_pinned_text() {
     type Fault = fn(&mut Step);
     let no_options: Fault = |step| step.options = Bytes::new();
     let no_consenters: Fault = |step| step.consenters.clear();
@@ -260,16 +260,16 @@ fn a_step_to_bft_that_may_not_be_made_is_refused_in_the_words_tools_compare() {
         let left = propose(&field, &entered, |root| set_state(root, State::Normal)).expect("left");
         assert_eq!(left.orderer().consensus_type.kind, "etcdraft");
     }
-    // With V3_0 a config without them is not even valid.
+    // With V3_0, a config without them is invalid in itself.
     let told = refusal_of(&in_maintenance(&field, "V2_0"), &[no_endpoints, no_consenters]);
     let text = "consensus metadata update for channel config update is invalid: illegal orderer config detected \
                 during consensus metadata validation: endpoints of org Orderers are missing";
     assert!(told.starts_with(&format!("{APPLYING}{text}")), "{told}");
 }
 
-/// Below `V3_0` nobody but this program's nodes could verify its blocks, and they say so.
+/// Below `V3_0`, only Ordain nodes can verify the channel's blocks, and they report that.
 #[test]
-fn a_raft_channel_becomes_one_of_bft_and_leaves_maintenance_with_or_without_the_capability() {
+fn raft_migrates_to_bft_with_or_without_capability() {
     let field = Field::prepare_with(false, KeyType::P256);
     for capability in ["V2_0", "V3_0"] {
         let entered = in_maintenance(&field, capability);

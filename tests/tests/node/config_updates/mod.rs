@@ -1,16 +1,16 @@
-//! Config updates from one end to the other: signed by administrators, sent over real ports, in force on a real node.
+//! End-to-end config updates: signed by administrators, sent over real ports and applied by a real node.
 //!
-//! | file | themes |
+//! | file | topics |
 //! |---|---|
-//! | `field` | the node, its organisations, updates, and an auditor who replays the chain |
+//! | `field` | the fixture: node, organisations, updates and a chain audit |
 //! | `values` | batch size, policies; restarts and kills |
-//! | `organisations` | organisations that come, go, change their authority, revoke a client |
-//! | `racing` | updates that are stale, in conflict, or many at a time |
-//! | `refused` | a ledger whose newest config does not follow the one before it |
-//! | `removal` | channels that are taken off the node |
-//! | `revocation` | a revocation list, made by hand |
+//! | `organisations` | adding and removing organisations, CA rotation, client revocation |
+//! | `racing` | stale, conflicting and concurrent updates |
+//! | `refused` | a ledger whose newest config is not a valid successor |
+//! | `removal` | channel removal |
+//! | `revocation` | a manually encoded revocation list |
 //! | `rest` | updates over REST and with `ordain` |
-//! | `maintenance` | into maintenance and out of it |
+//! | `maintenance` | entering and leaving maintenance mode |
 
 mod field;
 mod maintenance;

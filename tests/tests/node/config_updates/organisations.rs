@@ -1,4 +1,4 @@
-//! Organisations that come and go, change their authority, or revoke a client.
+//! Adding and removing organisations, CA rotation and client revocation.
 
 use client::broadcast::Acknowledge;
 use client::crypto::OrgKind;
@@ -11,7 +11,7 @@ use super::field::{Field, Org, TIMEOUT, group, refusal, replay, set_value};
 use super::revocation;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_of_a_new_organisation_writes_after_the_update_and_not_before() {
+async fn new_organisation_can_write_only_after_the_update() {
     let field = Field::start().await;
     let gamma = field.newcomer("Gamma");
     let signer = gamma.signer("User1");
@@ -36,12 +36,12 @@ async fn add(field: &Field, org: &Org) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_rotated_ca_old_certificates_are_refused_and_new_ones_accepted() {
+async fn ca_rotation_rejects_old_and_accepts_new_certificates() {
     let field = Field::start().await;
     let old = field.beta.signer("User1");
     let renewed = Org::make(&field.folder().join("renewed"), "Beta", OrgKind::Peer);
     let new = renewed.signer("User1");
-    field.order(&old).await.expect("the old authority counts");
+    field.order(&old).await.expect("the old CA should be trusted");
     let (status, _) = refusal(field.order(&new).await);
     assert_eq!(status, Status::Forbidden as i32);
     field
@@ -49,12 +49,12 @@ async fn after_a_rotated_ca_old_certificates_are_refused_and_new_ones_accepted()
         .await;
     let (status, info) = refusal(field.order(&old).await);
     assert_eq!(status, Status::Forbidden as i32, "{info}");
-    field.order(&new).await.expect("the new authority counts");
+    field.order(&new).await.expect("the new CA should be trusted");
     replay(&field.chain().await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_reader_loses_its_open_stream_before_the_next_block() {
+async fn removed_reader_loses_stream_before_next_block() {
     let field = Field::start().await;
     let reader = field.beta.signer("User1");
     let mut stream = field.deliver(&reader, Seek::follow(Position::Oldest)).await;
@@ -69,7 +69,7 @@ async fn a_removed_reader_loses_its_open_stream_before_the_next_block() {
                 block.number().0 < 2,
                 "block 2 was cut under a config that the reader has no part in"
             ),
-            Ok(None) => panic!("the stream has no end of its own"),
+            Ok(None) => panic!("the stream should not end without a status"),
             Err(end) => break end,
         }
     };
@@ -80,7 +80,7 @@ async fn a_removed_reader_loses_its_open_stream_before_the_next_block() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_client_is_refused_and_its_colleague_is_not() {
+async fn revocation_affects_only_the_revoked_client() {
     let field = Field::start().await;
     let [revoked, colleague] = ["User1", "User2"].map(|user| field.beta.signer(user));
     for signer in [&revoked, &colleague] {
@@ -104,7 +104,7 @@ async fn a_revoked_client_is_refused_and_its_colleague_is_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tls_authorities_follow_the_organisations_of_the_channel() {
+async fn tls_cas_track_the_channel_organisations() {
     let field = Field::start_with(true).await;
     let gamma = field.newcomer("Gamma");
     field.order(&field.alpha.signer("User1")).await.expect("ordered");
@@ -117,7 +117,7 @@ async fn tls_authorities_follow_the_organisations_of_the_channel() {
     until(&field, &gamma, false).await;
 }
 
-/// Whether a message goes through on a connection with a certificate of `org`.
+/// Whether a message is accepted on a connection with a certificate of `org`.
 async fn is_served(field: &Field, org: &Org) -> bool {
     let Ok(connection) = field.connect_as(org).await else {
         return false;
@@ -132,7 +132,7 @@ async fn is_served(field: &Field, org: &Org) -> bool {
         .is_ok()
 }
 
-/// The listener takes over the authorities right after the config is in force.
+/// Waits for the listener to reload its CAs, which happens shortly after the config is applied.
 async fn until(field: &Field, org: &Org, served: bool) {
     let waiting = async {
         while is_served(field, org).await != served {
@@ -141,5 +141,5 @@ async fn until(field: &Field, org: &Org, served: bool) {
     };
     tokio::time::timeout(TIMEOUT, waiting)
         .await
-        .expect("the authorities are taken over");
+        .expect("the listener should reload its CAs");
 }

@@ -1,4 +1,4 @@
-//! Updates that meet other updates.
+//! Concurrent config updates.
 
 use std::time::Duration;
 
@@ -14,12 +14,12 @@ use protos::wire::orderer::BatchTimeout;
 
 use super::field::{Field, TIMEOUT, group, refusal, replay, set_batch, set_value};
 
-/// How often two updates are sent together until both are checked before either is ordered.
+/// Maximum number of attempts to get two updates validated before either is ordered.
 const ROUNDS_MAX: u32 = 50;
 const STALE: &str = "value /Channel/Orderer/BatchSize is written at version";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stale_update_is_refused_with_the_reason() {
+async fn stale_update_is_rejected_with_reason() {
     let field = Field::start().await;
     let update = field.update(|root| set_batch(root, 5)).await;
     let send = || field.send(Acknowledge::Accepted, vec![update.clone()]);
@@ -36,7 +36,7 @@ async fn a_stale_update_is_refused_with_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_updates_sent_together_the_loser_is_told_why_at_level_committed() {
+async fn conflicting_update_gets_reason_at_level_committed() {
     let field = Field::start().await;
     let both = conflicting(&field, 5).await;
     let outcome = field.send(Acknowledge::Committed, both).await;
@@ -49,18 +49,18 @@ async fn of_two_updates_sent_together_the_loser_is_told_why_at_level_committed()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn at_level_accepted_the_loss_is_logged_with_the_reason_and_counted() {
+async fn conflict_at_level_accepted_is_logged_and_counted() {
     let field = Field::start().await;
     for round in 1..=ROUNDS_MAX {
         let both = conflicting(&field, 10 * round).await;
-        // The second may have been checked after the first was in force; then it is refused at once.
+        // If the second update is validated after the first is applied, it is rejected immediately.
         if field.send(Acknowledge::Accepted, both).await.is_ok() {
             field.node.wait_for("dropped=1", TIMEOUT);
             field.node.wait_for(STALE, TIMEOUT);
             return;
         }
     }
-    panic!("in {ROUNDS_MAX} rounds the second update was always checked after the first was in force");
+    panic!("in all {ROUNDS_MAX} rounds, the second update was validated after the first was applied");
 }
 
 async fn conflicting(field: &Field, messages: u32) -> Vec<Bytes> {
@@ -69,9 +69,9 @@ async fn conflicting(field: &Field, messages: u32) -> Vec<Bytes> {
     vec![update(messages), update(messages + 1)]
 }
 
-/// Four updates each of five elements: of those of one element exactly one lands.
+/// Sends four updates for each of five elements. Exactly one update per element must be applied.
 #[tokio::test(flavor = "multi_thread")]
-async fn of_twenty_racing_updates_exactly_a_valid_sequence_lands() {
+async fn twenty_concurrent_updates_yield_a_valid_sequence() {
     let field = Field::start().await;
     let config = field.config().await;
     let edits: [fn(&mut ConfigGroup, u32); 5] = [

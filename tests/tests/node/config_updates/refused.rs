@@ -1,4 +1,4 @@
-//! A ledger whose newest config does not follow the one before it.
+//! A ledger whose newest config is not a valid successor of the previous config.
 
 use std::fs;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::field::{CHANNEL, Field, TIMEOUT, refusal, set_batch};
 const OTHER: &str = "other";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_committed_config_that_does_not_follow_quarantines_its_channel_with_both_configs() {
+async fn invalid_committed_config_quarantines_channel_with_report() {
     let mut field = Field::start().await;
     let user = field.alpha.signer("User1");
     field.join(&field.genesis(OTHER, &[&field.alpha])).await;
@@ -47,7 +47,7 @@ async fn a_committed_config_that_does_not_follow_quarantines_its_channel_with_bo
     }
     field.node.wait_for(expected, TIMEOUT);
 
-    // Its blocks can be read, by whom the config before lets in.
+    // The blocks stay readable under the previous config's policy.
     let mut seek = Seek::range(Position::Oldest, Position::Newest);
     seek.best_effort = true;
     let mut stream = field.deliver(&user, seek).await;
@@ -56,7 +56,7 @@ async fn a_committed_config_that_does_not_follow_quarantines_its_channel_with_bo
         read += 1;
     }
     assert_eq!(read, 3);
-    // The other channel does not notice.
+    // The other channel is unaffected.
     let other = client::envelope::EnvelopeSigner::new(Arc::new(field.alpha.member("User1")), channel(OTHER));
     field.order(&other).await.expect("ordered");
 }

@@ -1,4 +1,4 @@
-//! Taking a channel off the node: `DELETE /participation/v1/channels/{channel}`.
+//! Channel removal: `DELETE /participation/v1/channels/{channel}`.
 
 use std::fs;
 
@@ -14,7 +14,7 @@ fn channel() -> ChannelId {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_channel_ends_its_streams_and_may_come_again() {
+async fn removed_channel_closes_streams_and_can_be_rejoined() {
     let mut field = Field::start().await;
     let user = field.alpha.signer("User1");
     field.change(|root| set_batch(root, 3)).await;
@@ -66,11 +66,11 @@ async fn a_removed_channel_ends_its_streams_and_may_come_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removal_that_a_crash_cut_short_is_finished_at_the_next_start() {
+async fn interrupted_removal_completes_at_next_start() {
     let mut field = Field::start().await;
     field.order(&field.alpha.signer("User1")).await.expect("ordered");
     field.node.kill();
-    // What is on the disk right after the first durable step.
+    // Recreate the disk state right after the first durable step.
     let markers = field.folder().join("data/pendingops/remove");
     fs::write(markers.join(format!("{CHANNEL}.remove")), b"").expect("a marker");
     field.node.start();

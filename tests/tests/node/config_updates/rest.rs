@@ -13,7 +13,7 @@ use tests::fixture::binaries;
 
 use super::field::{CHANNEL, Field, TIMEOUT, refusal, replay, set_batch};
 
-/// The newest config after a while.
+/// Waits until the newest config has this batch size.
 async fn until_batch(field: &Field, messages: u32) {
     let waiting = async {
         while replay(&field.chain().await)
@@ -38,7 +38,7 @@ fn refused(outcome: Result<client::participation::ChannelInfo, AdminError>) -> (
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_update_that_was_put_is_taken_in_and_then_in_force() {
+async fn update_via_put_is_accepted_and_applied() {
     let field = Field::start().await;
     let update = field.update(|root| set_batch(root, 3)).await;
     let info = field.admin().update(update).await.expect("it is taken in");
@@ -48,7 +48,7 @@ async fn an_update_that_was_put_is_taken_in_and_then_in_force() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_update_that_is_refused_has_the_text_of_broadcast() {
+async fn rejected_update_has_same_text_as_broadcast() {
     let field = Field::start().await;
     let update = field.update(|root| set_batch(root, 3)).await;
     field
@@ -59,7 +59,7 @@ async fn an_update_that_is_refused_has_the_text_of_broadcast() {
     let (status, text) = refused(field.admin().update(update).await);
     let prefix = format!("cannot update: failed update config of channel {CHANNEL}: ");
     assert_eq!((status, text), (400, format!("{prefix}{expected}")));
-    // A sender who may not write is 400 as well.
+    // A sender without write permission also gets status 400.
     let stranger = field.newcomer("Gamma").signer("Admin");
     let update = Bytes::from(encode_config_update(&ConfigUpdate {
         channel_id: CHANNEL.to_owned(),
@@ -74,13 +74,13 @@ async fn an_update_that_is_refused_has_the_text_of_broadcast() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_update_of_an_unknown_channel_is_refused_and_wedges_nothing() {
+async fn update_of_unknown_channel_is_rejected_without_blocking() {
     let field = Field::start().await;
     let update = Bytes::from(encode_config_update(&ConfigUpdate {
         channel_id: "nowhere".to_owned(),
         ..ConfigUpdate::default()
     }));
-    // The channel is the one of the update, not that of the header.
+    // The channel is taken from the update, not from the header.
     let envelope = wrapped(&field.alpha.signer("Admin"), update);
     for _ in 0..3 {
         let answer = refused(field.admin().update(envelope.clone()).await);
@@ -110,7 +110,7 @@ fn wrapped(signer: &client::envelope::EnvelopeSigner, config_update: Bytes) -> B
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_update_is_refused() {
+async fn non_update_envelope_is_rejected() {
     let field = Field::start().await;
     let message = field.alpha.signer("User1").transaction("m".into()).bytes;
     let (status, text) = refused(field.admin().update(message).await);
@@ -131,7 +131,7 @@ async fn what_is_no_update_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ordain_channel_update_hands_in_an_update() {
+async fn ordain_channel_update_submits_an_update() {
     let field = Field::start().await;
     let envelope = field.folder().join("update.envelope");
     fs::write(&envelope, field.update(|root| set_batch(root, 4)).await).expect("a file");

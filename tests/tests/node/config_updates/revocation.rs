@@ -1,4 +1,4 @@
-//! A certificate revocation list, signed by an organisation's authority (RFC 5280 §5).
+//! A certificate revocation list, signed by an organisation's CA (RFC 5280 §5).
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ const AUTHORITY_KEY_IDENTIFIER: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x23];
 const ED25519: &[u8] = &[0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70];
 const VERSION_2: &[u8] = &[0x02, 0x01, 0x01];
 
-/// The list of `org` that revokes the certificate of `revoked`, as PEM.
+/// Returns a PEM revocation list of `org` that revokes the certificate of `revoked`.
 pub(crate) fn list(org: &Org, revoked: &SigningIdentity) -> String {
     let folder = org.paths().root().join("ca");
     let (certificate, key) = (read(&folder, "pem"), read(&folder, "_sk"));
@@ -69,7 +69,7 @@ fn key_identifier<'a>(authority: &'a X509Certificate<'_>) -> &'a [u8] {
     found.expect("a subject key identifier")
 }
 
-/// A positive integer does not begin with a set bit.
+/// Encodes a positive integer, whose most significant bit must be clear.
 fn integer(bytes: &[u8]) -> Vec<u8> {
     let zero: &[u8] = if bytes.first().is_some_and(|first| first & 0x80 != 0) {
         &[0]
@@ -81,7 +81,7 @@ fn integer(bytes: &[u8]) -> Vec<u8> {
 
 fn tlv(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = u16::try_from(content.len()).expect("a list of a few entries");
-    // In the fewest bytes that hold it: nobody but this program reads others.
+    // Use the minimal length encoding, because other implementations accept no other.
     let length = match length.to_be_bytes() {
         [0, short] if short < 0x80 => vec![short],
         [0, short] => vec![0x81, short],

@@ -1,4 +1,4 @@
-//! Values and policies, and how they survive the end of a process.
+//! Updates of values and policies, and their persistence across restarts.
 
 use std::time::Duration;
 
@@ -11,13 +11,14 @@ use protos::wire::common::implicit_meta_policy::Rule;
 
 use super::field::{CHANNEL, Field, TIMEOUT, group, refusal, replay, set_batch};
 
-/// How often a node is killed at a config block.
+/// Number of times the node is killed at a config block.
 const KILLS: u32 = 6;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_batch_size_cuts_the_very_next_block() {
+async fn new_batch_size_applies_to_the_next_block() {
     let mut field = Field::prepare(false);
-    // The timer must not cut between two messages. With the old size it ends the wait, and the counts are wrong.
+    // The batch timeout must not fire between two messages. If the old size still applies, it fires and the counts are
+    // wrong.
     field.batch.timeout = Duration::from_secs(20);
     field.node.start();
     let genesis = field.genesis(CHANNEL, &[&field.alpha, &field.beta]);
@@ -38,7 +39,7 @@ async fn a_new_batch_size_cuts_the_very_next_block() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_changed_policy_decides_from_the_next_message_on() {
+async fn changed_policy_applies_to_the_next_message() {
     let field = Field::start().await;
     let user = field.alpha.signer("User1");
     field.order(&user).await.expect("a user may write");
@@ -58,7 +59,7 @@ async fn a_changed_policy_decides_from_the_next_message_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn configs_survive_a_restart_and_every_block_names_its_last_config() {
+async fn configs_and_last_config_index_survive_restart() {
     let mut field = Field::start().await;
     let signer = field.alpha.signer("User1");
     for messages in [3, 1] {
@@ -76,10 +77,10 @@ async fn configs_survive_a_restart_and_every_block_names_its_last_config() {
     assert_eq!(bundle.orderer().batch_size.max_message_count, 7);
 }
 
-/// A follower sees a block between its sync and its config's coming into force, and the answer comes after both. The
-/// node dies at whichever comes first.
+/// A reader sees a block after it is synced and before its config is applied. The response is sent after both. The node
+/// is killed as soon as either arrives.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_killed_as_a_config_block_appears_has_its_config_at_the_next_start() {
+async fn config_survives_kill_right_after_its_block() {
     let mut field = Field::start().await;
     let signer = field.alpha.signer("User1");
     for messages in 1..=KILLS {

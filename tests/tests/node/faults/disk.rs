@@ -1,4 +1,4 @@
-//! Segments, the index, join files: what somebody else has done to the data folder while the node was down.
+//! External changes to segments, the index and join files while the node is down.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,10 +17,11 @@ use tests::fixture::network::{ChannelSpec, Network, NetworkSpec};
 
 use super::{TIMEOUT, assert_refused, fetch, noise, running, whole_chain};
 
-/// The head of a record (`ledger/src/segment/record.rs`).
+/// Size of a record header (`ledger/src/segment/record.rs`).
 const HEAD_BYTES: usize = 29;
 
-/// A node that has ended in order, with blocks on its channel and on a bystander's, and the channel's chain.
+/// Returns a gracefully stopped node with blocks on its channel and on a bystander channel, and the first channel's
+/// chain.
 async fn stopped() -> (Network, Vec<SealedBlock>) {
     let mut network = running(&NetworkSpec::default()).await;
     Bystander::join(&network).await.orders().await;
@@ -32,7 +33,7 @@ async fn stopped() -> (Network, Vec<SealedBlock>) {
     (network, chain)
 }
 
-/// The channel's one segment file.
+/// Returns the channel's only segment file.
 fn segment(network: &Network) -> PathBuf {
     let folder = network
         .data_folder()
@@ -45,7 +46,7 @@ fn index(network: &Network) -> PathBuf {
     network.data_folder().join(INDEX)
 }
 
-/// Where each record of a segment file begins.
+/// Returns the offset of each record in a segment file.
 fn records(file: &[u8]) -> Vec<usize> {
     let mut offsets = Vec::new();
     let mut at = 0;
@@ -85,8 +86,8 @@ fn best_effort(start: u64, stop: u64) -> Seek {
     }
 }
 
-/// The channel takes nothing, says where the damage is, and serves the blocks before it to those who ask for what
-/// there is; the bystander orders.
+/// Asserts that the channel rejects envelopes, reports the location of the corruption, and serves the preceding blocks
+/// to best-effort readers. The bystander channel must keep ordering.
 async fn assert_quarantined_at(network: &Network, chain: &[SealedBlock], damaged: usize) {
     let signer = network.signer();
     let envelope = signer.transaction(Bytes::from_static(b"x")).bytes;
@@ -114,7 +115,7 @@ async fn assert_quarantined_at(network: &Network, chain: &[SealedBlock], damaged
     Bystander::of(network).orders().await;
 }
 
-/// `ordain deliver` takes so many blocks without waiting, and says that there may be more.
+/// Asserts that `ordain deliver` reads this many blocks without waiting, and reports that there may be more.
 fn assert_read_by_command(network: &Network, blocks: usize) {
     let mut deliver = Command::new(binaries::ordain());
     deliver.args(["deliver", "--json", "--timeout", "20s", "-c"]);
@@ -127,7 +128,7 @@ fn assert_read_by_command(network: &Network, blocks: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_durable_block_that_is_cut_off_quarantines_its_channel_at_every_start() {
+async fn truncated_durable_block_quarantines_channel_at_every_start() {
     let (mut network, chain) = stopped().await;
     cut_tail(&network, 10);
     for _ in 0..2 {
@@ -139,7 +140,7 @@ async fn a_durable_block_that_is_cut_off_quarantines_its_channel_at_every_start(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tail_that_nothing_vouches_for_is_cut_off_and_the_channel_goes_on() {
+async fn unconfirmed_torn_tail_is_truncated_and_ordering_continues() {
     let (mut network, chain) = stopped().await;
     cut_tail(&network, 10);
     fs::remove_dir_all(index(&network)).expect("removed");
@@ -151,7 +152,7 @@ async fn a_tail_that_nothing_vouches_for_is_cut_off_and_the_channel_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_in_the_middle_that_a_start_finds_is_named_and_ordering_goes_on() {
+async fn corruption_found_at_startup_is_reported_and_ordering_continues() {
     let (mut network, chain) = stopped().await;
     damage(&network, 2);
     fs::remove_dir_all(index(&network)).expect("removed");
@@ -175,7 +176,7 @@ async fn damage_in_the_middle_that_a_start_finds_is_named_and_ordering_goes_on()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_in_the_middle_that_a_reader_finds_ends_its_stream_and_ordering_goes_on() {
+async fn corruption_found_by_reader_fails_only_its_stream() {
     let (mut network, chain) = stopped().await;
     damage(&network, 2);
     network.node.start();
@@ -207,11 +208,11 @@ fn copy_folder(from: &Path, to: &Path) {
     }
 }
 
-/// What is done to the index of a stopped node; the second argument is a copy of the index as it was earlier.
+/// A fault to apply to a stopped node's index. The second argument is an earlier copy of the index.
 type Spoil = fn(&Network, &Path);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_that_is_stale_missing_or_unreadable_is_made_good_from_the_blocks() {
+async fn stale_missing_or_unreadable_index_is_rebuilt() {
     let (mut network, mut chain) = stopped().await;
     let stale = network.node.folder().join("stale");
     copy_folder(&index(&network), &stale);
@@ -256,7 +257,7 @@ async fn an_index_that_is_stale_missing_or_unreadable_is_made_good_from_the_bloc
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_join_file_that_does_not_fit_its_ledger_quarantines_the_channel_until_it_is_gone() {
+async fn mismatched_join_file_quarantines_channel_until_removed() {
     let (mut network, chain) = stopped().await;
     let other = network.first_block(&ChannelSpec::named("fixture"));
     let file = network.data_folder().join("pendingops/join/fixture.join");
@@ -272,7 +273,7 @@ async fn a_join_file_that_does_not_fit_its_ledger_quarantines_the_channel_until_
     );
     Bystander::of(&network).orders().await;
     network.node.kill();
-    // The one that it began with is fine, and so is none.
+    // Both the original join file and a missing one are accepted.
     fs::write(&file, network.genesis().encode_to_vec()).expect("written");
     network.node.start();
     assert_eq!(whole_chain(&network).await, chain);
@@ -281,7 +282,7 @@ async fn a_join_file_that_does_not_fit_its_ledger_quarantines_the_channel_until_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_join_file_does_not_matter_to_a_channel_that_has_its_blocks() {
+async fn corrupt_join_file_is_ignored_if_blocks_exist() {
     let (mut network, chain) = stopped().await;
     let file = network.data_folder().join("pendingops/join/fixture.join");
     fs::write(&file, noise(1, 300)).expect("written");

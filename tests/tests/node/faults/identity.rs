@@ -16,7 +16,7 @@ use tests::fixture::network::{ChannelSpec, Network, NetworkSpec};
 
 use super::{TIMEOUT, assert_refused, fetch, noise, running};
 
-/// Envelopes of `signer` get this answer, and its seeks are forbidden.
+/// Asserts that the envelopes of `signer` get this response and that its seeks are forbidden.
 async fn assert_shut_out(network: &Network, signer: &EnvelopeSigner, status: Status, text: &str) {
     let envelope = signer.transaction(Bytes::from_static(b"x")).bytes;
     assert_refused(network, envelope, status, text).await;
@@ -25,7 +25,7 @@ async fn assert_shut_out(network: &Network, signer: &EnvelopeSigner, status: Sta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_signer_of_another_authority_is_forbidden() {
+async fn signer_from_unknown_ca_is_forbidden() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     let impostor = network.impostor();
@@ -41,7 +41,7 @@ async fn a_signer_of_another_authority_is_forbidden() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_envelope_that_was_changed_after_signing_is_forbidden() {
+async fn envelope_modified_after_signing_is_forbidden() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     let signer = network.signer();
@@ -58,7 +58,7 @@ async fn an_envelope_that_was_changed_after_signing_is_forbidden() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_blocks_nobody_would_take_says_so_and_one_of_the_channel_does_not() {
+async fn only_an_unacceptable_block_signer_gets_a_warning() {
     let says = "peers and clients will reject the blocks that this node signs as ";
     let network = running(&NetworkSpec::default()).await;
     assert!(!network.node.log().contains(says), "{}", network.node.log());
@@ -94,7 +94,7 @@ async fn a_node_whose_blocks_nobody_would_take_says_so_and_one_of_the_channel_do
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expired_certificate_is_told_so() {
+async fn expired_certificate_is_rejected_with_reason() {
     let spec = NetworkSpec {
         has_expired_org: true,
         ..NetworkSpec::default()
@@ -113,7 +113,7 @@ async fn an_expired_certificate_is_told_so() {
     bystander.orders().await;
 }
 
-/// Genesis blocks that are not what they should be, with the status and a part of the text of their refusal.
+/// Invalid genesis blocks, each with the expected status and a fragment of the error message.
 fn broken_blocks(network: &Network) -> Vec<(&'static str, Bytes, u16, &'static str)> {
     let good = network.first_block(&ChannelSpec::named("other"));
     let change = |change: fn(&mut Block)| {
@@ -175,7 +175,7 @@ fn broken_blocks(network: &Network) -> Vec<(&'static str, Bytes, u16, &'static s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broken_genesis_block_is_refused_with_its_fault_and_leaves_nothing_behind() {
+async fn invalid_genesis_block_is_rejected_without_leftovers() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     for (what, block, status, text) in broken_blocks(&network) {
@@ -215,7 +215,7 @@ fn spoil(folder: &Path, bytes: &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_its_signing_key_says_which_files_do_not_fit() {
+async fn wrong_signing_key_error_names_the_files() {
     let other = Network::new(&NetworkSpec::default());
     let [other_msp, _] = other.node_folders();
     let other_key = fs::read_dir(other_msp.join("keystore")).expect("a folder").next();
@@ -238,9 +238,9 @@ async fn a_node_without_its_signing_key_says_which_files_do_not_fit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_its_tls_key_says_of_which_listener_and_file() {
+async fn wrong_tls_key_error_names_listener_and_file() {
     let mut network = Network::new(&NetworkSpec::default());
-    // It has the same files, and is opened first.
+    // The operations listener uses the same files and is opened first.
     network
         .node
         .set_variable("ORDERER_OPERATIONS_TLS_ENABLED", "false");
@@ -262,7 +262,7 @@ async fn a_node_without_its_tls_key_says_of_which_listener_and_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tls_key_that_breaks_while_the_node_runs_leaves_the_old_one_in_force() {
+async fn corrupted_tls_key_keeps_the_old_key_active() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     let [_, tls] = network.node_folders();

@@ -1,4 +1,4 @@
-//! Many large messages at a time: the node's memory stays within its bound (`docs/adr/015`).
+//! The node's memory stays bounded with many concurrent large messages (`docs/adr/015`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,21 +16,22 @@ use tonic::Code;
 
 use super::{TIMEOUT, noise, running};
 
-/// The bound: all that the process ever had resident.
+/// Limit on the peak resident memory of the process.
 const RESIDENT_BYTES_MAX: u64 = 1 << 30;
 /// Near the limit of 100 MiB.
 const LARGE_BYTES: usize = 97 << 20;
-/// Streams that announce a large message, send its beginning and then nothing.
+/// Number of streams that announce a large message, send its beginning and then stall.
 const STALLED: usize = 60;
-/// Streams that send a large message to its end.
+/// Number of streams that send a complete large message.
 const SENDING: usize = 4;
-/// Streams that say nothing at all.
+/// Number of streams that send nothing.
 const IDLE: usize = 1000;
-/// What each of the first kind sends, at once: more than HTTP/2 takes ahead, so that it shows which ones have room.
+/// Pieces that each stalled stream sends initially. They exceed the HTTP/2 window, which reveals the streams that were
+/// granted memory.
 const BEGINNING_PIECES: usize = 48;
 const PIECE_BYTES: usize = 64 << 10;
 
-/// A stream of the first kind.
+/// A stream that stalls in the middle of a large message.
 struct Stalled {
     sent: Arc<AtomicUsize>,
     answer: Option<RawAnswer>,
@@ -46,7 +47,7 @@ impl Stalled {
         let counted = Arc::clone(&sent);
         let sending = tokio::spawn(async move {
             let piece = Bytes::from(noise(9, PIECE_BYTES));
-            // The node may give the message up.
+            // The node may abort the message.
             let _ = sender.send(prefix(LARGE_BYTES)).await;
             let _ = sender.send_counted(&piece, BEGINNING_PIECES, &counted).await;
             sender
@@ -80,7 +81,7 @@ fn spec() -> NetworkSpec {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_of_large_messages_and_a_thousand_idle_ones_stay_below_a_gibibyte() {
+async fn large_and_idle_streams_stay_below_one_gibibyte() {
     let network = running(&spec()).await;
     let bystander = Bystander::join(&network).await;
     let idle = RawConnection::open(&network).await;
@@ -119,7 +120,7 @@ async fn streams_of_large_messages_and_a_thousand_idle_ones_stay_below_a_gibibyt
     let entries = sending.await.expect("the large ones are ordered");
     bystander.orders().await;
     let peak = memory::peak_bytes(network.node.id());
-    println!("{} MiB resident at most", peak >> 20);
+    println!("peak resident memory: {} MiB", peak >> 20);
     assert!(peak < RESIDENT_BYTES_MAX, "{} MiB resident", peak >> 20);
     let found = bystander::entries(&network.connect().await, &network.signer()).await;
     assert!(
@@ -129,11 +130,11 @@ async fn streams_of_large_messages_and_a_thousand_idle_ones_stay_below_a_gibibyt
     drop(idle_calls);
 }
 
-/// Sends large messages, each on a connection of its own; answers them when all are in blocks.
+/// Sends large messages, each on its own connection, and returns them once all are in blocks.
 fn send_large(network: &Network) -> JoinHandle<Vec<Bytes>> {
     let (target, signer) = (network.target(), network.signer());
     tokio::spawn(async move {
-        // Signing takes long enough for a connection that waits for it to be put out.
+        // Sign first: signing takes long enough for an idle connection to be closed.
         let envelopes: Vec<_> = (0..SENDING)
             .map(|_| signer.transaction(vec![0; LARGE_BYTES].into()).bytes)
             .collect();

@@ -1,18 +1,18 @@
-//! The faults of one node: each is a test over the real binary and its real ports.
+//! Single-node faults, each tested with the real binary over real ports.
 //!
-//! A test says which status and which text a client gets, and shows that another channel of the same node goes on
-//! ordering while the fault lasts ([`Bystander`]).
+//! Each test checks the status and text that a client gets, and that another channel on the same node keeps ordering
+//! during the fault ([`Bystander`]).
 //!
-//! | file | faults of |
+//! | file | faults |
 //! |---|---|
-//! | `wire` | what comes over the wire: cut, random, too long, for nobody |
+//! | `wire` | truncated, random, oversized and misaddressed messages |
 //! | `identity` | signers and certificates, genesis blocks, the node's own keys |
 //! | `disk` | segments, the index, join files |
-//! | `streams` | clients that read slowly or never, and many of them |
-//! | `memory` | many large messages at a time |
-//! | `process` | ports and folders in use, the end under load |
+//! | `streams` | slow, stalled and numerous clients |
+//! | `memory` | many concurrent large messages |
+//! | `process` | ports and folders in use, shutdown under load |
 //!
-//! A full disk is the suite `full_disk`, which needs root.
+//! Full disks are tested in the `full_disk` module of the `root` suite.
 
 mod disk;
 mod identity;
@@ -31,7 +31,7 @@ use protos::SealedBlock;
 use protos::wire::common::Status;
 use tests::fixture::network::{Network, NetworkSpec};
 
-/// How long anything may take on a busy machine.
+/// Timeout for any step, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A node that orders the channel of `spec`.
@@ -42,7 +42,7 @@ async fn running(spec: &NetworkSpec) -> Network {
     network
 }
 
-/// Submits one envelope and waits for its answer at level `committed`.
+/// Submits one envelope at level `committed` and waits for the response.
 async fn submit(network: &Network, envelope: Bytes) -> Result<u64, BroadcastError> {
     let options = BroadcastOptions {
         acknowledge: Some(Acknowledge::Committed),
@@ -66,7 +66,7 @@ async fn assert_refused(network: &Network, envelope: Bytes, status: Status, text
     }
 }
 
-/// What a seek gives: all blocks, or the status that ended it early with the blocks before.
+/// Returns the blocks of a seek, and the status if the seek ended early.
 async fn fetch(network: &Network, signer: &EnvelopeSigner, seek: Seek) -> (Vec<SealedBlock>, Option<Status>) {
     let connection = network.connect().await;
     let mut stream = DeliverStream::new(&connection, signer.clone(), seek, Resume::NEVER);
@@ -81,7 +81,7 @@ async fn fetch(network: &Network, signer: &EnvelopeSigner, seek: Seek) -> (Vec<S
     }
 }
 
-/// Every block the node has of its channel now.
+/// Returns all current blocks of the node's channel.
 async fn whole_chain(network: &Network) -> Vec<SealedBlock> {
     let seek = Seek::range(Position::Oldest, Position::Newest);
     let (blocks, status) = fetch(network, &network.signer(), seek).await;
@@ -89,7 +89,7 @@ async fn whole_chain(network: &Network) -> Vec<SealedBlock> {
     blocks
 }
 
-/// Bytes that look random and are the same in each run.
+/// Returns deterministic pseudo-random bytes.
 fn noise(seed: u64, count: usize) -> Vec<u8> {
     let mut state = seed | 1;
     let mut next = || {

@@ -1,4 +1,4 @@
-//! Ports and folders in use, the end under load.
+//! Ports and folders in use, and shutdown under load.
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tests::oracle::Oracle;
 use super::{TIMEOUT, running, whole_chain};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_in_use_is_named_and_the_node_ends_with_1() {
+async fn port_in_use_is_reported_with_exit_code_1() {
     let mut network = Network::new(&NetworkSpec::default());
     for (address, listener) in [
         (network.address().clone(), "general"),
@@ -32,14 +32,14 @@ async fn a_port_in_use_is_named_and_the_node_ends_with_1() {
         assert!(stderr.contains(&text), "{text:?} is not in {stderr}");
         drop(taken);
     }
-    // Nothing is left behind that would keep the next start from serving.
+    // The failed starts must leave nothing that blocks the next start.
     network.node.start();
     network.join().await;
     assert_eq!(whole_chain(&network).await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_process_on_the_same_folder_gives_up_and_the_first_goes_on() {
+async fn second_process_on_same_folder_exits_without_harm() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     let mut twin = network.twin();
@@ -47,7 +47,7 @@ async fn a_second_process_on_the_same_folder_gives_up_and_the_first_goes_on() {
         let status = twin.start_in_vain(TIMEOUT);
         (status, twin.stderr())
     });
-    // While the other one still tries.
+    // The first process keeps ordering while the second retries the lock.
     bystander.orders().await;
     let (status, stderr) = status.await.expect("the other node was watched");
     assert_eq!(status.code(), Some(2), "{stderr}");
@@ -57,14 +57,15 @@ async fn a_second_process_on_the_same_folder_gives_up_and_the_first_goes_on() {
     assert_eq!(whole_chain(&network).await.len(), 1);
 }
 
-/// Its raft log as well: a start that found that in use once, and the ledgers free a moment later, ran no raft channel.
+/// The new process must also get the Raft log. Otherwise it could find the log locked, acquire the ledgers a moment
+/// later, and run no Raft channel.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_that_starts_while_another_ends_gets_all_of_its_folder() {
+async fn process_started_during_shutdown_acquires_whole_folder() {
     let network = running(&NetworkSpec::default()).await;
     let mut twin = network.twin();
     twin.launch();
     twin.wait_for("Operations are served at ", TIMEOUT);
-    // Long enough for it to have tried, and it goes on trying for longer than this.
+    // Long enough for a first attempt, and shorter than the retry period.
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert!(!twin.stderr().contains("Beginning to serve requests"));
     network.node.terminate();
@@ -73,7 +74,7 @@ async fn a_process_that_starts_while_another_ends_gets_all_of_its_folder() {
     assert!(!stderr.contains("the raft log is not usable"), "{stderr}");
 }
 
-/// The answer of the health service: 1 is SERVING, 2 is `NOT_SERVING` (`grpc.health.v1`).
+/// Response of the health service: 1 is `SERVING`, 2 is `NOT_SERVING` (`grpc.health.v1`).
 #[derive(Clone, PartialEq, prost::Message)]
 struct Health {
     #[prost(int32, tag = "1")]
@@ -81,7 +82,7 @@ struct Health {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_told_to_end_says_not_serving_and_orders_what_it_accepted() {
+async fn shutdown_reports_not_serving_and_orders_accepted_envelopes() {
     const LOAD: LoadSpec = LoadSpec {
         streams: 3,
         in_flight_max: 100,
@@ -123,7 +124,7 @@ async fn a_node_told_to_end_says_not_serving_and_orders_what_it_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_told_to_end_does_not_wait_for_the_batch_timer() {
+async fn shutdown_does_not_wait_for_batch_timeout() {
     let mut spec = NetworkSpec::default();
     spec.batch = BatchSpec {
         max_message_count: 1000,

@@ -1,4 +1,4 @@
-//! Clients that read slowly or never, and many of them.
+//! Slow, stalled and numerous clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,10 +22,10 @@ use tests::fixture::raw::{RawAnswers, RawConnection, Rpc, framed};
 
 use super::{TIMEOUT, running, whole_chain};
 
-/// Far below what unbounded buffers would come to in these tests.
+/// Far below the memory that unbounded buffers would use in these tests.
 const RESIDENT_BYTES_MAX: u64 = 300 << 20;
 
-/// A request for all blocks from `start` on, for ever, with its prefix.
+/// Builds a framed request that follows the chain indefinitely from `start`.
 fn follow(signer: &EnvelopeSigner, start: u64) -> Bytes {
     let position = |number| SeekPosition {
         r#type: Some(seek_position::Type::Specified(SeekSpecified { number })),
@@ -55,7 +55,7 @@ async fn next_status(answers: &mut RawAnswers) -> Result<Status, i32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_readers_hold_up_nobody_and_get_every_block() {
+async fn slow_readers_block_nobody_and_get_every_block() {
     const READERS: usize = 20;
     const ENVELOPES: usize = 60;
     let network = running(&NetworkSpec::default()).await;
@@ -86,12 +86,12 @@ async fn slow_readers_hold_up_nobody_and_get_every_block() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn readers_that_stall_share_the_memory_for_blocks_and_the_others_go_on() {
+async fn stalled_readers_share_bounded_memory_without_blocking_others() {
     const STALLED: usize = 200;
     const ENVELOPES: usize = 100;
-    /// Those of the stalled ones that read on in the end.
+    /// Number of stalled readers that resume at the end.
     const READING_ON: usize = 3;
-    /// 256 MiB, 64 KiB for each reader, and what the node has besides. Without a bound it would be some 2 GB.
+    /// 256 MiB, plus 64 KiB per reader, plus the node's baseline. Without a bound, usage would be about 2 GB.
     const RESIDENT_BYTES_MAX: u64 = 700 << 20;
     let network = running(&NetworkSpec::default()).await;
     let signer = network.signer();
@@ -122,7 +122,7 @@ async fn readers_that_stall_share_the_memory_for_blocks_and_the_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_with_a_thousand_streams_is_served_on_each() {
+async fn thousand_streams_of_one_client_are_all_served() {
     const STREAMS: usize = 1000;
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
@@ -157,10 +157,10 @@ async fn a_client_with_a_thousand_streams_is_served_on_each() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_reads_no_answers_is_stopped_and_gets_them_all_when_it_does() {
+async fn client_not_reading_responses_gets_backpressure_without_loss() {
     const ENVELOPES: usize = 6000;
-    /// What a stream may have unread, about: 16 answers to a batch of 1 MiB each, 16 MiB unanswered, and what HTTP/2
-    /// takes ahead. All envelopes together are longer.
+    /// Approximate backlog allowed per stream: 16 responses to batches of 1 MiB each, 16 MiB in flight, and the HTTP/2
+    /// window. The envelopes total more than that.
     const UNREAD_BYTES: std::ops::Range<usize> = (12 << 20)..(45 << 20);
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
@@ -168,7 +168,7 @@ async fn a_client_that_reads_no_answers_is_stopped_and_gets_them_all_when_it_doe
     let envelopes: Vec<_> = (0..ENVELOPES)
         .map(|_| framed(&signer.transaction(vec![0; 8000].into()).bytes))
         .collect();
-    // Eight answers fill the window.
+    // Eight responses fill the window.
     let connection = RawConnection::open_with_window(&network, 64).await;
     let (mut sender, answer) = connection.call(Rpc::Broadcast).await.split();
     let sent = Arc::new(AtomicUsize::new(0));

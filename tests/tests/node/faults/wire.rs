@@ -1,4 +1,4 @@
-//! What comes over the wire: cut, random, too long, for nobody.
+//! Truncated, random, oversized and misaddressed messages.
 
 use bytes::Bytes;
 use client::genesis::BatchSpec;
@@ -16,16 +16,16 @@ use tonic::Code;
 use super::{TIMEOUT, assert_refused, fetch, noise, running, submit};
 use client::deliver::{Position, Seek};
 
-/// `General.MaxRecvMsgSize` where the settings do not say anything else.
+/// Default of `General.MaxRecvMsgSize`.
 const MESSAGE_BYTES_MAX: usize = 100 << 20;
-/// Longest Deliver request.
+/// Maximum size of a Deliver request.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 
-/// The one answer of a call that is otherwise in order: its status, and the text that Broadcast has with it.
+/// Returns the status of a successful call's only response, and its info text for Broadcast.
 fn answer(rpc: Rpc, outcome: &Outcome) -> (Option<Status>, String) {
     outcome.assert(Code::Ok, "");
     let [message] = &outcome.messages[..] else {
-        panic!("not one answer: {outcome:?}");
+        panic!("expected exactly one response: {outcome:?}");
     };
     let (status, text) = match rpc {
         Rpc::Broadcast => {
@@ -44,7 +44,7 @@ fn answer(rpc: Rpc, outcome: &Outcome) -> (Option<Status>, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_is_cut_ends_its_call_as_an_internal_error() {
+async fn truncated_message_fails_call_with_internal_error() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     let connection = RawConnection::open(&network).await;
@@ -53,7 +53,7 @@ async fn a_message_that_is_cut_ends_its_call_as_an_internal_error() {
         for cut in [1, 4, 5, 6, 400, 200_000] {
             let outcome = connection.send(rpc, message.slice(..cut)).await;
             match (rpc, cut) {
-                // The prefix says already that it is too long for a request.
+                // The length prefix alone already exceeds the request limit.
                 (Rpc::Deliver, 5..) => outcome.assert(Code::ResourceExhausted, "larger than max"),
                 _ => outcome.assert(Code::Internal, "request ended in the middle of a message"),
             }
@@ -81,13 +81,13 @@ async fn random_messages_are_bad_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bytes_that_are_no_messages_end_their_call() {
+async fn malformed_frames_fail_the_call() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     let connection = RawConnection::open(&network).await;
     for rpc in Rpc::ALL {
         for seed in 0..20 {
-            // The first byte says that the message is compressed.
+            // The first byte marks the message as compressed.
             let bytes = [vec![1], noise(seed, 5000)].concat();
             let outcome = connection.send(rpc, bytes.into()).await;
             outcome.assert(
@@ -112,7 +112,7 @@ async fn is_closed(mut stream: impl AsyncRead + AsyncWrite + Unpin, bytes: &[u8]
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bytes_that_are_no_tls_and_no_http_close_their_connection() {
+async fn non_tls_and_non_http_bytes_close_the_connection() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     for seed in 0..10 {
@@ -131,7 +131,7 @@ async fn bytes_that_are_no_tls_and_no_http_close_their_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_announced_above_the_limit_is_resource_exhausted() {
+async fn announced_oversized_message_is_resource_exhausted() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     let connection = RawConnection::open(&network).await;
@@ -148,8 +148,8 @@ async fn a_message_announced_above_the_limit_is_resource_exhausted() {
     bystander.orders().await;
 }
 
-/// A signed envelope whose serialized form has `bytes` bytes. Times and signatures are not all of one length, so
-/// it may take some tries.
+/// Builds a signed envelope of exactly `bytes` bytes. Timestamps and signatures vary in length, so this may take
+/// several attempts.
 fn envelope_of(network: &Network, bytes: usize) -> Bytes {
     const TRIES: usize = 40;
     let mut data = bytes;
@@ -164,7 +164,7 @@ fn envelope_of(network: &Network, bytes: usize) -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_of_the_limit_is_judged_and_one_byte_more_is_resource_exhausted() {
+async fn message_size_limit_is_exact() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     let text = "bytes and exceeds maximum allowed 10485760 bytes";
@@ -179,7 +179,7 @@ async fn a_message_of_the_limit_is_judged_and_one_byte_more_is_resource_exhauste
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_envelope_one_byte_above_the_channels_limit_is_a_bad_request() {
+async fn envelope_one_byte_over_channel_limit_is_bad_request() {
     const BYTES_MAX: u32 = 20_000;
     let mut spec = NetworkSpec::default();
     spec.batch = BatchSpec {
@@ -189,7 +189,7 @@ async fn an_envelope_one_byte_above_the_channels_limit_is_a_bad_request() {
     };
     let network = running(&spec).await;
     let bystander = Bystander::join(&network).await;
-    // Of the envelope's bytes, those of two tags and two lengths do not count.
+    // Two tags and two length fields do not count towards the envelope's size.
     let size = |envelope: &Bytes| {
         let read = protos::Envelope::from_received(envelope.clone());
         read.expect("an envelope").size()
@@ -207,7 +207,7 @@ async fn an_envelope_one_byte_above_the_channels_limit_is_a_bad_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_channel_that_is_not_here_is_told_apart_by_each_call() {
+async fn unknown_channel_is_reported_by_each_rpc() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     let signer = network.signer_of(&ChannelId::parse("nowhere").expect("a channel name"));

@@ -1,8 +1,8 @@
-//! The commands of `docs/operating/install.md`, run as they stand there: as root, on copies of the folders `/etc`, `/usr`
-//! and `/var` that nobody else sees and that are gone afterwards. Then the package again, with nothing around it.
+//! Runs the commands of `docs/operating/install.md` verbatim as root, on private temporary overlays of `/etc`, `/usr`
+//! and `/var`. Then tests the package in isolation.
 //!
-//! systemd cannot run inside a test. The programs in the folder `bin` beside this file stand in for it: they read the unit file that
-//! the page installs, and do what it says.
+//! systemd cannot run inside a test. The programs in the adjacent `bin` folder replace it: they read the unit file that
+//! the page installs and execute its directives.
 
 pub(crate) mod package;
 
@@ -12,7 +12,7 @@ use std::process::Command;
 use tests::fixture::binaries;
 use tests::fixture::page::{self, Shell};
 
-pub(crate) async fn the_commands_of_the_page_install_run_and_stop_a_node() {
+pub(crate) async fn page_commands_install_run_and_stop_a_node() {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     let built = binaries::orderer()
         .parent()
@@ -29,7 +29,7 @@ pub(crate) async fn the_commands_of_the_page_install_run_and_stop_a_node() {
     let variables = [("SOURCE", source), ("ORDAIN_BINARIES", built)];
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut shell = Shell::start(folder.path(), &variables);
-    // Before everything else that is called so.
+    // The stand-ins must shadow any other programs with the same names.
     shell.step(&page::Step {
         command: format!("PATH={stand_ins}:$PATH"),
         output: None,
@@ -50,7 +50,7 @@ pub(crate) async fn the_commands_of_the_page_install_run_and_stop_a_node() {
     assert!(!log.contains("ERRO"), "{log}");
 }
 
-/// Lays an empty layer over a folder of the machine; what is written goes there.
+/// Mounts an empty overlay over a system folder, which receives all writes.
 fn overlay(layers: &Path, folder: &str) {
     let (upper, work) = (layers.join(folder), layers.join(format!("{folder}.work")));
     for layer in [&upper, &work] {

@@ -1,4 +1,4 @@
-//! The package by itself: unpacked into an empty folder, without this machine's programs and variables.
+//! Tests the package in isolation: unpacked into an empty folder, without this machine's programs and environment.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ fn succeed(command: &mut Command) {
     assert!(output.status.success(), "{command:?}\n{printed}{errors}");
 }
 
-/// Those of other platforms included, as Cargo does not know which ones will be asked for.
+/// Fetches all crates, including those for other platforms, because Cargo cannot predict which are needed.
 pub(crate) fn fetch_crates() {
     succeed(
         Command::new("cargo")
@@ -28,7 +28,7 @@ pub(crate) fn fetch_crates() {
     );
 }
 
-pub(crate) async fn the_package_runs_the_quickstart_where_there_is_nothing_else() {
+pub(crate) async fn package_runs_quickstart_in_isolation() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (made, root) = (folder.path().join("made"), folder.path().join("root"));
     let built = binaries::orderer().parent().expect("a folder");
@@ -68,7 +68,7 @@ pub(crate) async fn the_package_runs_the_quickstart_where_there_is_nothing_else(
     pay(folder.path(), &programs);
 }
 
-/// The first page of the agent, with the installed programs.
+/// Runs the agent's introductory page with the installed binaries.
 fn pay(folder: &Path, programs: &Path) {
     let page = page::read("services/README.md").remove(0).command;
     let script = format!("trap 'kill $(cat *.pid)' EXIT\n{page}");
