@@ -1,4 +1,4 @@
-//! The BFT side of a chain. It accepts submissions also without a leader or a quorum: they wait in the pool.
+//! The BFT-specific part of a chain. Submissions are accepted even without a leader or a quorum, and wait in the pool.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -29,7 +29,7 @@ pub(super) struct BftProtocol {
     creators: Mutex<CreatorCache>,
 }
 
-/// Creates a chain that is not started.
+/// Creates a chain without starting it.
 pub(super) fn open(
     support: Arc<dyn ConsenterSupport>,
     InitialState { start, new_log }: InitialState,

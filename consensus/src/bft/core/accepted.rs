@@ -17,7 +17,7 @@ use crate::bft::request::RequestId;
 
 #[derive(Debug)]
 pub(super) struct AcceptedProposal {
-    /// The view and sequence in the proposal's metadata. Commits carry them.
+    /// The view and sequence in the proposal's metadata, which Commit messages also carry.
     pub(super) at: Position,
     pub(super) proposal: Proposal,
     /// Empty unless the proposal was validated in this run.
@@ -36,13 +36,13 @@ pub(super) struct AcceptedProposal {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Waits for the log write with this number.
+    /// Waiting for the log write with this number.
     LoggingProposal(u64),
-    /// The Prepare is sent.
+    /// The Prepare has been sent.
     Preparing,
-    /// Waits for the log write with this number.
+    /// Waiting for the log write with this number.
     LoggingCommit(u64),
-    /// The Commit is sent.
+    /// The Commit has been sent.
     Committing,
 }
 
@@ -73,7 +73,7 @@ impl Lock {
         current: u64,
         faulty_max: usize,
     ) -> bool {
-        // In the view of the lock this member is still voting.
+        // This member is still voting in the lock's view.
         if self.view >= view || self.view >= current {
             return false;
         }

@@ -14,28 +14,28 @@ use crate::ticket::{Outcome, TicketId, TimerToken};
 use crate::transport::{ClusterMessage, MessageKind, Peer};
 use crate::wal::LogWrite;
 
-/// The driver starts actions in order, before it passes the next event. Long ones report back as an event; none waits
-/// for another.
+/// The driver starts actions in order, before it passes the next event. Long-running actions report completion with an
+/// event. No action waits for another.
 #[derive(Debug, PartialEq)]
 #[must_use]
 pub enum Action {
-    /// Write to the log, in order; report [`Event::Persisted`](super::Event::Persisted). Several may be made durable by
-    /// one sync and reported by the last number.
+    /// Write to the log, in order, and report [`Event::Persisted`](super::Event::Persisted). Several writes may share
+    /// one sync and be reported with the last number.
     Persist {
-        /// Increases by one.
+        /// Consecutive write number.
         number: u64,
         write: LogWrite,
     },
-    /// Send a message. Log writes that it depends on are durable already.
+    /// Send a message. The log writes that it depends on are already durable.
     Send {
         to: ConsenterId,
         kind: MessageKind,
         message: ClusterMessage,
     },
-    /// Replace the list of peers. The first action of a member, and repeated after changes.
+    /// Replace the list of peers. This is a member's first action, and is repeated whenever the peers change.
     SetPeers(Vec<Peer>),
-    /// Check a proposal with [`proposal::check`](crate::bft::proposal::check), then its entries; report
-    /// [`Event::Judged`](super::Event::Judged). At most two are open.
+    /// Validate a proposal with [`proposal::check`](crate::bft::proposal::check), then its entries, and report
+    /// [`Event::Judged`](super::Event::Judged). At most two validations are in flight.
     Judge {
         token: u64,
         proposal: Proposal,
@@ -45,21 +45,24 @@ pub enum Action {
     /// [`Event::ConfigApplied`](super::Event::ConfigApplied), [`Event::TypeChanged`](super::Event::TypeChanged) or
     /// [`Event::WriteFailed`](super::Event::WriteFailed). One at a time.
     WriteBlock {
-        /// Consecutive.
+        /// Consecutive block number.
         number: BlockNumber,
-        /// With its signatures.
+        /// The block, including its signatures.
         block: Block,
         is_config: bool,
     },
-    /// Fetch the blocks that the others have; report [`Event::Pulled`](super::Event::Pulled) for each, then
-    /// [`Event::CaughtUp`](super::Event::CaughtUp). One at a time, and no block is written meanwhile.
+    /// Fetch missing blocks from other members. Report [`Event::Pulled`](super::Event::Pulled) for each block, then
+    /// [`Event::CaughtUp`](super::Event::CaughtUp). Only one fetch runs at a time, and no decided block is written
+    /// during it.
     CatchUp,
-    /// End the search for more blocks that [`CatchUp`](Self::CatchUp) began; what has come is reported as before.
+    /// Cancel the fetch that [`CatchUp`](Self::CatchUp) started. Blocks that have already arrived are reported as
+    /// usual.
     EndCatchUp,
-    /// Report [`Event::BatchTimerFired`](super::Event::BatchTimerFired) when `after` has passed. No other timer runs.
+    /// Report [`Event::BatchTimerFired`](super::Event::BatchTimerFired) once `after` has elapsed. This is the only
+    /// active timer.
     ArmBatchTimer { token: TimerToken, after: Duration },
     Resolve {
-        /// Sorted.
+        /// In ascending order.
         tickets: Vec<TicketId>,
         outcome: Outcome,
     },
@@ -67,9 +70,9 @@ pub enum Action {
     Notice(Notice),
     /// A block could not be written. The chain has failed.
     Errored(WriteError),
-    /// An invariant is violated: a bug. The chain has failed.
+    /// An invariant was violated, which indicates a bug. The chain has failed.
     Broken { reason: String },
-    /// The chain ends. The driver waits for open writes, then writes
+    /// Stop the chain. The driver waits for pending writes, then writes
     /// [`BftCore::last_write`](super::BftCore::last_write).
     End(Ended),
 }
@@ -90,7 +93,7 @@ pub enum Notice {
     Proposing { view: u64, sequence: u64 },
     /// `Skipping verifying prev commit signatures due to verification sequence advancing from A to B`.
     ConfigAdvanced { from: u64, to: u64 },
-    /// `Processed proposal with seq S`: it is in the log, and this member votes for it.
+    /// `Processed proposal with seq S`: the proposal is logged, and this member votes for it.
     Prepared { sequence: u64 },
     /// `Processed prepares for proposal with seq S`: a quorum is prepared.
     QuorumPrepared { sequence: u64 },
@@ -101,13 +104,13 @@ pub enum Notice {
     Delivering {
         number: BlockNumber,
         transactions: usize,
-        /// Bytes of the block's metadata.
+        /// Size of the block's metadata.
         metadata_bytes: usize,
         signers: Vec<ConsenterId>,
     },
     /// `N received bad proposal from M: reason`.
     BadProposal { from: ConsenterId, reason: String },
-    /// `Removed request R from request pool`, for each.
+    /// `Removed request R from request pool`, once per request.
     RequestsRemoved(Vec<RequestInfo>),
     /// `Request R timeout expired, forwarding request to leader: N`: the leader did not propose it in time.
     ForwardingLate { request: RequestInfo, to: ConsenterId },
@@ -138,20 +141,20 @@ pub enum Notice {
     Evicted { number: BlockNumber },
     /// The channel has changed to another consensus type.
     TypeChanged { number: BlockNumber, kind: String },
-    /// A member's message was refused, with the reason.
+    /// A member's message was rejected.
     Refused { from: ConsenterId, reason: String },
     /// Requests that are not valid under the new config were dropped.
     Dropped {
         count: usize,
-        /// Error of the first one.
+        /// The error of the first dropped request.
         reason: String,
     },
-    /// Accepted requests that were in no block in time, and are not retried any more.
+    /// Accepted requests were not ordered in time and are no longer retried.
     GivenUp { count: usize, reason: String },
     /// Pending requests of the previous run are being ordered.
     TakenUp { waiting: usize },
     /// This member may have forgotten votes, and votes again once the others have decided sequence `until`, or in a later view.
     Silent { until: u64 },
-    /// It votes again.
+    /// This member has resumed voting.
     VotesAgain,
 }

@@ -159,7 +159,7 @@ impl BftCore {
         let (sequence, requests) = (accepted.at.sequence, accepted.requests.clone());
         ctx.notice(Notice::Decided { sequence });
         if let Err(error) = self.deliver(decision, requests, ctx) {
-            let reason = format!("the block of sequence {sequence} cannot be made: {error}");
+            let reason = format!("cannot build the block for sequence {sequence}: {error}");
             self.shutdown.fail(Action::Broken { reason }, ctx);
         }
         true
@@ -246,7 +246,7 @@ impl BftCore {
             NewViewVerdict::Refused(error) => self.members.refuse(leader, &error, ctx),
             NewViewVerdict::Sync => self.sync.schedule(),
             NewViewVerdict::BringsDecision(decision) => self.deliver_received(leader, decision, ctx),
-            // A Byzantine member may have invented this proposal.
+            // A Byzantine member may have fabricated this proposal.
             NewViewVerdict::Unvouched(proposal) => match self.expected_in_flight(&proposal) {
                 Ok(expected) => self.verifier.start(proposal, expected, ctx),
                 Err(error) => self.reject_in_flight(error.to_string(), ctx),

@@ -17,7 +17,7 @@ pub(super) struct Batcher {
 }
 
 impl Batcher {
-    /// Empty if no batch is due.
+    /// Returns an empty batch if none is due.
     pub(super) fn next_batch<'a>(&self, queue: &'a RequestQueue, config: &BftConfig) -> Vec<&'a Request> {
         if self.is_timer_armed && !queue.fills_batch(config) {
             return Vec::new();

@@ -20,52 +20,53 @@ pub enum Event {
     Tick,
     /// The timer of [`Action::ArmBatchTimer`](super::Action::ArmBatchTimer) expired.
     BatchTimerFired { token: TimerToken },
-    /// A request of a client of this node. Only while `BftCore::accepts`.
+    /// A request from a client of this node. Only allowed while `BftCore::accepts` returns true.
     Submitted {
         /// Strictly increasing, from 1.
         ticket: TicketId,
         request: Request,
     },
-    /// A request that another member forwarded. This node has checked it.
+    /// A request forwarded by another member and already validated by this node.
     Forwarded { from: ConsenterId, request: Request },
-    /// A serialized `smartbftprotos.Message` of another member. Only the sender is verified.
+    /// A serialized `smartbftprotos.Message` from another member. Only the sender has been authenticated.
     Received { from: ConsenterId, payload: Bytes },
     /// The writes of all [`Action::Persist`](super::Action::Persist) up to `number` are durable.
     Persisted { number: u64 },
-    /// Result of [`Action::Judge`](super::Action::Judge): the requests in the proposal, or why it is bad.
+    /// Result of [`Action::Judge`](super::Action::Judge): the requests in the proposal, or the reason why it is
+    /// invalid.
     Judged {
         token: u64,
         result: Result<Vec<RequestId>, String>,
     },
     /// The block of [`Action::WriteBlock`](super::Action::WriteBlock) is durable.
     Written { number: BlockNumber },
-    /// The config block of [`Action::WriteBlock`](super::Action::WriteBlock) is durable, and its config in force.
+    /// The config block of [`Action::WriteBlock`](super::Action::WriteBlock) is durable, and its config is active.
     ConfigApplied { number: BlockNumber, config: BftConfig },
-    /// A config block that changes the consensus type is durable. The core ends.
+    /// A config block that changes the consensus type is durable. The core stops.
     TypeChanged { number: BlockNumber, kind: String },
-    /// A block could not be written, or the channel has forked. The last event of a core.
+    /// A block could not be written, or the channel has forked. No further events follow.
     WriteFailed(WriteError),
     /// A block fetched by [`Action::CatchUp`](super::Action::CatchUp). Reported in order, before `CaughtUp`.
     Pulled { block: Block },
     /// The ledger has all blocks that [`Action::CatchUp`](super::Action::CatchUp) found.
     CaughtUp {
         tip: Tip,
-        /// The config in force after it.
+        /// The active config after `tip`.
         config: BftConfig,
     },
     /// Like `CaughtUp`, but the channel has changed to another consensus type.
     CaughtUpToOtherType,
     /// Start of a graceful shutdown. Requests accepted earlier may still be submitted.
     Halt,
-    /// No more submissions follow: order pending requests, and end.
+    /// No more submissions follow: order the pending requests, then stop.
     AllSubmitted,
 }
 
-/// The newest block of a ledger, as the core needs it.
+/// The core's summary of the last block in the ledger.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tip {
     pub number: BlockNumber,
-    /// Its header's hash.
+    /// Hash of the block header.
     pub hash: Hash,
     /// Rebuilt from the block.
     pub decision: Decision,
@@ -76,17 +77,17 @@ pub struct Tip {
 pub struct Start {
     pub config: BftConfig,
     pub tip: Tip,
-    /// Those of the log, oldest first.
+    /// The records in the log, oldest first.
     pub records: Vec<Record>,
     /// Index of the next log entry.
     pub next_record: u64,
-    /// The log is missing, a copy, or of a former stay on the channel, so this member may have voted for what it does not
-    /// know. It sends no votes until the others have decided the next sequence or view.
+    /// The log is missing, a copy, or from an earlier membership in the channel, so this member may have cast votes
+    /// that it has no record of. It sends no votes until the other members have decided the next sequence or view.
     pub may_have_forgotten: bool,
-    /// The newest blocks, oldest first, that together have at most [`HISTORY_BYTES`](crate::requirements::HISTORY_BYTES):
-    /// their requests are not ordered again.
+    /// The most recent blocks, oldest first, up to a total of [`HISTORY_BYTES`](crate::requirements::HISTORY_BYTES).
+    /// Their requests are not ordered again.
     pub newest_blocks: Vec<Block>,
-    /// Accepted requests of the previous run that are in no block.
+    /// Requests that were accepted in the previous run and are not yet in a block.
     pub waiting: Vec<Request>,
     /// Time limit for a graceful shutdown.
     pub halt_time: Duration,

@@ -1,5 +1,5 @@
-//! The evidence for a new view: what its leader does with the view data of a member, and a member with the leader's
-//! `NewView` (`docs/spec/bft.md` §3.8).
+//! Verification of the evidence for a new view: the leader verifies each member's view data, and members verify the
+//! leader's `NewView` (`docs/spec/bft.md` §3.8).
 //!
 //! An entry counts only if a current member signed it with its current key, and if its last decision is a block of this chain.
 //! Nothing else in view data names the channel, and a node has the same key in all channels. The in-flight rule runs over exactly
@@ -17,7 +17,7 @@ use crate::bft::proposal::{self, BadProposal, Decision, ExpectedBlock, view_meta
 use crate::bft::signature::{SignatureError, check_view_data, distinct_valid, read_view_data};
 use crate::support::Keys;
 
-/// Why view data, a `NewView` or its in-flight proposal is refused.
+/// The reason why view data, a `NewView` or its in-flight proposal is rejected.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum EvidenceError {
     #[error(transparent)]
@@ -30,29 +30,29 @@ pub enum EvidenceError {
     WrongView { found: u64, expected: u64 },
     #[error("view data has no last decision")]
     NoDecision,
-    #[error("last decision in view data is of view {0}")]
+    #[error("last decision in view data has unexpected view {0}")]
     DecisionView(u64),
-    #[error("last decision in view data is {found}, here it is {own}")]
+    #[error("last decision in view data has sequence {found}, but the local sequence is {own}")]
     DecisionSequence { found: u64, own: u64 },
-    #[error("last decision of consenter {0} is not the one here")]
+    #[error("last decision of consenter {0} does not match the local last decision")]
     DecisionMismatch(u64),
     #[error("last decision of consenter {0} is not the parent of the last block")]
     NotParent(u64),
     #[error("last decision in view data is not signed by {0} members")]
     Unproved(usize),
-    #[error("header of the own last decision does not decode")]
+    #[error("cannot decode the header of the local last decision")]
     OwnHeader,
-    #[error("proposal in flight in view data has sequence {0}")]
+    #[error("in-flight proposal in view data has unexpected sequence {0}")]
     InFlightSequence(u64),
-    #[error("the proposal in flight is of view {view}, expected a view in {expected:?}")]
+    #[error("in-flight proposal has view {view}, expected a view in {expected:?}")]
     InFlightView { view: u64, expected: Range<u64> },
-    #[error("the proposal in flight is not the one that was decided here")]
+    #[error("in-flight proposal does not match the local last decision")]
     InFlightMismatch,
-    #[error("it reports several prepared proposals")]
+    #[error("NewView reports several prepared proposals")]
     SeveralPrepared,
-    #[error("it has no view data")]
+    #[error("NewView has no view data")]
     Empty,
-    #[error("it has valid view data of {found} members, needs {quorum}: {source}")]
+    #[error("NewView has valid view data of {found} members, needs {quorum}: {source}")]
     NoQuorum {
         found: usize,
         quorum: usize,
@@ -60,27 +60,29 @@ pub enum EvidenceError {
     },
 }
 
-/// What a new leader does with the view data of a member.
+/// The result of the new leader's verification of a member's view data.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ViewDataVerdict {
     Refused(EvidenceError),
-    /// It counts for the quorum.
+    /// The view data counts toward the quorum.
     Counts(ViewData),
-    /// Its last decision is the next block here, with a quorum of valid signatures: deliver it, then judge again.
+    /// The last decision in the view data is this node's next block and has a quorum of valid signatures. Deliver the
+    /// block, then verify again.
     BringsDecision(Decision),
 }
 
-/// What a member does with a `NewView`.
+/// The result of a member's verification of a `NewView`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NewViewVerdict {
     Refused(EvidenceError),
     /// A member has decided more than the next block: fetch blocks.
     Sync,
-    /// The next block here, as above: deliver it, then judge the whole message again.
+    /// The message contains this node's next block with a quorum of valid signatures. Deliver the block, then verify
+    /// the whole message again.
     BringsDecision(Decision),
     /// The in-flight rule is undecided, but only this proposal is prepared. The view starts once it is validated and finished.
     Unvouched(Proposal),
-    /// The view starts, once this is finished. Never [`InFlight::Undecided`].
+    /// The view starts once the in-flight proposal, if any, is finished. Never [`InFlight::Undecided`].
     Start(InFlight),
 }
 

@@ -1,7 +1,7 @@
-//! Requests of the newest blocks: they are not ordered again.
+//! The requests in recent blocks, kept so that they are not ordered again.
 //!
-//! All members remember those of the same blocks, also after a restart. Else one would wait for a request that its leader knows
-//! to be done.
+//! All members remember the requests of the same blocks, even after a restart. Otherwise a follower could wait for a
+//! request that its leader considers ordered.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -26,7 +26,7 @@ impl BlockRequests {
         Self::new(block, RequestId::of_all(entries))
     }
 
-    /// The same without hashing, where the requests in the block are known.
+    /// Like `from_block`, but skips hashing because the request ids are known.
     pub(super) fn new(block: &Block, ids: Vec<RequestId>) -> Self {
         Self {
             number: BlockNumber(block.header.as_ref().map_or(0, |header| header.number)),
@@ -45,7 +45,7 @@ pub(super) struct RequestHistory {
 }
 
 impl RequestHistory {
-    /// The newest block that has the request.
+    /// Returns the most recent block that contains the request.
     pub(super) fn block_of(&self, id: &RequestId) -> Option<BlockNumber> {
         self.newest.get(id).copied()
     }
@@ -65,7 +65,7 @@ impl RequestHistory {
         };
         self.bytes -= oldest.bytes;
         for id in oldest.ids {
-            // A later block may have it as well.
+            // A later block may contain the same request.
             if let Entry::Occupied(entry) = self.newest.entry(id)
                 && *entry.get() == oldest.number
             {
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_requests_of_old_blocks_are_forgotten_unless_they_came_again() {
+    fn old_requests_are_evicted_unless_in_later_block() {
         let mut history = RequestHistory::default();
         history.add(block(1, &[1, 2], HISTORY_BYTES / 2));
         history.add(block(2, &[2, 3], HISTORY_BYTES / 2));
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_block_is_remembered_alone() {
+    fn oversized_block_evicts_all_earlier_blocks() {
         let mut history = RequestHistory::default();
         history.add(block(1, &[1], 1));
         history.add(block(2, &[2], 2 * HISTORY_BYTES));

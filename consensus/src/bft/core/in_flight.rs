@@ -1,20 +1,21 @@
-//! What a new view has to finish before it orders anything new (`docs/spec/bft.md` §3.8).
+//! The in-flight rule: selects the proposal that a new view must finish before it orders new requests
+//! (`docs/spec/bft.md` §3.8).
 
 use protos::wire::smartbftprotos::{Proposal, ViewData};
 
 use crate::bft::proposal::{digest, view_metadata};
 
-/// What may have been decided without the members that start a view.
+/// The proposal, if any, that may have been decided without the members that start a view.
 #[derive(Clone, Debug, PartialEq)]
 pub enum InFlight {
     Nothing,
-    /// View data of more members is needed.
+    /// View data from more members is needed.
     Undecided,
-    /// Some member may have decided it, so all must.
+    /// Some member may have decided this proposal, so all members must decide it.
     Finish(Proposal),
 }
 
-/// Judges the view data of a quorum of distinct members, all of them valid.
+/// Applies the in-flight rule to valid view data from a quorum of distinct members.
 pub fn in_flight(data: &[ViewData], members: usize) -> InFlight {
     let reports = reports(data);
     let silent = data.len() - reports.len();
@@ -39,10 +40,10 @@ pub fn in_flight(data: &[ViewData], members: usize) -> InFlight {
     }
 }
 
-/// The only proposal that this view data reports as prepared; none if there are several.
+/// Returns the only proposal that the view data reports as prepared, or `None` if there are several.
 ///
-/// If the data is that of a quorum, no other proposal can have been decided. Unlike with [`InFlight::Finish`], the proposal may
-/// be one that no correct member has validated.
+/// If the data comes from a quorum, no other proposal can have been decided. Unlike with [`InFlight::Finish`], it is
+/// possible that no correct member has validated the proposal.
 pub(super) fn sole_prepared(data: &[ViewData]) -> Option<&Proposal> {
     let reports = reports(data).into_iter();
     let mut prepared = reports.filter_map(|(proposal, is_prepared)| is_prepared.then_some(proposal));

@@ -1,6 +1,7 @@
-//! Bounds on messages of other members, checked before anything is decoded or kept.
+//! Limits on messages from other members, checked before a message is decoded or stored.
 //!
-//! Decoded fields share the memory of the whole message, and many small ones take far more than their bytes.
+//! Decoded fields share the buffer of the whole message, and many small fields use far more memory than their encoded
+//! size.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -10,17 +11,17 @@ use protos::wire::smartbftprotos::{Message, Signature};
 use crate::bft::fields::{first_field, has_fields_up_to, inner};
 use crate::bft::options::BftConfig;
 
-/// Block metadata, headers, and what else comes with the requests of a proposal.
+/// Allowance for block metadata, headers and the other fields of a proposal besides its requests.
 const PROPOSAL_OVERHEAD: usize = 64 << 10;
-/// Encoding of one request in a proposal.
+/// Encoding overhead per request in a proposal.
 const REQUEST_OVERHEAD: usize = 32;
-/// A vote, with its signature and what that covers.
+/// Maximum size of a vote, including its signature and the signed data.
 const VOTE_BYTES_MAX: usize = 16 << 10;
 const SMALL_BYTES_MAX: usize = 1 << 10;
-/// Fields of one message, above the number of members. A last decision may have the signatures of more members than there
-/// are now.
+/// Maximum fields per message, in addition to one per member. A last decision may carry signatures from more members
+/// than the channel currently has.
 const FIELDS_MAX: usize = 256;
-/// A digest in hex.
+/// Length of a hex-encoded digest.
 const DIGEST_BYTES: usize = 64;
 
 // Field numbers of `smartbftprotos.Message`.
@@ -33,17 +34,17 @@ const NEW_VIEW: u32 = 6;
 pub(super) enum MessageError {
     #[error(transparent)]
     Decode(#[from] prost::DecodeError),
-    #[error("it has {bytes} bytes, at most {max} are allowed")]
+    #[error("message has {bytes} bytes, at most {max} are allowed")]
     TooLarge { bytes: usize, max: usize },
-    #[error("it has too many parts")]
+    #[error("message has too many fields")]
     TooManyFields,
-    #[error("it is of an unknown kind")]
+    #[error("unknown message type")]
     UnknownKind,
-    #[error("it lacks a part, or has too many")]
+    #[error("message has a missing or oversized field")]
     Malformed,
 }
 
-/// What the members of a channel may send each other.
+/// Size limits for messages between the members of a channel.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     members: usize,
@@ -51,7 +52,7 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    /// `last_payload` is the size of the newest block, which may be from before the config allowed less.
+    /// `last_payload` is the size of the last block, which may predate a config change that lowered the limit.
     pub(super) fn new(config: &BftConfig, last_payload: usize) -> Self {
         let requests = config.batch_count_max.saturating_mul(REQUEST_OVERHEAD);
         let next = config.batch_bytes_max.saturating_add(requests);
@@ -119,7 +120,7 @@ impl Limits {
         is_good.then_some(()).ok_or(MessageError::Malformed)
     }
 
-    /// Whether a message has no more fields than members need.
+    /// Whether the message's field count is within the limit.
     fn may_decode(&self, message: Bytes) -> bool {
         has_fields_up_to(self.members.saturating_add(FIELDS_MAX), message)
     }

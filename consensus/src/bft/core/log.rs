@@ -13,13 +13,13 @@ use crate::bft::records::Record;
 use crate::bft::signature::made_for;
 use crate::wal::{EntryKind, Identity, LogEntry, LogWrite};
 
-/// Writes are numbered from 1. Number 0 stands for the contents at startup.
+/// Writes are numbered from 1. Number 0 denotes the contents at startup.
 #[derive(Debug, Default)]
 pub(super) struct Log {
     next_entry: u64,
     issued: u64,
     durable: u64,
-    /// The contents on disk are void, and the next record replaces them.
+    /// The contents on disk are invalid, and the next record replaces them.
     is_new: bool,
     reach: LogReach,
     /// The highest decided sequence that the log showed at startup.
@@ -74,7 +74,8 @@ impl Log {
         number
     }
 
-    /// Appends records atomically. With `compacts`, they hold all that a restart needs, and older records are dropped.
+    /// Appends records atomically. If `compacts` is set, they contain all state needed for a restart, and older records
+    /// are dropped.
     pub(super) fn append(
         &mut self,
         state: Snapshot,
@@ -223,7 +224,7 @@ impl Replay {
     }
 
     fn enter(&mut self, view: u64, decided: u64) {
-        // If there is a later block, its view counts: see `ViewChanger::fall_back`.
+        // If there is a later block, its view takes precedence: see `ViewChanger::fall_back`.
         if decided >= self.last_block_sequence {
             self.running = self.running.max(view);
         }

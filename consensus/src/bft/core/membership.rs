@@ -12,9 +12,9 @@ use crate::bft::options::BftConfig;
 use crate::consenter::Members;
 use crate::member::Member;
 
-/// Minimum ticks between two notices about refused messages of one member.
+/// Minimum ticks between two notices about rejected messages from one member.
 const REFUSAL_NOTICE_TICKS: u64 = 40;
-/// Maximum positions per tick for which one member is sent votes again.
+/// Maximum number of positions per tick for which votes are resent to one member.
 const ASSISTS_MAX: usize = 8;
 
 #[derive(Debug)]
@@ -88,7 +88,7 @@ impl Membership {
         assists.len() < ASSISTS_MAX && assists.insert((now, at))
     }
 
-    /// Reports a refused message, rate-limited per sender.
+    /// Reports a rejected message, rate-limited per sender.
     pub(super) fn refuse(&mut self, from: ConsenterId, error: &dyn Error, ctx: &mut Step<'_>) {
         let refused_at = &mut self.peers.entry(from).or_default().refused_at;
         if refused_at.is_none_or(|at| ctx.now >= at + REFUSAL_NOTICE_TICKS) {

@@ -15,7 +15,7 @@
 //!
 //! | module | coordinates |
 //! |---|---|
-//! | this one | startup, events, ticks, new blocks and configs |
+//! | `mod.rs` | startup, events, ticks, new blocks and configs |
 //! | `receive` | messages from other members |
 //! | `advance` | the protocol steps that an event has enabled |
 //! | `status` | read-only queries |

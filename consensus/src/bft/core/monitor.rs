@@ -23,7 +23,7 @@ const UNDECIDED_TICKS: u64 = 20;
 #[derive(Debug, Default)]
 pub(super) struct Monitor {
     leader_heard_at: u64,
-    /// Since when the leader has been one sequence ahead.
+    /// The tick since which the leader has been one sequence ahead.
     behind_since: Option<u64>,
     last_block_at: u64,
     /// Members that have responded to this leader's heartbeats with a later view.
@@ -72,7 +72,7 @@ impl Monitor {
         if heartbeat.view < view {
             ctx.send(from, Content::HeartBeatResponse(HeartBeatResponse { view }));
         } else if from != state.leader {
-            // Only a leader that may have been replaced reacts to the heartbeat of another one.
+            // Only a leader that may have been replaced reacts to another leader's heartbeat.
             if state.leads() && heartbeat.view > view && from == members.config().leader(heartbeat.view) {
                 sync.request_states(members, ctx);
             }

@@ -89,7 +89,7 @@ impl NewViewExchange {
         self.announced = None;
     }
 
-    /// Sends the own view data again, because it has changed or may be lost.
+    /// Schedules this member's view data for resending, because it has changed or may be lost.
     pub(super) fn resend(&mut self) {
         self.has_sent_data = false;
         self.undecided_with = None;
@@ -248,7 +248,8 @@ impl NewViewExchange {
         data.extend(others.iter().map(|(_, data)| (*data).clone()));
         let is_decided = in_flight(&data, config.members.len()) != InFlight::Undecided;
         if !is_decided {
-            // Members of Fabric and of version 0.1.0 follow only a decided rule, so more view data gets some time to arrive.
+            // Fabric and version 0.1.0 accept a `NewView` only if the in-flight rule is decided, so wait briefly for
+            // more view data.
             let Some(chosen) = choose_prepared(&data, config.quorum()).filter(|_| self.has_waited) else {
                 self.undecided_with = Some(count);
                 return false;
@@ -305,8 +306,8 @@ impl NewViewExchange {
 pub(super) fn own_view_data(state: Snapshot, config: &BftConfig, ledger: &Ledger, round: &Round) -> ViewData {
     let in_flight = round.accepted().filter(|one| one.at.sequence == state.sequence());
     let Decision { proposal, signatures } = &ledger.tip().decision;
-    // A stored block may be padded with signatures, and members would refuse the whole message. Without them, a member that
-    // lacks the block fetches it.
+    // A stored block may be padded with signatures, and members would reject the whole message. Without the signatures,
+    // a member that lacks the block fetches it.
     let fit = ledger.limits(config).admits_signatures(signatures);
     ViewData {
         next_view: state.current,

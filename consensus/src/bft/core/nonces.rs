@@ -1,9 +1,10 @@
-//! Nonces of block signatures. They also say for which view a Commit was made.
+//! Nonces for block signatures. A nonce also encodes the view for which a Commit was created.
 //!
-//! A Commit names the view of its proposal, although a later view may have made its sender finish that. What was sent before must not
-//! count then: its sender may have gone on without the proposal. Members of the reference have random nonces.
+//! A Commit carries the view of its proposal, even if its sender is finishing that proposal in a later view. Commits
+//! sent earlier must not count in that case, because their senders may have continued without the proposal. Fabric
+//! members use random nonces.
 
-/// Makes another nonce for each signature.
+/// Generates a unique nonce for each signature.
 #[derive(Debug)]
 pub(super) struct Nonces(u64);
 
@@ -12,12 +13,12 @@ impl Nonces {
         Self(seed)
     }
 
-    /// For a Commit that counts in this view.
+    /// Returns a nonce for a Commit that counts in `view`.
     pub(super) fn next(&mut self, view: u64) -> [u8; 24] {
         configtx::bft::nonce(view, self.number())
     }
 
-    /// `SplitMix64`, which repeats no number.
+    /// `SplitMix64`, which never repeats a value.
     pub(super) fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;

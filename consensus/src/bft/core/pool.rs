@@ -31,7 +31,7 @@ pub(super) struct Pool {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RequestError {
-    #[error("the envelope has {bytes} bytes, the channel takes at most {max}")]
+    #[error("the envelope has {bytes} bytes, but the channel accepts at most {max}")]
     TooLarge { bytes: usize, max: usize },
     #[error(transparent)]
     Invalid(#[from] RevalidateError),

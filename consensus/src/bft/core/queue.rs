@@ -1,4 +1,4 @@
-//! `RequestQueue`: requests that are in no block yet (`docs/spec/bft.md` §3.2).
+//! `RequestQueue`: requests that are not yet in a block (`docs/spec/bft.md` §3.2).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::bft::request::{Request, RequestId};
 use crate::chain::SubmissionKind;
 use crate::ticket::TicketId;
 
-/// Bytes of waiting requests that each member may bring at least.
+/// Lower bound of each member's byte quota for pending requests.
 const SHARE_BYTES_MIN: usize = 16 << 20;
 
 /// Position in order of arrival. Never reused.
@@ -20,7 +20,7 @@ pub(super) struct RequestQueue {
     pending: BTreeMap<Arrival, Pending>,
     by_id: BTreeMap<RequestId, Arrival>,
     next: Arrival,
-    /// What each member has brought, this one included. So none fills the pool for the others.
+    /// Pool usage per member, including this one, so that no member can fill the pool for the others.
     shares: BTreeMap<ConsenterId, Share>,
     tickets: usize,
 }
@@ -46,9 +46,9 @@ impl Share {
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) request: Request,
-    /// Those of this node's clients that wait for it.
+    /// Tickets of the local clients that are waiting for this request.
     pub(super) tickets: Vec<TicketId>,
-    /// The member whose client brought it.
+    /// The member whose client submitted the request.
     pub(super) origin: ConsenterId,
     timer: Timer,
 }
@@ -95,7 +95,7 @@ impl RequestQueue {
         self.pending.len()
     }
 
-    /// How many requests have come since the start.
+    /// The number of requests added since startup.
     pub(super) fn added(&self) -> u64 {
         self.next
     }
@@ -104,19 +104,19 @@ impl RequestQueue {
         self.shares.get(&origin).copied().unwrap_or_default()
     }
 
-    /// Whether `origin` may bring another request.
+    /// Whether `origin` has quota for another request.
     pub(super) fn has_capacity(&self, origin: ConsenterId, config: &BftConfig) -> bool {
         let share = self.share_of(origin);
         let bytes_max = SHARE_BYTES_MIN.max(config.batch_bytes_max.saturating_mul(2));
         share.count < config.pool_size && share.bytes < bytes_max
     }
 
-    /// Whether another client of this node may wait. Several may wait for one request.
+    /// Whether there is capacity for another ticket. Several local clients may wait for one request.
     pub(super) fn has_ticket_capacity(&self, config: &BftConfig) -> bool {
         self.tickets < config.pool_size
     }
 
-    /// Whether requests of this member wait.
+    /// Whether any request from `origin` is pending.
     pub(super) fn has_any_of(&self, origin: ConsenterId) -> bool {
         self.share_of(origin).count > 0
     }
@@ -125,7 +125,7 @@ impl RequestQueue {
         self.by_id.contains_key(id)
     }
 
-    /// Adds a request that is not there yet.
+    /// Adds a request, which must not be in the queue yet.
     pub(super) fn add(&mut self, request: Request, origin: ConsenterId, now: u64) {
         let pending = Pending {
             request,
@@ -148,7 +148,7 @@ impl RequestQueue {
         }
     }
 
-    /// Lets a client wait for a pending request.
+    /// Attaches a client's ticket to a pending request.
     pub(super) fn add_ticket(&mut self, id: &RequestId, ticket: TicketId) {
         self.tickets += usize::from(self.contains(id));
         self.update(id, |pending| pending.tickets.push(ticket));
@@ -171,7 +171,7 @@ impl RequestQueue {
         Some(pending)
     }
 
-    /// Oldest first.
+    /// Iterates over the requests, oldest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Pending> {
         self.pending.values()
     }
@@ -188,14 +188,14 @@ impl RequestQueue {
         self.pending.get_mut(self.by_id.get(id)?).map(Pending::timed)
     }
 
-    /// Whether a batch need not wait for more requests.
+    /// Whether enough requests are pending to fill a batch.
     pub(super) fn fills_batch(&self, config: &BftConfig) -> bool {
         let bytes: usize = self.shares.values().map(|share| share.bytes).sum();
         self.len() >= config.batch_count_max || bytes >= config.batch_bytes_max
     }
 
-    /// The requests of the next block: the oldest ones within the limits, up to the first config request. That is alone in
-    /// its block.
+    /// Returns the requests for the next block: the oldest ones within the limits, up to the first config request. A
+    /// config request gets its own block.
     pub(super) fn next_batch(&self, config: &BftConfig) -> Vec<&Request> {
         let mut batch = Vec::new();
         let mut bytes = 0;

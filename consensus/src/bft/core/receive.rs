@@ -62,7 +62,8 @@ impl BftCore {
             }
             Content::ViewChange(request) => {
                 let has_resigned = self.views.receive_request(state, from, request.next_view, ctx);
-                // Members that stop together start no view change, which they would have to finish after their restart.
+                // Members that shut down together must not start a view change, which they would have to finish after
+                // restarting.
                 if has_resigned && !self.shutdown.has_deadline() && !state.is_silent {
                     self.views.accept_resignation(&self.members, ctx);
                 }

@@ -20,9 +20,9 @@ pub(super) struct Shutdown {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum RunState {
     Running,
-    /// Orders the requests of this node's clients, and then ends.
+    /// Ordering the requests of this node's clients before stopping.
     Draining,
-    /// A drained leader requests the next view, and ends once that has started.
+    /// A drained leader has requested the next view, and stops once that view has started.
     HandingOver,
     Ended(Ended),
     Failed,

@@ -1,8 +1,9 @@
-//! A member that may have forgotten votes: its log is missing, truncated, a copy, or from an earlier membership.
+//! The non-voting state of a member that may have forgotten votes because its log is missing, truncated, a copy, or
+//! from an earlier membership.
 //!
-//! It sends no Prepare, Commit or view data until the others have decided the sequence at which it found them, or have started a
-//! later view. Its earlier votes are settled then (`docs/spec/bft.md` §3.11). View data counts as a vote: it would claim that
-//! nothing is in flight.
+//! The member sends no Prepare, Commit or view data until the others have decided the sequence that they first
+//! reported, or have started a later view. Its earlier votes are then obsolete (`docs/spec/bft.md` §3.11). View data
+//! counts as a vote, because it would claim that nothing is in flight.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,8 @@ use crate::bft::reach::LogReach;
 
 #[derive(Debug, Default)]
 pub(super) struct Silence {
-    /// The first state of each member. Later ones would move the goal while the channel orders.
+    /// The first state reported by each member. Later states would keep moving the goal while the channel orders
+    /// blocks.
     states: BTreeMap<ConsenterId, Position>,
     /// The goal is set only when more syncs than this have finished.
     stale_syncs: u64,

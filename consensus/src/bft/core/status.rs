@@ -86,7 +86,7 @@ impl BftCore {
                 "waiting for consenter {leader} to start view {view}, for which it needs {quorum} consenters"
             ));
         }
-        // Right after the start, no member has been heard yet.
+        // Right after startup, no member has sent a message yet.
         let is_known = self.now > self.members.activity_ticks();
         (is_known && active < quorum)
             .then(|| format!("{active} of {all} consenters answer, {quorum} are needed"))
@@ -148,8 +148,9 @@ impl BftCore {
         }
     }
 
-    /// The write after [`Action::End`](super::Action::End). It saves the accepted requests that are in no block, because their
-    /// clients have received SUCCESS. `rest` was accepted but never submitted to the core.
+    /// Returns the final write after [`Action::End`](super::Action::End). It saves the accepted requests that are not
+    /// yet in a block, because their clients have received SUCCESS. `rest` was accepted but never submitted to the
+    /// core.
     pub fn last_write(&self, rest: Vec<Submission>) -> Option<LogWrite> {
         let RunState::Ended(Ended::Halted | Ended::NotMember | Ended::LostLog { .. }) = self.shutdown.state()
         else {

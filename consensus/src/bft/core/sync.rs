@@ -97,7 +97,7 @@ impl Synchronizer {
         self.not_before = ctx.now + self.backoff;
     }
 
-    /// Rate-limited.
+    /// Requests the states of the other members, subject to a rate limit.
     pub(super) fn request_states(&mut self, members: &Membership, ctx: &mut Step<'_>) {
         let is_due = |at| ctx.now >= at + STATE_REQUEST_TICKS;
         if self.requested_at.is_none_or(is_due) {

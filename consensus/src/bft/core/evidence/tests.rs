@@ -41,7 +41,7 @@ fn largest_new_view_fits_receive_limit() {
         proposal::build(&next(last), vec![envelope.encode_to_vec().into()])
     };
     let mut too_large = Vec::new();
-    // Members, and `absolute_max_bytes` in MiB: 10 is the default.
+    // Member count and `absolute_max_bytes` in MiB (default 10).
     for (members, mib) in [(4, 10), (6, 10), (7, 10), (8, 10), (4, 16), (4, 17)] {
         let config = BftConfig {
             batch_bytes_max: mib << 20,
@@ -75,7 +75,7 @@ fn largest_new_view_fits_receive_limit() {
 }
 
 #[test]
-fn a_decision_that_a_member_brings_must_be_the_next_block_and_proved() {
+fn received_decision_must_be_next_block_with_quorum_signatures() {
     let (own, config) = (genesis(), config(1..=4));
     let judge = |last: &Decision| {
         let signed = view_data(last, 3);
@@ -125,7 +125,7 @@ fn entries_with_another_genesis_block_are_refused() {
 }
 
 #[test]
-fn a_proposal_in_flight_that_was_decided_here_is_finished() {
+fn locally_decided_in_flight_proposal_counts_as_finished() {
     let before = genesis();
     let own = decide(&before, "a", &[]);
     let other = decide(&before, "b", &[]);

@@ -1,8 +1,8 @@
-//! View changes against f Byzantine members that act at random.
+//! View changes with f Byzantine members that act randomly.
 //!
-//! They see every message, sign anything, and tell each correct member something else, while links lose messages by kind and
-//! correct members restart. Then only the links between the correct members heal. Two properties must hold: no two proposals
-//! of one sequence get a quorum of signatures, and the correct members order again without help.
+//! The Byzantine members see every message, sign anything and equivocate, while links drop messages by type and correct
+//! members restart. Afterwards only the links between correct members heal. Two properties must hold: no two proposals
+//! for one sequence get a quorum of signatures, and the correct members resume ordering without intervention.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,13 +19,13 @@ const CHAOS_TICKS: u64 = 40 * SECOND;
 /// Enough for every member to lead twice, with the longest view-change timeout.
 const RECOVERY_TICKS: u64 = 120 * SECOND;
 
-/// The faults of the network at one time.
+/// The network faults of one phase.
 #[derive(Clone, Copy, Debug, Default)]
 struct Faults {
     seed: u64,
     /// If set, only this member receives Prepares, so that it locks alone.
     favourite: Option<u64>,
-    /// A bit for each member that is cut off from everything but requests for views.
+    /// A bitmask of the members that are partitioned from all traffic except view-change requests.
     hidden: u64,
 }
 
@@ -39,7 +39,7 @@ impl Faults {
         self.hidden & (1 << id) != 0
     }
 
-    /// Gives the same result for a key until the seed changes.
+    /// Returns the same result for a key until the seed changes.
     fn happens(self, key: u64, percent: u64) -> bool {
         Nonces::new(self.seed ^ key).number() % 100 < percent
     }
@@ -48,7 +48,7 @@ impl Faults {
         self.favourite.is_none_or(|favourite| favourite == to)
     }
 
-    /// Loses Commits most often, so that views end with locked members and without a decision.
+    /// Drops Commits most often, so that views end with locked members and without a decision.
     fn loses(self, from: u64, to: u64, content: &Content) -> bool {
         let is_targeted = self.favourite.is_some();
         let (kind, percent) = match content {
@@ -139,7 +139,7 @@ impl Run {
         Ok(())
     }
 
-    /// Targeted faults hide locked members, so that the others lock on something else.
+    /// Targeted faults isolate locked members, so that the others lock on a different proposal.
     fn change_faults(&mut self, is_targeted: bool) {
         let mut faults = Faults {
             seed: self.random.number(),
@@ -177,7 +177,7 @@ impl Run {
                 return Ok(());
             }
         }
-        Err("the correct members order nothing".to_owned())
+        Err("the correct members did not order any block".to_owned())
     }
 
     fn tick(&mut self, is_chaos: bool) -> Result<(), String> {
@@ -191,7 +191,7 @@ impl Run {
         self.observe()
     }
 
-    /// Messages that never help: requests for later views, and invented view data.
+    /// Sends disruptive messages: requests for later views, and fabricated view data.
     fn interfere(&mut self) {
         for from in self.byzantine.clone() {
             let to = self.some_correct();
@@ -243,7 +243,7 @@ impl Run {
         Content::PrePrepare(pre_prepare(&self.invented_proposal(to, view)))
     }
 
-    /// A random quorum of real and invented view data.
+    /// A random quorum of real and fabricated view data.
     fn new_view(&mut self, to: u64) -> Content {
         let view = self.world.core(to).views.current();
         let mut entries = self.view_data.get(&view).cloned().unwrap_or_default();
@@ -281,7 +281,8 @@ impl Run {
         sign_view_data(&data, ConsenterId(from), &TestKeys(from)).unwrap()
     }
 
-    /// One of three proposals for the next sequence of member `like`. The last one has a request twice, and is invalid.
+    /// One of three proposals for the next sequence of member `like`. The third is invalid because it contains a
+    /// duplicate request.
     fn invented_proposal(&mut self, like: u64, view: u64) -> Proposal {
         let names: &[&str] = [&["a"][..], &["b"], &["c", "c"]][self.index(3)];
         let requests = names.iter().copied().map(request).collect();

@@ -1,10 +1,10 @@
-//! Members that are added and removed, and other consensus types before and after.
+//! Adding and removing members, and migrating from and to other consensus types.
 
 use super::forging::ask;
 use super::world::*;
 
 #[test]
-fn a_removed_member_ends_and_the_others_go_on() {
+fn removed_member_stops_and_others_continue() {
     let mut world = World::running(1..=5);
     world.next_config = Some(config(2..=5));
     world.submit(1, config_request("c"));
@@ -40,7 +40,7 @@ fn removed_member_cannot_vote_in_new_view() {
     world.ticks(1);
     assert_eq!([1, 3, 4].map(|id| world.node(id).height()), [3, 2, 2]);
     world.cut_off(1);
-    world.crash(2); // it is faulty: what follows is sent in its name
+    world.crash(2); // member 2 is Byzantine: the following messages are forged
     world.loses = |_, _, _| false;
 
     world.ticks(5 * SECOND);
@@ -111,10 +111,10 @@ fn removed_member_cannot_vote_in_new_view() {
 }
 
 #[test]
-fn requests_of_a_removed_member_are_kept_for_its_return() {
+fn removed_member_saves_its_pending_requests() {
     let mut world = World::running(1..=5);
     world.next_config = Some(config(1..=4));
-    world.cut.insert((5, 1)); // its requests reach nobody
+    world.cut.insert((5, 1)); // its requests are never delivered
     world.submit(5, request("a"));
     world.submit(1, config_request("c"));
     world.ticks(20 * SECOND);
@@ -123,13 +123,13 @@ fn requests_of_a_removed_member_are_kept_for_its_return() {
 }
 
 #[test]
-fn another_consensus_type_ends_the_core() {
+fn consensus_type_change_stops_the_core() {
     let mut world = World::running(1..=4);
     world.step(2, Event::CaughtUpToOtherType);
     assert_eq!(world.node(2).ended, Some(Ended::OtherType));
 }
 
-/// Where the newest block of a member is: its number, and its view and sequence.
+/// Returns the number, view and sequence of a member's last block.
 fn newest(world: &mut World, id: u64) -> (u64, u64, u64) {
     let tip = world.node(id).tip();
     let metadata = tip.decision.metadata();
@@ -137,7 +137,7 @@ fn newest(world: &mut World, id: u64) -> (u64, u64, u64) {
 }
 
 #[test]
-fn behind_blocks_of_raft_sequences_begin_at_one_and_stay_as_far_from_the_numbers() {
+fn sequences_after_raft_start_at_one_with_constant_offset() {
     let mut world = World::after_raft(1..=4, 5);
     world.submit(1, request("a"));
     world.run();
@@ -146,7 +146,7 @@ fn behind_blocks_of_raft_sequences_begin_at_one_and_stay_as_far_from_the_numbers
     world.submit(2, request("b"));
     world.ticks(20 * SECOND);
     assert_eq!(newest(&mut world, 4), (7, 1, 2));
-    // It fetches what it has missed.
+    // Member 1 fetches the blocks that it missed.
     world.start(1);
     world.ticks(10 * SECOND);
     world.submit(1, request("c"));
@@ -157,7 +157,7 @@ fn behind_blocks_of_raft_sequences_begin_at_one_and_stay_as_far_from_the_numbers
 }
 
 #[test]
-fn the_first_leader_behind_blocks_of_raft_may_be_absent() {
+fn ordering_after_raft_starts_without_first_leader() {
     let mut world = World::after_raft(1..=4, 5);
     world.crash(1);
     let ticket = world.submit(3, request("a"));

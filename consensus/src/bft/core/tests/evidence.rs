@@ -1,4 +1,4 @@
-//! Evidence that is outdated or invented. Messages of the Byzantine member are forged.
+//! Outdated or fabricated evidence. The Byzantine member's messages are forged.
 
 use protos::wire::common::BlockHeader;
 use protos::wire::smartbftprotos::{NewView, Proposal, SignedViewData, ViewData};
@@ -119,7 +119,7 @@ fn change_members_with_an_old_proposal(restarts: bool) {
     let decided = world.node(1).blocks[2].header.clone().unwrap();
     world.cut_off(1);
 
-    // 4 states view 1 at sequence 2. Member 2 must not confirm that, although it once started view 1.
+    // Member 4 reports view 1 at sequence 2. Member 2 must not confirm this, although it once started view 1.
     world.ticks(3 * SECOND);
     send(&mut world, 4, &[5], &state(1, 2));
     send(&mut world, 4, &[5], &ask(2));
@@ -168,7 +168,8 @@ fn member_that_lost_blocks_releases_no_lock() {
     );
     assert_eq!(world.core(1).view().view, 1);
 
-    // Its ledger loses the block, which its log detects. 2 states view 1 at sequence 1, which 1 must not confirm.
+    // Member 1 loses the block and detects this from its log. Member 2 reports view 1 at sequence 1, which member 1
+    // must not confirm.
     world.crash(1);
     world.node(1).blocks.truncate(1);
     world.start(1);

@@ -1,4 +1,4 @@
-//! Messages and log records that tests make in a member's name.
+//! Builders for forged messages and log records.
 
 use protos::wire::smartbftprotos::{
     Commit, PrePrepare, Prepare, Proposal, SignedViewData, StateTransferResponse, ViewChange, ViewData,

@@ -75,7 +75,7 @@ fn started_view_releases_an_older_lock_after_restarts() {
     // Member 3 prepared the new proposal too, but started view 5 after that and so forgot it.
     let started = world.core(3).log.new_view_record(world.core(3).snapshot(), 5);
     restart_with(&mut world, 3, vec![started], 7);
-    // It leaves a view, which rewrites its log, before anybody hears of view 5.
+    // Member 3 leaves a view, which rewrites its log, before any other member learns of view 5.
     world.loses = |_, _, content| matches!(content, Content::StateTransferResponse(_));
     world.ticks(25 * SECOND);
     assert_eq!(world.core(3).views.current(), 8);
@@ -181,8 +181,9 @@ fn commit_without_prepare_counts_when_finishing() {
 }
 
 #[test]
-fn standstill_of_version_0_1_0_ends_after_upgrade() {
-    // Its logs after a partition and a crash: one member is locked, and the others have started view 1 without the proposal.
+fn stalled_0_1_0_channel_recovers_after_upgrade() {
+    // Logs of version 0.1.0 after a partition and a crash: one member is locked, and the others have started view 1
+    // without the proposal.
     let mut world = waiting_for(11);
     let proposal = first_proposal(&world, 0, &["a"]);
     let records = locked(&proposal, 1, 0);

@@ -1,4 +1,4 @@
-//! Tests of the core: a few members in memory, each sentence a case. Faults by the thousand are the simulation's.
+//! Unit tests of the core, with a few in-memory members. Large-scale fault injection is left to the simulation.
 
 mod adversary;
 mod configs;

@@ -1,9 +1,9 @@
-//! The normal case, and requests on their way into a block.
+//! Normal-case ordering and request handling.
 
 use super::world::*;
 
 #[test]
-fn members_order_a_request_and_tell_its_client() {
+fn ordered_request_resolves_its_ticket() {
     for members in 1..=7 {
         let mut world = World::running(1..=members);
         let ticket = world.submit(members, request("a"));
@@ -19,7 +19,7 @@ fn members_order_a_request_and_tell_its_client() {
 }
 
 #[test]
-fn an_idle_leader_proposes_at_once_and_then_after_the_batch_interval() {
+fn idle_leader_proposes_immediately_then_waits_batch_interval() {
     let mut world = World::running(1..=4);
     world.submit(1, request("a"));
     world.run();
@@ -34,7 +34,7 @@ fn an_idle_leader_proposes_at_once_and_then_after_the_batch_interval() {
 }
 
 #[test]
-fn a_full_batch_does_not_wait() {
+fn full_batch_is_proposed_immediately() {
     let mut world = World::with(&BftConfig {
         batch_count_max: 2,
         ..config(1..=4)
@@ -47,7 +47,7 @@ fn a_full_batch_does_not_wait() {
 }
 
 #[test]
-fn a_config_request_is_alone_in_its_block() {
+fn config_request_gets_its_own_block() {
     let mut world = World::running(1..=4);
     world.submit(1, request("a"));
     world.submit(1, request("b"));
@@ -64,7 +64,7 @@ fn a_config_request_is_alone_in_its_block() {
 }
 
 #[test]
-fn no_vote_is_sent_before_the_log_has_it() {
+fn vote_is_sent_only_after_it_is_logged() {
     let mut world = World::running(1..=4);
     world.node(2).is_log_slow = true;
     world.submit(1, request("a"));
@@ -78,7 +78,7 @@ fn no_vote_is_sent_before_the_log_has_it() {
 }
 
 #[test]
-fn one_request_in_two_hands_is_ordered_once() {
+fn request_submitted_to_several_members_is_ordered_once() {
     let mut world = World::running(1..=4);
     let tickets = [1, 2, 3, 4].map(|id| (id, world.submit(id, request("a"))));
     world.run();
@@ -92,7 +92,7 @@ fn one_request_in_two_hands_is_ordered_once() {
 }
 
 #[test]
-fn a_request_above_a_lowered_limit_is_dropped_and_stops_nobody() {
+fn request_above_lowered_limit_is_dropped_without_stalling() {
     let mut world = World::running(1..=4);
     let small = BftConfig {
         request_bytes_max: 10,
@@ -110,7 +110,7 @@ fn a_request_above_a_lowered_limit_is_dropped_and_stops_nobody() {
 }
 
 #[test]
-fn an_expired_request_may_be_sent_again() {
+fn expired_request_can_be_resubmitted() {
     let mut world = World::with(&BftConfig {
         complain_timeout: Duration::from_secs(1),
         remove_timeout: Duration::from_secs(1),
@@ -131,13 +131,13 @@ fn an_expired_request_may_be_sent_again() {
 }
 
 #[test]
-fn a_laggard_gets_the_votes_that_it_missed() {
+fn lagging_member_receives_missed_votes() {
     let mut world = World::running(1..=4);
     world.node(4).is_judging_slow = true;
     world.submit(1, request("a"));
     world.run();
     assert_eq!(world.node(1).height(), 2);
-    // It has lost what the others sent so far.
+    // The restart discards the messages that member 4 has received so far.
     world.crash(4);
     world.start(4);
     world.node(4).is_judging_slow = false;
@@ -147,7 +147,7 @@ fn a_laggard_gets_the_votes_that_it_missed() {
 }
 
 #[test]
-fn a_member_that_missed_blocks_fetches_them() {
+fn lagging_member_fetches_missed_blocks() {
     let mut world = World::running(1..=4);
     world.cut_off(4);
     for name in ["a", "b", "c"] {
@@ -162,7 +162,7 @@ fn a_member_that_missed_blocks_fetches_them() {
 }
 
 #[test]
-fn a_decided_block_waits_for_no_orderer_that_is_silent() {
+fn decided_block_does_not_wait_for_unresponsive_orderer() {
     let mut world = World::running(1..=4);
     world.node(4).is_fetching_slow = true;
     world.node(4).core.as_mut().unwrap().sync.schedule();
@@ -174,7 +174,7 @@ fn a_decided_block_waits_for_no_orderer_that_is_silent() {
 }
 
 #[test]
-fn the_block_being_decided_may_come_by_a_sync() {
+fn block_being_decided_can_arrive_by_sync() {
     let mut world = World::running(1..=4);
     world.node(4).is_fetching_slow = true;
     world.node(4).core.as_mut().unwrap().sync.schedule();
@@ -194,7 +194,7 @@ fn the_block_being_decided_may_come_by_a_sync() {
 }
 
 #[test]
-fn a_member_tells_where_it_is_and_counts_what_it_has_done() {
+fn state_reports_position_and_counters() {
     let mut world = World::running(1..=4);
     world.submit(2, request("a"));
     world.run();
@@ -226,7 +226,7 @@ fn a_member_tells_where_it_is_and_counts_what_it_has_done() {
 }
 
 #[test]
-fn a_leader_judges_its_own_proposal_only_after_a_change_of_config() {
+fn leader_validates_own_proposal_only_after_config_change() {
     let mut world = World::running(1..=4);
     world.node(1).is_judging_slow = true;
     world.submit(1, request("a"));
@@ -237,7 +237,7 @@ fn a_leader_judges_its_own_proposal_only_after_a_change_of_config() {
     world.ticks(2);
     assert_eq!(world.node(4).height(), 3);
     world.node(1).is_judging_slow = true;
-    world.submit(1, request("b")); // checked under the config before
+    world.submit(1, request("b")); // validated under the previous config
     world.ticks(1);
     assert_eq!(world.node(4).height(), 3);
     world.node(1).is_judging_slow = false;

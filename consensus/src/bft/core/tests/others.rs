@@ -1,4 +1,4 @@
-//! What members may send, and what must come of it.
+//! Handling of unusual messages, and status reporting.
 
 use prost::Message as _;
 use protos::wire::smartbftprotos::{
@@ -9,7 +9,7 @@ use super::world::*;
 use crate::bft::core::nonces::Nonces;
 
 #[test]
-fn no_message_makes_a_member_panic() {
+fn malformed_messages_cause_no_panic() {
     let mut world = World::running(1..=4);
     world.submit(1, request("a"));
     world.run();
@@ -44,7 +44,7 @@ fn no_message_makes_a_member_panic() {
     assert!(world.node(2).told[&ticket].is_ok());
 }
 
-/// Messages with parts that are missing, empty or at the end of their range.
+/// Messages with missing, empty or extreme field values.
 fn odd_messages() -> Vec<Content> {
     let digest = "0".repeat(64);
     let signed = SignedViewData {
@@ -88,7 +88,7 @@ fn odd_messages() -> Vec<Content> {
 }
 
 #[test]
-fn larger_messages_than_members_need_are_refused() {
+fn oversized_messages_are_rejected() {
     let mut world = World::running(1..=4);
     let huge = Proposal {
         payload: vec![0; 1 << 20].into(),
@@ -107,7 +107,7 @@ fn larger_messages_than_members_need_are_refused() {
 }
 
 #[test]
-fn a_member_that_hears_too_few_others_says_so_although_its_leader_is_alive() {
+fn missing_quorum_is_reported_despite_live_leader() {
     let mut world = World::running(1..=4);
     world.ticks(8 * SECOND);
     assert_eq!(world.core(3).status().trouble, None);
@@ -121,7 +121,7 @@ fn a_member_that_hears_too_few_others_says_so_although_its_leader_is_alive() {
 }
 
 #[test]
-fn equal_members_name_the_sequence_by_one_rule() {
+fn reported_sequence_depends_on_decision_since_view_start() {
     let mut world = World::running(1..=4);
     assert_eq!(world.core(1).snapshot().reported_sequence, 1);
     world.submit(1, request("a"));
