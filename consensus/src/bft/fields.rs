@@ -1,10 +1,11 @@
-//! Looks at serialized messages before they are decoded: many small fields take far more memory than their bytes.
+//! Inspects serialized messages before they are decoded, because many small fields use far more memory than their
+//! encoded size.
 
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 use prost::{DecodeError, Message};
 
-/// Number of the first field, which must be whole.
+/// Returns the number of the first field, which must be complete.
 pub(super) fn first_field(message: &Bytes) -> Result<u32, DecodeError> {
     let mut rest = message.clone();
     let (number, wire_type) = decode_key(&mut rest)?;
@@ -12,7 +13,7 @@ pub(super) fn first_field(message: &Bytes) -> Result<u32, DecodeError> {
     Ok(number)
 }
 
-/// The content of the first field of a message; nothing if that is no message.
+/// Returns the content of a message's first field, or empty bytes if that field is not a nested message.
 pub(super) fn inner(payload: &Bytes) -> Bytes {
     let mut rest = payload.clone();
     let mut content = Bytes::new();
@@ -30,13 +31,13 @@ pub(super) fn has_fields_up_to(max: usize, mut rest: Bytes) -> bool {
         let skipped = decode_key(&mut rest)
             .and_then(|(tag, wire_type)| skip_field(wire_type, tag, &mut rest, DecodeContext::default()));
         if skipped.is_err() {
-            return true; // decoding will say what is wrong
+            return true; // decoding will report the error
         }
     }
     rest.is_empty()
 }
 
-/// Decodes a message that has its shortest encoding, and no more than so many fields.
+/// Decodes a message if it uses the shortest encoding and has at most `fields_max` fields.
 pub(super) fn canonical<T: Message + Default>(message: Bytes, fields_max: usize) -> Option<T> {
     let length = message.len();
     if !has_fields_up_to(fields_max, message.clone()) {

@@ -1,7 +1,8 @@
-//! The chain's inbox: messages of other members, bounded for each of them. Whoever floods it loses their own messages and
-//! nobody else's.
+//! The chain's inbox for messages from other members. It is bounded per sender, so a member that floods it loses only
+//! its own messages.
 //!
-//! What one member sends stays in order, consensus messages apart from envelopes: these wait while many are being checked.
+//! Each member's messages stay in order. Consensus messages and envelopes are queued separately, because envelopes wait
+//! while validation is at capacity.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -17,17 +18,17 @@ use crate::chain::ReceiveError;
 use crate::shell::lock;
 use crate::transport::ClusterMessage;
 
-/// Most bytes of consensus messages that wait from one member. One larger message is accepted on top.
+/// Maximum queued bytes of consensus messages per member. One oversized message is accepted in addition.
 const MESSAGES_BYTES_MAX: usize = 32 << 20;
-/// The same for envelopes.
+/// Maximum queued bytes of envelopes per member.
 const ENVELOPES_BYTES_MAX: usize = 8 << 20;
 /// Added to the size of each message.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
 
-/// Fields of `smartbftprotos.Message`, of which each has one.
+/// The field numbers of `smartbftprotos.Message`. Each message has exactly one of these fields.
 const KINDS: RangeInclusive<u32> = 1..=10;
 
-/// Most consensus messages of one member that are taken at once.
+/// Maximum number of consensus messages dequeued per member in one batch.
 const MESSAGES_TAKEN_MAX: usize = 32;
 
 /// Shared by the chain, which puts messages in, and the driver, which takes them out.
@@ -35,19 +36,19 @@ const MESSAGES_TAKEN_MAX: usize = 32;
 pub(super) struct Inbox {
     waiting: Mutex<PeerQueues>,
     arrived: Notify,
-    /// There may be room for envelopes again.
+    /// Notified when there may be capacity for envelopes again.
     emptied: Notify,
 }
 
 #[derive(Debug, Default)]
 struct PeerQueues {
-    /// Without those of whom nothing waits.
+    /// Contains only non-empty queues.
     messages: BTreeMap<ConsenterId, Queue<Bytes>>,
     envelopes: BTreeMap<ConsenterId, Queue<Envelope>>,
     is_closed: bool,
 }
 
-/// A queue that is bounded by its bytes.
+/// A queue bounded by its total size in bytes.
 #[derive(Debug)]
 pub(super) struct Queue<T> {
     items: VecDeque<(T, usize)>,
@@ -64,7 +65,7 @@ impl<T> Default for Queue<T> {
 }
 
 impl Inbox {
-    /// Refuses what does not decode.
+    /// Queues a message. Rejects malformed messages.
     pub(super) fn put(&self, from: ConsenterId, message: ClusterMessage) -> Result<(), ReceiveError> {
         if let ClusterMessage::Consensus { payload, .. } = &message {
             check(payload)?;
@@ -74,7 +75,7 @@ impl Inbox {
         Ok(())
     }
 
-    /// Waits for room.
+    /// Queues a message, waiting for capacity if necessary.
     pub(super) async fn put_when_room(
         &self,
         from: ConsenterId,
@@ -82,7 +83,7 @@ impl Inbox {
     ) -> Result<(), ReceiveError> {
         loop {
             let mut emptied = pin!(self.emptied.notified());
-            emptied.as_mut().enable(); // before the look, or a take in between would be missed
+            emptied.as_mut().enable(); // register before trying, or a concurrent dequeue would be missed
             match self.put(from, message.clone()) {
                 Err(ReceiveError::Full) => emptied.await,
                 done => return done,
@@ -97,12 +98,12 @@ impl Inbox {
         }
     }
 
-    /// Moves some consensus messages of each member to `taken`.
+    /// Moves a batch of consensus messages from each member to `taken`.
     pub(super) fn take_messages(&self, taken: &mut Vec<(ConsenterId, Bytes)>) {
         take(&mut lock(&self.waiting).messages, MESSAGES_TAKEN_MAX, taken);
     }
 
-    /// Takes about `count` envelopes, as many of each member.
+    /// Dequeues about `count` envelopes, shared equally among the members.
     pub(super) fn take_envelopes(&self, count: usize) -> Vec<(ConsenterId, Envelope)> {
         let mut taken = Vec::new();
         let mut waiting = lock(&self.waiting);
@@ -114,7 +115,7 @@ impl Inbox {
         taken
     }
 
-    /// Drops what waits: its senders keep what matters.
+    /// Drops all queued messages. Their senders retain the important ones.
     pub(super) fn close(&self) {
         *lock(&self.waiting) = PeerQueues {
             is_closed: true,
@@ -124,11 +125,11 @@ impl Inbox {
     }
 }
 
-/// Whether it may be a `smartbftprotos.Message`. The core decodes it, within its limits.
+/// Checks that the payload could be a `smartbftprotos.Message`. The core decodes it, subject to its limits.
 fn check(payload: &Bytes) -> Result<(), ReceiveError> {
     let reason = match first_field(payload) {
         Ok(kind) if KINDS.contains(&kind) => return Ok(()),
-        Ok(kind) => format!("it is of the unknown kind {kind}"),
+        Ok(kind) => format!("unknown message type {kind}"),
         Err(error) => error.to_string(),
     };
     Err(ReceiveError::Bad { reason })
@@ -139,7 +140,7 @@ impl PeerQueues {
         if self.is_closed {
             return Err(ReceiveError::Stopped);
         }
-        let has_room = match message {
+        let has_capacity = match message {
             ClusterMessage::Consensus { payload, .. } => {
                 let bytes = payload.len();
                 let queue = self.messages.entry(from).or_default();
@@ -151,7 +152,11 @@ impl PeerQueues {
                 queue.push(envelope, bytes, ENVELOPES_BYTES_MAX)
             }
         };
-        if has_room { Ok(()) } else { Err(ReceiveError::Full) }
+        if has_capacity {
+            Ok(())
+        } else {
+            Err(ReceiveError::Full)
+        }
     }
 
     fn is_empty(&self, wants_envelopes: bool) -> bool {
@@ -168,15 +173,15 @@ impl<T> Queue<T> {
         self.items.front().map(|(item, _)| item)
     }
 
-    /// False if there is no room.
+    /// Returns false if the queue is full.
     pub(super) fn push(&mut self, item: T, bytes: usize, bytes_max: usize) -> bool {
         let bytes = bytes + MESSAGE_OVERHEAD_BYTES;
-        let has_room = self.bytes + bytes <= bytes_max || bytes > bytes_max && self.bytes <= bytes_max;
-        if has_room {
+        let has_capacity = self.bytes + bytes <= bytes_max || bytes > bytes_max && self.bytes <= bytes_max;
+        if has_capacity {
             self.items.push_back((item, bytes));
             self.bytes += bytes;
         }
-        has_room
+        has_capacity
     }
 
     pub(super) fn pop(&mut self) -> Option<T> {
@@ -186,7 +191,7 @@ impl<T> Queue<T> {
     }
 }
 
-/// Takes up to `count` items of each sender, in turns.
+/// Dequeues up to `count` items per sender, round-robin.
 fn take<T>(queues: &mut BTreeMap<ConsenterId, Queue<T>>, count: usize, taken: &mut Vec<(ConsenterId, T)>) {
     for _ in 0..count {
         let before = taken.len();
@@ -247,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_floods_the_inbox_loses_only_its_own_messages() {
+    fn flooding_member_loses_only_its_own_messages() {
         let inbox = Inbox::default();
         let mut accepted = 0;
         while inbox.put(ONE, submit("flood", 10_000)) != Err(ReceiveError::Full) {
@@ -265,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn one_oversized_message_fits_behind_small_ones() {
+    fn one_oversized_message_fits_after_small_ones() {
         let mut queue = Queue::default();
         let pushed = [10, 5000, 5000].map(|bytes| queue.push((), bytes, 1000));
         assert_eq!(pushed, [true, true, false]);
@@ -286,9 +291,9 @@ mod tests {
         assert_eq!(taken, sent);
     }
 
-    /// There may be millions of small fields in it.
+    /// A message may contain millions of small fields.
     #[test]
-    fn a_message_is_not_decoded_before_the_core_looks_at_its_size() {
+    fn message_is_not_decoded_before_size_check() {
         let unreadable = [0x32, 1, 0x0a];
         assert_eq!(
             Inbox::default().put(ONE, consensus(Bytes::copy_from_slice(&unreadable))),
@@ -297,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_decode_is_refused() {
+    fn malformed_message_is_rejected() {
         let inbox = Inbox::default();
         for payload in [&b""[..], b"\xff", b"\x0a\x05"] {
             let refused = inbox.put(ONE, consensus(Bytes::from_static(payload)));
@@ -307,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_brings_an_envelope_waits_for_room() {
+    fn envelope_sender_waits_for_capacity() {
         let inbox = Inbox::default();
         inbox.put(ONE, submit("first", ENVELOPES_BYTES_MAX)).unwrap();
         let mut late = Box::pin(inbox.put_when_room(ONE, submit("late", 10)));

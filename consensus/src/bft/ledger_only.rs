@@ -1,7 +1,6 @@
-//! What the log of a BFT member says about its votes, and the tools' view of it on a stopped node.
+//! Reads a BFT member's vote history from its log, and gives offline tools access to the log of a stopped node.
 //!
-//! Where *all* members are stopped and have the same blocks, they may begin new
-//! logs together, and vote at once.
+//! If *all* members are stopped and have the same blocks, they may start new logs together and vote immediately.
 
 use bytes::Bytes;
 use configtx::identity::{Certificate, HashFamily};
@@ -19,22 +18,22 @@ use crate::wal::EngineLog;
 use crate::wal::StoppedWal;
 use crate::wal::{EntryKind, Identity, LogEntry, LogState, LogWrite, Wal as _};
 
-/// What is known of the votes of a member.
+/// The vote history found in a member's log.
 #[derive(Clone, Debug, PartialEq)]
 pub enum VoteHistory {
-    /// All of them, oldest first.
+    /// The complete history, oldest first.
     Records(Vec<Record>),
-    /// There are none: the log is that of a raft channel, which this one was.
+    /// No votes: the log dates from when the channel used Raft.
     OtherType,
-    /// Those of a copied folder, whose original may have gone on.
+    /// The log was copied from another directory, and the original may contain later votes.
     Copy,
-    /// Nothing: there is no readable log, or it is from before the channel was removed.
+    /// Unknown: there is no readable log, or it predates the removal of the channel.
     Nothing,
 }
 
-/// Whether one of the `newest` blocks has a signature of `own` for which the log has no record. The log's engine cannot tell
-/// corruption at the end of its files from a crash during a write, and truncates there. A leftover Raft log has no
-/// records at all.
+/// Whether one of the `newest` blocks has a signature of `own` for which the log has no record. The log engine cannot
+/// distinguish corruption at the end of its files from a crash during a write, and truncates there. A leftover Raft log
+/// has no records at all.
 pub fn is_truncated(
     log: &LogState,
     own: &Member,
@@ -46,7 +45,7 @@ pub fn is_truncated(
         VoteHistory::OtherType => Vec::new(),
         VoteHistory::Copy | VoteHistory::Nothing => return false,
     };
-    // No block of the ledger is beyond the ledger.
+    // The blocks come from the ledger, so their sequences need no upper bound.
     let reach = LogReach::from_records(&records, u64::MAX);
     let mut blocks = newest.iter().rev();
     blocks.any(|block| reach.lacks_vote_for(block, own, &verify))
@@ -63,7 +62,7 @@ pub(super) fn mark_incomplete(id: ConsenterId) -> LogWrite {
     }
 }
 
-/// Reads a log.
+/// Returns the vote history in a log.
 pub fn kept(log: &LogState) -> VoteHistory {
     match &log.identity {
         None => return VoteHistory::Nothing,
@@ -80,7 +79,7 @@ pub fn kept(log: &LogState) -> VoteHistory {
         .map_or(VoteHistory::Nothing, VoteHistory::Records)
 }
 
-/// A raft log has blocks, changes of members, and empty entries.
+/// A Raft log contains blocks, membership changes and empty entries.
 fn is_of_raft(entry: &LogEntry) -> bool {
     let is_block = |data: &Bytes| Block::decode(data.clone()).is_ok_and(|block| block.header.is_some());
     entry.kind == EntryKind::ConfChange
@@ -88,14 +87,14 @@ fn is_of_raft(entry: &LogEntry) -> bool {
         || Record::decode(&entry.data).is_err() && is_block(&entry.data)
 }
 
-/// The index behind all that a log has, also of a former raft channel.
+/// Returns the index after the last entry of a log, including entries from a former Raft channel.
 pub(super) fn next_record(log: &LogState) -> u64 {
     let last = log.entries.last().map(|entry| entry.index);
     let covered = log.checkpoint.as_ref().map(|checkpoint| checkpoint.index);
     last.max(covered).unwrap_or(0) + 1
 }
 
-/// A new log, for a member that has promised nothing to anybody.
+/// Returns the write that starts a new log for a member that has never voted.
 pub(super) fn new_log(id: ConsenterId) -> LogWrite {
     LogWrite {
         identity: Some(Identity::new(id)),
@@ -104,7 +103,7 @@ pub(super) fn new_log(id: ConsenterId) -> LogWrite {
     }
 }
 
-/// The BFT logs of a stopped node; none if it has none.
+/// The BFT logs of a stopped node, if it has any.
 pub struct StoppedBft(pub StoppedWal);
 
 impl StoppedBft {
@@ -129,22 +128,22 @@ impl StoppedLog for StoppedBft {
         };
         match kept(&log) {
             VoteHistory::Copy => LogCheck::Loss(
-                "the log of its votes is a copy: it votes again once the others have decided more blocks; if all \
-                 members were moved or restored, use `orderer ledger accept-copy`"
+                "the vote log is a copy: this member votes again once the others have decided more blocks; \
+                 if all members were moved or restored, use `orderer ledger accept-copy`"
                     .to_owned(),
             ),
             VoteHistory::Nothing if lacks_votes(&log, end) => LogCheck::Note(
-                "this node is a consenter without a log of its votes: it votes again once the others have decided more \
+                "this node is a consenter without a vote log: it votes again once the others have decided more \
                  blocks"
                     .to_owned(),
             ),
             _ if lacks_votes(&log, end) => LogCheck::Loss(
-                "the newest records are missing in the log of its votes: it votes again once the others have decided \
+                "the newest records are missing from the vote log: this member votes again once the others have decided \
                  more blocks"
                     .to_owned(),
             ),
             VoteHistory::Nothing | VoteHistory::OtherType => LogCheck::Good,
-            VoteHistory::Records(records) => judge_records(&records, end),
+            VoteHistory::Records(records) => check_records(&records, end),
         }
     }
 
@@ -198,12 +197,13 @@ fn lacks_votes(log: &LogState, end: &LedgerEnd<'_>) -> bool {
     }
 }
 
-/// Whether the log was found to be unreadable or incomplete. That is evidence of votes, whatever blocks there are.
+/// Whether the log was marked as unreadable or incomplete. That is evidence of votes, regardless of the ledger's
+/// contents.
 pub(super) fn is_marked_lost(log: &LogState) -> bool {
     log.identity.as_ref().is_some_and(|own| own.lost.is_some())
 }
 
-/// Tries both hash families, since only the signer's MSP names the right one.
+/// Tries both hash families, because only the signer's MSP specifies which one applies.
 fn verify_without_config(signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool {
     Certificate::from_pem(&signer.certificate).is_ok_and(|certificate| {
         let mut families = [HashFamily::Sha2, HashFamily::Sha3].into_iter();
@@ -211,8 +211,8 @@ fn verify_without_config(signer: &MemberIdentity, message: &[u8], signature: &[u
     })
 }
 
-/// The ledger may be behind the log, and never for long.
-fn judge_records(records: &[Record], end: &LedgerEnd<'_>) -> LogCheck {
+/// The ledger may be behind the log, but only temporarily.
+fn check_records(records: &[Record], end: &LedgerEnd<'_>) -> LogCheck {
     let voted = records.iter().filter_map(|record| match record {
         Record::Proposed { pre_prepare, .. } => Some(pre_prepare.seq),
         Record::Commit(commit) => Some(commit.seq),
@@ -271,7 +271,7 @@ mod tests {
         }
     }
 
-    /// What a log says after these writes.
+    /// Returns the state of a log after these writes.
     fn written(writes: impl IntoIterator<Item = LogWrite>) -> LogState {
         let mut log = LogState::default();
         writes.into_iter().for_each(|write| log.apply(&write));
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_count_unless_they_are_a_copy_or_from_before_a_removal() {
+    fn copied_or_retired_log_has_no_usable_votes() {
         assert_eq!(kept(&LogState::default()), VoteHistory::Nothing);
         let log = written([votes()]);
         assert_eq!(kept(&log), VoteHistory::Records(vec![commit(7)]));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_cut_off_where_blocks_have_later_signatures_of_its_member() {
+    fn later_own_signature_reveals_truncated_log() {
         let first = decide(&genesis(), "a", &[1, 2, 3]);
         let second = decide(&first, "b", &[2, 3, 1]);
         let third = decide(&second, "c", &[1, 2, 4]);
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_of_a_raft_channel_is_told_from_one_that_is_lost() {
+    fn raft_log_is_distinguished_from_lost_log() {
         let block = next(BlockNumber(5), &[1; 32], vec![Bytes::from_static(b"x")]);
         let raft = LogWrite {
             hard_state: Some(HardState {
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_channel_that_is_removed_leaves_its_votes_and_one_that_returns_does_not_count_them() {
+    fn removed_channel_keeps_votes_but_rejoin_ignores_them() {
         let folder = tempfile::tempdir().unwrap();
         let log = EngineLog::open(&folder.path().join("wal"), &folder.path().join("snap")).unwrap();
         let channel = ChannelId::parse("ch").unwrap();

@@ -1,4 +1,4 @@
-//! The consenters of BFT channels, in terms that all consensus types share.
+//! The consenters of BFT channels, exposed through the interface that all consensus types share.
 
 use configtx::Bundle;
 use configtx::consensus_metadata::{Consenters, consenters_of};
@@ -12,7 +12,7 @@ use crate::member::{Member, Membership};
 use crate::requirements::Requirements;
 
 impl Membership for BftValidator {
-    /// The config has the ids, so blocks need not be looked at.
+    /// The config contains the ids, so no blocks need to be read.
     fn members(&self, config: &Bundle, _: &ConsenterMetadata) -> Result<Option<Vec<Member>>, String> {
         let orderer = config.orderer();
         match consenters_of(orderer).map_err(|error| error.to_string())? {
@@ -34,7 +34,7 @@ impl Membership for BftValidator {
         }
     }
 
-    /// Sequences follow each other, and views never fall.
+    /// Sequences must be consecutive, and views must never decrease.
     fn check_block(
         &self,
         number: BlockNumber,
@@ -43,7 +43,7 @@ impl Membership for BftValidator {
         _config: &Bundle,
     ) -> Vec<String> {
         let Some(metadata) = read(carried) else {
-            return Vec::new(); // ordered by the consensus type before
+            return Vec::new(); // ordered by the previous consensus type
         };
         let before = read(before).unwrap_or_default();
         let (sequence, view) = (metadata.latest_sequence, metadata.view_id);
@@ -55,7 +55,7 @@ impl Membership for BftValidator {
         if view < before.view_id {
             let before = before.view_id;
             faults.push(format!(
-                "block {number} is of view {view}, after one of view {before}"
+                "block {number} has view {view}, after a block of view {before}"
             ));
         }
         faults
@@ -75,7 +75,7 @@ impl Membership for BftValidator {
     }
 }
 
-/// None for blocks that BFT has not ordered.
+/// Returns `None` for blocks that were not ordered by BFT.
 fn read(ConsenterMetadata(metadata): &ConsenterMetadata) -> Option<ViewMetadata> {
     let read = ViewMetadata::decode(metadata.clone()).ok();
     read.filter(|_| !metadata.is_empty())

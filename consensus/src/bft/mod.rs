@@ -1,4 +1,5 @@
-//! BFT: a cluster that orders while fewer than a third of its members are faulty (`docs/spec/bft.md`).
+//! BFT consensus: a cluster that keeps ordering while fewer than a third of its members are faulty
+//! (`docs/spec/bft.md`).
 //!
 //! ```text
 //! api ── Chain::enqueue_all ──> driver ── Event ──> BftCore
@@ -9,23 +10,23 @@
 //!                                 └── Transport, BlockSource ──> other orderers
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`core`] | [`BftCore`](core::BftCore): a pure function from events to actions |
 //! | [`options`] | [`BftConfig`]: members and options under one config |
-//! | [`proposal`] | proposals: made, checked, turned into blocks and back |
-//! | [`signature`] | what members sign |
-//! | [`records`] | [`Record`]: what a member writes to its log |
-//! | [`request`] | [`Request`]: an envelope that waits, and its identity |
+//! | [`proposal`] | builds and validates proposals, and converts them to and from blocks |
+//! | [`signature`] | signatures over blocks and view data |
+//! | [`records`] | [`Record`]: an entry in a member's log |
+//! | [`request`] | [`Request`]: a pending envelope and its identity |
 //! | [`validator`], `members` | [`BftValidator`]: the consenter's part of a config, and the members in it |
-//! | [`consenter`] | [`BftConsenter`]: makes the chains of a node |
-//! | `opening` | what a chain begins with |
-//! | [`ledger_only`] | what a log says about votes; logs of stopped nodes |
-//! | `reach` | detects lost votes by own block signatures |
-//! | `chain`, `inbox`, `ordered` | the [`Chain`](crate::Chain) in front of a driver, and what both share |
+//! | [`consenter`] | [`BftConsenter`]: creates the chains of a node |
+//! | `opening` | loads the initial state of a chain |
+//! | [`ledger_only`] | the vote history in a log; logs of stopped nodes |
+//! | `reach` | detects lost votes from the member's own block signatures |
+//! | `chain`, `inbox`, `ordered` | the [`Chain`](crate::Chain) handle of a driver, and their shared state |
 //! | `driver` | the task of a channel |
-//! | `fields` | what is known of a message before it is decoded |
-//! | `notices` | its process log |
+//! | `fields` | inspects messages before they are decoded |
+//! | `notices` | the chain's process log |
 
 mod chain;
 pub mod consenter;

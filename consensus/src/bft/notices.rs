@@ -165,7 +165,7 @@ impl Notices {
             Notice::TypeChanged { number, kind } => log!(self info CHAIN:
                 "Block [{number}] changes the consensus type to {kind}: this chain ends"),
             Notice::Refused { from, reason } => {
-                log!(self debug CONSENSUS: "Refused a message of consenter {from}: {reason}");
+                log!(self debug CONSENSUS: "Rejected a message from consenter {from}: {reason}");
             }
             Notice::Silent { until } => log!(self warn CHAIN:
                 "This member has no usable log and may have forgotten votes: it votes again once the others have \

@@ -1,7 +1,8 @@
-//! What a chain begins with: read from the ledger, the config in force and the log.
+//! Loads the initial state of a chain from the ledger, the current config and the log.
 //!
-//! A member must never contradict its votes. So one whose log is gone, cut off, a copy, or from before the channel was removed
-//! from its node is silent until the others have decided what it may have voted for (`docs/spec/bft.md` §3.11). It stays a member.
+//! A member must never contradict its votes. If its log is missing, truncated, a copy, or predates the channel's
+//! removal from the node, the member stays silent until the others have decided every position at which it may have
+//! voted (`docs/spec/bft.md` §3.11). It remains a member.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -29,24 +30,24 @@ use crate::requirements::HistoryWindow;
 use crate::support::{ConsenterSupport, read_block};
 use crate::wal::{EnvelopeState, LogError, LogState, LogWrite, SavedEnvelopes, Wal};
 
-/// How long what was taken in may take when the chain is halted and others can go on.
-const HALT_TIME_MAX: Duration = Duration::from_secs(2);
+/// Time limit for ordering accepted envelopes during a shutdown, if other members can continue.
+const HALT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// All that a chain begins with.
+/// The initial state of a chain.
 pub(super) struct InitialState {
     pub(super) start: Start,
-    /// Goes with the first record, if the log is not yet one of this member.
+    /// Written together with the first record, if the log does not belong to this member yet.
     pub(super) new_log: Option<LogWrite>,
 }
 
-/// `seed` must be new for each chain. Reads the disk.
+/// `seed` must be unique for each chain. Performs blocking I/O.
 pub(super) fn open(
     support: &dyn ConsenterSupport,
     log: &dyn Wal,
     seed: u64,
 ) -> Result<InitialState, HandleChainError> {
     let newest = newest_block(support)?;
-    let config = config_in_force(support)?;
+    let config = current_config(support)?;
     let id = config.own_id.ok_or(HandleChainError::NotMember)?;
     let tip = tip_of(&newest, &config)?;
     let found = log.load(support.channel_id()).map_err(OpenError::Log)?;
@@ -59,15 +60,17 @@ pub(super) fn open(
             })
         });
     if has_lost_votes {
-        // After a failure the next start finds the same evidence.
+        // If this write fails, the next start finds the same evidence.
         let _ = log.write(&[(support.channel_id().clone(), mark_incomplete(id))]);
     }
     let may_have_forgotten = match kept {
         VoteHistory::Records(_) | VoteHistory::OtherType => has_lost_votes,
-        // A copy is evidence that there was more. Alone, this member has promised nothing to anybody.
+        // The original of a copied log may contain later votes. The only member of a channel has no votes that others
+        // rely on.
         VoteHistory::Copy => true,
         VoteHistory::Nothing if config.members.len() == 1 => false,
-        // Before its first block as a member it has signed none. If it has lost its blocks too, the core finds the signatures.
+        // A node has signed no block before its first block as a member. If it has lost its blocks too, the core
+        // detects its signatures.
         VoteHistory::Nothing => is_marked_lost(&found) || was_member_before(support, &newest)?,
     };
     let new_log = new_log(&found, &kept, id);
@@ -81,14 +84,14 @@ pub(super) fn open(
         may_have_forgotten,
         newest_blocks,
         waiting: waiting(support, found.saved),
-        halt_time: HALT_TIME_MAX,
+        halt_time: HALT_TIMEOUT,
         seed,
         config,
     };
     Ok(InitialState { start, new_log })
 }
 
-/// What the first record adds, so that the next start knows the log for its own.
+/// Returns the data to write with the first record, so that the next start recognizes the log as this member's.
 fn new_log(found: &LogState, kept: &VoteHistory, id: ConsenterId) -> Option<LogWrite> {
     let is_own =
         matches!(kept, VoteHistory::Records(_)) && found.identity.as_ref().is_some_and(|own| own.id == id);
@@ -98,7 +101,7 @@ fn new_log(found: &LogState, kept: &VoteHistory, id: ConsenterId) -> Option<LogW
     })
 }
 
-/// Whether this node was a member already when the newest block was decided.
+/// Whether this node was already a member when the last block was decided.
 fn was_member_before(support: &dyn ConsenterSupport, newest: &Block) -> Result<bool, OpenError> {
     if !is_config_block(newest) {
         return Ok(true);
@@ -108,22 +111,22 @@ fn was_member_before(support: &dyn ConsenterSupport, newest: &Block) -> Result<b
     };
     let before = read(support, BlockNumber(before))?;
     let config = Bundle::from_block(&read(support, newest_config(&before)?)?)?;
-    let place = match consenters_of(config.orderer())? {
+    let index = match consenters_of(config.orderer())? {
         Consenters::Solo => None,
         Consenters::Raft(consenters) => support.own_place(&Member::from_raft_entries(&consenters)),
         Consenters::Bft(_) => support.own_place(&Member::listed(&config)),
     };
-    Ok(place.is_some())
+    Ok(index.is_some())
 }
 
-/// Those whose requests the core remembers.
+/// Returns the recent blocks whose requests the core remembers.
 fn newest_blocks(support: &dyn ConsenterSupport) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut window = HistoryWindow::default();
     for number in (1..support.height().0).rev() {
         let block = match support.block(BlockNumber(number)) {
             Ok(Some(block)) => block,
-            // It was pruned before the channel used BFT, or by a version that did not keep these blocks.
+            // The block was pruned before the channel used BFT, or by a version that did not keep these blocks.
             Ok(None) => {
                 tracing::warn!(
                     channel = %support.channel_id(),
@@ -132,7 +135,8 @@ fn newest_blocks(support: &dyn ConsenterSupport) -> Vec<Block> {
                 );
                 break;
             }
-            // It is damaged, and is replaced while the chain runs. At worst one of its requests is ordered again.
+            // The block is corrupt, and is repaired while the chain runs. At worst one of its requests is ordered
+            // again.
             Err(_) => continue,
         };
         if !window.includes(&block) {
@@ -144,11 +148,11 @@ fn newest_blocks(support: &dyn ConsenterSupport) -> Vec<Block> {
     blocks
 }
 
-/// Accepted envelopes of the previous run that are in no block. Others may have ordered some since, so all are dropped if a
-/// block cannot be searched.
+/// Returns the accepted envelopes of the previous run that are not yet in a block. Other members may have ordered some
+/// of them since, so all are dropped if a block cannot be searched.
 fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Vec<Request> {
     let mut waiting = BTreeMap::new();
-    for (place, one) in left.envelopes.into_iter().enumerate() {
+    for (index, one) in left.envelopes.into_iter().enumerate() {
         let submission = Submission {
             envelope: one.envelope,
             kind: one.kind,
@@ -158,7 +162,7 @@ fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Vec<Request>
             .ok()
             .filter(|_| one.state == EnvelopeState::Pending);
         if let Some(request) = request {
-            waiting.insert(request.id, (place, request));
+            waiting.insert(request.id, (index, request));
         }
     }
     for number in left.seen.next().0..support.height().0 {
@@ -183,7 +187,7 @@ fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Vec<Request>
         }
     }
     let mut waiting: Vec<_> = waiting.into_values().collect();
-    waiting.sort_by_key(|(place, _)| *place);
+    waiting.sort_by_key(|(index, _)| *index);
     waiting.into_iter().map(|(_, request)| request).collect()
 }
 
@@ -219,8 +223,8 @@ impl From<OpenError> for HandleChainError {
     }
 }
 
-/// The config in force, as the core needs it.
-pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<BftConfig, OpenError> {
+/// Returns the current config in the form that the core uses.
+pub(super) fn current_config(support: &dyn ConsenterSupport) -> Result<BftConfig, OpenError> {
     let bundle = support.config();
     let kind = &bundle.orderer().consensus_type.kind;
     if kind != BFT {
@@ -229,11 +233,11 @@ pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<BftConfi
     let last_config = newest_config(&newest_block(support)?)?;
     consenters_of(bundle.orderer())?; // fails if the config lists no consenters
     let members = Member::listed(&bundle);
-    let own = support.own_place(&members).map(|place| members[place].id);
+    let own = support.own_place(&members).map(|index| members[index].id);
     Ok(BftConfig::new(&bundle, last_config, members, own)?)
 }
 
-/// The ledger's tip; `config` is the one in force after it.
+/// Returns the ledger's tip. `config` is the active config after that block.
 pub(super) fn tip(support: &dyn ConsenterSupport, config: &BftConfig) -> Result<Tip, OpenError> {
     tip_of(&newest_block(support)?, config)
 }
@@ -261,7 +265,7 @@ fn number_of(block: &Block) -> BlockNumber {
     BlockNumber(block.header.as_ref().map_or(0, |header| header.number))
 }
 
-/// The block of the config that is in force after `block`.
+/// Returns the number of the config block that is active after `block`.
 fn newest_config(block: &Block) -> Result<BlockNumber, OpenError> {
     let number = number_of(block);
     if is_config_block(block) {

@@ -1,4 +1,4 @@
-//! The config of a BFT channel as its consenters use it (`docs/spec/bft.md` §4.1).
+//! The BFT settings of a channel (`docs/spec/bft.md` §4.1).
 
 use std::time::Duration;
 
@@ -17,31 +17,31 @@ pub struct BftConfig {
     pub last_config: BlockNumber,
     /// Sorted by id, with their identities.
     pub members: Vec<Member>,
-    /// None if this node is not a member.
+    /// `None` if this node is not a member.
     pub own_id: Option<ConsenterId>,
     pub batch_count_max: usize,
     pub batch_bytes_max: usize,
-    /// Longest wait for more requests, before a batch that is not full is proposed.
+    /// Maximum time to wait for more requests before proposing a partial batch.
     pub batch_interval: Duration,
     pub request_bytes_max: usize,
-    /// Most requests that wait at a member.
+    /// Maximum number of pending requests per member.
     pub pool_size: usize,
-    /// From the arrival of a request at a follower until it is forwarded to the leader.
+    /// Time after which a follower forwards a pending request to the leader again.
     pub forward_timeout: Duration,
-    /// From then until the follower complains about the leader.
+    /// Time after which a follower complains about the leader if a request is still pending.
     pub complain_timeout: Duration,
-    /// From then until the request is dropped.
+    /// Time after the complaint at which the request is dropped.
     pub remove_timeout: Duration,
-    /// Between two messages that ask for the same view.
+    /// Interval between two requests for the same view.
     pub resend_interval: Duration,
     pub view_change_timeout: Duration,
     pub heartbeat_timeout: Duration,
-    /// Heartbeats of a leader during that timeout.
+    /// Number of heartbeats that a leader sends per `heartbeat_timeout`.
     pub heartbeat_count: u64,
-    /// For the states of other members.
+    /// Timeout for collecting the states of other members.
     pub collect_timeout: Duration,
     pub syncs_on_start: bool,
-    /// Whether `faulty_max() + 1` members that ask for the next view are enough to join them.
+    /// Whether a member joins a view change as soon as `faulty_max() + 1` members request it.
     pub speeds_up_view_change: bool,
 }
 
@@ -49,7 +49,7 @@ impl BftConfig {
     /// `last_config` is the number of the block that `bundle` is from.
     ///
     /// # Errors
-    /// No consenter can work with the options.
+    /// Returns an error if the options are invalid.
     pub fn new(
         bundle: &Bundle,
         last_config: BlockNumber,
@@ -86,31 +86,31 @@ impl BftConfig {
         })
     }
 
-    /// How many members must agree.
+    /// The number of members that must agree.
     pub fn quorum(&self) -> usize {
         bft::quorum(self.members.len())
     }
 
-    /// How many members may misbehave.
+    /// The maximum number of Byzantine members that the channel tolerates.
     pub fn faulty_max(&self) -> usize {
         bft::faulty_max(self.members.len())
     }
 
-    /// Members lead in turn, from the lowest id in view 0 on.
+    /// Leadership is assigned round-robin by view, starting with the lowest id in view 0.
     pub fn leader(&self, view: u64) -> ConsenterId {
         let members = self.members.len().max(1) as u64;
-        let place = usize::try_from(view % members).unwrap_or(0);
-        // A checked config has members.
-        self.members.get(place).map_or(ConsenterId(0), |member| member.id)
+        let index = usize::try_from(view % members).unwrap_or(0);
+        // A validated config has at least one member.
+        self.members.get(index).map_or(ConsenterId(0), |member| member.id)
     }
 
     pub fn member(&self, id: ConsenterId) -> Option<&Member> {
-        let place = self.members.binary_search_by_key(&id, |member| member.id);
-        place.ok().map(|place| &self.members[place])
+        let index = self.members.binary_search_by_key(&id, |member| member.id);
+        index.ok().map(|index| &self.members[index])
     }
 }
 
-/// A duration that [`bft::options_in_force`] has let pass.
+/// Parses a duration that [`bft::options_in_force`] has validated.
 fn duration(text: &str) -> Duration {
     let parsed = text.parse::<GoDuration>().ok();
     parsed.and_then(GoDuration::to_std).unwrap_or_default()
@@ -130,7 +130,7 @@ mod tests {
     use crate::testing::vector;
 
     #[test]
-    fn limits_on_batches_are_those_of_batch_size_and_members_are_sorted() {
+    fn batch_limits_follow_batch_size_and_members_are_sorted() {
         let genesis = Block::decode(vector("blocks/bft-four.block")).unwrap();
         let bundle = Bundle::from_block(&genesis).unwrap();
         let members = config([3, 1, 2]).members;

@@ -1,5 +1,6 @@
-//! Requests of this node's clients that are in blocks. A client that brings one again is told so; one whose envelope came
-//! here later than into a block is not, since it has done nothing wrong (`docs/spec/bft.md` §3.2).
+//! Requests from this node's clients that are already in blocks. A client that resubmits one gets an error. A client
+//! whose envelope was ordered before it first reached this node does not, because it is not at fault
+//! (`docs/spec/bft.md` §3.2).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Mutex;
@@ -7,7 +8,7 @@ use std::sync::Mutex;
 use super::request::RequestId;
 use crate::shell::lock;
 
-/// Programs read this text.
+/// Clients match on this text.
 pub(super) const ALREADY_PROCESSED: &str = "failed to submit request: request already processed";
 
 const REMEMBERED_MAX: usize = 16_384;
@@ -18,7 +19,7 @@ pub(super) struct OrderedRequests(Mutex<RecentRequests>);
 #[derive(Debug, Default)]
 struct RecentRequests {
     known: BTreeSet<RequestId>,
-    /// The oldest first.
+    /// Oldest first.
     order: VecDeque<RequestId>,
 }
 
@@ -52,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_requests_are_remembered() {
+    fn most_recent_requests_are_remembered() {
         let ordered = OrderedRequests::default();
         for number in 0..=REMEMBERED_MAX {
             ordered.add(request(number));

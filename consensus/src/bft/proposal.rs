@@ -1,4 +1,4 @@
-//! Proposals: blocks without signatures, as consenters agree on them (`docs/spec/bft.md` §1.2, §1.4, §1.5, §3.4).
+//! Proposals: the unsigned blocks that consenters agree on (`docs/spec/bft.md` §1.2, §1.4, §1.5, §3.4).
 //!
 //! ```text
 //! entries ── build ──> Proposal ── check ──> requests, entries
@@ -6,7 +6,8 @@
 //!                         └── into_block (with signatures) ──> Block ── Decision::of_block ──> the same proposal
 //! ```
 //!
-//! Members compare proposals and last decisions byte for byte, so each has one encoding, and others are refused.
+//! Members compare proposals and last decisions byte for byte, so each has one canonical encoding, and other encodings
+//! are rejected.
 
 use std::collections::BTreeSet;
 
@@ -26,58 +27,58 @@ use crate::bft::fields::canonical;
 use crate::bft::request::{CreatorCache, RequestId, RequestInfo};
 use crate::bft::signature;
 
-/// An entry of `BlockData` whose payload and signature have one byte each.
+/// Size of a `BlockData` entry with a one-byte payload and a one-byte signature.
 const ENTRY_BYTES_MIN: usize = 8;
-/// Far more slots than block metadata has.
+/// A generous upper bound on the number of block metadata slots.
 const SLOTS_MAX: usize = 64;
 
-/// What a proposal for the next block must agree with.
+/// The expected values and limits for a proposal of the next block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpectedBlock {
     pub number: BlockNumber,
-    /// Hash of the header of the block before.
+    /// Hash of the previous block's header.
     pub previous_hash: Hash,
     /// The newest config block before this one.
     pub last_config: BlockNumber,
     pub config_seq: ConfigSeq,
     pub metadata: ViewMetadata,
-    /// Most requests.
+    /// Maximum number of requests.
     pub count_max: usize,
-    /// Most bytes of all requests together.
+    /// Maximum total size of the requests.
     pub bytes_max: usize,
 }
 
-/// A proposal that agrees with what was expected.
+/// A proposal that has passed [`check`].
 #[derive(Clone, Debug)]
 pub struct CheckedProposal {
-    /// Those of the entries, in their order.
+    /// The request id of each entry, in entry order.
     pub requests: Vec<RequestId>,
     pub entries: Vec<Bytes>,
     /// Whether its only entry is a config envelope.
     pub is_config: bool,
 }
 
-/// Why a proposal, or a block as a decision, is refused.
+/// The reason why a proposal or a decided block is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadProposal {
-    /// Absent, or not in its canonical encoding.
+    /// A part is missing or not canonically encoded.
     #[error("its {part} cannot be read")]
     Unreadable { part: &'static str },
-    #[error("it is for block {found}, expected {expected}")]
+    #[error("proposal is for block {found}, expected {expected}")]
     Number {
         found: BlockNumber,
         expected: BlockNumber,
     },
-    #[error("its previous hash is not the hash of the last block")]
+    #[error("previous hash does not match the hash of the last block")]
     PreviousHash,
-    #[error("its data hash is not the hash of its data")]
+    #[error("data hash does not match the block data")]
     DataHash,
     #[error(transparent)]
     Data(#[from] IllFormed),
-    #[error("its verification sequence is {found}, expected {expected}")]
+    #[error("verification sequence is {found}, expected {expected}")]
     ConfigSeq { found: u64, expected: ConfigSeq },
     #[error(
-        "it is decision {} of view {} with sequence {}, expected decision {} of view {} with sequence {}",
+        "proposal is decision {} of view {} with sequence {}, expected decision {} of view {} with sequence {}",
         found.decisions_in_view, found.view_id, found.latest_sequence,
         expected.decisions_in_view, expected.view_id, expected.latest_sequence
     )]
@@ -85,28 +86,28 @@ pub enum BadProposal {
         found: Box<ViewMetadata>,
         expected: Box<ViewMetadata>,
     },
-    /// Another last config or other slots than a block at this place has.
-    #[error("its block metadata is not that of the next block")]
+    /// The last config index or another metadata slot differs from the expected value.
+    #[error("block metadata does not match the expected metadata of the next block")]
     BlockMetadata,
     #[error("request {index} has no readable identity")]
     Request {
-        /// From 0.
+        /// Zero-based.
         index: usize,
     },
-    #[error("request {request} is in it twice")]
+    #[error("request {request} appears twice")]
     Twice { request: RequestInfo },
-    #[error("config request {index} is not alone")]
+    #[error("config request {index} is not the only request in the block")]
     ConfigAmongOthers {
-        /// From 0.
+        /// Zero-based.
         index: usize,
     },
-    #[error("it has {found} requests, at most {max} are allowed")]
+    #[error("proposal has {found} requests, at most {max} are allowed")]
     Count { found: usize, max: usize },
-    #[error("its requests have {found} bytes, at most {max} are allowed")]
+    #[error("requests have {found} bytes in total, at most {max} are allowed")]
     Bytes { found: usize, max: usize },
 }
 
-/// The proposal of a block with these entries, of which there must be at least one.
+/// Builds the proposal for a block with these entries. `entries` must not be empty.
 pub fn build(expected: &ExpectedBlock, entries: Vec<Bytes>) -> Proposal {
     let data = BlockData { data: entries };
     let header = BlockHeader {
@@ -124,7 +125,7 @@ pub fn build(expected: &ExpectedBlock, entries: Vec<Bytes>) -> Proposal {
     }
 }
 
-/// Checks everything about a proposal that needs no identities. What is left is whether the channel takes each entry.
+/// Runs all proposal checks that need no identities. The caller must still validate each entry against the channel.
 pub fn check(proposal: &Proposal, expected: &ExpectedBlock) -> Result<CheckedProposal, BadProposal> {
     let data = check_block(proposal, expected)?;
     let is_config = block::is_config_data(&data);
@@ -135,7 +136,8 @@ pub fn check(proposal: &Proposal, expected: &ExpectedBlock) -> Result<CheckedPro
     })
 }
 
-/// Checks that it is the next block, in its canonical encoding, whatever its requests are. Returns the data.
+/// Checks that the proposal is the next block and is canonically encoded, without checking its requests. Returns the
+/// block data.
 pub(super) fn check_block(proposal: &Proposal, expected: &ExpectedBlock) -> Result<BlockData, BadProposal> {
     let Parts {
         header,
@@ -209,9 +211,9 @@ fn check_requests(
     Ok(requests)
 }
 
-/// What Prepares and Commits name the proposal by: a SHA-256 in lower-case hex.
+/// Returns the digest that identifies the proposal in Prepares and Commits: a SHA-256 hash in lowercase hex.
 pub fn digest(proposal: &Proposal) -> String {
-    // On the wire it is unsigned; genesis has -1.
+    // The sequence is unsigned on the wire, but is -1 for the genesis block.
     let sequence = der::encode_signed(proposal.verification_sequence.cast_signed());
     let fields = [&proposal.payload, &proposal.header, &proposal.metadata];
     let heads = fields.map(|field| der::head(OCTET_STRING, field.len()));
@@ -230,7 +232,7 @@ pub fn digest(proposal: &Proposal) -> String {
     hex::encode(hasher.finalize())
 }
 
-/// The block that was decided, with these signatures in this order.
+/// Builds the decided block, with the signatures in the given order.
 pub fn into_block(proposal: &Proposal, signatures: &[Signature]) -> Result<Block, BadProposal> {
     let Parts {
         header,
@@ -250,7 +252,7 @@ pub fn into_block(proposal: &Proposal, signatures: &[Signature]) -> Result<Block
     })
 }
 
-/// Where in the protocol it was proposed: view 0 and sequence 0 for blocks that were not ordered by BFT.
+/// Returns the view and sequence of a proposal. Both are 0 for blocks that were not ordered by BFT.
 pub fn view_metadata(proposal: &Proposal) -> ViewMetadata {
     ViewMetadata::decode(proposal.metadata.clone()).unwrap_or_default()
 }
@@ -287,7 +289,7 @@ impl Decision {
             slots.metadata[SLOT_SIGNATURES] = encode_slot(slot.value.clone());
             (slots, signed.consenter_metadata)
         } else if is_signed_by_single_orderers(&slot) {
-            // Any orderer can sign the block that ended Raft again, with view metadata of its choice.
+            // Any orderer can re-sign the last Raft block with arbitrary view metadata.
             (unsigned_slots(last_config, &Bytes::new()), Bytes::new())
         } else {
             let metadata = signed.consenter_metadata;
@@ -298,7 +300,7 @@ impl Decision {
             header: block::header_bytes(header).into(),
             payload: encode_payload(data, &slots),
             metadata,
-            // That of genesis is -1.
+            // The verification sequence of the genesis block is -1.
             verification_sequence: config_seq.0.wrapping_sub(is_config),
         };
         let stored = slot.signatures.into_iter();
@@ -317,13 +319,13 @@ impl Decision {
     }
 }
 
-/// Whether all signatures name their signer by certificate, as Raft's do. Those of a BFT quorum name consenter ids.
+/// Whether all signatures identify their signer by certificate, as in Raft. BFT signatures use consenter ids.
 fn is_signed_by_single_orderers(slot: &Metadata) -> bool {
     let mut signatures = slot.signatures.iter();
     !slot.signatures.is_empty() && signatures.all(|signature| !signature.signature_header.is_empty())
 }
 
-/// A proposal taken apart. Its bytes share the memory of the proposal.
+/// A decoded proposal. Its byte fields share the proposal's buffer.
 struct Parts {
     header: BlockHeader,
     data: BlockData,
@@ -363,7 +365,7 @@ fn read_metadata(bytes: Bytes) -> Result<BlockMetadata, BadProposal> {
     canonical(bytes, SLOTS_MAX).ok_or(BadProposal::Unreadable { part: "metadata" })
 }
 
-/// What slot 0 says, which the signatures of a block cover.
+/// Returns the value of slot 0, which the block signatures cover.
 fn slot_value(metadata: &BlockMetadata) -> Result<Bytes, BadProposal> {
     let slot = metadata.metadata.get(SLOT_SIGNATURES);
     let slot = slot.and_then(|slot| Metadata::decode(slot.clone()).ok());

@@ -1,4 +1,4 @@
-//! Detects lost votes by a member's own block signatures (`docs/spec/bft.md` §3.11).
+//! Detects lost votes from a member's own block signatures (`docs/spec/bft.md` §3.11).
 //!
 //! A member logs its Commit before it sends the signature. So a valid signature beyond the log proves that records are missing.
 
@@ -10,7 +10,7 @@ use protos::wire::smartbftprotos::ViewMetadata;
 use super::records::Record;
 use crate::member::{Member, MemberIdentity};
 
-/// How far the votes in a log reach.
+/// The range of positions that the votes in a log cover.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LogReach {
     /// The highest view and sequence of any record.
@@ -29,7 +29,7 @@ impl LogReach {
         }
     }
 
-    /// Of a stored log. `next` is the sequence after the ledger's last block.
+    /// Computes the range of a stored log. `next` is the sequence after the ledger's last block.
     pub(super) fn from_records(records: &[Record], next: u64) -> Self {
         let mut reach = Self::default();
         for record in records {
@@ -54,14 +54,14 @@ impl LogReach {
                 (commit.view, commit.seq)
             }
             Record::NewView(view) => (view.view_id, view.latest_sequence),
-            // Nothing follows in the view that was left.
+            // The member casts no more votes in a view that it has left.
             Record::ViewChange { next_view } => (*next_view, u64::MAX),
         };
         self.position = self.position.max(position);
     }
 
-    /// Whether `block` has a valid signature of `own` for which the log has no record. Anybody can add an invalid signature
-    /// to a copy of a block, so `verify` must check it.
+    /// Whether `block` has a valid signature of `own` for which the log has no record. An attacker can add an invalid
+    /// signature to a copy of a block, so `verify` must check it.
     pub(super) fn lacks_vote_for(
         &self,
         block: &Block,

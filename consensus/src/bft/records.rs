@@ -1,4 +1,4 @@
-//! What a member writes to its log before it sends messages that depend on it (`docs/spec/bft.md` §3.11).
+//! The records that a member logs before it sends messages that depend on them (`docs/spec/bft.md` §3.11).
 
 use bytes::Bytes;
 use prost::Message;
@@ -7,7 +7,7 @@ use protos::wire::smartbftprotos::saved_message::Content as Saved;
 use protos::wire::smartbftprotos::{self, Commit, PrePrepare, Prepare, ProposedRecord, SavedMessage};
 use protos::wire::smartbftprotos::{ViewChange, ViewMetadata};
 
-/// One entry of the log of a member. Serialized as `smartbftprotos.SavedMessage`.
+/// An entry in a member's log. Serialized as `smartbftprotos.SavedMessage`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {
     /// The member has accepted a proposal, and votes for it.
@@ -17,18 +17,18 @@ pub enum Record {
     },
     /// A quorum is prepared, and this member is bound to the proposal.
     Commit(Commit),
-    /// It has entered a view, after this sequence.
+    /// The member has entered a view after this sequence.
     NewView(ViewMetadata),
-    /// It has left the view of this number.
+    /// The member has left the view with this number.
     ViewChange { next_view: u64 },
 }
 
-/// Why an entry of the log is not a record.
+/// The reason why a log entry is not a valid record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadRecord {
-    #[error("record does not decode: {0}")]
+    #[error("cannot decode record: {0}")]
     Decode(#[from] prost::DecodeError),
-    #[error("record of an unknown kind, or without its content")]
+    #[error("record has an unknown type or no content")]
     Incomplete,
 }
 
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_without_their_content_are_refused() {
+    fn records_without_content_are_rejected() {
         let proposed = Record::Proposed {
             pre_prepare: PrePrepare {
                 view: 1,

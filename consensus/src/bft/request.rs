@@ -1,4 +1,4 @@
-//! Requests: envelopes on their way into a block, and what tells them apart (`docs/spec/bft.md` §1.6).
+//! Requests, which are envelopes waiting to be ordered, and their identifiers (`docs/spec/bft.md` §1.6).
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -14,13 +14,13 @@ use protos::wire::common::{ConfigEnvelope, HeaderType};
 
 use crate::chain::{Submission, SubmissionKind};
 
-/// Most creators whose hashes one cache keeps.
+/// Maximum number of creator hashes per cache.
 const CACHED_CREATORS_MAX: usize = 32;
-/// Larger ones are not cached. An identity with its certificate has about 1 KiB.
+/// Larger creators are not cached. An identity with its certificate is about 1 KiB.
 const CACHED_CREATOR_BYTES_MAX: usize = 4096;
 
-/// Identifies a request within this node. Two are equal exactly if the requests have the same [`RequestInfo`], whose
-/// transaction id would hash the creator's certificate again for every envelope.
+/// Identifies a request within this node. Two ids are equal if and only if the requests have the same [`RequestInfo`],
+/// whose transaction id would require hashing the creator's certificate for every envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestId {
     /// SHA-256 of the nonce, or of the config update.
@@ -29,11 +29,11 @@ pub struct RequestId {
     pub client: Hash,
 }
 
-/// Shows the request of a block entry as the logs of all members do: `client:id`.
+/// Displays the request in a block entry as `client:id`, the format that all members log.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RequestInfo(pub Bytes);
 
-/// An envelope that this node has checked.
+/// An envelope that this node has validated.
 #[derive(Clone, Debug)]
 pub struct Request {
     pub id: RequestId,
@@ -44,7 +44,7 @@ pub struct Request {
 
 /// An envelope without readable headers, or a config envelope without a readable update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("headers of the envelope do not decode")]
+#[error("cannot decode the envelope's headers")]
 pub struct UnreadableRequest;
 
 /// The hashes of recent creators.
@@ -74,7 +74,7 @@ enum Identity {
         creator: Bytes,
         nonce: Bytes,
     },
-    /// Each member wraps and signs the same config update anew, so only the update counts.
+    /// Each member wraps and signs the same config update separately, so only the update identifies the request.
     Config {
         creator: Bytes,
         update: Bytes,
@@ -108,7 +108,7 @@ impl Identity {
     }
 
     fn id(&self, creators: &mut CreatorCache) -> RequestId {
-        // The first byte keeps a nonce from standing for an update.
+        // The first byte separates the domains of nonces and updates.
         let (creator, kind, content) = match self {
             Self::Normal { creator, nonce } => (creator, [0], nonce),
             Self::Config { creator, update } => (creator, [1], update),
@@ -144,19 +144,20 @@ impl Request {
         RequestInfo(self.submission.envelope.entry().clone())
     }
 
-    /// Whether a leader may propose it as it is. A config may be a bad one by now: dates of certificates count.
+    /// Whether a leader may propose the request without validating it again. A config may have become invalid, because
+    /// certificate validity periods apply.
     pub(super) fn is_checked(&self) -> bool {
         self.submission.kind == SubmissionKind::Normal && !self.is_renewed
     }
 }
 
 impl RequestId {
-    /// That of a block entry; none if its headers cannot be read.
+    /// Returns the id of a block entry, or `None` if its headers cannot be read.
     pub fn of(entry: &Bytes) -> Option<Self> {
         Some(Identity::of_entry(entry)?.id(&mut CreatorCache::default()))
     }
 
-    /// Those of the entries whose headers can be read.
+    /// Returns the ids of the entries whose headers can be read.
     pub(super) fn of_all(entries: &[Bytes]) -> Vec<Self> {
         let mut creators = CreatorCache::default();
         let identities = entries.iter().filter_map(Identity::of_entry);
@@ -167,7 +168,8 @@ impl RequestId {
         Some(Identity::of_opened(request)?.id(creators))
     }
 
-    /// That of an envelope as a client sends it: its config update becomes a config request on the way.
+    /// Returns the id of an envelope as submitted by a client. A config update gets the id of the config request that
+    /// it becomes.
     pub(super) fn of_submitted(entry: &Bytes, creators: &mut CreatorCache) -> Option<Self> {
         let opened = Opened::open(entry.clone()).ok()?;
         if opened.channel_header.r#type == HeaderType::ConfigUpdate as i32 {
@@ -179,7 +181,7 @@ impl RequestId {
 
 impl Ord for RequestId {
     fn cmp(&self, other: &Self) -> Ordering {
-        // The first word nearly always decides, and needs no call of `memcmp`.
+        // The first word nearly always differs, which avoids a call to `memcmp`.
         let word = |request: &Self| request.id.first_chunk().copied().map(u64::from_be_bytes);
         let whole = || (&self.id, &self.client).cmp(&(&other.id, &other.client));
         word(self).cmp(&word(other)).then_with(whole)
@@ -226,7 +228,7 @@ mod tests {
             creator: "a".into(),
             update: "1".into(),
         };
-        // The last two normal ones have the same transaction id.
+        // The last two normal requests have the same transaction id.
         let identities = [
             normal("a", "1"),
             normal("a", "2"),
@@ -241,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cache_of_creators_is_bounded() {
+    fn creator_cache_is_bounded() {
         let mut creators = CreatorCache::default();
         for creator in (0..3 * CACHED_CREATORS_MAX).map(usize::to_be_bytes) {
             assert_eq!(creators.hash(&creator), Sha256::digest(creator));

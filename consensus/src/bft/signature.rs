@@ -17,25 +17,25 @@ use crate::support::Keys;
 /// Why a block signature or signed view data is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
-    #[error("block signature is of consenter {0}")]
+    #[error("block signature is from consenter {0}, not from the sender")]
     NotFromSender(u64),
-    #[error("signed parts of the block signature do not decode")]
+    #[error("cannot decode the signed parts of the block signature")]
     Malformed,
     #[error("block signature names another signer")]
     SignerMismatch,
-    #[error("block signature is of another block")]
+    #[error("block signature is for another block")]
     WrongBlock,
     #[error("signer {0} is not a member")]
     NotMember(ConsenterId),
     #[error("signature of consenter {0} is not valid")]
     Invalid(ConsenterId),
-    #[error("view data does not decode: {0}")]
+    #[error("cannot decode view data: {0}")]
     ViewData(#[from] prost::DecodeError),
 }
 
-/// Signs the block that a proposal becomes. `nonce` must be new for each signature. None while the HSM fails.
+/// Signs the block for a proposal. `nonce` must be unique for each signature. Returns `None` if the HSM fails.
 ///
-/// The proposal must have been checked: of another one the signature is worth nothing.
+/// The proposal must have been validated; otherwise the signature is meaningless.
 pub fn sign_block(
     proposal: &Proposal,
     own: ConsenterId,
@@ -43,7 +43,7 @@ pub fn sign_block(
     keys: &dyn Keys,
 ) -> Option<Signature> {
     let header = IdentifierHeader {
-        // Configs have ids of 32 bits.
+        // Consenter ids in a config are 32-bit.
         identifier: u32::try_from(own.0).unwrap_or(u32::MAX),
         nonce: Bytes::copy_from_slice(&nonce),
     };
@@ -83,13 +83,14 @@ pub fn check_block_signature(
     check(sender, &covered.message(), &signature.value, config, keys)
 }
 
-/// The view that a block signature was made for, if it says so.
+/// Returns the view that a block signature was created for, if its nonce encodes one.
 pub(super) fn made_for(signature: &Signature) -> Option<u64> {
     let header = SignedMessage::read(&signature.msg)?.identifier_header;
     bft::made_for(&IdentifierHeader::decode(header).ok()?.nonce)
 }
 
-/// How many members have a valid signature among those of a decision, all made for one view.
+/// Counts the distinct members with a valid signature in a decision. Only signatures created for the same view count
+/// together.
 pub fn distinct_valid(decision: &Decision, config: &BftConfig, keys: &dyn Keys) -> usize {
     let mut signers = BTreeMap::new();
     for signature in &decision.signatures {
@@ -105,7 +106,7 @@ pub fn distinct_valid(decision: &Decision, config: &BftConfig, keys: &dyn Keys) 
     together.iter().map(Vec::len).max().unwrap_or(0)
 }
 
-/// None while the HSM fails.
+/// Signs view data. Returns `None` if the HSM fails.
 pub fn sign_view_data(data: &ViewData, own: ConsenterId, keys: &dyn Keys) -> Option<SignedViewData> {
     let raw_view_data = Bytes::from(data.encode_to_vec());
     Some(SignedViewData {
@@ -131,7 +132,7 @@ pub fn check_view_data(
     read_view_data(signed)
 }
 
-/// The same without the signature.
+/// Decodes view data without verifying its signature.
 pub(super) fn read_view_data(signed: &SignedViewData) -> Result<ViewData, SignatureError> {
     Ok(ViewData::decode(signed.raw_view_data.clone())?)
 }
@@ -152,7 +153,7 @@ fn check(
     }
 }
 
-/// A block signature as a stored block has it; none if its parts do not decode.
+/// Converts a block signature to its stored form. Returns `None` if it cannot be decoded.
 pub(super) fn to_stored(signature: &Signature) -> Option<MetadataSignature> {
     Some(MetadataSignature {
         signature_header: Bytes::new(),
@@ -161,7 +162,7 @@ pub(super) fn to_stored(signature: &Signature) -> Option<MetadataSignature> {
     })
 }
 
-/// The same back, for the block's header and the signed value of its slot 0.
+/// The inverse of `to_stored`, given the block's header and the signed value of its slot 0.
 pub(super) fn from_stored(
     stored: MetadataSignature,
     block_header: &Bytes,
@@ -179,10 +180,10 @@ pub(super) fn from_stored(
     })
 }
 
-/// What a block signature covers: `Signature.msg`.
+/// The data that a block signature covers: `Signature.msg`.
 struct SignedMessage {
     identifier_header: Bytes,
-    /// In DER.
+    /// DER-encoded.
     block_header: Bytes,
     orderer_metadata: Bytes,
 }

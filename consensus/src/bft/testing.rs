@@ -42,7 +42,7 @@ impl Revalidate for TestKeys {
     }
 }
 
-/// Verifies like [`TestKeys`], and signs nothing.
+/// Verifies like [`TestKeys`], but fails to sign.
 pub(super) struct FailingHsm;
 
 impl Keys for FailingHsm {
@@ -135,7 +135,7 @@ pub(super) fn entry(kind: HeaderType, name: &'static str) -> Bytes {
     envelope.encode_to_vec().into()
 }
 
-/// What the block after `last` must agree with. `last` is from view 0.
+/// Returns the expected values for the block after `last`, which must be from view 0.
 pub(super) fn next(last: &Proposal) -> ExpectedBlock {
     let header = block::read_header_bytes(&last.header).unwrap();
     let sequence = proposal::view_metadata(last).latest_sequence + 1;
@@ -169,7 +169,7 @@ pub(super) fn genesis() -> Decision {
     Decision::of_block(&genesis, ConfigSeq(0)).unwrap()
 }
 
-/// The config block after `last` as raft writes one that makes the channel one of BFT.
+/// Returns the Raft config block after `last` that migrates the channel to BFT.
 pub(super) fn raft_config(last: &common::Block) -> common::Block {
     let last = last.header.as_ref().unwrap();
     let number = BlockNumber(last.number).next();
@@ -187,7 +187,7 @@ pub(super) fn raft_config(last: &common::Block) -> common::Block {
     made
 }
 
-/// The decision after `last`, of one request and with the signatures of `signers`.
+/// Returns the decision after `last`, with one request and the signatures of `signers`.
 pub(super) fn decide(last: &Decision, request: &'static str, signers: &[u64]) -> Decision {
     let entries = vec![entry(HeaderType::EndorserTransaction, request)];
     let proposal = proposal::build(&next(&last.proposal), entries);

@@ -17,36 +17,38 @@ use crate::consenter::{ConfigChange, MetadataError, MetadataValidator};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BftValidator;
 
-/// What is wrong with the consenter's part of a BFT channel's config.
+/// An error in the consensus settings of a BFT channel's config.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BftMetadataError {
-    /// The options are not good.
+    /// The options are invalid.
     #[error(transparent)]
     Options(#[from] BftOptionsError),
     #[error("the value Orderers lists no consenters")]
     NoConsenters,
-    /// Two consenters have one number, so that signatures cannot be told apart.
+    /// Two consenters share an id, so their signatures cannot be distinguished.
     #[error("two consenters in the value Orderers have id {id}")]
     SharedId { id: u32 },
-    /// Its node could not start.
+    /// A node cannot start with consenter id 0.
     #[error("consenter {address} has id 0, but ids begin at 1")]
     NoId {
         /// `host:port`.
         address: String,
     },
-    /// The reference takes no such consenter.
+    /// Fabric does not accept Ed25519 consenters.
     #[error(
-        "consenter {address} has an Ed25519 enrolment certificate, which BFT does not take; next: give it one whose key and \
-         authority are P-256 (ordain crypto --key p256 makes such)"
+        "consenter {address} has an Ed25519 enrolment certificate, which BFT does not support; next: use a \
+         certificate whose key and CA are P-256 (create one with ordain crypto --key p256)"
     )]
     Ed25519 {
         /// `host:port`.
         address: String,
     },
-    /// Blocks would need other signatures than a quorum of the consenters.
-    #[error("policy {BLOCK_VALIDATION_PATH} is not the one that follows from the {consenters} consenters")]
+    /// The block validation policy does not require exactly a quorum of the consenters.
+    #[error(
+        "policy {BLOCK_VALIDATION_PATH} does not match the policy derived from the {consenters} consenters"
+    )]
     BlockValidation { consenters: usize },
-    /// Leaders would take turns, which the reference does not support.
+    /// Leader rotation is enabled, which Fabric does not support.
     #[error("BFT option LeaderRotation must not be on")]
     Rotation,
 }
@@ -59,15 +61,15 @@ impl From<BftMetadataError> for MetadataError {
 }
 
 impl MetadataValidator for BftValidator {
-    /// Its options stay good while it is a BFT channel, and so do the limits on batches that take the place of some of them.
-    /// Which type may follow is for the maintenance step to say.
+    /// The options, and the batch limits that replace some of them, must stay valid while the channel uses BFT. The
+    /// maintenance check decides which consensus type may follow.
     fn validate(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
         let new = &change.new.orderer().consensus_type;
         if new.kind != BFT {
             return Ok(());
         }
         match bft::options_in_force(&new.metadata, &change.new.orderer().batch_size) {
-            // Any rotation is refused below, as the reference does, at the end.
+            // Rotation is rejected last, below, as in Fabric.
             Ok(_) | Err(BftOptionsError::Rotation) => {}
             Err(error) => return Err(BftMetadataError::Options(error).into()),
         }
@@ -78,7 +80,8 @@ impl MetadataValidator for BftValidator {
         Ok(())
     }
 
-    /// Also of a channel that becomes one of BFT: until now another type has judged its configs.
+    /// Also applies to a channel that is migrating to BFT, whose configs another consensus type has validated until
+    /// now.
     fn validate_for_ordering(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
         self.validate_proposal(change)?;
         match change.old.and_then(|old| new_shared_key(old, change.new)) {
@@ -111,7 +114,7 @@ fn check_ids(bundle: &Bundle) -> Result<(), BftMetadataError> {
     Ok(())
 }
 
-/// A consenter that the config in force has already stays: the others could not change anything else otherwise.
+/// Consenters in the current config are exempt, because otherwise no other config change would be possible.
 fn check_keys(change: &ConfigChange<'_>) -> Result<(), BftMetadataError> {
     let known = change.old.map_or(&[][..], |old| &old.orderer().consenters[..]);
     let is_new = |one: &&Consenter| known.iter().all(|before| before.identity != one.identity);
@@ -125,7 +128,7 @@ fn check_keys(change: &ConfigChange<'_>) -> Result<(), BftMetadataError> {
     }
 }
 
-/// What every config of a BFT channel must have for its consenters to agree on blocks.
+/// Checks the settings that every BFT config needs for its consenters to agree on blocks.
 fn check_agreement(bundle: &Bundle) -> Result<(), BftMetadataError> {
     let consenters = &bundle.orderer().consenters;
     if consenters.is_empty() {
@@ -143,7 +146,7 @@ fn check_agreement(bundle: &Bundle) -> Result<(), BftMetadataError> {
     Ok(())
 }
 
-/// The policy as the config has it, byte for byte.
+/// Returns the policy exactly as stored in the config.
 fn block_validation(bundle: &Bundle) -> Option<&Policy> {
     let root = bundle.config().channel_group.as_ref()?;
     let orderer = root.groups.get(ORDERER)?;

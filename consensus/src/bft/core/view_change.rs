@@ -25,7 +25,7 @@ const TIMEOUT_FACTOR_MAX: u64 = 4;
 /// Times are in ticks.
 #[derive(Debug, Default)]
 pub(super) struct ViewChanger {
-    /// See [`Snapshot`] for both views.
+    /// See [`Snapshot`] for the meaning of `running` and `current`.
     running: u64,
     current: u64,
     /// A block was decided since the running view was started on this node.
@@ -108,7 +108,7 @@ impl ViewChanger {
         self.requests.retain(|id, _| members.contains(*id));
     }
 
-    /// The views that other members request. A member repeats its request for as long as it stands.
+    /// The views that other members request. A member repeats its request until it withdraws it.
     pub(super) fn recent_requests(&self, config: &BftConfig, now: u64) -> impl Iterator<Item = u64> {
         let max_age = ticks(config.view_change_timeout);
         let recent = self.requests.values().filter(move |(_, at)| now - at <= max_age);
@@ -146,7 +146,8 @@ impl ViewChanger {
         config: &BftConfig,
         ctx: &mut Step<'_>,
     ) -> bool {
-        // Between views a member always joins f+1 others. By timeouts alone it would never catch up with members that are ahead.
+        // Between views, a member always joins f+1 others. With timeouts alone it would never catch up with members
+        // that are ahead.
         let may_join = config.speeds_up_view_change || !state.is_in_view();
         let joins = may_join && self.later_requests(config, ctx.now).count() > config.faulty_max();
         if joins || !state.is_in_view() {

@@ -1,16 +1,16 @@
-//! `Votes`: proposals and votes of other members for sequences that are not decided here.
+//! `Votes`: proposals and votes from other members for sequences that this member has not decided yet.
 //!
-//! Members are not in step, so what is ahead of this one is kept as well, within bounds for each sender.
+//! Members are not in lockstep, so messages for later positions are buffered too, within a limit per sender.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use protos::ConsenterId;
 use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Signature};
 
-/// Messages of one kind that are kept of each sender.
+/// Maximum buffered messages per type and sender.
 const KEPT_MAX: usize = 16;
 
-/// A place in the protocol that one proposal can have.
+/// A view and sequence, which identify the slot of one proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
     pub(super) view: u64,
@@ -25,7 +25,7 @@ impl Position {
 
 #[derive(Debug, Default)]
 pub(super) struct Votes {
-    /// Each from the leader of its view.
+    /// Each proposal is from the leader of its view.
     proposals: VecDeque<PrePrepare>,
     prepares: BTreeMap<ConsenterId, VecDeque<Prepare>>,
     commits: BTreeMap<ConsenterId, VecDeque<CommitVote>>,
@@ -34,9 +34,9 @@ pub(super) struct Votes {
 #[derive(Debug)]
 struct CommitVote {
     commit: Commit,
-    /// The view that it was made for: that of its proposal, or a later one that finishes the proposal.
+    /// The view that the Commit was created for: its proposal's view, or a later view that finishes the proposal.
     for_view: u64,
-    /// Of its signature, for the proposal with its digest; none before it was checked.
+    /// Whether the signature is valid for the proposal with this digest. `None` until it is verified.
     is_valid: Option<bool>,
 }
 
@@ -63,8 +63,8 @@ impl Vote for CommitVote {
 }
 
 impl Votes {
-    /// Keeps a leader's proposal, unless there is one for its place, or `bytes_max` would be exceeded by those of its
-    /// view.
+    /// Buffers a leader's proposal, unless its position already has one or the proposals of its view would exceed
+    /// `bytes_max`.
     pub(super) fn add_proposal(&mut self, message: PrePrepare, bytes_max: usize) {
         let same_view = self.proposals.iter().filter(|kept| kept.view == message.view);
         let (mut count, mut bytes) = (0, payload_bytes(&message));
@@ -81,16 +81,17 @@ impl Votes {
     }
 
     pub(super) fn take_proposal(&mut self, at: Position) -> Option<PrePrepare> {
-        let place = self.proposals.iter().position(|kept| kept.position() == at)?;
-        self.proposals.remove(place)
+        let index = self.proposals.iter().position(|kept| kept.position() == at)?;
+        self.proposals.remove(index)
     }
 
-    /// Keeps the first Prepare of a member for each place. Returns false if there was one.
+    /// Stores a member's first Prepare for each position. Returns false for a duplicate.
     pub(super) fn add_prepare(&mut self, from: ConsenterId, message: Prepare) -> bool {
         add(self.prepares.entry(from).or_default(), message)
     }
 
-    /// The same for a Commit. One that was made for a later view takes the place of the first.
+    /// Stores a member's first Commit for each position. A Commit created for a later view replaces it. Returns false
+    /// for a duplicate.
     pub(super) fn add_commit(&mut self, from: ConsenterId, commit: Commit, for_view: u64) -> bool {
         let votes = self.commits.entry(from).or_default();
         let vote = CommitVote {
@@ -109,9 +110,9 @@ impl Votes {
         }
     }
 
-    /// How many members have prepared this proposal in `for_view`.
+    /// Counts the members that have prepared this proposal in `for_view`.
     ///
-    /// Members of Fabric and of version 0.1.0 finish a proposal without a Prepare. Their Commit stands in for it.
+    /// Fabric and version 0.1.0 finish a proposal without a Prepare, so their Commit counts as one.
     pub(super) fn prepared(&self, (at, for_view): (Position, u64), digest: &str) -> usize {
         let voted_at = Position::new(for_view, at.sequence);
         let is_prepare = |vote: &Prepare| vote.position() == voted_at && vote.digest == digest;
@@ -136,8 +137,8 @@ impl Votes {
         votes.any(|vote| vote.position() == at && vote.for_view == for_view)
     }
 
-    /// Valid signatures of members that are committed to this proposal in `for_view`, at most `max`. `check` is called once for
-    /// each.
+    /// Returns up to `max` valid signatures of members that have committed to this proposal in `for_view`. `check` is
+    /// called once per signature.
     pub(super) fn committed(
         &mut self,
         (at, for_view): (Position, u64),
@@ -164,7 +165,7 @@ impl Votes {
         signatures
     }
 
-    /// How many members' newest Commit is ahead of `at`: for a later sequence, or of a later view.
+    /// Counts the members whose latest Commit is for a later sequence or view than `at`.
     pub(super) fn ahead_of(&self, at: Position) -> usize {
         let newest = self.commits.values().filter_map(VecDeque::back);
         newest
@@ -173,13 +174,13 @@ impl Votes {
             .count()
     }
 
-    /// How many members have sent a Commit for this sequence or a later one.
+    /// Counts the members that have sent a Commit for this sequence or a later one.
     pub(super) fn committed_from(&self, sequence: u64) -> usize {
         let newest = self.commits.values().filter_map(VecDeque::back);
         newest.filter(|vote| vote.commit.seq >= sequence).count()
     }
 
-    /// Drops what is for sequences up to the decided one.
+    /// Drops the messages for sequences up to and including `decided`.
     pub(super) fn prune(&mut self, decided: u64) {
         self.proposals.retain(|kept| kept.seq > decided);
         for votes in self.prepares.values_mut() {
@@ -198,7 +199,7 @@ impl Votes {
         }
     }
 
-    /// Drops the votes of those that are no members any more.
+    /// Drops the votes of removed members.
     pub(super) fn retain_members(&mut self, is_member: impl Fn(ConsenterId) -> bool) {
         self.prepares.retain(|from, _| is_member(*from));
         self.commits.retain(|from, _| is_member(*from));
@@ -229,7 +230,7 @@ fn add<T: Vote>(votes: &mut VecDeque<T>, vote: T) -> bool {
     if has(Some(votes), vote.position()) {
         return false;
     }
-    // The oldest are needed next; the newest shows how far its sender is.
+    // Keep the oldest votes, which are needed next, and the newest, which shows the sender's progress.
     if votes.len() == KEPT_MAX {
         votes.pop_back();
     }

@@ -1,4 +1,4 @@
-//! Judges proposals and forwarded envelopes off the driver's task.
+//! Validates proposals and forwarded envelopes outside the driver's task.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::chain::SubmissionKind;
 use crate::consenter::Members;
 use crate::support::{ConsenterSupport, RevalidateError};
 
-/// Most forwarded envelopes that are checked at once.
+/// Maximum number of forwarded envelopes that are validated concurrently.
 const FORWARDED_MAX: usize = 256;
 
 /// Why a proposal or a forwarded envelope is rejected.
@@ -35,7 +35,7 @@ pub(super) enum CheckError {
 pub(super) struct Checks {
     support: Arc<dyn ConsenterSupport>,
     proposals: FuturesUnordered<BoxFuture<'static, Event>>,
-    /// In the order of their arrival.
+    /// In arrival order.
     forwarded: FuturesOrdered<BoxFuture<'static, Result<Event, CheckError>>>,
 }
 
@@ -55,13 +55,13 @@ impl Checks {
         self.proposals.push(event.boxed());
     }
 
-    /// How many more forwarded envelopes may be checked now.
+    /// Returns the remaining capacity for forwarded envelopes.
     pub(super) fn room(&self) -> usize {
         FORWARDED_MAX.saturating_sub(self.forwarded.len())
     }
 
-    /// The envelope must pass the checks of the intake too, such as expiry and maintenance mode. A proposal need not: they depend
-    /// on time and settings, and could depose an honest leader.
+    /// A forwarded envelope must also pass the admission checks, such as expiry and maintenance mode. Proposals skip
+    /// these checks, because they depend on time and settings and could depose an honest leader.
     pub(super) fn check_forwarded(&mut self, from: ConsenterId, request: Request, members: Members) {
         let entry = request.submission.envelope.entry().clone();
         let checked = self.support.check_entries(vec![entry], members.clone());
@@ -81,10 +81,11 @@ impl Checks {
         self.forwarded.push_back(event.boxed());
     }
 
-    /// The next result; an error for a forwarded envelope that the channel does not take. Pending while nothing is checked.
+    /// Returns the next result, which is an error for a rejected forwarded envelope. Remains pending while no
+    /// validation is running.
     pub(super) async fn next(&mut self) -> Result<Event, CheckError> {
         tokio::select! {
-            Some(judged) = self.proposals.next() => Ok(judged),
+            Some(validated) = self.proposals.next() => Ok(validated),
             Some(request) = self.forwarded.next() => request,
             else => std::future::pending().await,
         }
@@ -97,7 +98,7 @@ async fn judge(
     expected: ExpectedBlock,
     members: Members,
 ) -> Result<Vec<RequestId>, CheckError> {
-    // A panic would be our own bug, and no reason to vote.
+    // A panic indicates a local bug, and must not lead to a vote.
     let checked = spawn_blocking(move || proposal::check(&proposal, &expected)).await??;
     let entries = support.check_entries(checked.entries, members);
     entries.await.map_err(CheckError::Entry)?;

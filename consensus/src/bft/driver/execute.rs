@@ -1,4 +1,4 @@
-//! Executes the actions of the core. Results come back as events.
+//! Executes the core's actions. Results are returned as events.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Driver;
 use crate::batch_timer::BatchTimer;
 use crate::bft::core::{Action, Event, Notice};
-use crate::bft::opening::{OpenError, config_in_force};
+use crate::bft::opening::{OpenError, current_config};
 use crate::chain::ChainFailure;
 use crate::lifecycle::DriverExit;
 use crate::meter::BftStep;
@@ -23,7 +23,7 @@ impl Driver {
     pub(super) fn execute_actions(&mut self) {
         let mut actions = std::mem::take(&mut self.actions);
         actions.drain(..).for_each(|action| self.execute(action));
-        self.actions = actions; // keeps its memory for the next step
+        self.actions = actions; // reuse the allocation in the next step
         if self.leads {
             self.io.stopwatch.pending(self.core.load().pending > 0);
             self.io.stopwatch.settled();
@@ -62,7 +62,8 @@ impl Driver {
     }
 
     fn persist(&mut self, number: u64, mut write: LogWrite) {
-        // Not with other writes: a member that is silent writes no records, and must still be silent after a restart.
+        // Only a write with records initializes the log: a silent member writes no records, and must remain silent
+        // after a restart.
         let is_record = !write.entries.is_empty();
         if let Some(new_log) = self.new_log.take_if(|_| is_record) {
             write.resets |= new_log.resets;
@@ -73,12 +74,12 @@ impl Driver {
         self.io.write_log(number, write);
     }
 
-    /// What is lost is not sent again, apart from envelopes: whoever missed something fetches blocks.
+    /// Lost messages other than envelopes are not retried here. A member that misses one catches up by fetching blocks.
     fn send(&mut self, to: ConsenterId, kind: MessageKind, message: ClusterMessage) {
         if kind == MessageKind::Submit {
             self.forwards.send(to, message, &*self.io.transport);
         } else if let Err(error) = self.io.transport.send(to, kind, message) {
-            tracing::trace!(channel = %self.io.support.channel_id(), %error, "a message is not sent");
+            tracing::trace!(channel = %self.io.support.channel_id(), %error, "cannot send message");
         }
     }
 
@@ -117,7 +118,7 @@ impl Driver {
             Notice::Proposing { .. } => self.io.stopwatch.cut(),
             Notice::ViewStarted { leads, leader, .. } => {
                 self.leads = *leads;
-                self.forwards.leader_is(*leader);
+                self.forwards.set_leader(*leader);
             }
             _ => {}
         }
@@ -126,12 +127,12 @@ impl Driver {
 }
 
 fn config_applied(support: &dyn ConsenterSupport, number: BlockNumber) -> Event {
-    match config_in_force(support) {
+    match current_config(support) {
         Ok(config) => Event::ConfigApplied { number, config },
         Err(OpenError::OtherType(kind)) => Event::TypeChanged { number, kind },
         Err(error) => Event::WriteFailed(WriteError {
             number,
-            reason: format!("it is written, but a BFT chain cannot use its config: {error}"),
+            reason: format!("the block was written, but a BFT chain cannot use its config: {error}"),
         }),
     }
 }

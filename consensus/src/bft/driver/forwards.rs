@@ -1,7 +1,7 @@
 //! Envelopes for other members that do not fit into the transport's queues yet.
 //!
-//! The core hands each to a leader once and complains if it is not ordered: one that got lost on the way would cost an honest
-//! leader its place. Each member has a queue here, so that one that takes nothing holds up no other.
+//! The core sends each envelope to a leader once, and complains if it is not ordered, so a lost envelope could depose
+//! an honest leader. Each member has its own queue, so that an unresponsive member does not block the others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,15 +12,16 @@ use tokio::time::{Instant, sleep_until};
 use crate::bft::inbox::Queue;
 use crate::transport::{ClusterMessage, MessageKind, SendError, Transport};
 
-/// Between two tries.
+/// Delay between two send attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-/// Most bytes that wait for one member: more than a pool has in practice. The rest is left to the timeouts of the pool.
+/// Maximum queued bytes per member, which is more than a pool holds in practice. Excess envelopes are left to the
+/// pool's timeouts.
 const WAITING_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Forwards {
     waiting: BTreeMap<ConsenterId, Queue<ClusterMessage>>,
-    /// When the next try is due, while some wait.
+    /// The time of the next attempt, if any envelopes are queued.
     retry_at: Option<Instant>,
 }
 
@@ -44,15 +45,16 @@ impl Forwards {
         self.retry_at = (!self.waiting.is_empty()).then(|| Instant::now() + RETRY_INTERVAL);
     }
 
-    /// A view with this leader begins. The core hands it all that another one was to get.
-    pub(super) fn leader_is(&mut self, leader: ConsenterId) {
+    /// Drops the queues of other members when a view with this leader starts. The core forwards their envelopes to the
+    /// new leader.
+    pub(super) fn set_leader(&mut self, leader: ConsenterId) {
         self.waiting.retain(|to, _| *to == leader);
         if self.waiting.is_empty() {
             self.retry_at = None;
         }
     }
 
-    /// Ready when [`send_waiting`](Self::send_waiting) is due; pending while nothing waits.
+    /// Completes when [`send_waiting`](Self::send_waiting) is due. Remains pending while the queues are empty.
     pub(super) async fn retry(&self) {
         match self.retry_at {
             Some(at) => sleep_until(at).await,
@@ -61,7 +63,7 @@ impl Forwards {
     }
 }
 
-/// Returns whether nothing is left.
+/// Returns whether the queue is now empty.
 fn send_all(to: ConsenterId, queue: &mut Queue<ClusterMessage>, transport: &dyn Transport) -> bool {
     while let Some(message) = queue.front() {
         match transport.send(to, MessageKind::Submit, message.clone()) {
@@ -86,7 +88,7 @@ mod tests {
     const DOWN: ConsenterId = ConsenterId(1);
     const UP: ConsenterId = ConsenterId(2);
 
-    /// Notes the names of what is sent to a member that is not down.
+    /// Records the names of the envelopes sent to members that are up.
     #[derive(Default)]
     struct RecordingTransport {
         sent: Mutex<Vec<(ConsenterId, String)>>,
@@ -107,7 +109,7 @@ mod tests {
                 return Err(SendError::NotConnected(to));
             }
             let ClusterMessage::Submit { envelope, .. } = message else {
-                panic!("no envelope");
+                panic!("expected an envelope");
             };
             self.sent.lock().unwrap().push((to, name(envelope.entry())));
             Ok(())
@@ -129,7 +131,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_member_that_takes_nothing_holds_up_no_other() {
+    async fn unreachable_member_does_not_block_others() {
         let (mut forwards, mut transport) = (Forwards::default(), RecordingTransport::default());
         for name in ["a", "b"] {
             forwards.send(DOWN, submit(name), &transport);

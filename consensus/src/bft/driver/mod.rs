@@ -9,14 +9,15 @@
 //!                               └───────────────────────────────────────────────┘
 //! ```
 //!
-//! It never waits for one operation: results are events too. So the view goes on while disks and checks are busy.
+//! The task never blocks on an operation, because results are events too. The protocol therefore continues during disk
+//! I/O and validation.
 //!
-//! | module | holds |
+//! | module | responsibility |
 //! |---|---|
 //! | `execute` | executes actions |
-//! | `checks` | judges proposals and forwarded envelopes, off this task |
+//! | `checks` | validates proposals and forwarded envelopes outside this task |
 //! | `forwards` | envelopes for other members that do not fit into the transport's queues yet |
-//! | `pull` | fetches blocks of other orderers, and reads them back |
+//! | `pull` | fetches blocks from other orderers, and reads them back |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,12 +57,12 @@ pub(super) struct Driver {
     core: BftCore,
     notices: Notices,
     shared: Arc<SharedState<BftProtocol>>,
-    /// The requests behind open tickets.
+    /// The request of each unresolved ticket.
     requests: BTreeMap<TicketId, RequestId>,
     creators: CreatorCache,
-    /// Goes with the first record.
+    /// Written together with the first record.
     new_log: Option<LogWrite>,
-    /// When the proposal in flight was handed to the log.
+    /// When the in-flight proposal was submitted to the log.
     proposed_at: Option<Instant>,
     checks: Checks,
     pull: Pull,
@@ -124,7 +125,7 @@ impl Driver {
             self.notices.received(from, &payload);
             self.step(Event::Received { from, payload });
         }
-        self.received = received; // keeps its memory
+        self.received = received; // reuse the allocation
         if wants_forwarded {
             let members = self.core.members();
             let config_seq = self.io.support.config_seq();
@@ -132,7 +133,7 @@ impl Driver {
                 self.notices.received_request(from);
                 let submission = Submission::forwarded(envelope, config_seq);
                 match Request::with_cache(submission, &mut self.creators) {
-                    // Clients bring it to all members, and each of these forwards it.
+                    // Clients send a request to all members, and each member forwards it.
                     Ok(request) if self.core.knows(&request.id) => {}
                     Ok(request) => self.checks.check_forwarded(from, request, members.clone()),
                     Err(error) => self.notices.invalid_entry(&error.to_string()),
@@ -186,14 +187,14 @@ impl ClusterDriver for Driver {
     }
 
     fn begin(&mut self) -> Duration {
-        self.shared.lifecycle.set_errored(false); // blocks are served also without a leader or a quorum
+        self.shared.lifecycle.set_errored(false); // blocks are served even without a leader or a quorum
         self.execute_actions();
         TICK
     }
 
     async fn next_event(&mut self, ticks: &mut Interval) {
         let wants_more = self.core.accepts() && self.io.backlog.is_empty();
-        // The pool has room for what each member may have waiting.
+        // The pool reserves capacity for each member's pending requests.
         let wants_forwarded = self.checks.room() > 0;
         let has_received = std::mem::take(&mut self.has_received);
         tokio::select! {

@@ -1,4 +1,4 @@
-//! Fetches blocks of other orderers, and reads them back from the ledger for the core.
+//! Fetches blocks from other orderers, and reads them back from the ledger for the core.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,33 +10,33 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::bft::core::Event;
-use crate::bft::opening::{OpenError, config_in_force, tip};
+use crate::bft::opening::{OpenError, current_config, tip};
 use crate::block_source::{BlockSource, read_pulled};
 use crate::meter::BftStep;
 use crate::support::{ConsenterSupport, WriteError};
 
-/// How long a search that has brought blocks goes on without another one. The core sees them only then, and an orderer that is
-/// silent would keep them from it until the pull timeout.
-const IDLE_MAX: Duration = Duration::from_millis(500);
+/// Idle timeout of a fetch that has already received blocks. The core sees the blocks only when the fetch ends, and an
+/// unresponsive orderer would otherwise delay that until the pull timeout.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// At most one runs.
+/// Runs at most one fetch at a time.
 pub(super) struct Pull {
     support: Arc<dyn ConsenterSupport>,
     source: Arc<dyn BlockSource>,
-    /// The next block that the core has to see.
+    /// The next block to report to the core.
     next: BlockNumber,
     running: Option<BoxFuture<'static, Step>>,
-    /// Ends the search for more blocks when it is dropped.
+    /// Dropping this sender cancels the fetch.
     searching: Option<oneshot::Sender<()>>,
-    /// When the last search began.
+    /// Start time of the last fetch.
     began: Instant,
-    /// The ledger's height, and since when it has that.
-    grown: (Height, Instant),
+    /// The ledger's height, and the time at which it last changed.
+    last_growth: (Height, Instant),
 }
 
 enum Step {
     Fetched(Result<(), WriteError>),
-    /// Some of the fetched blocks, and the number of the next one.
+    /// A batch of fetched blocks, and the number of the next block.
     Read(Result<(Vec<Block>, BlockNumber), String>),
 }
 
@@ -49,7 +49,7 @@ impl Pull {
             running: None,
             searching: None,
             began: Instant::now(),
-            grown: (Height::EMPTY, Instant::now()),
+            last_growth: (Height::EMPTY, Instant::now()),
         }
     }
 
@@ -57,30 +57,30 @@ impl Pull {
         let height = self.support.height();
         self.next = height.next_number();
         self.began = Instant::now();
-        self.grown = (height, self.began);
+        self.last_growth = (height, self.began);
         let (searching, ended) = oneshot::channel();
         self.searching = Some(searching);
         let fetched = self.source.catch_up_to_newest(ended.map(drop).boxed());
         self.running = Some(fetched.map(Step::Fetched).boxed());
     }
 
-    /// Ends the search for more blocks; those that have come are reported.
+    /// Cancels the fetch. Blocks that have already arrived are still reported.
     pub(super) fn end(&mut self) {
         self.searching = None;
     }
 
-    /// To be called each tick.
+    /// Must be called on every tick.
     pub(super) fn end_if_idle(&mut self) {
-        let (height, since) = self.grown;
-        let now_there = self.support.height();
-        if now_there != height {
-            self.grown = (now_there, Instant::now());
-        } else if height.next_number() > self.next && since.elapsed() >= IDLE_MAX {
+        let (height, since) = self.last_growth;
+        let current_height = self.support.height();
+        if current_height != height {
+            self.last_growth = (current_height, Instant::now());
+        } else if height.next_number() > self.next && since.elapsed() >= IDLE_TIMEOUT {
             self.end();
         }
     }
 
-    /// The next events; pending while nothing is fetched.
+    /// Returns the next events. Remains pending while no fetch is running.
     pub(super) async fn next(&mut self) -> Vec<Event> {
         let Some(running) = &mut self.running else {
             return std::future::pending().await;
@@ -103,7 +103,7 @@ impl Pull {
         }
     }
 
-    /// Reads the next blocks, or ends.
+    /// Reads the next blocks, or finishes the fetch.
     fn go_on(&mut self) -> Vec<Event> {
         if self.next >= self.support.height().next_number() {
             return vec![self.caught_up()];
@@ -116,7 +116,7 @@ impl Pull {
     }
 
     fn caught_up(&self) -> Event {
-        let caught_up = config_in_force(&*self.support).and_then(|config| {
+        let caught_up = current_config(&*self.support).and_then(|config| {
             let tip = tip(&*self.support, &config)?;
             Ok(Event::CaughtUp { tip, config })
         });

@@ -1,4 +1,4 @@
-//! Messages of other members as the process log shows them.
+//! Formats messages from other members for the process log.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -7,18 +7,18 @@ use protos::wire::smartbftprotos::message::Content;
 
 use crate::bft::fields::{has_fields_up_to, inner};
 
-/// Most parts of a message that is shown.
+/// Messages with more fields than this are not decoded for logging.
 const PARTS_MAX: usize = 1024;
 
-/// As much of it as an honest member's digest has.
+/// Truncates a digest to the length of a valid one.
 fn short(digest: &str) -> String {
     digest.chars().take(64).collect()
 }
 
-/// A message in a line, without proposals and signatures.
+/// Summarizes a message in one line, without proposals and signatures.
 pub(super) fn describe(payload: &Bytes) -> String {
     if !has_fields_up_to(1, payload.clone()) || !has_fields_up_to(PARTS_MAX, inner(payload)) {
-        return "<too many parts>".to_owned();
+        return "<too many fields>".to_owned();
     }
     let Ok(Some(content)) = Message::decode(payload.clone()).map(|message| message.content) else {
         return "<unreadable>".to_owned();

@@ -1,4 +1,4 @@
-//! Texts that scripts search for.
+//! Tests of the log messages that scripts search for.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::bft::request::RequestInfo;
 use crate::bft::testing::entry;
 use crate::testing::logged;
 
-/// Logger, then level, text and fields.
+/// Returns the logged lines, each as logger, level, text and fields.
 fn said(say: impl FnOnce(&mut Notices)) -> Vec<String> {
     let mut notices = Notices::new(ChannelId::parse("ch1").unwrap(), ConsenterId(2));
     let lines = logged(|| say(&mut notices)).into_iter();
@@ -26,7 +26,7 @@ fn said(say: impl FnOnce(&mut Notices)) -> Vec<String> {
 }
 
 #[test]
-fn what_scripts_search_for_is_said_as_they_expect_it() {
+fn notices_have_the_text_that_scripts_expect() {
     let (leader, view) = (ConsenterId(1), 3);
     for (notice, expected) in [
         (
@@ -89,7 +89,7 @@ fn what_scripts_search_for_is_said_as_they_expect_it() {
     }
 }
 
-/// One of each.
+/// Returns one notice of each variant.
 fn all_notices() -> Vec<Notice> {
     let (leader, from, to) = (ConsenterId(1), ConsenterId(3), ConsenterId(1));
     let (view, sequence, reason) = (3, 5, "it is bad".to_owned());
@@ -142,7 +142,7 @@ fn all_notices() -> Vec<Notice> {
     ]
 }
 
-/// The pieces of a text between single capital letters, which stand for values, and dots, which stand for anything.
+/// Splits a text at its placeholders: single capital letters denote values, and dots denote arbitrary text.
 fn pieces(text: &str) -> Vec<String> {
     let letters: Vec<char> = text.chars().collect();
     let is_at = |at: Option<usize>, is: fn(&char) -> bool| at.and_then(|at| letters.get(at)).is_some_and(is);
@@ -173,7 +173,7 @@ fn fits(text: &str, line: &str) -> bool {
 }
 
 #[test]
-fn every_text_of_the_specification_is_said_by_its_logger_at_its_level() {
+fn specified_messages_are_logged_with_correct_logger_and_level() {
     let heartbeat = Message {
         content: Some(Content::HeartBeat(HeartBeat { view: 1, seq: 2 })),
     };
@@ -195,7 +195,7 @@ fn every_text_of_the_specification_is_said_by_its_logger_at_its_level() {
     for row in section.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<_> = row.split(" | ").collect();
         let place = format!("{} ", cells[1]);
-        // What one logger says for all loggers below it comes from whoever checks configs.
+        // Messages specified for a whole logger hierarchy come from config validation.
         if !place.contains(char::is_lowercase) {
             continue;
         }
@@ -213,7 +213,7 @@ fn every_text_of_the_specification_is_said_by_its_logger_at_its_level() {
 }
 
 #[test]
-fn of_many_decisions_some_are_logged_and_each_of_them_whole() {
+fn decisions_are_sampled_and_logged_in_full() {
     let lines = said(|notices| {
         for sequence in 1..=100 {
             notices.notice(&Notice::Prepared { sequence });
@@ -226,7 +226,7 @@ fn of_many_decisions_some_are_logged_and_each_of_them_whole() {
 }
 
 #[test]
-fn messages_are_shown_as_scripts_know_them() {
+fn messages_are_formatted_as_scripts_expect() {
     let digest = "ab".to_owned();
     for (content, expected) in [
         (

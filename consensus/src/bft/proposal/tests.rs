@@ -30,30 +30,30 @@ fn unsigned_metadata_does_not_change_decision() {
 }
 
 #[test]
-fn a_proposal_for_another_place_is_refused_with_the_difference() {
+fn mismatched_proposal_is_rejected_with_the_difference() {
     type Change = fn(&mut ExpectedBlock);
     let cases: [(Change, &str); 7] = [
-        (|e| e.number.0 = 2, "it is for block 1, expected 2"),
+        (|e| e.number.0 = 2, "proposal is for block 1, expected 2"),
         (
             |e| e.previous_hash = [1; 32],
-            "its previous hash is not the hash of the last block",
+            "previous hash does not match the hash of the last block",
         ),
-        (
-            |e| e.config_seq.0 = 1,
-            "its verification sequence is 0, expected 1",
-        ),
+        (|e| e.config_seq.0 = 1, "verification sequence is 0, expected 1"),
         (
             |e| e.metadata.view_id = 1,
-            "it is decision 0 of view 0 with sequence 1, expected decision 0 of view 1 with sequence 1",
+            "proposal is decision 0 of view 0 with sequence 1, expected decision 0 of view 1 with sequence 1",
         ),
         (
             |e| e.last_config.0 = 1,
-            "its block metadata is not that of the next block",
+            "block metadata does not match the expected metadata of the next block",
         ),
-        (|e| e.count_max = 1, "it has 2 requests, at most 1 are allowed"),
+        (
+            |e| e.count_max = 1,
+            "proposal has 2 requests, at most 1 are allowed",
+        ),
         (
             |e| e.bytes_max = 57,
-            "its requests have 58 bytes, at most 57 are allowed",
+            "requests have 58 bytes in total, at most 57 are allowed",
         ),
     ];
     let expected = next(&genesis().proposal);
@@ -100,37 +100,37 @@ fn verified_block_converts_to_decision() {
 }
 
 #[test]
-fn requests_must_be_readable_different_and_alone_if_they_change_the_config() {
+fn unreadable_duplicate_or_batched_config_requests_are_rejected() {
     let expected = next(&genesis().proposal);
     let refused = |entries| refusal(&build(&expected, entries), &expected);
     let (one, config) = (entry(NORMAL, "a"), entry(HeaderType::Config, "a"));
-    assert!(refused(vec![one.clone(), one.clone()]).ends_with("is in it twice"));
+    assert!(refused(vec![one.clone(), one.clone()]).ends_with("appears twice"));
     assert_eq!(
         refused(vec![one, config.clone()]),
-        "config request 1 is not alone"
+        "config request 1 is not the only request in the block"
     );
-    // Without the update that it was made from.
+    // A config envelope without its config update.
     assert_eq!(refused(vec![config]), "request 0 has no readable identity");
     assert_eq!(refused(Vec::new()), "block has no data entry");
     assert_eq!(refused(vec![Bytes::new(); 100]), "its data cannot be read");
 }
 
 #[test]
-fn data_that_its_header_does_not_name_is_refused() {
+fn data_hash_mismatch_is_rejected() {
     let (first, second) = (decide(&genesis(), "a", &[]), decide(&genesis(), "b", &[]));
     let mixed = Proposal {
         payload: second.proposal.payload,
         ..first.proposal
     };
     let reason = refusal(&mixed, &next(&genesis().proposal));
-    assert_eq!(reason, "its data hash is not the hash of its data");
+    assert_eq!(reason, "data hash does not match the block data");
 }
 
 #[test]
-fn only_canonical_encodings_are_read() {
+fn non_canonical_encodings_are_rejected() {
     let good = decide(&genesis(), "a", &[]).proposal;
     let (data, metadata) = split_payload(&good.payload).unwrap();
-    // An unknown field, which decoding loses.
+    // Appends an unknown field, which decoding discards.
     let longer = |bytes: &Bytes| [&bytes[..], &[0x10, 1]].concat();
     let payload = |data: &[u8], metadata: &[u8]| {
         let fields = [data, metadata].map(|field| der::encode(OCTET_STRING, &[field]));
@@ -155,7 +155,7 @@ fn only_canonical_encodings_are_read() {
 }
 
 #[test]
-fn a_decision_survives_the_ledger() {
+fn decision_round_trips_through_block() {
     let decision = decide(&genesis(), "a", &[3, 1, 2]);
     let block = into_block(&decision.proposal, &decision.signatures).unwrap();
     assert_eq!(Decision::of_block(&block, ConfigSeq(0)).unwrap(), decision);

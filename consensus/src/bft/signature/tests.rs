@@ -2,7 +2,7 @@ use super::*;
 use crate::bft::testing::{TestKeys, config, decide, genesis, sign};
 
 #[test]
-fn a_block_signature_is_one_of_its_sender_over_this_block() {
+fn block_signature_must_match_sender_and_block() {
     let config = config(1..=4);
     let proposal = decide(&genesis(), "a", &[]).proposal;
     let other = decide(&genesis(), "b", &[]).proposal;
@@ -12,11 +12,14 @@ fn a_block_signature_is_one_of_its_sender_over_this_block() {
     };
     let good = sign(&proposal, 2);
     assert_eq!(refusal(&good, 2), "");
-    assert_eq!(refusal(&good, 3), "block signature is of consenter 2");
+    assert_eq!(
+        refusal(&good, 3),
+        "block signature is from consenter 2, not from the sender"
+    );
     assert_eq!(refusal(&sign(&proposal, 9), 9), "signer 9 is not a member");
     assert_eq!(
         refusal(&sign(&other, 2), 2),
-        "block signature is of another block"
+        "block signature is for another block"
     );
 
     let changed = |change: fn(&mut Signature)| {
@@ -31,12 +34,12 @@ fn a_block_signature_is_one_of_its_sender_over_this_block() {
     );
     assert_eq!(
         changed(|s| s.msg.truncate(9)),
-        "signed parts of the block signature do not decode"
+        "cannot decode the signed parts of the block signature"
     );
 }
 
 #[test]
-fn a_member_counts_once_among_the_signers_of_a_decision() {
+fn duplicate_signer_counts_once() {
     let count =
         |signers: &[u64]| distinct_valid(&decide(&genesis(), "a", signers), &config(1..=4), &TestKeys(1));
     assert_eq!(count(&[1, 2, 4]), 3);
@@ -62,7 +65,7 @@ fn signatures_made_for_different_views_do_not_count_together() {
 }
 
 #[test]
-fn view_data_is_signed_as_carried() {
+fn view_data_signature_covers_raw_bytes() {
     let data = ViewData {
         next_view: 3,
         ..ViewData::default()

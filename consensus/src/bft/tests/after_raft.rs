@@ -1,4 +1,4 @@
-//! Members whose channel was one of raft until now.
+//! Members of a channel that has just migrated from Raft.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -14,7 +14,7 @@ use crate::wal::{
     Wal as _,
 };
 
-/// What a raft chain has left when it ended: its log, and an envelope that is in no block.
+/// The state that a stopped Raft chain leaves: its log, and one pending envelope.
 fn raft_log(name: &str, newest: &[u8]) -> LogWrite {
     let entry = |index, data: Bytes| LogEntry {
         index,
@@ -37,7 +37,7 @@ fn raft_log(name: &str, newest: &[u8]) -> LogWrite {
     };
     LogWrite {
         identity: Some(Identity {
-            id: ConsenterId(9), // another one than with BFT
+            id: ConsenterId(9), // differs from the BFT id
             lost: None,
             votes_from: 0,
             pulled: 0,
@@ -60,7 +60,7 @@ fn raft_log(name: &str, newest: &[u8]) -> LogWrite {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_of_a_former_raft_channel_vote_at_once_and_order_what_its_chain_has_left() {
+async fn migrated_members_vote_immediately_and_order_saved_envelopes() {
     let world = World::new(4);
     let channel = ChannelId::parse("testchannel").unwrap();
     for id in world.ids() {
@@ -73,7 +73,7 @@ async fn members_of_a_former_raft_channel_vote_at_once_and_order_what_its_chain_
     world.ids().for_each(|id| world.start(id));
     let outcomes = submit(&world, 2, names("a", 20)).await;
     assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
-    // The block of raft, these, and one that each member had.
+    // The Raft block, the new envelopes, and one saved envelope per member.
     let expected = 1 + 20 + 4;
     until("the envelopes of before", || {
         (world.blocks(3).iter().flatten().count() >= expected).then_some(())
@@ -116,7 +116,8 @@ async fn stale_raft_log_prevents_voting_after_migration() {
     submit(&world, 1, vec!["a".to_owned()]).await;
     world.converge(&[1, 2, 4], 3).await;
 
-    // Its log is as it was before the migration, as after a cut, or from a snapshot of the log's disk.
+    // Reset the member's log to its state before the migration, as after a truncation or a restore from a disk
+    // snapshot.
     world.stop(4).await;
     std::fs::remove_dir_all(world.folder(4)).unwrap();
     write_raft_log(4);

@@ -1,4 +1,4 @@
-//! Whole chains, four to a cluster, over real logs.
+//! Tests of complete chains in four-node clusters with real logs.
 
 mod after_raft;
 mod repairs;
@@ -32,7 +32,7 @@ fn height(world: &World, id: u64) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lone_member_orders_and_goes_on_after_a_restart() {
+async fn single_member_resumes_ordering_after_restart() {
     let world = World::started(1);
     for round in ["a", "b"] {
         let names = names(round, 25);
@@ -47,7 +47,7 @@ async fn a_lone_member_orders_and_goes_on_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_four_nodes_take_in_is_ordered_once_and_signed_by_a_quorum() {
+async fn envelopes_are_ordered_once_and_signed_by_quorum() {
     let world = World::started(4);
     let streams = ["one", "two", "three", "four"].map(|stream| names(stream, 500));
     let [one, two, three, four] = streams.clone();
@@ -69,7 +69,7 @@ async fn what_four_nodes_take_in_is_ordered_once_and_signed_by_a_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_stops_is_replaced_and_catches_up_later() {
+async fn stopped_leader_is_replaced_and_catches_up() {
     let world = World::started(4);
     let leader = world.leader().await;
     assert_eq!(leader, 1, "the lowest id");
@@ -88,15 +88,15 @@ async fn a_leader_that_stops_is_replaced_and_catches_up_later() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_goes_on_behind_fetched_blocks_although_an_orderer_never_answers() {
+async fn member_resumes_after_fetch_despite_unresponsive_orderer() {
     let world = World::started(4);
     world.stop(4).await;
     submit(&world, 1, names("a", 50)).await;
-    world.silence_one();
+    world.stall_fetches();
     world.start(4);
     let fetched = height(&world, 1);
     world.converge(&[1, 2, 3, 4], fetched).await;
-    // Without it there is no quorum now.
+    // The quorum now depends on member 4.
     world.stop(3).await;
     let outcomes = submit(&world, 2, names("b", 20)).await;
     assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
@@ -104,9 +104,9 @@ async fn a_member_goes_on_behind_fetched_blocks_although_an_orderer_never_answer
     assert_exactly_once(&world.blocks(4), 70);
 }
 
-/// Two of four are no quorum, so what comes in is left when they stop.
+/// Two of four members are not a quorum, so submitted envelopes are still pending when they stop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_accepted_without_a_quorum_is_ordered_after_a_restart_of_all() {
+async fn envelopes_accepted_without_quorum_are_ordered_after_restart() {
     let world = World::started(4);
     submit(&world, 1, names("a", 20)).await;
     let ordered = height(&world, 1);
@@ -137,7 +137,7 @@ async fn what_was_accepted_without_a_quorum_is_ordered_after_a_restart_of_all() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_lost_its_log_stays_a_member_and_votes_again() {
+async fn member_with_lost_log_eventually_votes_again() {
     let world = World::started(4);
     submit(&world, 1, names("a", 20)).await;
     let before = height(&world, 1);
@@ -148,7 +148,7 @@ async fn a_member_that_lost_its_log_stays_a_member_and_votes_again() {
     submit(&world, 1, names("b", 20)).await;
     let after = height(&world, 1);
     world.converge(&[1, 2, 3, 4], after).await;
-    // Without it there is no quorum now.
+    // The quorum now depends on the member that lost its log.
     world.stop(3).await;
     let outcomes = submit(&world, 2, names("c", 20)).await;
     assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
@@ -156,7 +156,7 @@ async fn a_member_that_lost_its_log_stays_a_member_and_votes_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_whose_newest_votes_are_gone_is_silent_until_the_others_have_decided_more() {
+async fn member_with_truncated_log_is_silent_until_later_decisions() {
     let world = World::started(4);
     for round in ["a", "b", "c", "d", "e", "f", "g", "h", "i"] {
         submit(&world, 1, names(round, 5)).await;
@@ -167,15 +167,18 @@ async fn a_member_whose_newest_votes_are_gone_is_silent_until_the_others_have_de
     world.cut_log(4);
     world.start(4);
     let trouble = || world.chain(4).status().cluster?.trouble;
-    let told = until("the reason of its silence", trouble).await;
-    assert!(told.contains("may have forgotten votes"), "{told}");
+    let message_text = until("the reason of its silence", trouble).await;
+    assert!(
+        message_text.contains("may have forgotten votes"),
+        "{message_text}"
+    );
     for round in 0..500 {
         if trouble().is_none() {
             return;
         }
         submit(&world, 1, vec![format!("j {round}")]).await;
     }
-    panic!("it never votes again");
+    panic!("the member did not resume voting");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -189,7 +192,7 @@ async fn invalid_signature_does_not_silence_member() {
     submit(&world, 1, vec!["b".to_owned()]).await;
     world.converge(&[1, 2, 3], 3).await;
 
-    // Catch-up takes this copy: the other three signatures satisfy the policy.
+    // Catch-up accepts this copy, because the other three signatures satisfy the policy.
     let mut block = world.ledger(1).remove(2);
     let mut slot = metadata(&block, SLOT_SIGNATURES).unwrap();
     let header = IdentifierHeader {
@@ -209,7 +212,7 @@ async fn invalid_signature_does_not_silence_member() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_and_envelopes_that_are_no_good_are_kept_out() {
+async fn invalid_messages_and_envelopes_are_rejected() {
     let world = World::started(4);
     let leader = world.chain(1);
     let garbage = ClusterMessage::Consensus {
@@ -236,7 +239,7 @@ async fn messages_and_envelopes_that_are_no_good_are_kept_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_sends_messages_without_end_keeps_no_client_from_another() {
+async fn message_flood_does_not_starve_clients() {
     let world = World::started(4);
     let message = Message {
         content: Some(Content::HeartBeatResponse(HeartBeatResponse::default())),
@@ -249,7 +252,7 @@ async fn a_member_that_sends_messages_without_end_keeps_no_client_from_another()
     let running = Arc::downgrade(&test);
     std::thread::spawn(move || {
         while running.strong_count() > 0 {
-            let _ = chain.receive(ConsenterId(3), message.clone()); // mostly there is no room
+            let _ = chain.receive(ConsenterId(3), message.clone()); // the inbox is usually full
         }
     });
     let outcomes = submit(&world, 1, names("a", 5)).await;
@@ -258,7 +261,7 @@ async fn a_member_that_sends_messages_without_end_keeps_no_client_from_another()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_envelope_that_is_in_a_block_is_refused_to_the_client_that_brought_it_here() {
+async fn resubmitted_ordered_envelope_is_rejected() {
     let world = World::started(4);
     let envelope = normal("once").envelope;
     assert_eq!(world.chain(2).refusal(&envelope), None);
@@ -274,7 +277,7 @@ async fn an_envelope_that_is_in_a_block_is_refused_to_the_client_that_brought_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_a_config_removes_ends_and_the_others_go_on() {
+async fn removed_member_stops_and_others_continue() {
     let world = World::started(4);
     let config = world.chain(2).enqueue(removal(4)).await.unwrap();
     assert!(timeout(IN_TIME, config).await.unwrap().is_ok());
@@ -287,7 +290,7 @@ async fn a_member_that_a_config_removes_ends_and_the_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_chain_tells_how_it_stands_and_how_it_ended() {
+async fn chain_reports_its_status_and_stop_reason() {
     let world = World::started(4);
     let leader = world.leader().await;
     let chain = world.chain(leader);
@@ -319,7 +322,7 @@ async fn intake_checks_apply_to_forwarded_envelopes_not_proposals() {
         leader.receive_when_room(ConsenterId(3), forwarded).await.unwrap();
     }
     world.converge(&[1, 2, 3, 4], 2).await;
-    // The leader's own intake has accepted this one a moment before it expired.
+    // The leader accepted this envelope just before it expired.
     submit(&world, 1, vec!["expired since".to_owned()]).await;
     assert_eq!(world.blocks(1).concat(), ["good", "expired since"]);
 }

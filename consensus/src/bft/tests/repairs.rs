@@ -23,7 +23,7 @@ async fn order(world: &World, id: u64, name: &str) {
 }
 
 /// Runs the BFT part of `orderer ledger accept-copy` on a stopped member. Returns whether it started a new log.
-fn vouch(world: &World, id: u64) -> bool {
+fn accept_copy_on(world: &World, id: u64) -> bool {
     let newest = world.ledger(id).pop().unwrap();
     let metadata = orderer_metadata(&newest).unwrap().unwrap().consenter_metadata;
     let members = testing::config(1..=4).members;
@@ -58,8 +58,8 @@ async fn wiped_member_is_silent_across_restarts_until_vouched_for() {
         assert!(advice.contains("accept-copy"), "{advice}");
         world.stop(4).await;
     }
-    assert!(vouch(&world, 4));
-    assert!(!vouch(&world, 4), "its new log is complete");
+    assert!(accept_copy_on(&world, 4));
+    assert!(!accept_copy_on(&world, 4), "its new log is complete");
     world.start(4);
     order(&world, 1, "c").await;
 }

@@ -1,4 +1,4 @@
-//! Orderers in one process: chains over real logs, ledgers in memory, keys that need no mathematics, and a network in which nodes can be down.
+//! In-process orderers with real logs, in-memory ledgers, fake keys, and a network in which nodes can be down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -35,7 +35,7 @@ use crate::testing::{name, vector};
 use crate::transport::{ClusterMessage, MessageKind, Peer, SendError, Transport};
 use crate::wal::SharedWal;
 
-/// How the name of a config begins that removes a member; its id follows.
+/// Name prefix of a config that removes a member. The member's id follows.
 const REMOVE: &str = "remove ";
 
 /// All orderers of one channel.
@@ -45,7 +45,7 @@ pub(super) struct World {
     nodes: Vec<Arc<Node>>,
 }
 
-/// One orderer: what survives its restart, and the chain that runs now.
+/// An orderer: its persistent state and its running chain.
 struct Node {
     ledger: Mutex<Vec<Block>>,
     pruned: Mutex<BTreeSet<u64>>,
@@ -56,12 +56,12 @@ struct Node {
 #[derive(Default)]
 struct Net {
     chains: Mutex<BTreeMap<ConsenterId, Arc<dyn Chain>>>,
-    /// Whoever looks for blocks waits for an orderer that never answers.
-    is_one_silent: AtomicBool,
+    /// If set, block fetches wait for an orderer that never responds.
+    stalls_fetches: AtomicBool,
 }
 
 impl World {
-    /// `count` orderers that were never started.
+    /// Creates `count` orderers without starting them.
     pub(super) fn new(count: usize) -> Self {
         let genesis = Block::decode(vector("blocks/bft-four.block")).unwrap();
         let config = first_config(&genesis, count);
@@ -102,7 +102,7 @@ impl World {
         self.folder.path().join(id.to_string())
     }
 
-    /// Takes the newest records away from a node that is stopped.
+    /// Truncates the log of a stopped node.
     pub(super) fn cut_log(&self, id: u64) {
         let files = fs::read_dir(self.folder(id).join("wal/.raft-engine")).unwrap();
         let files = files.map(|file| file.unwrap().path());
@@ -145,16 +145,17 @@ impl World {
         chain.halt().await;
         self.net.lock().remove(&ConsenterId(id));
         drop(chain);
-        // The tasks of the chain let go of the log a moment after the chain's end is known, mostly within this.
+        // The chain's tasks release the log shortly after the chain reports that it has stopped, usually within this
+        // delay.
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 
-    /// From now on a search for blocks ends only when it is told to.
-    pub(super) fn silence_one(&self) {
-        self.net.is_one_silent.store(true, Ordering::Relaxed);
+    /// Makes later block fetches hang until they are cancelled.
+    pub(super) fn stall_fetches(&self) {
+        self.net.stalls_fetches.store(true, Ordering::Relaxed);
     }
 
-    /// The leader that all nodes that run agree on.
+    /// Waits until all running nodes agree on a leader, and returns it.
     pub(super) async fn leader(&self) -> u64 {
         until("a leader", || {
             let chains = self.net.lock();
@@ -169,17 +170,17 @@ impl World {
         .await
     }
 
-    /// A block that comes from elsewhere.
+    /// Appends a block to a node's ledger, bypassing consensus.
     pub(super) fn append(&self, id: u64, block: Block) {
         self.node(id).append(block);
     }
 
-    /// The node cannot read this block any more.
+    /// Makes a block unreadable on this node.
     pub(super) fn prune(&self, id: u64, number: u64) {
         self.node(id).pruned.lock().unwrap().insert(number);
     }
 
-    /// Leaves a stopped node with the genesis block alone.
+    /// Deletes all data of a stopped node except the genesis block.
     pub(super) fn wipe(&self, id: u64) {
         fs::remove_dir_all(self.folder(id)).unwrap();
         self.node(id).ledger.lock().unwrap().truncate(1);
@@ -189,7 +190,7 @@ impl World {
         self.node(id).ledger.lock().unwrap().clone()
     }
 
-    /// Names of the envelopes in each block of a node but the first.
+    /// Returns the envelope names in each of a node's blocks after genesis.
     pub(super) fn blocks(&self, id: u64) -> Vec<Vec<String>> {
         let names = |block: &Block| block.data.as_ref().unwrap().data.iter().map(name).collect();
         self.ledger(id).iter().skip(1).map(names).collect()
@@ -218,7 +219,7 @@ impl Net {
     }
 }
 
-/// The config of the genesis block, with the first `members` of its four and timeouts that tests can wait for.
+/// Returns the genesis config with the first `members` of its four consenters, and short timeouts.
 fn first_config(genesis: &Block, members: usize) -> Arc<Bundle> {
     let bundle = Bundle::from_block(genesis).unwrap();
     changed(&bundle, |orderers, options, sequence| {
@@ -252,7 +253,7 @@ fn changed(bundle: &Bundle, change: impl FnOnce(&mut Orderers, &mut Options, &mu
     Arc::new(Bundle::new(bundle.channel_id().clone(), config).unwrap())
 }
 
-/// An envelope of a client, which carries `name`.
+/// A client envelope that carries `name`.
 pub(super) fn normal(name: &str) -> Submission {
     Submission {
         envelope: envelope(name, HeaderType::EndorserTransaction, Bytes::new()),
@@ -323,7 +324,7 @@ impl Node {
         Arc::clone(&self.config.lock().unwrap())
     }
 
-    /// Appends the next block, and brings its config into force.
+    /// Appends the next block and applies its config.
     fn append(&self, block: Block) {
         let mut ledger = self.ledger.lock().unwrap();
         let (header, tip) = (block.header.as_ref().unwrap(), ledger.last().unwrap());
@@ -345,12 +346,12 @@ impl Node {
     }
 }
 
-/// Whoever knows the certificate can sign: tests have no thieves.
+/// A fake signature that depends only on the certificate and the message.
 fn sign(certificate: &Bytes, message: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&Sha256::digest([&certificate[..], message].concat()))
 }
 
-/// Names that begin with `expired` stand for envelopes that the intake refuses, although a proposal may have them.
+/// Names that start with `expired` denote envelopes that fail admission but are valid in a proposal.
 fn check_at_intake(envelope: &Envelope) -> Result<(), RevalidateError> {
     let reason = name(envelope.entry());
     if reason.starts_with("expired") {
@@ -424,7 +425,7 @@ impl ConsenterSupport for Support {
     }
 
     fn transport(&self) -> Arc<dyn Transport> {
-        Arc::new(Wires {
+        Arc::new(TestTransport {
             id: self.id,
             net: Arc::clone(&self.net),
         })
@@ -438,7 +439,7 @@ impl ConsenterSupport for Support {
         })
     }
 
-    /// Names that begin with `bad` stand for envelopes that the channel does not take.
+    /// Names that start with `bad` denote envelopes that the channel rejects.
     fn check_entries(&self, entries: Vec<Bytes>, _: Members) -> BoxFuture<'static, Result<(), String>> {
         let bad = entries.iter().map(name).find(|name| name.starts_with("bad"));
         ready(bad.map_or(Ok(()), Err)).boxed()
@@ -466,13 +467,13 @@ impl ConsenterSupport for Support {
     }
 }
 
-/// One node's way to the others.
-struct Wires {
+/// A node's transport to the other nodes.
+struct TestTransport {
     id: ConsenterId,
     net: Arc<Net>,
 }
 
-impl Transport for Wires {
+impl Transport for TestTransport {
     fn set_peers(&self, _: Vec<Peer>) {}
 
     fn send(&self, to: ConsenterId, _: MessageKind, message: ClusterMessage) -> Result<(), SendError> {
@@ -520,7 +521,7 @@ impl BlockSource for Source {
         for block in longest.into_iter().skip(height) {
             self.own.append(block);
         }
-        if self.net.is_one_silent.load(Ordering::Relaxed) {
+        if self.net.stalls_fetches.load(Ordering::Relaxed) {
             return enough.map(Ok).boxed();
         }
         ready(Ok(())).boxed()

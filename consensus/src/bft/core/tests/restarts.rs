@@ -1,4 +1,4 @@
-//! Members that start on what is left of an earlier run.
+//! Members that restart from the state of an earlier run.
 
 use protos::wire::smartbftprotos::PrePrepare;
 
@@ -6,7 +6,7 @@ use super::forging::{pre_prepare, state};
 use super::world::*;
 
 #[test]
-fn members_that_restart_together_repeat_their_votes_and_make_no_others() {
+fn restarted_members_repeat_votes_and_cast_no_others() {
     let mut world = World::running(1..=4);
     world.loses = |_, _, content| matches!(content, Content::Commit(_));
     world.submit(1, request("a"));
@@ -27,7 +27,7 @@ fn members_that_restart_together_repeat_their_votes_and_make_no_others() {
 }
 
 #[test]
-fn a_restarted_member_knows_what_is_in_the_newest_blocks() {
+fn restarted_member_remembers_requests_of_recent_blocks() {
     let mut world = World::running(1..=4);
     world.submit(1, request("a"));
     world.run();
@@ -38,7 +38,7 @@ fn a_restarted_member_knows_what_is_in_the_newest_blocks() {
 }
 
 #[test]
-fn a_restarted_leader_proposes_the_same_again() {
+fn restarted_leader_repeats_its_proposal() {
     let mut world = World::running(1..=4);
     world.cut_off_all();
     world.submit(1, request("a"));
@@ -55,7 +55,7 @@ fn a_restarted_leader_proposes_the_same_again() {
 }
 
 #[test]
-fn a_member_that_has_left_a_view_votes_in_it_no_more() {
+fn member_never_votes_in_a_view_it_left() {
     let mut world = World::running(1..=4);
     let proposal = build(
         &world.core(3).expected(),
@@ -74,7 +74,7 @@ fn a_member_that_has_left_a_view_votes_in_it_no_more() {
 }
 
 #[test]
-fn a_member_without_its_log_is_silent_until_the_others_have_decided_more() {
+fn member_without_log_is_silent_until_later_decisions() {
     let mut world = World::running(1..=4);
     world.submit(1, request("a"));
     world.run();
@@ -106,7 +106,7 @@ fn restored_member_does_not_vote_twice() {
         world.submit(1, request(name));
         world.ticks(1);
     }
-    // 1 is faulty. It gives 4 one proposal for sequence 5 now, and another one later.
+    // Member 1 is Byzantine. It sends member 4 one proposal for sequence 5 now, and a different one later.
     let [first, second] = ["first", "second"].map(|name| {
         let entry = request(name).submission.envelope.into_entry();
         Content::PrePrepare(PrePrepare {
@@ -121,7 +121,7 @@ fn restored_member_does_not_vote_twice() {
     let voted = world.node(4).votes(5);
     assert_eq!(voted.len(), 1);
 
-    // 4 starts on a copy that ends with block 1, and reaches nobody at first.
+    // Member 4 starts from a copy that ends at block 1, and is partitioned at first.
     world.crash(4);
     let node = world.node(4);
     node.blocks.truncate(2);
@@ -148,7 +148,7 @@ fn restored_member_does_not_vote_twice() {
 }
 
 #[test]
-fn a_log_begins_before_the_first_vote() {
+fn log_is_initialized_before_the_first_vote() {
     let mut world = World::running(1..=4);
     for id in 1..=4 {
         let log = &world.node(id).log;
@@ -159,12 +159,12 @@ fn a_log_begins_before_the_first_vote() {
         world.submit(1, request(name));
         world.ticks(1);
     }
-    // The last proposal and its Commit are what a restart needs.
+    // A restart needs only the last proposal and its Commit.
     assert_eq!(world.node(2).log.entries.len(), 2);
 }
 
 #[test]
-fn a_member_that_is_told_to_end_leaves_what_is_in_no_block() {
+fn halted_member_saves_pending_requests() {
     let mut world = World::running(1..=4);
     world.cut_off_all();
     world.submit(2, request("a"));
@@ -183,7 +183,7 @@ fn a_member_that_is_told_to_end_leaves_what_is_in_no_block() {
 }
 
 #[test]
-fn a_leader_that_is_told_to_end_orders_what_its_clients_have_sent() {
+fn halting_leader_orders_its_clients_requests() {
     let mut world = World::running(1..=4);
     let ticket = world.submit(1, request("a"));
     world.step(1, Event::Halt);
@@ -202,7 +202,7 @@ fn halt(world: &mut World, id: u64) {
 }
 
 #[test]
-fn a_leader_that_is_told_to_end_is_replaced_without_a_timeout() {
+fn halting_leader_is_replaced_without_timeout() {
     for members in [4, 7] {
         let mut world = World::running(1..=members);
         halt(&mut world, 1);
@@ -219,7 +219,7 @@ fn a_leader_that_is_told_to_end_is_replaced_without_a_timeout() {
 }
 
 #[test]
-fn members_that_are_told_to_end_together_stay_in_their_view() {
+fn members_halted_together_keep_their_view() {
     let mut world = World::running(1..=4);
     for id in 2..=4 {
         world.step(id, Event::Halt);
@@ -230,7 +230,7 @@ fn members_that_are_told_to_end_together_stay_in_their_view() {
     assert!((2..=4).all(|id| world.core(id).view().view == 0 && !world.core(id).view().is_stopped));
 }
 
-/// A channel with `count` blocks after genesis, each with a signature of 4.
+/// Returns a channel with `count` blocks after genesis, each signed by member 4.
 fn signed_by_4(count: usize) -> World {
     let mut world = World::running(1..=4);
     world.loses = |from, _, content| from == 3 && matches!(content, Content::Commit(_));
@@ -242,7 +242,7 @@ fn signed_by_4(count: usize) -> World {
     world
 }
 
-/// The leader's message with a proposal that 4 would accept now.
+/// Returns a leader message with a proposal that member 4 would currently accept.
 fn proposal_for_4(world: &World, name: &'static str) -> Content {
     let expected = world.core(4).expected();
     let entry = request(name).submission.envelope.into_entry();
@@ -331,7 +331,8 @@ fn silent_leader_votes_again_in_the_next_view() {
 #[test]
 fn view_that_was_starting_does_not_end_silence() {
     let mut world = signed_by_4(1);
-    // All leave view 0, and view 1 does not start yet. Its leader could have shown 4 a NewView and a proposal.
+    // All members leave view 0, but view 1 does not start yet. Its leader could have sent member 4 a `NewView` and a
+    // proposal.
     world.loses = |_, _, content| {
         matches!(
             content,
@@ -383,7 +384,7 @@ fn own_signature_beyond_the_goal_restarts_silence() {
     let voted = world.node(4).votes(5);
     assert_eq!(voted.len(), 1);
 
-    // 4 hears only from 2, which is behind, and from 1, which claims to be.
+    // Member 4 receives states only from member 2, which is behind, and from member 1, which claims to be.
     lose_disk_of_4(&mut world, 2, true);
     world.cut_off(4);
     world.cut.retain(|pair| ![(2, 4), (4, 2)].contains(pair));
@@ -419,7 +420,7 @@ fn view_stated_by_one_member_does_not_end_silence() {
     let voted = world.node(4).votes(2);
     assert_eq!(voted.len(), 1);
 
-    // 4 hears only from 3, and from the leader, which conceals its view at first.
+    // Member 4 receives states only from member 3 and from the leader, which conceals its view at first.
     lose_disk_of_4(&mut world, 2, true);
     world.cut_off(4);
     world.cut.retain(|pair| ![(3, 4), (4, 3)].contains(pair));
@@ -452,14 +453,14 @@ fn pending_requests_are_given_up_at_a_pruned_block() {
 }
 
 #[test]
-fn unanswered_member_fetches_blocks_before_the_heartbeat_timeout() {
+fn isolated_member_fetches_blocks_before_heartbeat_timeout() {
     let mut world = World::with(&BftConfig {
         heartbeat_timeout: Duration::from_mins(1),
         ..config(1..=4)
     });
     order_two_blocks(&mut world);
     lose_disk_of_4(&mut world, 1, false);
-    // As if its id in the genesis block were no longer valid.
+    // Simulates a member whose id in the genesis block is no longer valid.
     world.loses = |from, to, _| from == 4 || to == 4;
     world.start(4);
     world.ticks(5 * SECOND);

@@ -1,11 +1,11 @@
-//! Members that cannot sign for a while, since their HSM fails.
+//! Members that temporarily cannot sign because their HSM fails.
 
 use super::world::*;
 
 #[test]
-fn a_member_that_cannot_sign_sends_its_commit_once_it_can() {
+fn commit_is_sent_once_signing_recovers() {
     let mut world = World::running(1..=4);
-    world.crash(4); // now every vote counts
+    world.crash(4); // every remaining vote is now needed
     world.node(2).can_sign = false;
     let ticket = world.submit(1, request("a"));
     world.ticks(SECOND);
@@ -17,7 +17,7 @@ fn a_member_that_cannot_sign_sends_its_commit_once_it_can() {
 }
 
 #[test]
-fn a_view_change_goes_on_once_the_next_leader_or_a_follower_can_sign() {
+fn view_change_resumes_once_signing_recovers() {
     for member in [2, 3] {
         let mut world = World::running(1..=4);
         world.crash(1);
@@ -35,7 +35,7 @@ fn a_view_change_goes_on_once_the_next_leader_or_a_follower_can_sign() {
 }
 
 #[test]
-fn what_is_in_flight_is_finished_by_a_member_that_could_not_sign_when_the_new_view_came() {
+fn in_flight_proposal_is_finished_once_signing_recovers() {
     let mut world = World::running(1..=4);
     world.loses = |_, _, content| matches!(content, Content::Commit(_) | Content::NewView(_));
     world.submit(1, request("a"));
@@ -52,7 +52,7 @@ fn what_is_in_flight_is_finished_by_a_member_that_could_not_sign_when_the_new_vi
     world.ticks(SECOND);
     assert_eq!(world.node(3).height(), 1);
     world.node(3).can_sign = true;
-    world.ticks(4 * SECOND); // its Commit follows after a pause
+    world.ticks(4 * SECOND); // its Commit follows after a delay
     for id in [2, 3, 4] {
         assert_eq!(world.node(id).height(), 2, "member {id}");
         assert_eq!(world.core(id).view().view, 1, "member {id}");

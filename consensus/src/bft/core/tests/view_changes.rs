@@ -1,4 +1,4 @@
-//! Leaders that are silent or lie, and what the next view does.
+//! View changes after unresponsive or Byzantine leaders.
 
 use protos::wire::smartbftprotos::{HeartBeat, PrePrepare, Prepare};
 
@@ -6,7 +6,7 @@ use super::forging::{ask, pre_prepare, prepare};
 use super::world::*;
 
 #[test]
-fn a_dead_leader_is_replaced_and_its_requests_are_ordered() {
+fn crashed_leader_is_replaced_and_requests_are_ordered() {
     let mut world = World::running(1..=4);
     world.crash(1);
     let ticket = world.submit(3, request("a"));
@@ -20,7 +20,7 @@ fn a_dead_leader_is_replaced_and_its_requests_are_ordered() {
 }
 
 #[test]
-fn two_dead_leaders_in_a_row_are_replaced() {
+fn two_consecutive_crashed_leaders_are_replaced() {
     let mut world = World::running(1..=7);
     world.crash(1);
     world.crash(2);
@@ -36,7 +36,8 @@ fn unsigned_metadata_does_not_block_view_change() {
     world.cut_off(4);
     world.submit(1, request("a"));
     world.ticks(1);
-    // 1 is faulty. It makes 4 fetch its copy of the block, in which a slot is altered, and goes silent.
+    // Member 1 is Byzantine. It makes member 4 fetch a copy of the block with an altered metadata slot, then stops
+    // responding.
     world.node(1).blocks[1].metadata.as_mut().unwrap().metadata[2] = vec![1].into();
     world.cut.remove(&(1, 4));
     world.forge(1, 4, Content::HeartBeat(HeartBeat { view: 0, seq: 3 }));
@@ -57,7 +58,7 @@ fn unsigned_metadata_does_not_block_view_change() {
 }
 
 #[test]
-fn a_member_that_complains_alone_goes_on_voting() {
+fn lone_complaining_member_keeps_voting() {
     let mut world = World::running(1..=4);
     world.cut.insert((1, 4));
     world.ticks(5 * SECOND);
@@ -69,12 +70,12 @@ fn a_member_that_complains_alone_goes_on_voting() {
             .any(|sent| matches!(sent, Content::ViewChange(_)))
     );
     world.cut.clear();
-    world.crash(2); // now every vote counts
+    world.crash(2); // every remaining vote is now needed
     let ticket = world.submit(1, request("a"));
     world.ticks(SECOND);
     assert_eq!(world.node(1).told[&ticket], Ok(BlockNumber(1)));
     assert_eq!(world.core(4).view().view, 0);
-    // It has stopped to ask.
+    // The member no longer requests a view change.
     world.node(4).sent.clear();
     world.ticks(10 * SECOND);
     assert!(
@@ -87,7 +88,7 @@ fn a_member_that_complains_alone_goes_on_voting() {
 }
 
 #[test]
-fn a_request_that_only_one_member_has_brings_a_deaf_leader_down() {
+fn overdue_request_of_one_member_replaces_unreachable_leader() {
     let mut world = World::running(1..=4);
     world.cut.extend([(2, 1), (3, 1), (4, 1)]);
     let ticket = world.submit(4, request("a"));
@@ -97,7 +98,7 @@ fn a_request_that_only_one_member_has_brings_a_deaf_leader_down() {
 }
 
 #[test]
-fn a_leader_that_cannot_have_a_request_ordered_asks_for_the_next_view() {
+fn leader_with_overdue_request_requests_next_view() {
     let mut world = World::running(1..=4);
     world.crash(2);
     world.crash(3);
@@ -108,7 +109,7 @@ fn a_leader_that_cannot_have_a_request_ordered_asks_for_the_next_view() {
 }
 
 #[test]
-fn what_one_member_has_decided_is_finished_by_the_next_view() {
+fn next_view_finishes_proposal_decided_by_one_member() {
     let mut world = World::running(1..=4);
     world.loses = |_, to, content| to != 1 && matches!(content, Content::Commit(_));
     world.submit(1, request("a"));
@@ -161,7 +162,7 @@ fn view_data_from_other_channel_is_rejected() {
     world.ticks(1);
     assert_eq!([1, 3, 4].map(|id| world.node(id).height()), [4, 3, 3]);
     world.cut_off(1);
-    world.crash(2); // it is faulty: what follows is sent in its name
+    world.crash(2); // member 2 is Byzantine: the following messages are forged
     world.ticks(5 * SECOND);
 
     let data = ViewData {
@@ -220,7 +221,7 @@ fn view_data_from_other_channel_is_rejected() {
 }
 
 #[test]
-fn a_member_votes_for_one_proposal_of_a_lying_leader() {
+fn member_votes_for_one_proposal_of_equivocating_leader() {
     let mut world = World::running(1..=4);
     let expected = world.core(2).expected();
     let proposals = ["a", "b"].map(|name| {
@@ -237,10 +238,10 @@ fn a_member_votes_for_one_proposal_of_a_lying_leader() {
 }
 
 #[test]
-fn a_leader_that_proposed_two_things_cannot_keep_the_next_view_from_starting() {
+fn equivocating_leader_cannot_block_the_next_view() {
     let mut world = World::running(1..=4);
     let expected = world.core(2).expected();
-    world.crash(1); // what follows is sent in its name
+    world.crash(1); // the following messages are forged
     for (name, to) in [("a", 2), ("a", 3), ("b", 4)] {
         let entry = request(name).submission.envelope.into_entry();
         let proposal = build(&expected, vec![entry]);
@@ -267,14 +268,14 @@ fn quorum_recovers_from_lone_prepared_member() {
     world.ticks(1);
     assert_eq!([1, 2, 3, 4].map(|id| world.node(id).votes(1).len()), [2, 1, 1, 1]);
 
-    // The others start view 1 without it. Then their leader crashes, and they ask for view 2.
+    // The others start view 1 without member 1. Then their leader crashes, and they request view 2.
     world.cut_off(1);
     world.ticks(8 * SECOND);
     assert_eq!([3, 4].map(|id| world.core(id).view().view), [1, 1]);
     world.crash(2);
     world.ticks(5 * SECOND);
 
-    // 1 hears these requests before it hears of view 1.
+    // Member 1 receives these requests before it learns of view 1.
     world.cut.clear();
     world.loses = |_, _, content| matches!(content, Content::StateTransferResponse(_));
     world.ticks(SECOND);
@@ -291,7 +292,7 @@ fn quorum_recovers_from_lone_prepared_member() {
 }
 
 #[test]
-fn a_bad_proposal_makes_members_complain_and_stops_none_of_them() {
+fn invalid_proposal_causes_complaint_without_stopping_members() {
     let mut world = World::running(1..=4);
     let mut expected = world.core(2).expected();
     expected.number = BlockNumber(7);
@@ -317,7 +318,7 @@ fn a_bad_proposal_makes_members_complain_and_stops_none_of_them() {
 }
 
 #[test]
-fn a_proposal_that_is_judged_after_its_view_was_left_gets_no_vote() {
+fn proposal_validated_after_leaving_view_gets_no_vote() {
     let mut world = World::running(1..=4);
     world.node(4).is_judging_slow = true;
     world.node(3).is_judging_slow = true;
@@ -357,7 +358,7 @@ fn byzantine_leader_cannot_force_withdrawal() {
         world.submit(1, request("p"));
         world.ticks(1);
         assert_eq!([1, 3, 4].map(|id| world.node(id).votes(1).len()), [2, 1, 0]);
-        world.crash(2); // it is faulty: what follows is sent in its name
+        world.crash(2); // member 2 is Byzantine: the following messages are forged
         world.ticks(12 * SECOND);
         world.loses = |_, _, _| false;
 
@@ -397,7 +398,7 @@ fn byzantine_leader_cannot_force_withdrawal() {
 }
 
 #[test]
-fn late_messages_of_an_earlier_view_change_nothing() {
+fn late_messages_from_earlier_view_are_ignored() {
     let mut world = World::running(1..=4);
     world.crash(1);
     world.ticks(8 * SECOND);
@@ -421,7 +422,7 @@ fn late_messages_of_an_earlier_view_change_nothing() {
 }
 
 #[test]
-fn a_member_that_missed_a_view_change_learns_the_view_from_the_others() {
+fn member_that_missed_view_change_learns_the_view() {
     let mut world = World::running(1..=7);
     world.cut_off(7);
     world.crash(1);
@@ -435,7 +436,7 @@ fn a_member_that_missed_a_view_change_learns_the_view_from_the_others() {
 
 #[test]
 fn members_in_different_views_converge() {
-    /// 1 and 2 are faulty. They ask 3, 4 and 5 for the highest view, and send nothing else.
+    /// Members 1 and 2 are Byzantine. They send requests for the highest view to members 3, 4 and 5, and nothing else.
     fn pass(world: &mut World, seconds: u64) {
         for _ in 0..seconds * SECOND {
             for (from, to) in [(1, 3), (1, 4), (1, 5), (2, 3), (2, 4), (2, 5)] {
@@ -475,7 +476,7 @@ fn members_in_different_views_converge() {
 }
 
 #[test]
-fn one_liar_cannot_call_for_a_view_change_or_a_sync() {
+fn one_byzantine_member_triggers_no_view_change_or_sync() {
     let mut world = World::running(1..=4);
     world.ticks(1);
     world.node(2).notices.clear();
@@ -493,7 +494,7 @@ fn one_liar_cannot_call_for_a_view_change_or_a_sync() {
 }
 
 #[test]
-fn evidence_for_a_view_that_its_leader_has_not_reached_is_kept() {
+fn leader_buffers_early_view_data() {
     let mut world = World::running(1..=4);
     world.crash(1);
     world.loses = |_, to, content| to == 2 && matches!(content, Content::ViewChange(_));

@@ -1,4 +1,5 @@
-//! Cores with logs and ledgers in memory and a wire between them. Nothing is random, and nothing waits unless told to.
+//! Cores with in-memory logs, ledgers and network. Execution is deterministic, and nothing is delayed unless a test
+//! requests it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub(super) use std::time::Duration;
@@ -25,10 +26,10 @@ use crate::transport::ClusterMessage;
 use crate::wal::{EnvelopeState, LogState, LogWrite};
 pub(super) use protos::wire::smartbftprotos::message::Content;
 
-/// Ticks of a second.
+/// Ticks per second.
 pub(super) const SECOND: u64 = 4;
 
-/// One node: a core while it runs, and what survives it.
+/// A node: its core while running, and its persistent state.
 pub(super) struct Node {
     pub(super) core: Option<BftCore>,
     pub(super) log: LogState,
@@ -38,18 +39,18 @@ pub(super) struct Node {
     pub(super) told: BTreeMap<u64, Outcome>,
     pub(super) notices: Vec<Notice>,
     pub(super) ended: Option<Ended>,
-    /// Everything that it has sent.
+    /// All messages that the node has sent.
     pub(super) sent: Vec<Content>,
-    /// Writes wait here while a disk is slow.
+    /// Writes are queued here while the disk is slow.
     log_writes: VecDeque<(u64, LogWrite)>,
     pub(super) is_log_slow: bool,
-    /// With the config that it brings.
+    /// The block being written, and its config if it has one.
     written: Option<(Block, Option<BftConfig>)>,
     pub(super) is_ledger_slow: bool,
     judged: VecDeque<Event>,
     pub(super) is_judging_slow: bool,
     fetches: bool,
-    /// It fetches nothing until it ends the search, or this ends.
+    /// Fetches make no progress until they are cancelled or this flag is cleared.
     pub(super) is_fetching_slow: bool,
     pub(super) timer: Option<TimerToken>,
     pub(super) may_have_forgotten: bool,
@@ -60,15 +61,15 @@ pub(super) struct Node {
 pub(super) struct World {
     pub(super) nodes: BTreeMap<u64, Node>,
     wire: VecDeque<(u64, u64, ClusterMessage)>,
-    /// Pairs of sender and receiver that have no connection.
+    /// Disconnected pairs of sender and receiver.
     pub(super) cut: BTreeSet<(u64, u64)>,
-    /// Messages that get lost, by sender and receiver.
+    /// Selects the messages to drop, given sender, receiver and content.
     pub(super) loses: fn(u64, u64, &Content) -> bool,
-    /// What config blocks change the config to, if to anything else.
+    /// The config that config blocks apply, if it differs from the current one.
     pub(super) next_config: Option<BftConfig>,
 }
 
-/// Short timeouts: a silent leader is given up after 4 seconds.
+/// A config with short timeouts: an unresponsive leader times out after 4 seconds.
 pub(super) fn config(ids: impl IntoIterator<Item = u64>) -> BftConfig {
     BftConfig {
         heartbeat_timeout: Duration::from_secs(4),
@@ -115,7 +116,7 @@ fn request_of(entry: bytes::Bytes, kind: SubmissionKind) -> Request {
 }
 
 impl World {
-    /// A new channel; its members run.
+    /// Creates a channel and starts its members.
     pub(super) fn running(ids: impl IntoIterator<Item = u64> + Clone) -> Self {
         Self::with(&config(ids))
     }
@@ -126,7 +127,7 @@ impl World {
         world
     }
 
-    /// A channel that raft has ordered up to block `last`, which made it one of BFT.
+    /// Creates a channel that Raft ordered up to block `last`, which migrated it to BFT.
     pub(super) fn after_raft(ids: impl IntoIterator<Item = u64>, last: u64) -> Self {
         let mut world = Self::stopped(&BftConfig {
             sequence: ConfigSeq(last),
@@ -184,7 +185,7 @@ impl World {
         self.carry_out(id, actions);
     }
 
-    /// What is not durable is gone.
+    /// Stops the node and discards its non-durable state.
     pub(super) fn crash(&mut self, id: u64) {
         let node = self.node(id);
         node.core = None;
@@ -209,7 +210,7 @@ impl World {
         new_view::own_view_data(core.snapshot(), core.members.config(), &core.ledger, &core.round)
     }
 
-    /// Nobody reaches anybody.
+    /// Partitions every node from all others.
     pub(super) fn cut_off_all(&mut self) {
         for id in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.cut_off(id);
@@ -222,7 +223,7 @@ impl World {
             .extend(others.flat_map(|other| [(id, *other), (*other, id)]));
     }
 
-    /// A client hands a request in. Returns its ticket.
+    /// Submits a client request and returns its ticket.
     pub(super) fn submit(&mut self, id: u64, request: Request) -> u64 {
         let node = self.node(id);
         node.tickets += 1;
@@ -237,7 +238,7 @@ impl World {
         ticket
     }
 
-    /// A member sends a message that its core would not.
+    /// Sends a forged message on behalf of a member.
     pub(super) fn forge(&mut self, from: u64, to: u64, content: Content) {
         let message = Message {
             content: Some(content),
@@ -261,7 +262,7 @@ impl World {
         self.carry_out(id, actions);
     }
 
-    /// Goes on until nothing happens without time.
+    /// Runs until no more progress is possible without advancing time.
     pub(super) fn run(&mut self) {
         loop {
             let ready = self
@@ -306,7 +307,7 @@ impl World {
         self.step(to, event);
     }
 
-    /// Lets a member have the blocks of the others that it reaches.
+    /// Lets a member fetch blocks from the members that it can reach.
     fn fetch(&mut self) -> bool {
         let waits = |node: &Node| node.fetches && !node.is_fetching_slow;
         let Some(id) = self
@@ -339,7 +340,7 @@ impl World {
         true
     }
 
-    /// Time passes for all.
+    /// Advances time on all nodes.
     pub(super) fn ticks(&mut self, count: u64) {
         for _ in 0..count {
             for id in self.nodes.keys().copied().collect::<Vec<_>>() {
@@ -467,12 +468,12 @@ impl Node {
             .collect()
     }
 
-    /// The height of its ledger.
+    /// The height of the node's ledger.
     pub(super) fn height(&self) -> usize {
         self.blocks.len()
     }
 
-    /// Prepares and Commits that it has sent for a sequence, without repetitions.
+    /// The distinct Prepares and Commits that the node has sent for a sequence.
     pub(super) fn votes(&self, sequence: u64) -> BTreeSet<(&'static str, u64, String)> {
         let votes = self.sent.iter().filter_map(|content| match content {
             Content::Prepare(vote) => Some(("prepare", vote.view, vote.seq, vote.digest.clone())),
