@@ -1,9 +1,9 @@
 # `check` never writes to the sources; `fix` does.
 
-# What a change must pass before review.
+# The checks that a change must pass before review.
 check: format-check lint doc deny test
 
-# Formats and applies what clippy can apply by itself.
+# Formats the code and applies clippy's automatic fixes.
 fix:
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
     cargo fmt --all
@@ -20,23 +20,23 @@ doc:
 deny:
     cargo deny check bans licenses sources
 
-# The unit tests alone: for each change while it is made.
+# Runs only the unit tests, for quick feedback during development.
 unit *words:
     cargo unit {{words}}
 
-# One suite of `tests/tests`, such as `cluster`; a word chooses the tests whose names contain it.
+# Runs one suite of `tests/tests`, such as `cluster`. An optional word filters the tests by name.
 suite name *words:
     cargo suite {{name}} {{words}}
 
-# Whether tests notice the faults that the patches of `tests/faults` put into the sources.
+# Checks that the tests detect the faults injected by the patches in `tests/faults`.
 faults *words:
     tests/faults/run {{words}}
 
-# All that need no privileges.
+# Runs all tests that need no privileges.
 test:
     cargo test --workspace
 
-# Other people's clients against real nodes; needs Node.js, Python and registries. Words choose scripts.
+# Runs third-party clients against real nodes. Needs Node.js, Python and their registries. Words select scripts.
 interop *words:
     tests/interop/run {{words}}
 
@@ -44,6 +44,6 @@ interop *words:
 packaging:
     packaging/check
 
-# The main job: a node, a channel, a load, and what came of it.
+# Starts a node, creates a channel, sends a load and shows the results.
 quickstart *flags:
     cargo run --release --bin orderer -- quickstart {{flags}}

@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # A node, or an agent, in a container: docker build --file packaging/Dockerfile --tag ordain .
 #
-# Settings come from the environment, over the files with every key. Volumes keep what must not be lost:
+# Environment variables override the settings files, which list every key. Keep the data directories on volumes:
 #   orderer       /etc/hyperledger/fabric/orderer.yaml   /var/hyperledger/production/orderer   blocks, raft log, checkpoints
 #   ordain-agent  /etc/ordain/agent.yaml                 /var/lib/ordain-agent                 the account's key, records
 # docs/operating/install.md has examples.
@@ -17,17 +17,17 @@ COPY --from=build /source/target/dist/orderer /source/target/dist/ordain /source
 COPY --chmod=0755 packaging/healthcheck /usr/local/bin/orderer-healthcheck
 COPY packaging/orderer.yaml /etc/hyperledger/fabric/orderer.yaml
 COPY packaging/agent.yaml /etc/ordain/agent.yaml
-# Agents call web servers and providers of Ethereum.
+# Agents call web servers and Ethereum providers.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-# It starts as root, as Fabric's image does, so that it can read keys that are mounted. Any other user that may read them can
-# be chosen (`user:` in a compose file, `--user`), and writes here as well; what the node writes is its user's alone.
+# Like Fabric's image, this one runs as root so that it can read mounted keys. Any other user that can read them also works
+# (`user:` in a compose file, `--user`) and can write here. The node's files are accessible only to its user.
 RUN install --directory --mode=1777 /var/hyperledger/production/orderer /var/lib/ordain-agent
 
 ENV FABRIC_CFG_PATH=/etc/hyperledger/fabric \
     ORDERER_GENERAL_LISTENADDRESS=0.0.0.0 \
     ORDAIN_AGENT_FOLDER=/var/lib/ordain-agent
 WORKDIR /etc/hyperledger/fabric
-# Clients and orderers, and agents of other members. Whatever else listens answers within the container unless told otherwise.
+# 7050: clients and orderers. 9052: other members' agents. By default, other listeners are reachable only inside the container.
 EXPOSE 7050 9052
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 CMD ["orderer-healthcheck"]

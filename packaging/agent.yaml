@@ -1,8 +1,8 @@
-# Settings of an agent. docs/services/settings.md explains every key, with its default. Each can be set in
-# /etc/default/ordain-agent instead, which wins: Channel.Connection is ORDAIN_AGENT_CHANNEL_CONNECTION. Relative paths start in
-# the folder of this file.
+# Agent settings. docs/services/settings.md describes every key and its default. Variables in /etc/default/ordain-agent override
+# this file: for example, ORDAIN_AGENT_CHANNEL_CONNECTION sets Channel.Connection. Relative paths are resolved against the
+# directory of this file.
 
-# The key of the account, and the agent's own records. Whoever reads them can spend the money.
+# Holds the account key and the agent's own records. Anyone who can read them can spend the funds.
 Folder: /var/lib/ordain-agent
 
 # For applications and commands on this machine.
@@ -14,10 +14,10 @@ Operations:
   ListenAddress: 127.0.0.1:9051
 
 Channel:
-  # Where the nodes of the channel are, and as whom the agent signs.
+  # The channel's nodes and the agent's signing identity.
   Connection: connection.json
 
-  # Payments between members in milliseconds need all that follows.
+  # Payment channels between members require all of the following settings.
   #ListenAddress: 0.0.0.0:9052
   #TLS: {Certificate: tls/agent.crt, PrivateKey: tls/agent.key, RootCAs: tls/members.pem}
   #Partners: ['shop=agent.shop.example:9052']

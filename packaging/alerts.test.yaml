@@ -1,4 +1,4 @@
-# What docs/operating/alerts.yaml makes of some measurements: promtool test rules alerts.test.yaml
+# Unit tests for docs/operating/alerts.yaml. Run: promtool test rules alerts.test.yaml
 rule_files: [../docs/operating/alerts.yaml]
 evaluation_interval: 1m
 tests:

@@ -3,6 +3,6 @@ name: ordain
 description: Nodes that order channels together with Raft or BFT, and speak Hyperledger Fabric's protocol
 type: application
 version: 0.2.0
-# The image's tag, unless values name another one.
+# The default image tag.
 appVersion: 0.2.0
 kubeVersion: ">=1.27.0-0"

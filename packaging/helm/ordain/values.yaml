@@ -1,15 +1,16 @@
-# Pods NAME-0, NAME-1, ..., where NAME is that of the release. Each needs a Secret of its name (docs/operating/kubernetes.md).
+# The pods are NAME-0, NAME-1, ..., where NAME is the release name. Each needs a Secret with the pod's name
+# (docs/operating/kubernetes.md).
 nodes: 3
 
 image:
-  # packaging/Dockerfile builds it.
+  # Built from packaging/Dockerfile.
   repository: ordain
-  # Nothing: the chart's appVersion.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# MSP id of the organisation that runs the nodes.
+# MSP ID of the organisation that runs the nodes.
 mspId: OrdererMSP
 
 # A pod is ready only if it has all of these channels. If the list is empty, it needs at least one channel.
@@ -39,7 +40,7 @@ secrets:
     key: server.key
     ca: ca.crt
 
-# More settings, as variables (docs/operating/configuration.md).
+# Additional settings, as environment variables (docs/operating/configuration.md).
 settings: {}
 #  FABRIC_LOGGING_SPEC: info
 #  ORDERER_GENERAL_BROADCAST_ACKNOWLEDGE: committed
@@ -60,10 +61,10 @@ serviceAccount:
   name: ""
   annotations: {}
 
-# Blocks and raft log of each node. The disk must keep what it has synced.
+# Storage for each node's blocks and Raft log. Synced writes must be durable.
 storage:
   size: 20Gi
-  # Nothing: the cluster's default.
+  # Defaults to the cluster's default storage class.
   className: ""
 
 resources:
@@ -73,9 +74,9 @@ resources:
   limits:
     memory: 2Gi
 
-# Each node has a Service of its own, since clients choose among the nodes themselves.
+# Each node has its own Service, because clients select nodes themselves.
 service:
-  # LoadBalancer or NodePort: for clients outside of the cluster.
+  # Use LoadBalancer or NodePort for clients outside the cluster.
   type: ClusterIP
   annotations: {}
 

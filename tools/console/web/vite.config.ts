@@ -14,7 +14,7 @@ export default defineConfig({
     license: { fileName: 'licenses.txt' },
     // The page's Content-Security-Policy allows no data: addresses.
     assetsInlineLimit: 0,
-    // The program has these files under fixed names.
+    // The binary embeds these files under fixed names.
     rolldownOptions: {
       output: { entryFileNames: 'console.js', assetFileNames: 'console[extname]', codeSplitting: false },
     },

@@ -1,4 +1,4 @@
-{{- /* What selects the pods of this release. */ -}}
+{{- /* Selector labels for the pods of this release. */ -}}
 {{- define "ordain.selector" -}}
 app.kubernetes.io/name: ordain
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -11,7 +11,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end -}}
 
-{{- /* Settings over the image's orderer.yaml. Kubernetes puts the pod's name in place of $(POD). */ -}}
+{{- /* Settings that override the image's orderer.yaml. Kubernetes replaces $(POD) with the pod's name. */ -}}
 {{- define "ordain.settings" -}}
 ORDERER_GENERAL_LISTENADDRESS: 0.0.0.0
 ORDERER_GENERAL_LOCALMSPID: {{ .Values.mspId | quote }}

@@ -5,7 +5,7 @@ earlier chart lacks may be absent here.
 
 {{- /* Fields of every pod. */ -}}
 {{- define "ordain.pod" -}}
-# Kubernetes would add variables such as ORDERER_PORT for a Service called orderer, which the node takes for settings.
+# Kubernetes would add variables such as ORDERER_PORT for a Service called orderer, and the node would read them as settings.
 enableServiceLinks: false
 automountServiceAccountToken: false
 securityContext:

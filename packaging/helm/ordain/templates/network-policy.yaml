@@ -1,4 +1,5 @@
-# Whoever reaches the operations listener can read metrics, and change what is logged. The others ask for certificates.
+# Any client that reaches the operations listener can read metrics and change log levels. The other listeners require
+# certificates.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

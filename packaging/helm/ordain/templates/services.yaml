@@ -1,5 +1,5 @@
 {{- $name := .Release.Name }}
-# Gives the pods their names.
+# Provides the DNS names of the pods.
 apiVersion: v1
 kind: Service
 metadata:
@@ -23,7 +23,7 @@ metadata:
   {{- end }}
 spec:
   type: {{ $.Values.service.type }}
-  # Nodes must find each other to become ready, and one that is not ready for one channel serves the others.
+  # Nodes must resolve each other to become ready, and a node that is not ready for one channel still serves the others.
   publishNotReadyAddresses: true
   selector:
     {{- include "ordain.selector" $ | nindent 4 }}

@@ -7,10 +7,10 @@ metadata:
 spec:
   replicas: {{ if .Values.maintenance }}0{{ else }}{{ .Values.nodes }}{{ end }}
   serviceName: {{ $name }}
-  # A node is ready once a majority answers, so none may wait for the one before it.
+  # A node becomes ready only when a majority responds, so pods must start in parallel.
   podManagementPolicy: Parallel
   {{- if eq (.Values.updateStrategy | default "") "OnDelete" }}
-  # The null removes the default that the API server has stored, which it refuses together with OnDelete.
+  # The null removes the default stored by the API server, which rejects it in combination with OnDelete.
   updateStrategy: { type: OnDelete, rollingUpdate: null }
   {{- end }}
   selector:
@@ -21,7 +21,7 @@ spec:
     spec:
       {{- include "ordain.pod" . | nindent 6 }}
       {{- include "ordain.nodePod" . | nindent 6 }}
-      # It finishes what it has accepted in ten seconds at most; the rest is for a slow disk.
+      # The node drains accepted envelopes within ten seconds. The remaining time allows for a slow disk.
       terminationGracePeriodSeconds: 30
       {{- $selector := dict "labelSelector" (dict "matchLabels" (include "ordain.selector" . | fromYaml)) }}
       {{- $machines := dict "topologyKey" "kubernetes.io/hostname" "maxSkew" 1 "whenUnsatisfiable" "ScheduleAnyway" }}

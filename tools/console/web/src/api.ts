@@ -11,12 +11,12 @@ export interface Overview {
   stale: boolean;
 }
 
-/** Blocks from `from` to before `to` can be found by hash, transaction and filters. */
+/** Blocks from `from` up to, but excluding, `to` can be found by hash, transaction ID and filters. */
 export interface IndexProgress {
   from: number;
   to: number;
   height: number;
-  /** Why it does not grow. */
+  /** Why indexing has stalled. */
   problem: string | null;
 }
 
@@ -69,7 +69,7 @@ export interface EnvelopeSummary {
   verdict: Verdict;
 }
 
-/** An orderer's block does not tell which transactions are valid: then they are `ordered`. */
+/** An orderer's block does not record which transactions are valid, so their status is `ordered`. */
 export type Verdict = { kind: 'valid' } | { kind: 'invalid'; code: string } | { kind: 'ordered' };
 
 export interface Envelope extends EnvelopeSummary {

@@ -33,11 +33,11 @@ export function BlockPage({ number, live }: { number: string; live: Live }) {
   );
 }
 
-/** Links to the blocks before and after, which the arrow keys follow. */
+/** Links to the previous and next block, which the arrow keys also follow. */
 function Neighbours({ at, height }: { at: number; height: number }) {
   const { route } = useLocation();
   const [before, after] = [at > 0 && viewUrl(`/blocks/${at - 1}`), at + 1 < height && viewUrl(`/blocks/${at + 1}`)];
-  // Before the page is painted, so that a key never leads to a neighbour of the block shown before.
+  // Runs before painting, so that a key never navigates relative to the previously shown block.
   useLayoutEffect(() => {
     const follow = (event: KeyboardEvent) => {
       const address = { ArrowLeft: before, ArrowRight: after }[event.key];

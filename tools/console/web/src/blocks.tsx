@@ -11,7 +11,7 @@ const ROW_HEIGHT = 34;
 const TYPES = ['transaction', 'message', 'config'];
 const FILTERS = { organization: 'Organisation', type: 'Type', chaincode: 'Chaincode' };
 
-/** The newest blocks, those before block `?before=`, or those that a filter finds. */
+/** Lists the newest blocks, the blocks before `?before=`, or the blocks that match a filter. */
 export function Blocks({ live }: { live: Live }) {
   const { query, route } = useLocation();
   const [visit, visitAgain] = useReducer((visits: number) => visits + 1, 0);
@@ -48,7 +48,7 @@ export function Blocks({ live }: { live: Live }) {
 }
 
 function Chain({ live, before, onNewest }: { live: Live; before: number | null; onNewest: () => void }) {
-  // Rows do not move under a reader who has scrolled.
+  // Keeps the rows in place once the user has scrolled.
   const [held, setHeld] = useState(before);
   const top = Math.min(held ?? live.height, live.height);
   const [seen, setSeen] = useState(NONE_SEEN);
@@ -91,7 +91,7 @@ function Chain({ live, before, onNewest }: { live: Live; before: number | null; 
 
 function Filters({ query }: { query: Record<string, string> }) {
   const { route } = useLocation();
-  // The channel's organisations are offered as soon as somebody begins to filter.
+  // Suggests the channel's organisations once the user starts to filter.
   const [used, setUsed] = useState(false);
   const { value: config } = useResponse<ConfigView>(used ? apiUrl('/config') : null);
   const choose = (name: string, value: string) => {
@@ -126,14 +126,14 @@ interface FilterInputProps {
 
 function FilterInput({ name, label, value, onChange }: FilterInputProps) {
   const input = useRef<HTMLInputElement>(null);
-  // With the attribute `value`, each new block would undo what somebody types.
+  // With the `value` attribute, each new block would reset the user's input.
   useLayoutEffect(() => {
     if (input.current) input.current.value = value;
   }, [value]);
   return (
     <label>
       {label}
-      {/* As in React, `onChange` would be called at each key. */}
+      {/* As in React, `onChange` would fire on every keystroke. */}
       <input
         ref={input}
         list={name}
@@ -192,7 +192,7 @@ function FoundBlocks({ filter }: { filter: string }) {
 
 interface BlockRowProps {
   number: number;
-  /** Undefined while it loads, null where the node lacks it. */
+  /** Undefined while loading, null if the node does not have the block. */
   block: BlockSummary | null | undefined;
   arrived?: boolean;
 }

@@ -5,11 +5,11 @@ import { apiUrl } from './urls';
 
 const REFRESH_SECONDS = 5;
 const RATE_BARS = 60;
-/** Fewer bars keep this width. */
+/** Minimum number of slots, so that a few bars do not become too wide. */
 const SLOTS_MIN = 40;
 
 interface Bar {
-  /** Its position on the horizontal axis. */
+  /** Position on the horizontal axis. */
   label: string;
   value: number;
 }

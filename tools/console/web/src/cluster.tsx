@@ -95,7 +95,7 @@ function Disks({ disks }: { disks: NodeView['disks'] }) {
   );
 }
 
-/** The certificate that expires first. The tooltip has all of them. */
+/** Shows the certificate that expires first. The tooltip lists all certificates. */
 function Certificates({ certificates }: { certificates: NodeView['certificates'] }) {
   const [first] = certificates.toSorted((one, other) => one.daysLeft - other.daysLeft);
   if (!first) return <>–</>;

@@ -118,7 +118,7 @@ function Update() {
   );
 }
 
-/** A file name as one shell argument that cannot be taken for a flag. */
+/** Quotes a file name as one shell argument that cannot be mistaken for a flag. */
 const shellWord = (file: string) => (/^\w[\w.-]*$/.test(file) ? file : `'./${file.replaceAll("'", "'\\''")}'`);
 
 const Explained = ({ answer, file }: { answer: Explanation; file: string }) => (

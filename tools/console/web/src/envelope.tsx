@@ -5,7 +5,7 @@ import { PayloadViews } from './payload';
 import { AgentTransaction, Transaction } from './transaction';
 import { apiUrl, viewUrl } from './urls';
 
-/** Digits of a transaction id in a row. The search box accepts such a prefix. */
+/** Number of transaction ID digits shown in a row. The search box accepts this prefix. */
 const SHORT_ID_DIGITS = 12;
 
 export function EnvelopePage({ number, index }: { number: string; index: string }) {
@@ -92,9 +92,9 @@ const EnvelopeFacts = ({ envelope, path }: { envelope: Envelope; path: string })
 interface EnvelopeRowProps {
   block: number;
   index: number;
-  /** Undefined while it loads. */
+  /** Undefined while loading. */
   envelope: EnvelopeSummary | null | undefined;
-  /** For a search result: replaces the preview, and the block is named. */
+  /** For a search result: replaces the preview, and the row shows the block number. */
   excerpt?: string;
 }
 

@@ -22,11 +22,11 @@ export function size(bytes: number): string {
   return `${short.format(bytes / 1000 ** unit)} ${units[unit]}`;
 }
 
-/** In the reader's time zone. */
+/** Formats a time in the user's time zone. */
 export const time = (utc: string) => clock.format(new Date(utc)).replace(',', '');
 export const date = (utc: string) => day.format(new Date(utc));
 
-/** The common name of a certificate's subject such as `CN=User1,OU=client`, or all of it. */
+/** Returns the common name of a subject such as `CN=User1,OU=client`, or else the whole subject. */
 export const commonName = (subject: string) => /(?:^|[,+/]\s*)CN=((?:\\.|[^,+/\\])+)/.exec(subject)?.[1] ?? subject;
 
 const COUNTABLE = /(transaction|message|config|update)$/;

@@ -86,7 +86,7 @@ function Find() {
   }, []);
   const find = async (event: SubmitEvent) => {
     event.preventDefault();
-    // Block numbers are shown, and so copied, with commas.
+    // Block numbers are displayed with commas, so pasted ones may contain them.
     const text = input.current?.value.replace(/[\s,]/g, '');
     if (!text) return;
     try {

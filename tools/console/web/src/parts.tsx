@@ -43,7 +43,7 @@ export const Checked = ({ check }: { check: Check }) => (
 );
 
 export function Outcome({ envelope: { verdict, action } }: { envelope: EnvelopeSummary }) {
-  // Peers mark every agent transaction as invalid, which says nothing about its outcome.
+  // Peers mark every agent transaction as invalid, regardless of its outcome.
   if (verdict.kind === 'ordered' || action) {
     return <span title="The envelope is in a block. Orderers do not validate its contents.">ordered</span>;
   }
@@ -55,7 +55,7 @@ export function Outcome({ envelope: { verdict, action } }: { envelope: EnvelopeS
   );
 }
 
-/** Names and their values. */
+/** A list of name-value pairs. */
 export const Facts = ({ children }: { children: ComponentChildren }) => <dl class="facts">{children}</dl>;
 
 export const Fact = ({ name, children }: { name: string; children: ComponentChildren }) => (

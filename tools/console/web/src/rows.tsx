@@ -5,18 +5,18 @@ import type { Problem } from './api';
 
 const RETRY_MS = 2000;
 
-/** Browsers draw no element that is higher than some 17 million pixels. */
+/** Browsers limit the height of an element to about 17 million pixels. */
 export const ROWS_MAX = 500_000;
 
 type Draw = (index: number) => ComponentChildren;
 
-/** Positions of the rows in sight. */
+/** Indexes of the visible rows. */
 export interface Seen {
   startIndex: number;
   stopIndex: number;
 }
 
-/** More than any window shows. */
+/** More rows than any window can show. */
 const ROWS_KEPT_MAX = 10_000;
 
 export const NONE_SEEN: Seen = { startIndex: 0, stopIndex: 0 };
@@ -25,16 +25,16 @@ interface RowsProps {
   label: string;
   count: number;
   rowHeight: number;
-  /** Draws a row, whose link gets the focus. */
+  /** Renders a row, whose link receives the focus. */
   row: Draw;
-  /** Tells rows apart where they move. This function too must stay the same as long as its answers do. */
+  /** Returns a stable key for a row. Keep the function identity stable while its results are unchanged. */
   rowKey?: (index: number) => number;
-  /** Must be the same function each time: it is called again when it changes. */
+  /** Must have a stable identity, because it is called again whenever it changes. */
   onSeen: (seen: Seen) => void;
   onScroll?: (offset: number) => void;
 }
 
-/** A list of which only the rows in sight exist. The arrow keys move between them. */
+/** A virtualised list that renders only the visible rows. The arrow keys move between rows. */
 export function Rows({ label, count, rowHeight, row, rowKey, onSeen, onScroll }: RowsProps) {
   const list = useListRef(null);
   const move = (event: KeyboardEvent) => {
@@ -46,7 +46,7 @@ export function Rows({ label, count, rowHeight, row, rowKey, onSeen, onScroll }:
     if (position < 1 || position > count) return;
     list.current?.scrollToRow({ index: position - 1 });
     const link = () => list.current?.element?.querySelector<HTMLElement>(`[aria-posinset="${position}"] a`);
-    // At once where the row exists: the next key may come before the next frame.
+    // Focus immediately if the row exists, because the next key may arrive before the next frame.
     if (link()) link()?.focus();
     else requestAnimationFrame(() => link()?.focus());
   };

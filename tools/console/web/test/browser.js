@@ -6,7 +6,7 @@ import { chromium } from 'playwright-core';
 
 const PICTURES = process.env.PICTURES ?? new URL('../../../../target/console', import.meta.url).pathname;
 
-/** Chromium finds nothing of its makers in a closed network. */
+/** Keeps Chromium from contacting its vendor's services, which a closed network cannot reach. */
 const ARGS = ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
 
 /** @param {string} program */
@@ -29,7 +29,7 @@ export async function startBrowser() {
 }
 
 /**
- * A window on the console. `done` fails if the browser reported an error, such as a breach of the Content-Security-Policy.
+ * Opens the console. `done` fails if the browser reported an error, such as a Content-Security-Policy violation.
  * @param {import('playwright-core').Browser} browser
  * @param {import('playwright-core').BrowserContextOptions} [options]
  */
@@ -41,7 +41,7 @@ export async function openWindow(browser, options) {
   const errors = [];
   page.on('pageerror', error => errors.push(String(error)));
   page.on('console', message => {
-    // The page itself shows what the API refuses.
+    // The page itself displays API errors.
     const isRefusal = message.location().url.includes('/api/');
     if (message.type() === 'error' && !isRefusal) errors.push(`${message.text()} (${message.location().url})`);
   });

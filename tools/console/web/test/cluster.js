@@ -1,4 +1,5 @@
-// The page of the real program, over three nodes whose leader is killed. ORDAIN names the program `ordain`; `orderer` lies beside.
+// Tests the real console on three nodes whose leader is killed. ORDAIN is the path of `ordain`; `orderer` must be in
+// the same directory.
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -10,7 +11,7 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { openWindow, startBrowser } from './browser.js';
 
-const ORDAIN = process.env.ORDAIN ?? assert.fail('ORDAIN does not name the program');
+const ORDAIN = process.env.ORDAIN ?? assert.fail('ORDAIN must be set to the path of the ordain binary');
 
 /** Starts three nodes and the console, and returns its link and the process of each node by address. */
 async function startNetwork(/** @type {string} */ folder) {
@@ -29,11 +30,11 @@ async function startNetwork(/** @type {string} */ folder) {
     if (line.startsWith('Serving')) break;
   }
   network.stdout.resume();
-  assert.ok(link, 'the quickstart ended, or started no console');
+  assert.ok(link, 'the quickstart exited or did not start a console');
   return { network, processes, link };
 }
 
-test('the page shows who leads and every new block while the leader is killed', async () => {
+test('the page shows the leader and every new block across a leader failure', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'ordain-console.'));
   const { network, processes, link } = await startNetwork(join(folder, 'network'));
   const browser = await startBrowser();
@@ -54,7 +55,7 @@ test('the page shows who leads and every new block while the leader is killed', 
     };
 
     await page.goto(link);
-    assert.equal(new URL(page.url()).search, '', 'the token leaves the address');
+    assert.equal(new URL(page.url()).search, '', 'the token must be removed from the URL');
     await orderOne();
     await picture('cluster-blocks');
 

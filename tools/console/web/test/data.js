@@ -1,9 +1,9 @@
-// The channel that the mock server has: every answer follows from the number of the block.
+// The mock server's channel. Every response is derived from the block number.
 import { createHash } from 'node:crypto';
 
 /** @typedef {import('../src/api').BlockSummary} BlockSummary */
 
-/** Names that a page which took them for markup would run. */
+/** Names that would execute if the page treated them as markup. */
 export const HOSTILE = '<img src=x onerror="window.broken=1"><script>window.broken=1</script>';
 
 /** A payload that `JSON.parse` would alter, with a zero-width space. */
@@ -325,8 +325,8 @@ export const cluster = {
   findings: [
     {
       severity: 'error',
-      text: 'orderer3.example.com:7050 does not answer: connection refused',
-      next: 'start it, or look into its log',
+      text: 'orderer3.example.com:7050 does not respond: connection refused',
+      next: 'start it, or check its log',
     },
     {
       severity: 'warning',

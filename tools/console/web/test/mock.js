@@ -1,4 +1,4 @@
-// Answers the console's API with the data of data.js, for the tests and for work on the page: `npm run mock`, then `npx vite`.
+// A mock of the console's API that serves data.js, for tests and development: `npm run mock`, then `npx vite`.
 import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import * as data from './data.js';

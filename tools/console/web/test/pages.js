@@ -12,7 +12,7 @@ before(async () => {
 after(() => browser.close());
 
 /**
- * Runs `use` with a window on a mock of the console.
+ * Runs `use` with a browser window on a mock console.
  * @param {{ channel?: Parameters<typeof startMock>[0], window?: import('playwright-core').BrowserContextOptions }} options
  * @param {(window: Awaited<ReturnType<typeof openWindow>>, mock: Awaited<ReturnType<typeof startMock>>) => Promise<void>} use
  */
@@ -50,7 +50,7 @@ const LOOKS = {
 };
 
 for (const [look, window] of Object.entries(LOOKS)) {
-  test(`all views are reached by clicks, are accessible and fit: ${look}`, () =>
+  test(`all views are reachable by click, accessible and fit the window: ${look}`, () =>
     withPage({ window }, async ({ page, picture, assertAccessible }) => {
       /** Checks a view once `content`, which loads last, is visible. @param {string} name @param {string | RegExp} content */
       const arrive = async (name, content) => {
@@ -78,14 +78,14 @@ for (const [look, window] of Object.entries(LOOKS)) {
     }));
 }
 
-test('new blocks appear by themselves, but not under a reader who has scrolled', () =>
+test('new blocks appear automatically unless the user has scrolled', () =>
   withPage({}, async ({ page }, mock) => {
     const blocks = page.getByRole('list', { name: 'Blocks' });
     await blocks.getByRole('link', { name: /^4,711/ }).waitFor();
     mock.add();
     await blocks.getByRole('link', { name: /^4,712/ }).waitFor();
 
-    // So far that the row exists only once the page has seen the scroll.
+    // Scroll far enough that the row exists only after the page has handled the scroll.
     await blocks.evaluate(list => list.scrollTo(0, 3400));
     const row = blocks.getByRole('link', { name: /^4,601.*transaction/ });
     const top = () => row.evaluate(link => link.getBoundingClientRect().top);
@@ -97,7 +97,7 @@ test('new blocks appear by themselves, but not under a reader who has scrolled',
     await blocks.getByRole('link', { name: /^4,713/ }).waitFor();
   }));
 
-test('a channel of a million blocks scrolls to its first one', () =>
+test('a channel of a million blocks scrolls to block 0', () =>
   withPage({ channel: { height: 1_000_000 } }, async ({ page }) => {
     const blocks = page.getByRole('list', { name: 'Blocks' });
     const toEnd = () => blocks.evaluate(list => list.scrollTo(0, list.scrollHeight));
@@ -111,7 +111,7 @@ test('a channel of a million blocks scrolls to its first one', () =>
     assert.ok((await blocks.getByRole('listitem').count()) < 100);
   }));
 
-test('blocks and transactions are found by number, hash and id, and what is not found says why', () =>
+test('lookup works by number, hash and ID, and explains a miss', () =>
   withPage({}, async ({ page }) => {
     const finds = [
       ['4,200', 'Block 4,200'],
@@ -129,7 +129,7 @@ test('blocks and transactions are found by number, hash and id, and what is not 
     await page.getByRole('alert').getByText('The newest 3,000 blocks are indexed.').waitFor();
   }));
 
-test('filters have an address of their own, and can be typed while blocks arrive', () =>
+test('filters have their own URL and can be typed while blocks arrive', () =>
   withPage({}, async ({ page }, mock) => {
     await page.getByLabel('Type').pressSequentially('config');
     mock.add();
@@ -142,7 +142,7 @@ test('filters have an address of their own, and can be typed while blocks arrive
     await page.getByRole('heading', { name: 'Block 4,200' }).waitFor();
   }));
 
-test('the keyboard alone leads to an envelope', () =>
+test('an envelope is reachable by keyboard alone', () =>
   withPage({}, async ({ page }) => {
     await page.getByRole('link', { name: /^4,711/ }).focus();
     await page.keyboard.press('ArrowDown');
@@ -159,7 +159,7 @@ test('the keyboard alone leads to an envelope', () =>
     assert.match((await download).url(), /\/api\/blocks\/4708\/envelopes\/0\/bytes$/);
   }));
 
-test('keys that come faster than frames are not lost, nor is the focus when a row has loaded', () =>
+test('fast key presses and focus survive row loading', () =>
   withPage({}, async ({ page }) => {
     const answer = await hold(page, '**/api/blocks?*');
     await page.reload();
@@ -182,7 +182,7 @@ test('hashes are copied in full', () =>
     assert.equal(await page.evaluate(() => navigator.clipboard.readText()), data.summary(4710).hash);
   }));
 
-test('names and values from the channel are text', () =>
+test('names and values from the channel are escaped', () =>
   withPage({}, async ({ page, picture }) => {
     await page.goto('/blocks/4709/envelopes/0');
     await page.getByRole('table', { name: 'Writes' }).getByText(data.HOSTILE).first().waitFor();
@@ -193,7 +193,7 @@ test('names and values from the channel are text', () =>
     assert.equal(await page.locator('main img, main script').count(), 0);
   }));
 
-test('only a peer says that a transaction is valid', async () => {
+test('transactions are shown as valid only when read from a peer', async () => {
   await withPage({}, async ({ page }) => {
     await page.goto('/blocks/4710');
     await page.getByText('ordered').first().waitFor();
@@ -207,7 +207,7 @@ test('only a peer says that a transaction is valid', async () => {
   });
 });
 
-test('an uploaded update tells whose signature is missing', () =>
+test('an uploaded update shows the missing signatures', () =>
   withPage({}, async ({ page, picture }) => {
     await page.goto('/config');
     await page.getByLabel('Choose a config update file').setInputFiles({
@@ -221,7 +221,7 @@ test('an uploaded update tells whose signature is missing', () =>
     await picture('update');
   }));
 
-test('a console that has ended is named, and followed again once it is back', () =>
+test('a stopped console is reported, and the page reconnects after a restart', () =>
   withPage({}, async ({ page }, mock) => {
     const status = page.getByRole('status');
     await status.getByText('live').waitFor();

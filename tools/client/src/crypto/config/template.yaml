@@ -1,22 +1,22 @@
-# Which organisations to make identities for. Keep a copy, change it, and run
+# The organisations to generate identities for. Save a copy, edit it, and run
 #
 #     ordain crypto generate --config crypto-config.yaml --output crypto-config
 #
-# Keys are case-sensitive; a key that is not known here has no effect.
+# Keys are case-sensitive. Unknown keys have no effect.
 
-# Organisations that run orderers: folder ordererOrganizations.
+# Organisations that run orderers. Output directory: ordererOrganizations.
 OrdererOrgs:
-  # Name is for the reader of this file only.
+  # Name is only informational.
   - Name: Orderer
-    # Names the folder, ends all names, and is the O of the authorities.
+    # The directory name, the suffix of all names, and the O attribute of the CAs.
     Domain: example.com
-    # true: each certificate says as organisational unit whether it is that of an orderer, a peer, a client or an
-    # administrator, and a config.yaml in each MSP folder tells how to read it. Policies can then tell them apart.
-    # false: the administrator's certificate is listed in the folders admincerts.
+    # true: each certificate has an organisational unit that marks it as orderer, peer, client or admin, and a config.yaml in each
+    # MSP directory maps the units to roles, so that policies can distinguish them.
+    # false: the administrator's certificate is listed in the admincerts directories.
     EnableNodeOUs: false
 
-    # The two certificate authorities, for signing and for TLS. What is commented out here is the default, or
-    # empty by default. The place (Country and so on) is part of every name that they certify.
+    # The two certificate authorities, for signing and for TLS. The commented-out values are defaults, or examples
+    # for keys that are empty by default. The location (Country and so on) is part of every subject that the CAs certify.
     # CA:
     #   Hostname: ca
     #   CommonName: "{{.Hostname}}.{{.Domain}}"
@@ -28,23 +28,23 @@ OrdererOrgs:
     #   PostalCode: 8000
     #   PublicKeyAlgorithm: ecdsa     # or ed25519
 
-    # Nodes one by one.
+    # Individually specified nodes.
     Specs:
       - Hostname: orderer
         # CommonName: "{{.Hostname}}.{{.Domain}}"
-        # Further names and IP addresses that the TLS certificate holds for, beside CommonName and Hostname:
+        # Names and IP addresses for which the TLS certificate is valid, in addition to CommonName and Hostname:
         # SANS:
         #   - "{{.Hostname}}.internal.{{.Domain}}"
         #   - localhost
         #   - 127.0.0.1
         # PublicKeyAlgorithm: ecdsa   # or ed25519: four times cheaper to verify, channels need capability V3_0
 
-# Organisations that use channels: folder peerOrganizations.
+# Organisations that use channels. Output directory: peerOrganizations.
 PeerOrgs:
   - Name: Org1
     Domain: org1.example.com
     EnableNodeOUs: false
-    # Nodes by count: peer0, peer1, ... (orderer0, ... in an orderer organisation), behind those of Specs.
+    # Numbered nodes: peer0, peer1, ... (orderer0, ... in an orderer organisation), added after the nodes in Specs.
     Template:
       Count: 1
       # Start: 0
@@ -52,7 +52,7 @@ PeerOrgs:
       # SANS:
       #   - "{{.Hostname}}.alt.{{.Domain}}"
       # PublicKeyAlgorithm: ecdsa
-    # User1@DOMAIN, User2@DOMAIN, ... beside Admin@DOMAIN, which every organisation has.
+    # User1@DOMAIN, User2@DOMAIN, ... in addition to Admin@DOMAIN, which every organisation has.
     Users:
       Count: 1
       # PublicKeyAlgorithm: ecdsa
