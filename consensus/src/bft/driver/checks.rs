@@ -56,7 +56,7 @@ impl Checks {
     }
 
     /// Returns the remaining capacity for forwarded envelopes.
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn capacity(&self) -> usize {
         FORWARDED_MAX.saturating_sub(self.forwarded.len())
     }
 

@@ -89,10 +89,10 @@ impl Driver {
             self.io.stopwatch.meter().block_committed(within);
             self.io.stopwatch.meter().bft_step(BftStep::Decide, within);
         }
-        let (support, began) = (Arc::clone(&self.io.support), Instant::now());
+        let (support, started_at) = (Arc::clone(&self.io.support), Instant::now());
         let written = self.io.support.append_block(block);
         let event = written.map(move |result| {
-            support.meter().bft_step(BftStep::Write, began.elapsed());
+            support.meter().bft_step(BftStep::Write, started_at.elapsed());
             match result {
                 Ok(()) if is_config => config_applied(&*support, number),
                 Ok(()) => Event::Written { number },

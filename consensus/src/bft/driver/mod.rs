@@ -129,7 +129,7 @@ impl Driver {
         if wants_forwarded {
             let members = self.core.members();
             let config_seq = self.io.support.config_seq();
-            for (from, envelope) in self.shared.protocol.inbox.take_envelopes(self.checks.room()) {
+            for (from, envelope) in self.shared.protocol.inbox.take_envelopes(self.checks.capacity()) {
                 self.notices.received_request(from);
                 let submission = Submission::forwarded(envelope, config_seq);
                 match Request::with_cache(submission, &mut self.creators) {
@@ -195,7 +195,7 @@ impl ClusterDriver for Driver {
     async fn next_event(&mut self, ticks: &mut Interval) {
         let wants_more = self.core.accepts() && self.io.backlog.is_empty();
         // The pool reserves capacity for each member's pending requests.
-        let wants_forwarded = self.checks.room() > 0;
+        let wants_forwarded = self.checks.capacity() > 0;
         let has_received = std::mem::take(&mut self.has_received);
         tokio::select! {
             biased; // durable writes before new input, and ticks before messages

@@ -29,7 +29,7 @@ pub(super) struct Pull {
     /// Dropping this sender cancels the fetch.
     searching: Option<oneshot::Sender<()>>,
     /// Start time of the last fetch.
-    began: Instant,
+    started_at: Instant,
     /// The ledger's height, and the time at which it last changed.
     last_growth: (Height, Instant),
 }
@@ -48,7 +48,7 @@ impl Pull {
             next: BlockNumber::GENESIS,
             running: None,
             searching: None,
-            began: Instant::now(),
+            started_at: Instant::now(),
             last_growth: (Height::EMPTY, Instant::now()),
         }
     }
@@ -56,8 +56,8 @@ impl Pull {
     pub(super) fn start(&mut self) {
         let height = self.support.height();
         self.next = height.next_number();
-        self.began = Instant::now();
-        self.last_growth = (height, self.began);
+        self.started_at = Instant::now();
+        self.last_growth = (height, self.started_at);
         let (searching, ended) = oneshot::channel();
         self.searching = Some(searching);
         let fetched = self.source.catch_up_to_newest(ended.map(drop).boxed());
@@ -89,14 +89,16 @@ impl Pull {
         self.running = None;
         match step {
             Step::Fetched(Ok(())) => {
-                self.support.meter().bft_step(BftStep::Sync, self.began.elapsed());
-                self.go_on()
+                self.support
+                    .meter()
+                    .bft_step(BftStep::Sync, self.started_at.elapsed());
+                self.read_next()
             }
             Step::Fetched(Err(error)) => vec![Event::WriteFailed(error)],
             Step::Read(Ok((blocks, next))) => {
                 self.next = next;
                 let mut events: Vec<_> = blocks.into_iter().map(|block| Event::Pulled { block }).collect();
-                events.extend(self.go_on());
+                events.extend(self.read_next());
                 events
             }
             Step::Read(Err(reason)) => vec![self.failed(reason)],
@@ -104,7 +106,7 @@ impl Pull {
     }
 
     /// Reads the next blocks, or finishes the fetch.
-    fn go_on(&mut self) -> Vec<Event> {
+    fn read_next(&mut self) -> Vec<Event> {
         if self.next >= self.support.height().next_number() {
             return vec![self.caught_up()];
         }

@@ -16,9 +16,9 @@ use crate::bft::testing::entry;
 use crate::testing::logged;
 
 /// Returns the logged lines, each as logger, level, text and fields.
-fn said(say: impl FnOnce(&mut Notices)) -> Vec<String> {
+fn log_lines(emit: impl FnOnce(&mut Notices)) -> Vec<String> {
     let mut notices = Notices::new(ChannelId::parse("ch1").unwrap(), ConsenterId(2));
-    let lines = logged(|| say(&mut notices)).into_iter();
+    let lines = logged(|| emit(&mut notices)).into_iter();
     let short = |target: &'static str| target.trim_start_matches("orderer.consensus.smartbft.");
     lines
         .map(|(target, line)| format!("{} {line}", short(target)))
@@ -85,7 +85,7 @@ fn notices_have_the_text_that_scripts_expect() {
             ],
         ),
     ] {
-        assert_eq!(said(|notices| notices.notice(&notice)), expected);
+        assert_eq!(log_lines(|notices| notices.notice(&notice)), expected);
     }
 }
 
@@ -178,7 +178,7 @@ fn specified_messages_are_logged_with_correct_logger_and_level() {
         content: Some(Content::HeartBeat(HeartBeat { view: 1, seq: 2 })),
     };
     let payload = Bytes::from(heartbeat.encode_to_vec());
-    let lines = said(|notices| {
+    let lines = log_lines(|notices| {
         notices.serving();
         notices.received(ConsenterId(3), &payload);
         notices.received_request(ConsenterId(3));
@@ -201,10 +201,10 @@ fn specified_messages_are_logged_with_correct_logger_and_level() {
         }
         for text in cells[0].split('`').skip(1).step_by(2) {
             texts += 1;
-            let said = lines.iter().filter_map(|line| line.strip_prefix(&place));
-            let mut said = said.filter(|line| line.ends_with(" channel=ch1"));
+            let log_lines = lines.iter().filter_map(|line| line.strip_prefix(&place));
+            let mut log_lines = log_lines.filter(|line| line.ends_with(" channel=ch1"));
             assert!(
-                said.any(|line| fits(text, line)),
+                log_lines.any(|line| fits(text, line)),
                 "no {place}{text} in {lines:#?}"
             );
         }
@@ -214,7 +214,7 @@ fn specified_messages_are_logged_with_correct_logger_and_level() {
 
 #[test]
 fn decisions_are_sampled_and_logged_in_full() {
-    let lines = said(|notices| {
+    let lines = log_lines(|notices| {
         for sequence in 1..=100 {
             notices.notice(&Notice::Prepared { sequence });
             notices.notice(&Notice::QuorumPrepared { sequence });
@@ -275,7 +275,7 @@ fn messages_are_formatted_as_scripts_expect() {
             content: Some(content),
         };
         let payload = Bytes::from(message.encode_to_vec());
-        let lines = said(|notices| notices.received(ConsenterId(3), &payload));
+        let lines = log_lines(|notices| notices.received(ConsenterId(3), &payload));
         let expected = [
             "chain DEBUG Message from 3 channel=ch1".to_owned(),
             format!("consensus DEBUG 2 got message from 3: {expected} channel=ch1"),

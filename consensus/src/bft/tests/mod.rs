@@ -167,11 +167,8 @@ async fn member_with_truncated_log_is_silent_until_later_decisions() {
     world.cut_log(4);
     world.start(4);
     let trouble = || world.chain(4).status().cluster?.trouble;
-    let message_text = until("the reason of its silence", trouble).await;
-    assert!(
-        message_text.contains("may have forgotten votes"),
-        "{message_text}"
-    );
+    let advice = until("the reason of its silence", trouble).await;
+    assert!(advice.contains("may have forgotten votes"), "{advice}");
     for round in 0..500 {
         if trouble().is_none() {
             return;

@@ -173,7 +173,7 @@ impl Run {
                 self.interfere();
             }
             self.tick(false)?;
-            if matches!(self.world.node(client).told.get(&ticket), Some(Ok(_))) {
+            if matches!(self.world.node(client).outcomes.get(&ticket), Some(Ok(_))) {
                 return Ok(());
             }
         }

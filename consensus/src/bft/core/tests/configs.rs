@@ -12,7 +12,7 @@ fn removed_member_stops_and_others_continue() {
     assert_eq!(world.node(1).ended, Some(Ended::NotMember));
     let ticket = world.submit(4, request("a"));
     world.ticks(SECOND);
-    assert_eq!(world.node(4).told[&ticket], Ok(BlockNumber(2)));
+    assert_eq!(world.node(4).outcomes[&ticket], Ok(BlockNumber(2)));
     assert_eq!(world.core(4).view().leader, ConsenterId(2));
     assert_eq!(world.core(4).view().view, 0);
 }
@@ -162,6 +162,6 @@ fn ordering_after_raft_starts_without_first_leader() {
     world.crash(1);
     let ticket = world.submit(3, request("a"));
     world.ticks(20 * SECOND);
-    assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(6)));
+    assert_eq!(world.node(3).outcomes[&ticket], Ok(BlockNumber(6)));
     assert_eq!(newest(&mut world, 3), (6, 1, 1));
 }

@@ -48,7 +48,7 @@ fn conflicting_new_views_lock_no_member() {
     }
     let ticket = world.submit(3, request("c"));
     world.ticks(60 * SECOND);
-    assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(3).outcomes[&ticket], Ok(BlockNumber(1)));
 }
 
 #[test]
@@ -211,5 +211,5 @@ fn member_that_lost_blocks_sends_no_view_data() {
     world.node(4).is_fetching_slow = false;
     let ticket = world.submit(3, request("c"));
     world.ticks(10 * SECOND);
-    assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(3)));
+    assert_eq!(world.node(3).outcomes[&ticket], Ok(BlockNumber(3)));
 }

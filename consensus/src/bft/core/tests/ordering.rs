@@ -9,8 +9,8 @@ fn ordered_request_resolves_its_ticket() {
         let ticket = world.submit(members, request("a"));
         world.run();
         world.ticks(1);
-        let told = world.node(members).told.get(&ticket).cloned();
-        assert_eq!(told, Some(Ok(BlockNumber(1))), "{members} members");
+        let outcomes = world.node(members).outcomes.get(&ticket).cloned();
+        assert_eq!(outcomes, Some(Ok(BlockNumber(1))), "{members} members");
         for node in world.nodes.values() {
             assert_eq!(node.height(), 2, "{members} members");
             assert_eq!(node.blocks[1].header, world.nodes[&1].blocks[1].header);
@@ -84,11 +84,11 @@ fn request_submitted_to_several_members_is_ordered_once() {
     world.run();
     world.ticks(4);
     for (id, ticket) in tickets {
-        assert_eq!(world.node(id).told[&ticket], Ok(BlockNumber(1)));
+        assert_eq!(world.node(id).outcomes[&ticket], Ok(BlockNumber(1)));
         assert_eq!(world.node(id).height(), 2);
     }
     let again = world.submit(3, request("a"));
-    assert_eq!(world.node(3).told[&again], Ok(BlockNumber(1)));
+    assert_eq!(world.node(3).outcomes[&again], Ok(BlockNumber(1)));
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn request_above_lowered_limit_is_dropped_without_stalling() {
     let ticket = world.submit(1, request("large"));
     world.run();
     assert!(matches!(
-        world.node(1).told[&ticket],
+        world.node(1).outcomes[&ticket],
         Err(TicketError::Dropped { .. })
     ));
     assert_eq!(world.core(1).dropped(), 1);
@@ -120,14 +120,14 @@ fn expired_request_can_be_resubmitted() {
     let ticket = world.submit(1, request("a"));
     world.ticks(2 * SECOND);
     assert!(matches!(
-        world.node(1).told[&ticket],
+        world.node(1).outcomes[&ticket],
         Err(TicketError::Unknown { .. })
     ));
     world.cut.clear();
     world.ticks(60 * SECOND);
     let again = world.submit(1, request("a"));
     world.ticks(60 * SECOND);
-    assert!(world.node(1).told[&again].is_ok());
+    assert!(world.node(1).outcomes[&again].is_ok());
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn decided_block_does_not_wait_for_unresponsive_orderer() {
     world.step(4, Event::Tick);
     let ticket = world.submit(4, request("a"));
     world.run();
-    assert_eq!(world.node(4).told.get(&ticket), Some(&Ok(BlockNumber(1))));
+    assert_eq!(world.node(4).outcomes.get(&ticket), Some(&Ok(BlockNumber(1))));
     assert!(world.nodes.values().all(|node| node.height() == 2));
 }
 
@@ -187,7 +187,7 @@ fn block_being_decided_can_arrive_by_sync() {
     world.node(4).is_fetching_slow = false;
     world.run();
     assert_eq!(world.node(4).height(), 2);
-    assert_eq!(world.node(4).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(4).outcomes[&ticket], Ok(BlockNumber(1)));
     world.submit(4, request("b"));
     world.ticks(1);
     assert!(world.nodes.values().all(|node| node.height() == 3));

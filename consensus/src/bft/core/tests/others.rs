@@ -41,7 +41,7 @@ fn malformed_messages_cause_no_panic() {
     world.ticks(120 * SECOND);
     let ticket = world.submit(2, request("b"));
     world.ticks(20 * SECOND);
-    assert!(world.node(2).told[&ticket].is_ok());
+    assert!(world.node(2).outcomes[&ticket].is_ok());
 }
 
 /// Messages with missing, empty or extreme field values.

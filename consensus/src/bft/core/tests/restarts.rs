@@ -34,7 +34,7 @@ fn restarted_member_remembers_requests_of_recent_blocks() {
     world.crash(3);
     world.start(3);
     let again = world.submit(3, request("a"));
-    assert_eq!(world.node(3).told[&again], Ok(BlockNumber(1)));
+    assert_eq!(world.node(3).outcomes[&again], Ok(BlockNumber(1)));
 }
 
 #[test]
@@ -189,11 +189,11 @@ fn halting_leader_orders_its_clients_requests() {
     world.step(1, Event::Halt);
     world.step(1, Event::AllSubmitted);
     world.run();
-    assert_eq!(world.node(1).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(1).outcomes[&ticket], Ok(BlockNumber(1)));
     assert_eq!(world.node(1).ended, Some(Ended::Halted));
     let next = world.submit(2, request("b"));
     world.ticks(10 * SECOND);
-    assert_eq!(world.node(2).told[&next], Ok(BlockNumber(2)));
+    assert_eq!(world.node(2).outcomes[&next], Ok(BlockNumber(2)));
 }
 
 fn halt(world: &mut World, id: u64) {
@@ -211,7 +211,7 @@ fn halting_leader_is_replaced_without_timeout() {
         let ticket = world.submit(3, request("a"));
         world.run();
         assert_eq!(world.core(3).view().view, 1);
-        assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(1)));
+        assert_eq!(world.node(3).outcomes[&ticket], Ok(BlockNumber(1)));
         world.start(1);
         world.ticks(5 * SECOND);
         assert_eq!(world.core(1).view(), world.core(3).view());
@@ -299,7 +299,7 @@ fn late_member_that_never_voted_is_not_silenced() {
     world.crash(3);
     let ticket = world.submit(1, request("a"));
     world.ticks(SECOND);
-    assert_eq!(world.node(1).told[&ticket], Ok(BlockNumber(3)));
+    assert_eq!(world.node(1).outcomes[&ticket], Ok(BlockNumber(3)));
 }
 
 #[test]
@@ -447,7 +447,7 @@ fn pending_requests_are_given_up_at_a_pruned_block() {
     order_two_blocks(&mut world);
     let block = world.node(1).blocks[2].clone();
     world.step(4, Event::Pulled { block });
-    let outcome = &world.node(4).told[&ticket];
+    let outcome = &world.node(4).outcomes[&ticket];
     assert!(matches!(outcome, Err(TicketError::Unknown { .. })), "{outcome:?}");
     assert_eq!(world.core(4).load().pending, 0);
 }

@@ -13,7 +13,7 @@ fn commit_is_sent_once_signing_recovers() {
     assert_eq!(world.node(1).height(), 1);
     world.node(2).can_sign = true;
     world.ticks(1);
-    assert_eq!(world.node(1).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(1).outcomes[&ticket], Ok(BlockNumber(1)));
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn view_change_resumes_once_signing_recovers() {
         assert_eq!(world.core(4).view().view, 1);
         assert!(!world.core(4).view().is_stopped);
         world.ticks(8 * SECOND);
-        assert_eq!(world.node(4).told[&ticket], Ok(BlockNumber(1)));
+        assert_eq!(world.node(4).outcomes[&ticket], Ok(BlockNumber(1)));
     }
 }
 

@@ -12,7 +12,7 @@ fn crashed_leader_is_replaced_and_requests_are_ordered() {
     let ticket = world.submit(3, request("a"));
     world.ticks(8 * SECOND);
     assert_eq!(world.core(3).view().view, 1);
-    assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(3).outcomes[&ticket], Ok(BlockNumber(1)));
     world.start(1);
     world.ticks(20 * SECOND);
     assert_eq!(world.core(1).view(), world.core(3).view());
@@ -27,7 +27,7 @@ fn two_consecutive_crashed_leaders_are_replaced() {
     let ticket = world.submit(5, request("a"));
     world.ticks(60 * SECOND);
     assert_eq!(world.core(5).view().view, 2);
-    assert_eq!(world.node(5).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(5).outcomes[&ticket], Ok(BlockNumber(1)));
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn lone_complaining_member_keeps_voting() {
     world.crash(2); // every remaining vote is now needed
     let ticket = world.submit(1, request("a"));
     world.ticks(SECOND);
-    assert_eq!(world.node(1).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(1).outcomes[&ticket], Ok(BlockNumber(1)));
     assert_eq!(world.core(4).view().view, 0);
     // The member no longer requests a view change.
     world.node(4).sent.clear();
@@ -94,7 +94,7 @@ fn overdue_request_of_one_member_replaces_unreachable_leader() {
     let ticket = world.submit(4, request("a"));
     world.ticks(30 * SECOND);
     assert_eq!(world.core(4).view().view, 1);
-    assert_eq!(world.node(4).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(4).outcomes[&ticket], Ok(BlockNumber(1)));
 }
 
 #[test]
@@ -527,5 +527,5 @@ fn padded_signatures_do_not_block_view_change() {
     world.crash(1);
     let ticket = world.submit(3, request("b"));
     world.ticks(10 * SECOND);
-    assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(2)));
+    assert_eq!(world.node(3).outcomes[&ticket], Ok(BlockNumber(2)));
 }

@@ -36,7 +36,7 @@ pub(super) struct Node {
     pub(super) blocks: Vec<Block>,
     pub(super) config: BftConfig,
     events: VecDeque<Event>,
-    pub(super) told: BTreeMap<u64, Outcome>,
+    pub(super) outcomes: BTreeMap<u64, Outcome>,
     pub(super) notices: Vec<Notice>,
     pub(super) ended: Option<Ended>,
     /// All messages that the node has sent.
@@ -401,7 +401,7 @@ impl World {
             Action::ArmBatchTimer { token, .. } => node.timer = Some(token),
             Action::Resolve { tickets, outcome } => {
                 for ticket in tickets {
-                    let before = node.told.insert(ticket.0, outcome.clone());
+                    let before = node.outcomes.insert(ticket.0, outcome.clone());
                     assert_eq!(before, None, "ticket {} is resolved twice", ticket.0);
                 }
             }
@@ -432,7 +432,7 @@ impl Node {
                 ..config.clone()
             },
             events: VecDeque::new(),
-            told: BTreeMap::new(),
+            outcomes: BTreeMap::new(),
             notices: Vec::new(),
             ended: None,
             sent: Vec::new(),
