@@ -1,17 +1,18 @@
-//! Programs that use an ordering channel as their chain.
+//! Services that use an ordering channel as their blockchain.
 //!
-//! The orderer puts messages in one order and does not look into them. Here they become state: each agent folds the same blocks
-//! by the same rules, and so has the same money, payment channels and deadlines. Source: `docs/spec/services.md`.
+//! The orderer puts messages in a total order without inspecting them. This crate turns them into state: each agent
+//! folds (applies) the same blocks under the same rules, and so computes the same balances, payment channels and
+//! deadlines. Source: `docs/spec/services.md`.
 //!
-//! | where | what |
+//! | module | contents |
 //! |---|---|
-//! | [`member`] | everything that an agent does on a channel, behind one handle |
-//! | [`state`] | from blocks to state, by the rules of modules |
-//! | [`payments`] | payment channels, their guards and how they end |
-//! | [`swaps`] | payment channels over two ordering channels |
-//! | [`listeners`] | what happens elsewhere, voted into the channel |
+//! | [`member`] | a single handle for all of an agent's work on a channel |
+//! | [`state`] | applies blocks to the state, using the modules' rules |
+//! | [`payments`] | payment channels, their guards, and closing |
+//! | [`swaps`] | payment channels that span two ordering channels |
+//! | [`listeners`] | votes external events into the channel |
 
-// A module with parts is NAME/mod.rs.
+// Modules with submodules use NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What the first release has stored and ordered means the same for ever: `tests/vectors`.
+//! Data that the first release stored and ordered must keep its meaning forever. The data is in `tests/vectors`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -62,7 +62,7 @@ fn read_blocks(file: &Path) -> Vec<SealedBlock> {
     blocks
 }
 
-/// One that was just closed is in use for a moment longer.
+/// Retries, because a file that was just closed stays locked briefly.
 async fn open(file: &Path) -> Store {
     loop {
         match Store::open(file) {
@@ -77,7 +77,7 @@ fn records(store: &Store) -> BTreeMap<Vec<u8>, Vec<u8>> {
     records.unwrap().into_iter().collect()
 }
 
-/// State, events, digests and outcomes.
+/// Compares state, events, digests and outcomes.
 #[tokio::test]
 async fn an_agent_writes_what_the_first_release_has_written() {
     let folder = stored();
@@ -99,7 +99,7 @@ async fn an_agent_writes_what_the_first_release_has_written() {
     assert_eq!(written.len(), stored.len());
 }
 
-/// Codes of the messages, one line for each block from block 1 on, and then the digests of the modules.
+/// Returns the message codes, one line per block starting at block 1, followed by the module digests.
 fn fold(genesis: &SealedBlock, blocks: &[SealedBlock]) -> String {
     let fold = Fold::new(ChannelTag(*genesis.hash()), Rules::default());
     let config = Bundle::from_block(&genesis.decode().unwrap()).unwrap();
@@ -148,7 +148,7 @@ fn chains_of_the_first_release_fold_to_its_codes_and_digests() {
     assert!(count > 0);
 }
 
-/// As the member of the stored folder, with an orderer that has its blocks.
+/// Starts the member of the stored folder, with an orderer that serves its blocks.
 async fn start(folder: &Path) -> (Arc<FakeOrderer>, Result<Member, MemberError>) {
     let blocks = read_blocks(&folder.join("blocks"));
     let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
@@ -192,7 +192,7 @@ async fn an_agent_goes_on_with_the_folder_of_the_first_release_and_leaves_it_ope
     assert_eq!((assets[0].own, assets[0].theirs), (43_373, 55_627));
     assert_eq!(channels[0].subs[0].assets[0].own, 995);
     assert_eq!(channels[0].stage, "open");
-    // The number of a newer format would keep the first release out.
+    // A newer format number would lock out the first release.
     let format = member.records().view().unwrap().get(b"sub/");
     assert_eq!(format.unwrap(), None);
     member.stop().await;

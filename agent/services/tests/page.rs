@@ -1,4 +1,4 @@
-//! The code on pages of `docs/services` is part of the examples, as it stands there.
+//! Checks that the code shown in `docs/services` appears verbatim in the examples.
 
 fn check((page, text): (&str, &str), (example, source): (&str, &str)) {
     let blocks = text.split("```rust\n").skip(1);
@@ -16,14 +16,14 @@ fn check((page, text): (&str, &str), (example, source): (&str, &str)) {
 }
 
 #[test]
-fn the_page_shows_the_module_that_is_compiled() {
+fn docs_show_the_compiled_module_example() {
     let page = include_str!("../../../docs/services/modules.md");
     let example = include_str!("../examples/notes.rs");
     check(("modules.md", page), ("notes.rs", example));
 }
 
 #[test]
-fn the_page_shows_the_listener_that_is_compiled() {
+fn docs_show_the_compiled_listener_example() {
     let page = include_str!("../../../docs/services/votes.md");
     let example = include_str!("../examples/parcels.rs");
     check(("votes.md", page), ("parcels.rs", example));

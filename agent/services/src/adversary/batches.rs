@@ -1,4 +1,4 @@
-//! The same blocks come to the same state, however many of them are folded before that is written.
+//! The same blocks produce the same state, regardless of how many are folded before each write.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use state::wire::clock::Digest;
 
 type State = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// What a replica has: some of it written, and some only folded.
+/// A replica's state: partly written, and partly only folded.
 #[derive(Default)]
 struct Replica {
     written: State,
@@ -44,7 +44,7 @@ impl Replica {
     }
 }
 
-/// Folds all blocks of a chain from the first one on, and writes after as many as `next` says each time.
+/// Folds a whole chain from its first block, writing after each batch. `next` returns the batch sizes.
 fn fold_again(chain: &Chain, mut next: impl FnMut() -> usize) -> (State, Vec<Digest>) {
     let (mut replica, mut all) = (Replica::default(), Vec::new());
     let mut left = next();
@@ -64,7 +64,7 @@ fn fold_again(chain: &Chain, mut next: impl FnMut() -> usize) -> (State, Vec<Dig
 }
 
 #[test]
-fn blocks_come_to_equal_digests_in_any_batches() {
+fn digests_do_not_depend_on_batch_sizes() {
     for seed in 0..5 {
         for play in [payments::play, families::play, relays::play] {
             let chain = play(seed, Fault::Nothing, false).chain;

@@ -1,8 +1,7 @@
-//! Tickers whose clocks drift, with dishonest ones in the minority, somebody who tries to tick for others, and entries that are
-//! due.
+//! Tickers with drifting clocks, a dishonest minority, an impostor who ticks for others, and scheduled entries.
 //!
-//! A beat comes from a majority of those who tick then, and lasts at least the interval. What is due runs once, neither early
-//! nor late, and nobody ticks when nothing is due (`docs/spec/services.md` §1.2).
+//! A beat needs a majority of the current tickers, and lasts at least the interval. A scheduled entry runs exactly
+//! once, neither early nor late, and no ticker ticks when nothing is due (`docs/spec/services.md` §1.2).
 
 use std::collections::BTreeSet;
 use std::iter::zip;
@@ -20,20 +19,20 @@ use state::modules::clock;
 use state::testing::{Chain, ORGS, envelope, tick};
 use state::wire::clock::{ClockMessage, Wake, clock_message};
 
-/// The episode looks at everything so often, in milliseconds.
+/// Simulation step, in milliseconds.
 const STEP: u64 = 50;
-/// Longest time from sending a message to its block.
+/// Maximum delay between sending a message and its block.
 const DELAY: u64 = 300;
-/// By then everything has ended.
+/// Time by which every episode has ended.
 const LAST: u64 = 100_000;
 
-/// An organisation that ticks where the setup says so.
+/// An organisation that ticks if the setup lists it.
 struct Ticker {
     name: &'static str,
     is_honest: bool,
-    /// How many milliseconds its clock counts in a second.
+    /// Milliseconds that the ticker's clock counts per real second.
     rate: u64,
-    /// The newest beat, when it was seen, and when the last tick for the next one was sent.
+    /// The latest beat, when it was seen, and when the last tick for the next beat was sent.
     beat: u64,
     seen: u64,
     ticked: Option<u64>,
@@ -59,7 +58,7 @@ impl Ticker {
     }
 }
 
-/// A window that was opened: when, how long it has to be, and when what follows it is due.
+/// An opened window: its start, its required length, and when its follow-up entry is due.
 struct Window {
     key: u64,
     since: u64,
@@ -74,18 +73,18 @@ struct Episode {
     random: StdRng,
     now: u64,
     tickers: Vec<Ticker>,
-    /// Those of the setup in force.
+    /// The tickers of the active setup.
     in_force: Vec<&'static str>,
-    /// Who has ticked for the next beat.
+    /// Tickers that have ticked for the next beat.
     ticked: BTreeSet<&'static str>,
-    /// When the newest beat began.
+    /// When the latest beat began.
     began: u64,
-    /// Ticks on their way, with the time of their arrival and their sender. None: an impostor.
+    /// Ticks in flight, with their arrival time and sender. The sender is `None` for an impostor.
     sent: Vec<(u64, Option<&'static str>, Bytes)>,
     windows: Vec<Window>,
-    /// The clock was asked to go on until this beat.
+    /// The clock was asked to keep running until this beat.
     awake: u64,
-    /// No message is lost and no ticker starts again.
+    /// No message is lost and no ticker restarts.
     is_calm: bool,
     is_traced: bool,
 }
@@ -147,7 +146,7 @@ impl Episode {
         self.chain.read(clock::is_needed)
     }
 
-    /// Both honest organisations and at most one dishonest one, or one that is honest.
+    /// Selects either both honest organisations and at most one dishonest one, or a single honest one.
     fn change_tickers(&mut self) -> Result<(), String> {
         let sets: [&[usize]; 5] = [&[0], &[1], &[0, 1], &[0, 1, 2], &[0, 1, 3]];
         let set = sets.choose(&mut self.random).expect("a set");
@@ -159,7 +158,7 @@ impl Episode {
         Ok(())
     }
 
-    /// Somebody opens a window, asks the clock to go on, changes who ticks, or starts a ticker again.
+    /// Randomly opens a window, asks the clock to keep running, changes the tickers, or restarts a ticker.
     fn use_clock(&mut self) -> Result<(), String> {
         let beat = self.chain.beat();
         match self.random.random_range(0..200) {
@@ -194,7 +193,7 @@ impl Episode {
         Ok(())
     }
 
-    /// Those who want to tick now send a tick. Some are lost.
+    /// Sends a tick for each ticker that is due. Some ticks are lost.
     fn tick(&mut self) {
         let beat = self.chain.beat();
         let is_needed = self.is_needed();
@@ -214,7 +213,7 @@ impl Episode {
         }
     }
 
-    /// What has arrived comes into one block, in any order.
+    /// Orders all arrived messages into one block, in random order.
     fn order_sent(&mut self) -> Result<(), String> {
         let sent = std::mem::take(&mut self.sent).into_iter();
         let (mut arrived, left): (Vec<_>, Vec<_>) = sent.partition(|(at, ..)| *at <= self.now);
@@ -227,7 +226,7 @@ impl Episode {
         self.block(ticks.collect()).map(drop)
     }
 
-    /// One block of messages, with the names of those who tick, and what must hold after it.
+    /// Orders one block of messages, each with its ticker's name, and checks the invariants.
     fn block(&mut self, messages: Vec<(Option<&'static str>, Bytes)>) -> Result<Vec<Code>, String> {
         let before = self.chain.beat();
         let (names, messages): (Vec<_>, Vec<_>) = messages.into_iter().unzip();
@@ -267,7 +266,7 @@ impl Episode {
                 window.is_over = true;
                 let lasted = self.now - window.since;
                 holds(lasted >= window.millis, "a window lasts at least its time")?;
-                // An interval of a slow clock, and the way to a block.
+                // Allow for one interval of a slow clock, plus the delay until the block.
                 let is_short = lasted <= window.beats * (1020 + DELAY + 2 * STEP);
                 holds(is_short || !self.is_calm, "a window ends when it is time")?;
             }

@@ -1,7 +1,8 @@
-//! Voters who see deposits on an outside chain that reorganises. Some sleep or leave the config, and one may be dishonest.
+//! Voters observe deposits on an external chain that reorganises. Some go offline or leave the config, and one may be
+//! dishonest.
 //!
-//! In the end each deposit that stands outside is credited once, and nothing else unless too many were deceived by the outside
-//! chain itself.
+//! In the end, each deposit that remains on the external chain is credited once. Nothing else is credited, unless the
+//! external chain itself misled too many voters.
 
 use std::collections::BTreeSet;
 
@@ -19,13 +20,13 @@ use state::testing::{Chain, ORGS, key, tick};
 use state::wire::resolution::{Cast, Item, Waiting};
 use votes::{EventState, Step};
 
-/// Longest way of a message to its block.
+/// Maximum delay between sending a message and its block.
 const DELAY: u64 = 2;
-/// By then a voter who is there has said what it thinks.
+/// Time within which an online voter's current vote reaches the channel.
 const MARGIN: u64 = DELAY + 2;
-/// Blocks after the last fault.
+/// Number of blocks after the last fault.
 const CALM: u64 = 150;
-/// Deposits that nobody has made have these numbers.
+/// Numbers of deposits that were never made.
 const FALSE: std::ops::Range<u8> = 200..203;
 
 struct Voter {
@@ -35,10 +36,10 @@ struct Voter {
     listener: Listener,
 }
 
-/// What a voter says about what.
+/// A voter, a resolution id, and the vote cast.
 type Word = (&'static str, Bytes, Cast);
 
-/// A message on its way, with its arrival.
+/// A message in flight, with its arrival time.
 struct Sent {
     at: u64,
     word: Word,
@@ -54,7 +55,7 @@ struct Episode {
     sent: Vec<Sent>,
     old: Vec<Bytes>,
     gone: Vec<&'static str>,
-    /// Blocks so far.
+    /// Number of blocks so far.
     now: u64,
     credited: BTreeSet<u8>,
     is_traced: bool,
@@ -108,7 +109,7 @@ impl Episode {
             }
             self.order();
             if !self.count()? {
-                return Ok(()); // too many were deceived
+                return Ok(()); // too many voters were misled
             }
             self.check_votes()?;
             if is_calm && self.is_settled() {
@@ -119,7 +120,7 @@ impl Episode {
         Err("every deposit is credited in the end".to_owned())
     }
 
-    /// Somebody falls asleep or wakes up, leaves the config or comes back.
+    /// Randomly takes a voter offline or online, or moves it out of or back into the config.
     fn disturb(&mut self) {
         if self.random.random_bool(0.2) {
             let at = self.random.random_range(0..self.voters.len());
@@ -141,7 +142,7 @@ impl Episode {
         }
     }
 
-    /// What a voter sends now. It comes into a block a little later.
+    /// Sends a voter's current votes. They are ordered after a short delay.
     fn speak(&mut self, at: usize) {
         let (fault, now) = (self.fault, self.now);
         let Voter {
@@ -180,7 +181,7 @@ impl Episode {
         }
     }
 
-    /// That of a voter in the config.
+    /// Returns the term of a voter that is in the config.
     fn term(&self, name: &str) -> Option<u64> {
         let config = &self.chain.config;
         let voter = self
@@ -191,7 +192,7 @@ impl Episode {
 
     fn send(&mut self, word: Word, event: &Waiting) {
         if self.sent.iter().any(|sent| sent.word == word) {
-            return; // it is on its way
+            return; // already in flight
         }
         let (name, id, cast) = &word;
         let envelope = if cast.is_taken_back {
@@ -210,7 +211,7 @@ impl Episode {
         self.sent.push(Sent { at, word, envelope });
     }
 
-    /// Votes for what has not happened and for what has, and takes back either.
+    /// Votes for both real and fake deposits, and withdraws votes for either.
     fn lie(&mut self, name: &'static str) {
         let Some(term) = self.term(name) else {
             return;
@@ -247,7 +248,7 @@ impl Episode {
         });
     }
 
-    /// A block of what has arrived, with old envelopes among it.
+    /// Orders a block of the arrived messages, mixed with replayed envelopes.
     fn order(&mut self) {
         let sent = std::mem::take(&mut self.sent).into_iter();
         let (arrived, left): (Vec<_>, Vec<_>) = sent.partition(|sent| sent.at <= self.now);
@@ -270,7 +271,7 @@ impl Episode {
         }
     }
 
-    /// What the block has credited. False: something that did not happen, since too many believed in it.
+    /// Checks the deposits that the block credited. Returns false if one was fake because too many voters were misled.
     fn count(&mut self) -> Result<bool, String> {
         let numbers = (0..self.outside.deposits).chain(FALSE);
         let is_done = |number: &u8| {
@@ -299,7 +300,7 @@ impl Episode {
         Ok(true)
     }
 
-    /// What a voter thinks stands on the channel, after a while.
+    /// Checks that each honest voter's view reaches the channel within the margin.
     fn check_votes(&self) -> Result<(), String> {
         let beat = self.chain.beat();
         for voter in self.voters.iter().filter(|voter| voter.is_honest) {
@@ -322,7 +323,7 @@ impl Episode {
         Ok(())
     }
 
-    /// All deposits are decided, and no honest voter has more to say.
+    /// Returns whether all deposits are decided and no honest voter has pending events.
     fn is_settled(&self) -> bool {
         let mut honest = self.voters.iter().filter(|voter| voter.is_honest);
         self.outside.all().all(|number| self.credited.contains(&number))
@@ -338,7 +339,7 @@ impl Episode {
 }
 
 impl Voter {
-    /// Whether its vote for a deposit may stand now.
+    /// Returns whether this voter may currently have a vote for a deposit on the channel.
     fn may_vote_for(&self, number: u8, now: u64) -> bool {
         let id = id(number);
         let since = self.listener.since.get(&id);

@@ -1,8 +1,8 @@
-//! Payment channels with sub-channels and hash locks, whose states both keys sign freely.
+//! Payment channels with sub-channels and hash locks, in which both keys sign arbitrary states.
 //!
-//! These episodes are about the channel and the guard; `routes` has those in which members agree on the states. What is paid is
-//! compared with what the rules say of everything that was shown in time, and it is never older than what the honest member's guard
-//! has.
+//! These episodes test the channel and the guard; `routes` covers members that negotiate their states. The payout is
+//! compared with the one that the rules prescribe for all states registered in time, and is never based on an older
+//! state than the honest member's guard has.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +19,9 @@ use state::testing::key;
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{Balances, Conclude, LedgerState, Lock, Part, Reveal, ShownSub};
 
-/// Secrets of the episode. Locks of all payment channels share them, so that one reveal decides many.
+/// Number of secrets in the episode. All payment channels share them, so one reveal decides many locks.
 const SECRETS: u8 = 3;
-/// By then everything has ended.
+/// Beat by which every episode has ended.
 const LAST_BEAT: u64 = 150;
 
 struct Episode {
@@ -30,7 +30,7 @@ struct Episode {
     families: Vec<Family>,
     /// Preimages that the guard has.
     known: Vec<Bytes>,
-    /// The beat of the guard's next look.
+    /// The beat of the guard's next check.
     looks: u64,
 }
 
@@ -106,7 +106,8 @@ impl Episode {
         families.any(|family| self.world.payment_channel(&family.id).is_some())
     }
 
-    /// Until a dispute the states go on. From then on, or from the beat `begins` on, the adversary shows any of them.
+    /// Signs new states until a dispute starts. From then on, or from beat `begins`, the adversary registers arbitrary
+    /// states.
     fn use_family(&mut self, at: usize, begins: u64) {
         let family = &mut self.families[at];
         let Some(channel) = self.world.payment_channel(&family.id) else {
@@ -131,7 +132,7 @@ impl Episode {
         self.families.iter().flat_map(Family::all_locks)
     }
 
-    /// The adversary reveals what it likes around an expiry.
+    /// The adversary reveals arbitrary preimages around an expiry.
     fn reveal(&mut self) {
         let now = self.world.beat();
         for secret in 0..SECRETS {
@@ -145,13 +146,13 @@ impl Episode {
         }
     }
 
-    /// Whether a guard has to reveal something now, or never.
+    /// Returns whether this is a guard's last chance to reveal a preimage.
     fn is_reveal_due(&self) -> bool {
         let last = self.world.beat() + 1 + self.world.delay;
         self.locks().any(|lock| lock.expiry == last)
     }
 
-    /// The guard does its duties.
+    /// Runs the guard's duties.
     fn look(&mut self) {
         let (now, delay) = (self.world.beat(), self.world.delay);
         for family in &mut self.families {
@@ -164,7 +165,7 @@ impl Episode {
             family.see(shown.as_ref(), now + 1 + delay);
             let mut watched = family.watched();
             if self.fault != Fault::GuardLacksPreimages {
-                // A member gives its guard those of incoming locks alone.
+                // A member gives its guard only the preimages of incoming locks.
                 let own = watched
                     .ledger
                     .as_ref()
@@ -228,7 +229,7 @@ impl Episode {
         revealed
     }
 
-    /// What the rules pay for everything that was shown in time.
+    /// Returns the payout that the rules prescribe for all states registered in time.
     fn paid(&mut self, at: usize) -> Balances {
         let family = &self.families[at];
         let accepted = self.world.accepted.iter().filter_map(|(_, kind)| match kind {

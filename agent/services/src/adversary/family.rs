@@ -1,4 +1,4 @@
-//! A payment channel of `families` with its sub-channels: all states that both keys have signed.
+//! A payment channel of `families` and its sub-channels, with all states that both keys have signed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use state::wire::settlement::{
 };
 
 const SUBS: usize = 3;
-/// Farthest expiry after the first one that is possible.
+/// Maximum distance of an expiry from the earliest possible one.
 const EXPIRY_MAX: u64 = 16;
 
 pub(super) struct Family {
@@ -28,7 +28,7 @@ pub(super) struct Family {
     keys: [AccountKey; 2],
     pub(super) params: Params,
     pub(super) id: Bytes,
-    /// Which one the honest member is, if any.
+    /// The honest member's part, if any.
     pub(super) part: Option<Part>,
     /// Ledger states by version.
     states: Vec<(LedgerState, Signed)>,
@@ -45,7 +45,7 @@ struct SubChannel {
     known: usize,
 }
 
-/// The newest state of each sub-channel, by its id.
+/// The latest state of each sub-channel, by id.
 pub(super) type Subs = BTreeMap<Bytes, SubState>;
 
 fn each(leader: u64, follower: u64) -> Balances {
@@ -56,7 +56,7 @@ fn each(leader: u64, follower: u64) -> Balances {
 }
 
 impl Family {
-    /// Both put in 15.
+    /// Creates a payment channel in which each party deposits 15.
     pub(super) fn new(tag: ChannelTag, keys: [AccountKey; 2], number: usize) -> Self {
         let [leader, follower] = keys.each_ref().map(|key| key.account().to_bytes());
         let params = Params {
@@ -90,8 +90,8 @@ impl Family {
         }
     }
 
-    /// Both sign one more state. The guard has it at once, or only before the next one: so long the adversary alone has both
-    /// signatures. Locks end from the beat `earliest` on.
+    /// Both parties sign one more state. The guard receives it either immediately or just before the next one; until
+    /// then, only the adversary has both signatures. Locks expire at beat `earliest` or later.
     pub(super) fn agree(&mut self, random: &mut StdRng, hashes: &[Bytes], earliest: u64) {
         if self.catch_up() {
             return;
@@ -120,7 +120,7 @@ impl Family {
         }
     }
 
-    /// The guard has the newest states. Whether it lacked any.
+    /// Gives the guard the latest states. Returns whether it lacked any.
     fn catch_up(&mut self) -> bool {
         let newest = self.states.len() - 1;
         let mut is_changed = self.known < newest;
@@ -138,7 +138,7 @@ impl Family {
         subs.position(|own| own.sub == *sub).expect("a sub-channel")
     }
 
-    /// Pays in one of the sub-channels that are locked.
+    /// Pays in one of the locked sub-channels.
     fn agree_in_sub(&mut self, random: &mut StdRng, ledger: &LedgerState) {
         let at = self.place(ledger.subs.choose(random).expect("a sub-channel"));
         let [leader, follower] = &self.keys;
@@ -178,7 +178,7 @@ impl Family {
         });
     }
 
-    /// Takes a sub-channel back, by its newest state. It is never locked again.
+    /// Settles a sub-channel with its latest state. It is never locked again.
     fn settle_sub(&self, random: &mut StdRng, next: &mut LedgerState) {
         let sub = next.subs.remove(random.random_range(0..next.subs.len()));
         let sub = &self.subs[self.place(&sub)];
@@ -189,18 +189,18 @@ impl Family {
         balances.follower[0] += settled.follower[0];
     }
 
-    /// All that were ever signed.
+    /// Returns the locks of all states that were ever signed.
     pub(super) fn all_locks(&self) -> impl Iterator<Item = &Lock> {
         self.states.iter().flat_map(|(state, _)| &state.locks)
     }
 
-    /// The adversary shows any states. It has signatures of both, so either one can be who asks for the end.
+    /// The adversary registers arbitrary states. It has both signatures, so either party can appear as the closer.
     pub(super) fn any_register(&self, random: &mut StdRng) -> Register {
         let recent = self.states.len().saturating_sub(3);
         let from = if random.random_bool(0.5) { recent } else { 0 };
         let (state, signed) = self.states[from..].choose(random).expect("version 0");
         let mut ledger = (state.version > 0).then(|| signed.clone());
-        // Only the adversary's own keys sign numbers like these.
+        // Only the adversary's own keys sign such numbers.
         if self.part.is_none() && random.random_bool(0.5) {
             let mut odd = state.clone();
             spoil(random, &mut odd);
@@ -221,7 +221,7 @@ impl Family {
         }
     }
 
-    /// What the guard keeps. It has no preimages yet.
+    /// Returns the guard's record, without preimages.
     pub(super) fn watched(&self) -> Watched {
         let subs = self.subs.iter().filter(|sub| sub.known > 0);
         Watched {
@@ -233,7 +233,7 @@ impl Family {
         }
     }
 
-    /// The guard looks: from now on it is sure of the locks that it sees, and that end at `earliest` or later.
+    /// Records a check by the guard: from now on it can claim the locks it sees that expire at `earliest` or later.
     pub(super) fn see(&mut self, shown: Option<&LedgerState>, earliest: u64) {
         let own = &self.states[self.known].0;
         let locks = std::iter::once(own).chain(shown).flat_map(|state| &state.locks);
@@ -242,13 +242,13 @@ impl Family {
             .extend(in_time.map(|lock| (lock.hash.clone(), lock.expiry)));
     }
 
-    /// Whether the honest member gets this lock if the guard has its preimage.
+    /// Returns whether the honest member is guaranteed this lock if the guard has its preimage.
     pub(super) fn is_sure_of(&self, lock: &Lock) -> bool {
         let to = Part::try_from(lock.from).map(other).ok();
         to.is_some() && to == self.part && self.seen.contains(&(lock.hash.clone(), lock.expiry))
     }
 
-    /// The newest states that these messages have shown. Step 6 and 7 of Register in §2.5.
+    /// Returns the latest states among these messages. See steps 6 and 7 of Register in §2.5.
     pub(super) fn newest<'a>(&self, shown: impl Iterator<Item = &'a Register>) -> (LedgerState, Subs) {
         let (mut newest, mut subs) = (self.params.first_state(), Subs::new());
         for register in shown {
@@ -276,7 +276,7 @@ impl Family {
         (newest, subs)
     }
 
-    /// Whether all of it is at least as new as what the guard of the honest member has.
+    /// Returns whether all states are at least as new as those of the honest member's guard.
     pub(super) fn is_newest(&self, newest: &LedgerState, subs: &Subs) -> bool {
         let is_new = |sub: &Sub| {
             let own = &self.subs[self.place(sub)];
@@ -297,7 +297,7 @@ impl SubChannel {
     }
 }
 
-/// Shares out the same money in another way.
+/// Redistributes the same total between the parties.
 fn share(random: &mut StdRng, balances: Option<&mut Balances>) {
     let balances = balances.expect("balances");
     let both = balances.leader[0] + balances.follower[0];
@@ -305,7 +305,7 @@ fn share(random: &mut StdRng, balances: Option<&mut Balances>) {
     balances.follower[0] = both - balances.leader[0];
 }
 
-/// Either part locks money. A hash stands at most once in a state.
+/// A random party locks funds. A hash appears at most once per state.
 fn lock(random: &mut StdRng, next: &mut LedgerState, hashes: &[Bytes], earliest: u64) {
     let is_free = |hash: &&Bytes| next.locks.iter().all(|lock| lock.hash != **hash);
     let free: Vec<_> = hashes.iter().filter(is_free).collect();
@@ -333,7 +333,7 @@ fn unlock(random: &mut StdRng, next: &mut LedgerState) {
     next.balances.as_mut().expect("balances").of_mut(to)[0] += lock.amount;
 }
 
-/// Changes something that no member would sign.
+/// Corrupts the state so that no honest member would sign it.
 fn spoil(random: &mut StdRng, state: &mut LedgerState) {
     let number = *[0, 1, 7, u64::MAX].choose(random).expect("a number");
     let balances = state.balances.as_mut().expect("balances");

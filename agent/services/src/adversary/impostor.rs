@@ -1,4 +1,4 @@
-//! What looks like the word of an organisation, and is not.
+//! Messages that appear to come from an organisation but do not.
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -9,14 +9,14 @@ use state::fold::{Message, sign};
 use state::modules::RulesVersion;
 use state::testing::{MATERIAL, signer, user};
 
-/// How somebody else comes to a message of an organisation.
+/// How an impostor obtains a message from an organisation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Impostor {
-    /// With the stolen certificate of a user, who is no administrator.
+    /// Signs with the stolen certificate of a user who is not an administrator.
     User,
-    /// An administrator has sent it to an older channel of the same name.
+    /// Replays a message that an administrator sent to an older channel of the same name.
     OldChannel,
-    /// The same, and that channel went by the first rules, where messages name no channel.
+    /// Like `OldChannel`, but that channel used rules version 1, in which messages do not name their channel.
     FirstRules,
 }
 
@@ -26,7 +26,7 @@ impl Impostor {
         *all.choose(random).expect("one of them")
     }
 
-    /// The same message as in `envelope`, from here.
+    /// Returns the message in `envelope`, as sent by this impostor.
     pub(super) fn sign(self, organisation: &str, envelope: &Bytes) -> Bytes {
         let message = Message::read(envelope.clone()).expect("a message for a module");
         let (this, older) = (ChannelTag(*MATERIAL.genesis.hash()), ChannelTag([1; 32]));

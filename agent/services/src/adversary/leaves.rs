@@ -1,7 +1,7 @@
-//! Trees of suppliers, and which numbers these can answer.
+//! Suppliers' trees, and the challenge numbers that they can answer.
 //!
-//! Whoever asks for leaves by their numbers relies on this: each number is answered by a request of its own, so no more than were
-//! signed. All of an honest tree can be shown (`docs/spec/services.md` §5.8).
+//! Challenges by number rely on this property: each number needs a distinct request, so a tree cannot answer more
+//! numbers than requests were signed. Every leaf of an honest tree can be proved (`docs/spec/services.md` §5.8).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -22,7 +22,7 @@ use state::testing::key;
 use state::wire::relay::{LeafProof, Relay, SessionHeader};
 
 const REQUESTS: u64 = 9;
-/// Numbers of each tree that are tried.
+/// How many numbers are tried per tree.
 const NUMBERS_MAX: u64 = 40;
 
 /// Leaves of all requests: signed by the application, and by the supplier itself.
@@ -53,7 +53,7 @@ fn header() -> SessionHeader {
     }
 }
 
-/// A leaf of the same request under another key, so that it has another place.
+/// Returns a leaf for the same request under another key, and so at another position.
 fn elsewhere(random: &mut StdRng, leaf: &LeafProof) -> LeafProof {
     LeafProof {
         key: Bytes::copy_from_slice(&random.random::<[u8; 32]>()),
@@ -61,8 +61,8 @@ fn elsewhere(random: &mut StdRng, leaf: &LeafProof) -> LeafProof {
     }
 }
 
-/// What a dishonest supplier claims for these requests: some of them several times, others that nobody has sent, and numbers that
-/// nothing stands behind.
+/// Builds a dishonest supplier's tree for these requests, with duplicates, requests that were never sent, and numbers
+/// without a leaf.
 fn forge(random: &mut StdRng, signed: &[LeafProof]) -> Tree {
     let mut leaves = signed.to_vec();
     for leaf in signed {
@@ -91,7 +91,7 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
         forge(&mut random, signed)
     };
     let count = Root::from_bytes(&tree.root).map_or(0, |root| root.count());
-    // By the signatures of the requests, the numbers that they answer.
+    // The numbers that each request answers, keyed by its signature.
     let mut answers: BTreeMap<_, BTreeSet<u64>> = BTreeMap::new();
     for leaf in tree.leaves.values() {
         let is_good = |number: &u64| {

@@ -1,4 +1,5 @@
-//! The honest member's side of a payment channel: the real [`Pair`](payments::pair::Pair), its books, and what its guard has.
+//! The honest member's side of a payment channel: the real [`Pair`](payments::pair::Pair), its accounts, and its
+//! guard's record.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -19,11 +20,11 @@ pub(super) struct Member {
     pub(super) opening: Open,
     pub(super) pair: FaultyPair,
     pub(super) watched: Watched,
-    /// The beat at which the member began to close alone.
+    /// The beat at which the member began a unilateral close.
     pub(super) decided: Option<u64>,
-    /// The newest complete state, with its version.
+    /// The latest complete state, with its version.
     newest: (u64, Option<Signed>),
-    /// What the member has here by its books.
+    /// The member's balance in this payment channel, by its own accounts.
     counted: i128,
     backup: Record,
 }
@@ -64,7 +65,7 @@ impl Member {
         channel_id(&self.params)
     }
 
-    /// First the guard has what a step has brought, then the books. Whether the guard has a newer state.
+    /// Applies a step to the guard's record first, then to the accounts. Returns whether the guard has a newer state.
     pub(super) fn keep(&mut self, step: &Step, fault: Fault) -> bool {
         let version = self.pair.complete().version;
         let is_newer = version > self.newest.0;
@@ -96,7 +97,8 @@ impl Member {
         };
     }
 
-    /// The least that it may end with, by its books: the newest complete state counts, or a newer one that it has signed.
+    /// Returns the member's guaranteed minimum balance: either the latest complete state is paid out, or a newer one
+    /// that it has signed.
     pub(super) fn least(&self) -> i128 {
         let record = self.pair.record();
         let complete = balance(self.pair.complete(), self.part());
@@ -112,7 +114,7 @@ impl Member {
         balance(&self.params.first_state(), self.part())
     }
 
-    /// Begins to close alone, with what the guard has.
+    /// Starts a unilateral close with the guard's state.
     pub(super) fn close(&mut self, now: u64) -> Register {
         self.pair.stop();
         self.decided = Some(now);
@@ -126,7 +128,7 @@ impl Member {
         self.backup = self.pair.record().clone();
     }
 
-    /// What a member must not do after the loss of its disk.
+    /// Continues from the backup, which a member must never do after losing its disk.
     pub(super) fn go_on_from_backup(&mut self) {
         let record = Record {
             is_over: self.pair.record().is_over,
@@ -141,7 +143,7 @@ fn balance(state: &LedgerState, part: Part) -> i128 {
     i128::from(balances.of(part)[0])
 }
 
-/// Whoever has this can close the payment channel.
+/// Returns the authorization with which anyone can close the payment channel.
 pub(super) fn closer(key: &AccountKey, params: &Params) -> Closer {
     let tag = ChannelTag(params.channel.as_ref().try_into().expect("a channel tag"));
     let part = params.part_of(key.account()).expect("one of the two parts");

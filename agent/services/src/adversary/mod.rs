@@ -1,50 +1,51 @@
-//! The rules of money against somebody who holds all keys but one.
+//! Tests the rules for funds against an adversary who holds all keys but one.
 //!
-//! A seed makes an episode: what both sides want, what the adversary signs, drops, repeats and shows to the channel, and when
-//! each message comes into a block. Members, guards and channel are the real code, in memory.
+//! A seed determines an episode: the requests of both sides, what the adversary signs, drops, replays and submits to
+//! the channel, and when each message is ordered. Members, guards and the channel run the real code, in memory.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `world` | the channel, and what must hold after every block |
+//! | `world` | the channel, and the invariants checked after every block |
 //! | `member`, `partner` | the two sides of a payment channel |
-//! | `payments` | episodes of payments, old states, restores and closing alone |
-//! | `families`, `family` | episodes of sub-channels and hash locks, whose states both keys sign freely |
-//! | `alarms` | what is due at a beat, for `clock` |
-//! | `impostor` | what somebody else says for an organisation |
-//! | `routes` | the same, as members agree on them, with payments over the honest one |
-//! | `clock` | episodes of tickers, one side of them dishonest |
-//! | `relays` | episodes of sessions with suppliers and applications, honest and not |
+//! | `payments` | episodes of payments, old states, restores and unilateral closes |
+//! | `families`, `family` | episodes of sub-channels and hash locks, with arbitrary states signed by both keys |
+//! | `alarms` | scheduled entries, for `clock` |
+//! | `impostor` | messages forged in an organisation's name |
+//! | `routes` | sub-channels and hash locks as members negotiate them, with payments routed through the honest member |
+//! | `clock` | episodes of tickers, some of them dishonest |
+//! | `relays` | episodes of sessions with honest and dishonest suppliers and applications |
 //! | `samples` | episodes of sampled sessions: secrets, hidden subtrees and closest leaves |
-//! | `leaves` | trees of dishonest suppliers, and the leaves that they can show |
-//! | `polls` | episodes of votes in any order, while voters come and go |
-//! | `deposits`, `outside` | episodes of deposits on an outside chain that reorganises |
-//! | `redemptions` | episodes of money that goes back there, while voters leave |
-//! | `batches` | the same blocks again, folded in other ways |
-//! | `faults` | deliberate faults, which the episodes must notice |
+//! | `leaves` | trees of dishonest suppliers, and the leaves that they can prove |
+//! | `polls` | episodes of votes in any order, while voters join and leave |
+//! | `deposits`, `outside` | episodes of deposits on an external chain that reorganises |
+//! | `redemptions` | episodes of withdrawals to that chain, while voters leave |
+//! | `batches` | the same blocks, folded in different batches |
+//! | `faults` | deliberate faults, which the episodes must detect |
 //!
-//! Who tries to take money, and the change of the code that lets them. Each is made in a test of `noticed` or by a patch of
-//! `tests/faults`, so that it is known to be caught:
+//! The table lists each attack and the code change that would let it succeed. Each change is injected by a test in
+//! `noticed` or by a patch in `tests/faults`, to verify that it is caught:
 //!
-//! | the adversary | gets something if |
+//! | the adversary | succeeds with |
 //! |---|---|
 //! | sells a service, refuses each request and claims all | `SignsOn`, `BelievesSupplier`, `refusals-cost-nothing` |
 //! | claims requests that it never got, and ignores the challenge | `SilentIsFree` |
 //! | chooses its secret after the requests, or the closest leaf itself | `AnySecret`, `AnyClosest` |
 //! | opens sessions of one request each | `WholeBond`, `ServesUncovered` |
 //! | offers a service under many free accounts | `FreeOffers` |
-//! | uses a supplier that buys too | `BuysWithBonds` |
+//! | uses a supplier that is also a buyer | `BuysWithBonds` |
 //! | has the certificate of an organisation's user | `AnyCertificate` |
-//! | has what organisations have said on an older channel of the same name | `messages-of-older-channels-count` |
+//! | replays organisations' messages from an older channel of the same name | `messages-of-older-channels-count` |
 //! | redeems dust | `SmallRedemptions` |
-//! | gains where voters have left the channel | `LeaversAreSilent`, `leavers-cannot-hand-over` |
+//! | profits when voters have left the channel | `LeaversAreSilent`, `leavers-cannot-hand-over` |
 //! | wants a setup without votes while redemptions are unpaid | `UnpaidIsForgotten` |
-//! | keeps new blocks from a member, and pays it in what is closed | `AcceptsOutdated` |
-//! | waits for a guard that looks too late | `GuardLooksLate`, `GuardIsBehind` |
+//! | withholds new blocks from a member, and pays it in a closed payment channel | `AcceptsOutdated` |
+//! | waits for a guard that checks too late | `GuardLooksLate`, `GuardIsBehind` |
 //!
-//! Other crates play what needs sockets and disks: `payments` offers of thousands of accounts and guards with full disks,
-//! `listeners` Ethereum nodes that lie, and redemptions that wait behind many small ones.
+//! Other crates test the attacks that need sockets and disks: `payments` covers offers from thousands of accounts and
+//! guards with full disks, and `listeners` covers Byzantine Ethereum nodes and redemptions queued behind many small
+//! ones.
 //!
-//! An episode that fails is repeated with a line for each message. Source: `docs/spec/services.md` §2.5 to §2.8 and §4.
+//! A failed episode is rerun with a trace line for each message. Source: `docs/spec/services.md` §2.5 to §2.8 and §4.
 
 mod alarms;
 mod batches;
@@ -70,21 +71,21 @@ use std::ops::Range;
 
 use faults::Fault;
 
-/// An episode by its seed: with a fault, and with a line for each message or without. The property that did not hold.
+/// Runs the episode for a seed, with a fault and optional tracing. The error names the violated property.
 type Episode = fn(u64, Fault, bool) -> Result<(), String>;
 
-/// All of these episodes end well.
+/// Asserts that none of these episodes violates a property.
 fn assert_quiet(episode: Episode, seeds: Range<u64>) {
     for seed in seeds {
         if let Err(broken) = episode(seed, Fault::Nothing, false) {
             println!("episode {seed}:");
             let again = episode(seed, Fault::Nothing, true);
-            panic!("episode {seed}: {broken} (and again: {again:?})");
+            panic!("episode {seed}: {broken} (rerun: {again:?})");
         }
     }
 }
 
-/// A fault breaks a property in one of the first so many episodes.
+/// Asserts that the fault violates a property in one of the first `seeds` episodes.
 fn assert_noticed(episode: Episode, fault: Fault, seeds: u64) {
     let found = (0..seeds).find_map(|seed| Some((seed, episode(seed, fault, false).err()?)));
     println!("NOTICED {fault:?} {found:?}");
@@ -93,27 +94,27 @@ fn assert_noticed(episode: Episode, fault: Fault, seeds: u64) {
 }
 
 #[test]
-fn an_honest_member_loses_nothing_by_payments() {
+fn honest_member_loses_nothing_in_direct_payments() {
     assert_quiet(payments::run, 0..300);
 }
 
 #[test]
-fn the_newest_states_of_a_family_are_paid() {
+fn latest_states_of_channel_and_sub_channels_are_paid() {
     assert_quiet(families::run, 0..200);
 }
 
 #[test]
-fn an_honest_member_loses_nothing_by_what_it_passes_on() {
+fn honest_member_loses_nothing_in_forwarded_payments() {
     assert_quiet(routes::run, 0..200);
 }
 
 #[test]
-fn beats_and_deadlines_are_kept() {
+fn beats_and_deadlines_are_never_early_or_late() {
     assert_quiet(clock::run, 0..100);
 }
 
 #[test]
-fn suppliers_are_paid_for_what_they_have_served() {
+fn suppliers_are_paid_for_served_requests() {
     assert_quiet(relays::run, 0..100);
 }
 
@@ -123,7 +124,7 @@ fn sampled_sessions_pay_only_for_the_committed_sample() {
 }
 
 #[test]
-fn a_tree_shows_as_many_leaves_as_requests_were_signed() {
+fn tree_proves_no_more_leaves_than_signed_requests() {
     assert_quiet(leaves::run, 0..300);
 }
 
@@ -133,16 +134,16 @@ fn votes_count_once_in_their_term_and_attempt() {
 }
 
 #[test]
-fn what_happens_outside_is_voted_in_once_and_nothing_else() {
+fn only_real_deposits_are_credited_exactly_once() {
     assert_quiet(deposits::run, 0..60);
 }
 
 #[test]
-fn whoever_redeems_is_paid_although_voters_leave() {
+fn redemptions_are_paid_although_voters_leave() {
     assert_quiet(redemptions::run, 0..30);
 }
 
-/// A test of many more episodes for each kind, for a change of the rules: about 100,000 in all.
+/// Defines a long test for each kind of episode, to run after a change of the rules. About 100,000 episodes in total.
 macro_rules! many_more {
     ($($kind:ident: $episodes:literal,)*) => {
         mod many_more {
@@ -158,7 +159,7 @@ macro_rules! many_more {
     };
 }
 
-// About the shares of the plain run.
+// Roughly the same proportions as in the regular run.
 many_more! {
     payments: 25_000,
     families: 14_000,
@@ -173,12 +174,12 @@ many_more! {
 }
 
 #[test]
-#[ignore = "takes minutes: one episode in a thousand notices it; run `cargo episodes`"]
-fn a_guard_that_only_takes_a_state_is_noticed() {
+#[ignore = "takes minutes: one episode in a thousand detects the fault; run `cargo episodes`"]
+fn guard_that_skips_check_on_new_state_is_detected() {
     assert_noticed(payments::run, Fault::GuardWaits, 20_000);
 }
 
-/// A test for each fault: its name, the kind of episodes that notice it, and how many these may be.
+/// Defines a test for each fault: its name, the kind of episode that detects it, and the maximum number of episodes.
 macro_rules! noticed {
     ($($name:ident: $fault:expr, $kind:ident, $seeds:literal;)*) => {
         mod noticed {

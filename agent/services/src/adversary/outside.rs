@@ -1,4 +1,4 @@
-//! An outside chain that reorganises, and listeners that are as simple as can be.
+//! An external chain that reorganises, and minimal listeners.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use state::modules::resolution::CREDIT_ACCOUNT;
 use state::modules::resolution::testing::{deposit, full, short};
 use state::wire::resolution::{Item, Waiting};
 
-/// Blocks on top of one that listeners read. Some reorganisations are deeper.
+/// Confirmations that listeners require. Some reorganisations are deeper.
 const CONFIRMATIONS: usize = 2;
 
-/// A vote for the deposit with this number, of one more than that.
+/// Returns a vote for the deposit with this number, whose amount is the number plus one.
 pub(super) fn item(number: u8) -> Item {
     full(CREDIT_ACCOUNT, &deposit(number, u64::from(number) + 1), 1, 1)
 }
@@ -23,7 +23,7 @@ pub(super) fn id(number: u8) -> Bytes {
     short(&item(number)).id
 }
 
-/// An outside block, with the numbers of its deposits.
+/// A block of the external chain, with the numbers of its deposits.
 #[derive(Clone)]
 struct Block {
     serial: u64,
@@ -34,21 +34,22 @@ struct Block {
 pub(super) struct Outside {
     blocks: Vec<Block>,
     serial: u64,
-    /// How many were ever made.
+    /// Total number of deposits ever made.
     pub(super) deposits: u8,
-    /// Left by a reorganisation, and not in a new block yet.
+    /// Deposits dropped by a reorganisation and not yet in a new block.
     loose: Vec<u8>,
 }
 
 impl Outside {
-    /// One more block, after a reorganisation now and then. In the end nothing new happens.
+    /// Mines a block, occasionally after a reorganisation. With `is_calm`, there are no new deposits or
+    /// reorganisations.
     pub(super) fn mine(&mut self, random: &mut StdRng, is_calm: bool) {
         let deepest = self.blocks.len().min(4);
         if !is_calm && deepest > 0 && random.random_bool(0.15) {
             let depth = random.random_range(1..=deepest);
             let cut = self.blocks.split_off(self.blocks.len() - depth);
             let cut = cut.into_iter().flat_map(|block| block.deposits);
-            // Some are never sent again.
+            // Some deposits are never resubmitted.
             self.loose.extend(cut.filter(|_| random.random_bool(0.7)));
         }
         let mut deposits = std::mem::take(&mut self.loose);
@@ -68,17 +69,17 @@ impl Outside {
     }
 }
 
-/// What the listener of one voter has seen.
+/// The view of one voter's listener.
 #[derive(Default)]
 pub(super) struct Listener {
     read: Vec<Block>,
     pub(super) events: BTreeMap<Bytes, Waiting>,
-    /// Since when it thinks so of an event, without sleeping or leaving.
+    /// For each event, the time since which the voter has held its current view without going offline or leaving.
     pub(super) since: BTreeMap<Bytes, u64>,
 }
 
 impl Listener {
-    /// Reads the outside chain as far as it is final, and goes back where it has changed.
+    /// Reads the confirmed part of the external chain, and rewinds after a reorganisation.
     pub(super) fn listen(&mut self, outside: &Outside, (fault, now): (Fault, u64), random: &mut StdRng) {
         let same = self.read.iter().zip(&outside.blocks);
         let same = same.take_while(|(old, new)| old.serial == new.serial).count();

@@ -1,5 +1,6 @@
-//! The adversary's side of a payment channel with the honest member. It keeps to no protocol: it answers old proposals, signs
-//! what it likes, says everything again or nothing, and keeps each state that the honest member has signed.
+//! The adversary's side of a payment channel with the honest member. It ignores the protocol: it responds to old
+//! proposals, signs arbitrary states, repeats or drops messages, and keeps each state that the honest member has
+//! signed.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -16,18 +17,18 @@ use state::account::{AccountKey, ChannelTag};
 use state::modules::settlement::states::{LEDGER_STATE, canonical, channel_id};
 use state::wire::settlement::{LedgerState, Params, Part, Register, Signed};
 
-/// What is new enough to be of use.
+/// Number of recent states that are still useful to the adversary.
 const RECENT: usize = 3;
 
 pub(super) struct Partner {
     key: AccountKey,
     tag: ChannelTag,
     params: Params,
-    /// Complete: it adds its own signature to all that it gets.
+    /// Complete states: the adversary adds its own signature to every state it receives.
     held: Vec<(LedgerState, Signed)>,
-    /// Of whoever leads.
+    /// The leader's proposals.
     proposals: Vec<Propose>,
-    /// What it has asked for, where the honest member leads.
+    /// The adversary's requests, if the honest member leads.
     asked: Vec<Request>,
 }
 
@@ -43,7 +44,7 @@ impl Partner {
         }
     }
 
-    /// The honest member has said something.
+    /// Handles a message from the honest member.
     pub(super) fn hear(&mut self, kind: &Kind) {
         match kind {
             Kind::Propose(propose) => {
@@ -87,7 +88,7 @@ impl Partner {
         self.key.sign(LEDGER_STATE, &self.tag, body)
     }
 
-    /// What it says next, if anything.
+    /// Returns the adversary's next message, if any.
     pub(super) fn speak(&mut self, random: &mut StdRng, member: &Pair) -> Option<Kind> {
         match member.record().part() {
             Part::Leader => Some(self.follow(random, member)),
@@ -95,14 +96,14 @@ impl Partner {
         }
     }
 
-    /// The honest member leads.
+    /// Acts as follower while the honest member leads.
     fn follow(&mut self, random: &mut StdRng, member: &Pair) -> Kind {
         let recent = recent(&self.proposals);
         let (Some(newest), Some(any)) = (recent.last(), recent.choose(random)) else {
             return self.ask(random, member);
         };
         let is_final = canonical::<LedgerState>(&newest.state).is_some_and(|state| state.r#final);
-        // After a void, the refused state is worth a try.
+        // After a void, it is worth trying the refused state.
         let before = recent.iter().rev().nth(usize::from(newest.is_void));
         let signed = before.filter(|_| random.random_bool(0.5)).unwrap_or(newest);
         match random.random_range(0..100) {
@@ -121,7 +122,7 @@ impl Partner {
         })
     }
 
-    /// Asks for one thing more, and for all that no state has.
+    /// Sends one new request, plus all requests that are not in a state yet.
     fn ask(&mut self, random: &mut StdRng, member: &Pair) -> Kind {
         let last = self.asked.last().map_or(0, |last| last.number);
         self.asked.push(request(Part::Follower, last + 1, wish(random)));
@@ -132,7 +133,7 @@ impl Partner {
         })
     }
 
-    /// The honest member follows.
+    /// Acts as leader while the honest member follows.
     fn lead(&mut self, random: &mut StdRng, member: &Pair) -> Option<Propose> {
         let complete = member.complete();
         let refused = member.record().refused;
@@ -165,7 +166,8 @@ impl Partner {
         Some(propose)
     }
 
-    /// Shows a state to the channel, and asks for the end. A final one that is out of date pays at once, so it comes first.
+    /// Registers a state to close the payment channel. Prefers an outdated final state, because it pays out
+    /// immediately.
     pub(super) fn show(&self, random: &mut StdRng, member: &Pair) -> Register {
         let newest = member.complete().version;
         let mut held = self.held.iter();
@@ -178,7 +180,7 @@ impl Partner {
         self.register(shown)
     }
 
-    /// Shows one of the newest states at the last moment.
+    /// Registers one of the latest states at the last moment.
     pub(super) fn show_newest(&self, random: &mut StdRng) -> Register {
         self.register(recent(&self.held).choose(random))
     }
@@ -208,7 +210,7 @@ fn refuse(propose: &Propose) -> Kind {
     })
 }
 
-/// Mostly a payment, sometimes the end.
+/// Returns a random change: usually a payment, sometimes a cooperative close.
 pub(super) fn wish(random: &mut StdRng) -> Change {
     if random.random_bool(0.1) {
         return Change::Finish(Finish {});
@@ -229,7 +231,7 @@ fn request(part: Part, number: u64, change: Change) -> Request {
     }
 }
 
-/// Something that the adversary wants as leader, and what the honest member has asked for. What cannot be is refused.
+/// Combines the adversary's own changes as leader with the honest member's requests. Impossible changes are refused.
 fn changes(random: &mut StdRng, member: &Pair) -> Vec<Request> {
     let complete = member.complete();
     let asked = &member.record().open;
@@ -251,7 +253,7 @@ fn changes(random: &mut StdRng, member: &Pair) -> Vec<Request> {
     changes
 }
 
-/// Moves money of the honest follower to the leader.
+/// Moves funds from the honest follower to the leader.
 fn help_itself(random: &mut StdRng, state: &mut LedgerState) {
     let balances = state.balances.as_mut().expect("balances");
     let amount = balances.follower[0].min(random.random_range(0..=2));

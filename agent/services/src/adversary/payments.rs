@@ -1,8 +1,8 @@
-//! Payments between an honest member and the adversary, in some payment channels at once.
+//! Payments between an honest member and the adversary, in several payment channels concurrently.
 //!
-//! While the member is honest and its guard looks in time, it ends with no less than the worst among its newest complete state
-//! and the newer ones that it has signed, and closing alone takes no longer than `docs/spec/services.md` §2.5 says. Sometimes the
-//! member itself gets no new blocks for a while.
+//! If the member is honest and its guard checks in time, it ends with no less than the minimum over its latest complete
+//! state and the newer states it has signed, and a unilateral close takes no longer than `docs/spec/services.md` §2.5
+//! allows. Sometimes the member receives no new blocks for a while.
 
 use std::ops::Range;
 
@@ -24,9 +24,9 @@ use state::wire::asset::{AssetMessage, Order, Transfer, asset_message};
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{Balances, Conclude, Dispute, Params, PaymentChannel};
 
-/// Payment channels of an episode.
+/// Maximum number of payment channels per episode.
 const LINES_MAX: usize = 3;
-/// By then everything has ended.
+/// Beat by which every episode has ended.
 const LAST_BEAT: u64 = 200;
 
 /// Both sides of a payment channel.
@@ -39,16 +39,16 @@ struct Episode {
     world: World,
     fault: Fault,
     lines: Vec<Line>,
-    /// The beats of the next looks at the channel.
+    /// The beats of the next checks of the channel.
     guard_looks: u64,
     member_looks: u64,
-    /// When the member has last looked.
+    /// The beat of the member's last check.
     looked: u64,
-    /// In these beats the member gets no new blocks.
+    /// Beats during which the member receives no new blocks.
     cut_off: Range<u64>,
-    /// By orders to transfer.
+    /// Total spent in transfers.
     spent: u64,
-    /// The member wants to be out of every payment channel.
+    /// Whether the member is closing all its payment channels.
     is_closing: bool,
 }
 
@@ -65,7 +65,7 @@ pub(super) fn play(seed: u64, fault: Fault, is_traced: bool) -> World {
     let loses_disk = world.random.random_bool(0.2);
     let lost = world.random.random_range(0..beats);
     let cut_off = if world.random.random_bool(0.2) {
-        // Early enough for a payment channel to be closed and paid out meanwhile.
+        // Early enough for a payment channel to be closed and paid out in the meantime.
         world.random.random_range(0..=beats / 3)
     } else {
         LAST_BEAT
@@ -102,7 +102,7 @@ pub(super) fn play(seed: u64, fault: Fault, is_traced: bool) -> World {
 }
 
 impl Episode {
-    /// Both sign a payment channel, which anybody can open from now on.
+    /// Both parties sign a payment channel, which anyone can then open.
     fn offer(&mut self) {
         let now = self.world.beat();
         let tag = *self.world.chain.fold.channel();
@@ -163,7 +163,7 @@ impl Episode {
         }
     }
 
-    /// How the channel has it now.
+    /// Returns the payment channel's record on the ordering channel.
     fn stands(&self, at: usize) -> Option<PaymentChannel> {
         self.world.payment_channel(&self.lines[at].member.id())
     }
@@ -176,7 +176,7 @@ impl Episode {
         self.stands(at)?.dispute
     }
 
-    /// The honest member wants to pay, or to end it together.
+    /// The honest member requests a payment or a cooperative close.
     fn want(&mut self, at: usize) {
         let wish = wish(&mut self.world.random);
         let pair = &mut self.lines[at].member.pair;
@@ -186,7 +186,8 @@ impl Episode {
         }
     }
 
-    /// The adversary says something. The slow one is silent in a dispute, since each new state would wake the guard.
+    /// The adversary sends a message. A slow adversary stays silent during a dispute, since each new state would wake
+    /// the guard.
     fn speak(&mut self, at: usize) {
         if (self.world.is_slow && self.dispute(at).is_some()) || !self.is_current() {
             return;
@@ -198,14 +199,14 @@ impl Episode {
         }
     }
 
-    /// Whether the member can rely on its copy of the channel. If not, a payment channel may have been paid out since.
+    /// Returns whether the member can rely on its replica. If not, a payment channel may already have been paid out.
     fn is_current(&self) -> bool {
         let age = self.world.beat() - self.looked;
         age <= W - self.world.delay || self.fault == Fault::AcceptsOutdated
     }
 
-    /// The honest member does what follows, in the order of §2.6. A guard looks at the channel also when it gets a state: the
-    /// member may not have seen a dispute yet.
+    /// The honest member applies a step, in the order of §2.6. The guard also checks the channel when it receives a
+    /// state, because the member may not have seen a dispute yet.
     fn take(&mut self, at: usize, step: &Step) {
         let Line { member, partner } = &mut self.lines[at];
         let is_newer = member.keep(step, self.fault);
@@ -220,7 +221,7 @@ impl Episode {
         }
     }
 
-    /// The guard does its duties.
+    /// Runs the guard's duties.
     fn guard(&mut self, at: usize) {
         let member = &self.lines[at].member;
         let (now, delay) = (self.world.beat(), self.world.delay);
@@ -231,7 +232,7 @@ impl Episode {
         }
     }
 
-    /// The member sees how its payment channel stands.
+    /// The member checks the status of its payment channel.
     fn look(&mut self, at: usize) {
         if !self.was_opened(at) {
             return;
@@ -243,7 +244,7 @@ impl Episode {
         }
     }
 
-    /// The member asks for the end, once.
+    /// The member requests a close, at most once.
     fn close(&mut self, at: usize) {
         let member = &mut self.lines[at].member;
         if member.decided.is_none() {
@@ -252,7 +253,7 @@ impl Episode {
         }
     }
 
-    /// An order works once, whoever sends it again.
+    /// Makes a transfer, which must execute only once even if it is replayed.
     fn transfer(&mut self) {
         let (own, other) = (key(1), key(2));
         let chain = &self.world.chain;
@@ -277,7 +278,8 @@ impl Episode {
         }
     }
 
-    /// The disk is lost. A guard has the newest states: the member closes everything with them, and signs nothing more.
+    /// Simulates a lost disk. A guard has the latest states, so the member closes everything with them and signs
+    /// nothing more.
     fn restore(&mut self) {
         self.world.tell(|| "the member loses its disk".to_owned());
         for Line { member, .. } in &mut self.lines {
@@ -294,7 +296,7 @@ impl Episode {
         let id = self.lines[at].member.id();
         match self.world.random.random_range(0..100) {
             0..45 => {
-                // Not always at once, or there were few payments.
+                // Not always immediately, or there would be few payments.
                 if self.dispute(at).is_some() || self.world.random.random_bool(0.25) {
                     self.show(at);
                 }
@@ -314,7 +316,7 @@ impl Episode {
         self.world.order(&message(Kind::Register(register)));
     }
 
-    /// Where a window ends now, there may be no answer to what is shown now.
+    /// If a window ends now, registers a state that may be too late to refute.
     fn show_at_the_end(&mut self) {
         let now = self.world.beat();
         for at in 0..self.lines.len() {
@@ -335,7 +337,7 @@ impl Episode {
         self.check_times();
     }
 
-    /// Guard and member look at the channel, each when it is time. Whoever closes a payment channel stays with it.
+    /// The guard and the member each check the channel when due. A member that is closing checks at every beat.
     fn look_around(&mut self) {
         let (now, distance) = (self.world.beat(), W - self.world.delay);
         let guard_looks = now >= self.guard_looks;
@@ -357,7 +359,7 @@ impl Episode {
             let shortest = if self.world.is_slow { distance } else { 1 };
             let late = u64::from(self.fault == Fault::GuardLooksLate);
             self.guard_looks = now + random.random_range(shortest..=distance) + late;
-            // The best moment for an old state.
+            // The best moment to register an old state.
             if random.random_bool(0.3) {
                 let at = self.any_line();
                 self.show(at);
@@ -365,7 +367,7 @@ impl Episode {
         }
     }
 
-    /// Closing alone: at most W + 2 D + 1 beats.
+    /// Checks that a unilateral close takes at most W + 2 D + 1 beats.
     fn check_times(&mut self) {
         let longest = W + 2 * self.world.delay + 1;
         let now = self.world.beat();
@@ -377,7 +379,7 @@ impl Episode {
         }
     }
 
-    /// The honest member closes everything, also what the adversary opens only now.
+    /// The honest member closes all payment channels, including those that the adversary opens only now.
     fn close_all(&mut self) {
         self.is_closing = true;
         let until = self.lines.iter().map(|line| line.member.params.open_until);
@@ -400,7 +402,7 @@ impl Episode {
         (0..self.lines.len()).any(|at| self.stands(at).is_some())
     }
 
-    /// What the member has in the end, against what it can be sure of.
+    /// Compares the member's final balance with its guaranteed minimum.
     fn count(&mut self) {
         let opened = (0..self.lines.len()).filter(|at| self.was_opened(*at));
         let gained: i128 = opened

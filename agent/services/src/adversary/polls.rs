@@ -1,6 +1,7 @@
-//! Words of voters in any order, old ones and those of impostors among them, while organisations join, leave and come back.
+//! Votes in any order, including replayed and forged ones, while organisations join, leave and rejoin.
 //!
-//! A second count by the text of `docs/spec/services.md` §3.2 says which of them count, and what is decided in each block.
+//! A reference model, written from `docs/spec/services.md` §3.2, determines which votes count and what each block
+//! decides.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ use state::wire::resolution::{Cast, Item, ValidatorJoin, ValidatorRemove, VoterR
 
 const BLOCKS: usize = 50;
 
-/// What follows when a poll has passed.
+/// The effect of a passed poll.
 #[derive(Clone, Copy, Debug)]
 enum Change {
     Nothing,
@@ -30,11 +31,11 @@ enum Change {
     Remove(&'static str),
 }
 
-/// Something that is voted on, as the second count has it.
+/// A resolution, as the reference model tracks it.
 struct Poll {
     item: Item,
     change: Change,
-    /// Number of the newest attempt, its last beat, and when the next one may open.
+    /// Number of the latest attempt, its last beat, and when the next attempt may open.
     number: u64,
     expiry: u64,
     next_from: u64,
@@ -43,14 +44,14 @@ struct Poll {
     words: BTreeMap<&'static str, Cast>,
 }
 
-/// What an organisation says, with its envelope.
+/// An organisation's vote, with its envelope.
 #[derive(Clone)]
 struct Word {
     by: &'static str,
     poll: usize,
     cast: Cast,
     is_full: bool,
-    /// Somebody else says it.
+    /// Set if an impostor sent the vote.
     impostor: Option<Impostor>,
     envelope: Bytes,
 }
@@ -62,7 +63,7 @@ struct Episode {
     polls: Vec<Poll>,
     old: Vec<Word>,
     gone: Vec<&'static str>,
-    /// Nobody says anything any more.
+    /// Whether all voters have stopped sending messages.
     is_quiet: bool,
     is_traced: bool,
 }
@@ -96,7 +97,7 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
     holds(rests, "the clock rests when nobody can wait for anything")
 }
 
-/// A channel where the administrators of these organisations vote.
+/// Creates a channel on which the administrators of these organisations vote.
 fn channel(voters: &[(&str, u64)]) -> Chain {
     let mut chain = Chain::bare(Rules::default());
     let mut setup = setup(&chain, voters);
@@ -116,7 +117,7 @@ impl Poll {
         self.number > 0 && !self.has_failed && !self.is_done && beat <= self.expiry
     }
 
-    /// Whether a word of a voter with this term counts.
+    /// Returns whether a vote from a voter with this term counts.
     fn hear(&mut self, word: &Word, term: u64, beat: u64) -> bool {
         let kept = self.words.get(word.by).copied().unwrap_or_default();
         if self.is_done || word.cast.turn <= kept.turn {
@@ -144,7 +145,7 @@ impl Poll {
 }
 
 impl Episode {
-    /// Some words, a tick if anything waits for one, and what must hold afterwards.
+    /// Orders some votes, and a tick if one is needed, then checks the invariants.
     fn block(&mut self) -> Result<(), String> {
         if !self.is_quiet && self.random.random_bool(0.1) {
             self.change_config();
@@ -174,7 +175,7 @@ impl Episode {
         self.check()
     }
 
-    /// Members leave the config, and come back. The organisation of the orderers stays.
+    /// Members leave and rejoin the config. The orderers' organisation always stays.
     fn change_config(&mut self) {
         let random = &mut self.random;
         self.gone = ORGS
@@ -186,7 +187,7 @@ impl Episode {
         self.chain.config = config_without(&self.gone, sequence);
     }
 
-    /// Who comes back has a new term.
+    /// Starts a new term for each voter that has rejoined.
     fn look(&mut self) {
         for (name, voter) in &mut self.voters {
             let is_away = self.gone.contains(&name.as_str());
@@ -204,7 +205,7 @@ impl Episode {
         word.impostor.is_none() && voter.has_vote() && self.polls[word.poll].hear(word, voter.term, beat)
     }
 
-    /// A new poll. There is one change of voters at a time.
+    /// Adds a poll. Only one change of voters is open at a time.
     fn add_poll(&mut self) {
         let is_free = self
             .polls
@@ -245,7 +246,7 @@ impl Episode {
         });
     }
 
-    /// Of all who are there about one poll, of some about any, and some that were said before.
+    /// Generates votes: from all present voters on one poll, from some on random polls, and some replays.
     fn words(&mut self) -> Vec<Word> {
         if self.polls.is_empty() || self.random.random_bool(0.15) {
             self.add_poll();
@@ -267,7 +268,7 @@ impl Episode {
         words
     }
 
-    /// What fits, or something odd now and then.
+    /// Generates a vote that is usually valid and occasionally malformed.
     fn word(&mut self, by: &'static str, poll: usize, is_plain: bool) -> Word {
         let (voter, beat) = (self.voter(by), self.chain.beat());
         let random = &mut self.random;
@@ -306,7 +307,7 @@ impl Episode {
         }
     }
 
-    /// Counts by the power at the block's start, and then does what has passed.
+    /// Counts votes by the power at the start of the block, then executes the polls that passed.
     fn decide(&mut self, beat: u64) {
         let seats = self.voters.iter().filter(|(_, voter)| voter.has_vote());
         let seats: BTreeMap<_, _> = seats.map(|(name, voter)| (name.clone(), voter.clone())).collect();

@@ -1,8 +1,8 @@
-//! Money that goes back to an outside chain: accounts redeem it, voters sign, and a contract pays.
+//! Withdrawals to an external chain: accounts redeem, voters sign, and a contract pays.
 //!
-//! Voters leave the channel and others take their place, somebody redeems as little as possible, and administrators want to do
-//! without votes. In the end the contract has paid all, and nothing that is worth less than its payment costs
-//! (`docs/spec/services.md` §3.6).
+//! Voters leave the channel and are replaced, an adversary redeems the smallest possible amounts, and administrators
+//! try to remove the votes module. In the end the contract has paid every redemption, and none that is worth less than
+//! the cost of paying it (`docs/spec/services.md` §3.6).
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -31,16 +31,16 @@ use state::wire::resolution::{
 use state::wire::setup::Setup;
 
 const ROUNDS: usize = 20;
-/// What each of the two accounts begins with.
+/// Initial balance of each of the two accounts.
 const MONEY: u64 = 100;
-/// Smallest amount that is worth its payment.
+/// Smallest amount that is worth the cost of paying it.
 const SMALLEST: u32 = 10;
 
-/// Whose release keys they are, as in [`ORGS`].
+/// Addresses of the release keys, in the order of [`ORGS`].
 static ADDRESSES: LazyLock<[Address; 4]> =
     LazyLock::new(|| ORGS.map(|name| voter((name, 1)).release_key[..].try_into().expect("an address")));
 
-/// All organisations vote, and have credited both accounts.
+/// A chain on which all organisations vote and have credited both accounts.
 static FUNDED: LazyLock<Chain> = LazyLock::new(|| {
     let mut chain = Chain::bare(Rules::default());
     let first = next(&chain, &ORGS);
@@ -67,9 +67,9 @@ fn next(chain: &Chain, voters: &[&str]) -> Setup {
 struct Episode {
     chain: Chain,
     random: StdRng,
-    /// Number of the list of voters that the contract knows.
+    /// Number of the contract's current voter list.
     list: u64,
-    /// Numbers of the redemptions that it has paid.
+    /// Numbers of the redemptions that the contract has paid.
     paid: BTreeSet<u64>,
     /// Organisations that have left the channel.
     gone: Vec<&'static str>,
@@ -105,7 +105,7 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
 }
 
 impl Episode {
-    /// The second account is the adversary's.
+    /// Redeems from a random account. The second account is the adversary's.
     fn redeem(&mut self) -> Result<(), String> {
         let number = self.random.random_range(1..=2);
         let account = key(number);
@@ -126,7 +126,7 @@ impl Episode {
         )
     }
 
-    /// Some leave the channel or come back. A setup may name those who are there as the voters.
+    /// Some voters leave or rejoin the channel. A new setup may name the present ones as voters.
     fn change_voters(&mut self) -> Result<(), String> {
         if self.random.random_bool(0.2) {
             let random = &mut self.random;
@@ -148,7 +148,7 @@ impl Episode {
         all.filter(|name| !self.gone.contains(name)).collect()
     }
 
-    /// Administrators leave out the module that all payments need. Returns whether the channel lets them.
+    /// Administrators try to remove the module that all payouts need. Returns whether the channel accepts that.
     fn leave_out_votes(&mut self) -> Result<bool, String> {
         let mut next = next(&self.chain, &self.present());
         next.modules.retain(|module| module.name != resolution::NAME);
@@ -174,7 +174,8 @@ impl Episode {
         contract.expect("the contract of an outside asset")
     }
 
-    /// Voters sign what they have not, and say so when all is paid. Others send what those have signed who have left.
+    /// Voters send their missing signatures, and vote once everything is paid. Other members submit the signatures of
+    /// voters that have left.
     fn sign(&mut self, likely: f64) {
         let (contract, unpaid) = (self.contract(), self.unpaid());
         let mut messages = Vec::new();
@@ -201,7 +202,7 @@ impl Episode {
         }
     }
 
-    /// All voters who are there say that the contract has paid everything.
+    /// Returns votes from all present voters that the contract has paid everything.
     fn votes_on_paid(&self) -> Vec<Bytes> {
         let paid = RedemptionsPaid {
             asset: ETHER.to_owned(),
@@ -221,7 +222,7 @@ impl Episode {
         })
     }
 
-    /// The contract takes newer lists of voters, and pays, where enough of those have signed whom it knows.
+    /// The contract accepts newer voter lists and pays redemptions, if enough of its current voters have signed.
     fn pay(&mut self) {
         let contract = self.contract();
         let (mut list, unpaid) = (self.list, self.unpaid());
@@ -246,14 +247,14 @@ impl Episode {
     }
 }
 
-/// What is signed for the payment of a redemption.
+/// Returns the digest that voters sign to pay a redemption.
 fn release(state: &StateTx<'_>, contract: &OutsideContract, number: u64) -> Digest {
     let redeemed = asset::redeemed(state, ETHER, number).expect("a redemption");
     let to = address(&redeemed.to).expect("an address");
     contract.release_digest(number, &to, redeemed.amount)
 }
 
-/// What an organisation has to sign with its key.
+/// Returns the signatures that an organisation still has to provide.
 fn missing(
     state: &StateTx<'_>,
     contract: &OutsideContract,
@@ -286,7 +287,7 @@ fn missing(
     kinds
 }
 
-/// Whether two thirds of these voters have signed, who all have the same power.
+/// Returns whether two thirds of these voters have signed. All have equal power.
 fn is_signed(signatures: &Signatures, digest: &Digest, voters: &[(Address, u64)]) -> bool {
     let is_enough = |count: usize| 3 * count >= 2 * voters.len();
     let signatures = signatures.signatures.values();

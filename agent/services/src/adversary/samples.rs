@@ -1,4 +1,4 @@
-//! One sampled session between an honest application and a supplier with some strategy.
+//! One sampled session between an honest application and a supplier that follows a given strategy.
 //!
 //! The application pays at most its share, and only for requests that meet the difficulty under the committed secret, unless its
 //! challenge happens to miss all other leaves. A supplier that is caught loses more than its claim would have paid.

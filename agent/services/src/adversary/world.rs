@@ -1,7 +1,7 @@
-//! The channel of an episode: each message comes into a block when the adversary wants it there, but in time.
+//! The ordering channel of an episode: the adversary decides when each message is ordered, within its deadline.
 //!
-//! After every block: no message has made a module panic, a refused one has only used up its number, and one that came twice has done
-//! no more than once. `testing` checks the sums of money. A quarter of the channels goes by the first rules.
+//! Invariants after every block: no message made a module panic, a rejected message only consumed its number, and a
+//! duplicate had no further effect. `testing` checks the balance sums. A quarter of the channels use rules version 1.
 
 use std::sync::LazyLock;
 
@@ -24,9 +24,9 @@ use state::wire::settlement::{LedgerState, PaymentChannel, SettlementMessage, Si
 use state::wire::setup::Issuer;
 use state::wire::setup::asset::Source;
 
-/// Window of all payment channels, in beats.
+/// Dispute window of all payment channels, in beats.
 pub(super) const W: u64 = 8;
-/// What each of the accounts begins with. The first one is honest, and the adversary has the other two.
+/// Initial balance of each account. The first account is honest, and the adversary controls the other two.
 pub(super) const MONEY: u64 = 100;
 
 static FUNDED: LazyLock<Chain> = LazyLock::new(|| funded(RulesVersion::NEWEST));
@@ -50,19 +50,19 @@ fn funded(rules: RulesVersion) -> Chain {
 
 pub(super) struct World {
     pub(super) chain: Chain,
-    /// Decides everything in the episode.
+    /// The source of all random choices in the episode.
     pub(super) random: StdRng,
-    /// Longest time from sending a message to its block, in beats.
+    /// Maximum delay between sending a message and its block, in beats.
     pub(super) delay: u64,
-    /// Messages of the honest side come as late as they may.
+    /// Whether the honest side's messages are ordered as late as allowed.
     pub(super) is_slow: bool,
-    /// What counted in the module `settlement`, with the beat.
+    /// Messages that the `settlement` module accepted, with their beat.
     pub(super) accepted: Vec<(u64, Kind)>,
-    /// Messages of the honest side that are in no block yet, with the last beat for them.
+    /// Pending messages of the honest side, with their deadline beat.
     sent: Vec<(u64, Bytes)>,
-    /// Whatever was in a block.
+    /// All messages that were ever ordered.
     seen: Vec<Bytes>,
-    /// The first property that did not hold.
+    /// The first violated property.
     broken: Option<String>,
     is_traced: bool,
 }
@@ -77,7 +77,7 @@ impl World {
         Self::on(Chain::clone(chain), seed, fault, is_traced)
     }
 
-    /// On a channel of its own.
+    /// Creates a world on the given chain.
     pub(super) fn on(mut chain: Chain, seed: u64, fault: Fault, is_traced: bool) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         fault.plant(&mut chain);
@@ -98,12 +98,12 @@ impl World {
         self.chain.beat()
     }
 
-    /// How the channel has a payment channel.
+    /// Returns a payment channel's record on the ordering channel.
     pub(super) fn payment_channel(&self, id: &[u8]) -> Option<PaymentChannel> {
         self.chain.read(|state| payment_channel(state, id))
     }
 
-    /// Notes the first property that does not hold.
+    /// Records the first violated property.
     pub(super) fn check(&mut self, holds: bool, property: &str) {
         if !holds && self.broken.is_none() {
             self.tell(|| format!("broken: {property}"));
@@ -115,7 +115,7 @@ impl World {
         self.broken.is_some()
     }
 
-    /// How the episode has ended.
+    /// Returns the episode's result.
     pub(super) fn end(self) -> Result<(), String> {
         self.broken.map_or(Ok(()), Err)
     }
@@ -126,18 +126,18 @@ impl World {
         }
     }
 
-    /// Somebody honest sends a message.
+    /// Sends a settlement message from the honest side.
     pub(super) fn send(&mut self, kind: Kind) {
         self.send_message(message(kind));
     }
 
-    /// The same for any module.
+    /// Sends a message for any module from the honest side.
     pub(super) fn send_message(&mut self, message: Bytes) {
         let latest = self.beat() + self.delay;
         self.sent.push((latest, message));
     }
 
-    /// The adversary has a message ordered at once.
+    /// Orders a message from the adversary immediately.
     pub(super) fn order(&mut self, message: &Bytes) -> Code {
         let message = self.chain.rewrite(message.clone());
         self.order_as_it_is(&message)
@@ -159,7 +159,7 @@ impl World {
         code
     }
 
-    /// Somebody wants to make money for the adversary. By the first rules every certificate of the bank can.
+    /// An impostor tries to issue funds to the adversary. Under rules version 1, any of the bank's certificates can.
     pub(super) fn make_money(&mut self) {
         if self.chain.rules() > RulesVersion::V1 {
             let issue = self.chain.issue_message(key(2).account(), MONEY);
@@ -170,7 +170,7 @@ impl World {
         self.check(made == Ok(3 * MONEY), "nobody but the bank makes money");
     }
 
-    /// One that was in a block before: as it was, or with some of its bytes changed.
+    /// Replays an earlier message, either unchanged or with some bytes modified.
     pub(super) fn order_again(&mut self) {
         let Some(seen) = self.seen.choose(&mut self.random).cloned() else {
             return;
@@ -197,7 +197,8 @@ impl World {
         code
     }
 
-    /// Messages that have to be in a block come into one, and others as the adversary likes, in an order of its choice.
+    /// Orders the messages that have reached their deadline, plus any others that the adversary picks, in an order of
+    /// its choice.
     pub(super) fn let_in(&mut self) {
         let now = self.beat();
         let mut let_in = Vec::new();
@@ -214,7 +215,7 @@ impl World {
         }
     }
 
-    /// The next beat. Its first block forgets closed ids, so that no other one seems to.
+    /// Starts the next beat. Its first block prunes closed ids, so that no later block appears to do so.
     pub(super) fn tick(&mut self) {
         let next = self.beat() + 1;
         self.chain.wait_until(next);
@@ -223,7 +224,7 @@ impl World {
         self.check_money();
     }
 
-    /// Where a fault is planted, the channel does not check that itself.
+    /// Checks the balance sums, which the chain does not do itself when a fault is injected.
     fn check_money(&mut self) {
         if self.chain.has_moved_money && !self.chain.asserts_money {
             let wrong = sums::check(&self.chain.state);
@@ -232,7 +233,7 @@ impl World {
     }
 }
 
-/// The state without the records by which a rejection is made final.
+/// The state without the records that make a rejection final.
 fn without_numbers(chain: &Chain) -> Vec<(Vec<u8>, Vec<u8>)> {
     let is_in = |key: &[u8], area: &[u8]| key.starts_with(&state::fold::record_key(asset::NAME, area));
     let mut records: Vec<_> = chain.state.clone().into_iter().collect();
@@ -243,7 +244,7 @@ fn without_numbers(chain: &Chain) -> Vec<(Vec<u8>, Vec<u8>)> {
     records
 }
 
-/// An envelope for the module `settlement`. It does not matter who sends it.
+/// Builds an envelope for the `settlement` module. The sender is irrelevant.
 pub(super) fn message(kind: Kind) -> Bytes {
     let message = SettlementMessage { kind: Some(kind) };
     envelope("north", settlement::NAME, &message)
@@ -277,7 +278,7 @@ fn describe(message: &Bytes, kind: Option<&Kind>) -> String {
     format!("{what} for {}", hex::encode(&id[..id.len().min(2)]))
 }
 
-/// A message for another module than `settlement`.
+/// Describes a message for a module other than `settlement`.
 fn describe_other(message: &Bytes) -> String {
     match Message::read(message.clone()) {
         Some(message) if message.module == relay::NAME => relays::describe(message.data),
@@ -304,7 +305,7 @@ fn spoil(random: &mut StdRng, data: &[u8]) -> Bytes {
     data.into()
 }
 
-/// A body with the signatures of leader and follower.
+/// Signs a body as both leader and follower.
 pub(super) fn sign(
     keys: [&AccountKey; 2],
     tag: &ChannelTag,

@@ -1,4 +1,4 @@
-//! Messages and records of an application's own modules, as bytes.
+//! Messages and records of custom modules, as raw bytes.
 
 use bytes::{Buf, BufMut};
 use prost::DecodeError;
@@ -14,38 +14,40 @@ use state::modules::{Rules, setup};
 use state::store::{Store, StoreError, View};
 use state::wire::setup::Setup;
 
-/// Size of the largest message of an application. Its envelope is within what every channel of agents has to take.
+/// Maximum size of an application's message. Its envelope fits the size that every channel with agents must accept.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 10;
-/// Messages of applications that may be in no block yet: they lie in memory and on disk, and are sent again and again.
+/// Maximum number of pending application messages. They are held in memory and on disk, and are resent repeatedly.
 const OPEN_MAX: usize = 1000;
-/// What an envelope needs beside the message, with a long certificate.
+/// Envelope overhead, allowing for a long certificate.
 const ENVELOPE_BYTES: usize = 4 << 10;
-/// Beginning of the keys under which they are submitted.
+/// Prefix of the submission keys of application messages.
 const KEYS: &[u8] = b"application/";
 
-/// Why a message has no code. Only after [`Open`](Self::Open) and [`Store`](Self::Store) can it still come into a block.
+/// An error that prevented a message from getting a result code. The message can still be ordered only after
+/// [`Open`](Self::Open) and [`Store`](Self::Store).
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum MessageError {
-    /// Such a message would speak for the organisation, past the agent's checks and limits.
-    #[error("`{0}` comes with the agent, and takes no messages this way; use the agent's calls for it")]
+    /// Such a message would act for the organisation while bypassing the agent's checks and limits.
+    #[error("`{0}` is a built-in module and does not accept raw messages; use the agent's calls for it")]
     BuiltIn(String),
     #[error("the channel's setup has no module `{0}`; `ordain-agent setup show` lists its modules")]
     NotInSetup(String),
     #[error(
-        "this program lacks the version of `{0}` that the channel's setup names; install one that has it"
+        "this binary lacks the version of `{0}` that the channel's setup names; install one that includes it"
     )]
     NotInProgram(String),
-    #[error("the message has {bytes} bytes, and at most {max} are possible on this channel")]
+    #[error("the message has {bytes} bytes, but this channel allows at most {max}")]
     TooLarge { bytes: usize, max: usize },
     #[error(
-        "{OPEN_MAX} messages of applications are in no block yet; wait for their codes, and send it again"
+        "{OPEN_MAX} application messages are already pending; wait for their results, then send the message again"
     )]
     TooMany,
-    #[error("no orderer has taken it, and the agent has taken it back; try again later")]
+    #[error("no orderer accepted the message, so the agent cancelled it; try again later")]
     TakenBack,
     #[error(
-        "it is in no block yet, and the agent goes on sending it; send the same message again to wait for its code"
+        "the message is not in a block yet, and the agent keeps sending it; send the same message again to \
+         wait for its result"
     )]
     Open,
     #[error("no such payment channel is watched; start watching it first")]
@@ -55,14 +57,15 @@ pub enum MessageError {
 }
 
 impl Member {
-    /// Has a message for a module of the application's own ordered, in the name of this member's organisation, and returns its code.
-    /// The state has its effects by then. It is on disk before it is sent; the same message again joins one that is in no block yet.
+    /// Submits a message to a custom module on behalf of this member's organisation, and returns its result code once
+    /// the state reflects it. The message is persisted before it is sent. Submitting an identical message while one is
+    /// pending waits for the pending one.
     pub async fn submit_message(&self, module: &str, data: &[u8]) -> Result<Code, MessageError> {
         check_module(&self.0.rules, &self.next_setup()?, module)?;
         self.submit_bounded(module, data).await
     }
 
-    /// Within the limits for applications.
+    /// Submits a message, enforcing the limits for applications.
     pub(super) async fn submit_bounded(&self, module: &str, data: &[u8]) -> Result<Code, MessageError> {
         let (bytes, max) = (data.len(), self.message_bytes_max());
         if bytes > max {
@@ -83,14 +86,14 @@ impl Member {
         }
     }
 
-    /// What the orderers refuse for its size would be sent for ever.
+    /// Returns the size limit. A message that the orderers reject for its size would be resent forever.
     fn message_bytes_max(&self) -> usize {
         let position = self.0.replica.position();
         let envelope = position.borrow().config.orderer().batch_size.absolute_max_bytes;
         MESSAGE_BYTES_MAX.min((envelope as usize).saturating_sub(ENVELOPE_BYTES))
     }
 
-    /// Whether the next block goes by a module of this name, or an earlier one has and left records.
+    /// Returns whether a module with this name is active for the next block, or was active earlier and left records.
     pub fn has_module(&self, module: &str) -> Result<bool, StoreError> {
         let is_listed = self
             .next_setup()?
@@ -105,12 +108,12 @@ impl Member {
         self.0.replica.read(|state| setup::for_block(state, next))
     }
 
-    /// A record of any module, encoded.
+    /// Returns an encoded record of any module.
     pub fn module_record(&self, module: &str, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         self.0.state.get(&record_key(module, key))
     }
 
-    /// The state of any module as it is now, for its records whose keys begin with `prefix` and are `first` or higher.
+    /// Returns a snapshot of any module's records whose keys start with `prefix` and are at least `first`.
     pub fn module_records(
         &self,
         module: &str,
@@ -127,11 +130,11 @@ impl Member {
     }
 }
 
-/// Records of a module as one block has left them, in the order of their keys.
+/// A module's records as of one block, in key order.
 pub struct ModuleRecords {
     view: View,
     store: Store,
-    /// Length of what stands before the module's own keys.
+    /// Length of the prefix before the module's own keys.
     area: usize,
     next: Vec<u8>,
     end: Vec<u8>,
@@ -156,7 +159,8 @@ impl Iterator for ModuleRecords {
     }
 }
 
-/// Only a module that the program has added passes: no app or other entry of the setup, and no name that the fold reads as another one.
+/// Accepts only a custom module of this binary: no app or other setup entry, and no name that the fold would interpret
+/// as another module.
 fn check_module(rules: &Rules, setup: &Setup, module: &str) -> Result<(), MessageError> {
     let named = |setup: &Setup| {
         let found = setup.modules.iter().find(|listed| listed.name == module);
@@ -170,7 +174,7 @@ fn check_module(rules: &Rules, setup: &Setup, module: &str) -> Result<(), Messag
     found.ok_or_else(|| MessageError::NotInProgram(module.to_owned()))
 }
 
-/// Bytes for the submitter, which takes messages.
+/// Wraps encoded bytes for the submitter, which expects a message.
 struct Encoded<'a>(&'a [u8]);
 
 impl prost::Message for Encoded<'_> {
@@ -216,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_module_that_the_program_has_added_and_the_setup_names_takes_messages() {
+    fn only_custom_modules_in_the_setup_accept_messages() {
         let rules = ["notes", "unlisted", "old", "asset"].map(Named).into_iter();
         let rules = rules.fold(Rules::default(), Rules::with);
         let mut setup = setup::defaults();

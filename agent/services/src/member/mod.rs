@@ -1,4 +1,4 @@
-//! A member of a channel: everything that its agent does there, behind one handle.
+//! A member of a channel: a single handle for all of its agent's work on that channel.
 //!
 //! ```text
 //! orderers ──> Replica ──> state, events ──┬──> Payments <── links ──> agents of other members
@@ -47,7 +47,7 @@ use state::ticker;
 use state::wire::setup::{Setup, SetupMessage, SignedSetup, setup_message};
 use votes::Listeners;
 
-#[allow(deprecated, reason = "earlier names stay")]
+#[allow(deprecated, reason = "the old names remain exported")]
 pub use crate::payments::Received;
 pub use messages::{MESSAGE_BYTES_MAX, MessageError, ModuleRecords};
 pub use options::MemberOptions;
@@ -58,83 +58,83 @@ pub use payments::{
 };
 pub use statement::Booking;
 
-/// File of the channel's state: it can be made again from the blocks.
+/// File with the channel's state, which can be rebuilt from the blocks.
 const STATE: &str = "state.redb";
-/// How long an earlier run may take to let go of files and addresses.
+/// How long to wait for a previous run to release its files and addresses.
 const CLOSING_TIME_MAX: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(20);
-/// File of what only this member has: its payment channels, what it guards, and messages that are not in a block yet.
+/// File with this member's private records: its payment channels, the channels it guards, and its pending messages.
 pub const OWN: &str = "own.redb";
 
-/// What a member is told.
+/// The settings of a member.
 #[derive(Clone, Debug)]
 pub struct MemberSettings {
     /// Connection file of the ordering channel.
     pub connection: PathBuf,
-    /// Where the state and this member's own records lie.
+    /// Folder for the state and this member's own records.
     pub folder: PathBuf,
-    /// The account that holds the money.
+    /// Key of the account that holds the funds.
     pub key: AccountKey,
-    /// Where the agents of other members connect.
+    /// Listen address for other members' agents.
     pub listen: Option<SocketAddr>,
-    /// What is shown to them, and whom else to trust. None: no TLS, for trying things out on one machine.
+    /// TLS identity and trusted CAs. `None` disables TLS, for local testing.
     pub tls: Option<MemberTls>,
     /// Addresses of the other members' agents, by name.
     pub partners: BTreeMap<String, String>,
-    /// Addresses of agents elsewhere that guard this member's payment channels while its own agent is off.
+    /// Addresses of remote agents that guard this member's payment channels while its own agent is offline.
     pub guards: Vec<String>,
-    /// MSP ids of the organisations for which this agent does the same.
+    /// MSP ids of the organisations whose payment channels this agent guards.
     pub guard_for: Vec<String>,
-    /// What payments do while none of `guards` answers.
+    /// How payments behave while none of `guards` responds.
     pub without_guard: WithoutGuard,
-    /// What it agrees to by itself.
+    /// The terms that the member accepts automatically.
     pub terms: Terms,
 }
 
-/// Why a member does not start, or something is not done.
+/// An error while starting a member or executing one of its operations.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
-    /// The connection file, or the orderers.
+    /// An error from the connection file or the orderers.
     #[error(transparent)]
     Client(#[from] sdk::Error),
     #[error(transparent)]
     Connection(#[from] sdk::connection_file::ConnectionFileError),
-    /// Without the first block nobody can tell the channel from another one.
+    /// Without the genesis block, the channel cannot be distinguished from another one.
     #[error("{} names no genesis block; put its file under `genesis`", .0.display())]
     NoGenesis(PathBuf),
     #[error("{}: {reason}", path.display())]
     File { path: PathBuf, reason: String },
-    /// The copy of the channel's state.
+    /// An error from the local copy of the channel's state.
     #[error(transparent)]
     Replica(#[from] ReplicaError),
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// What the agent has written down about payment channels that are closed.
+    /// An error from the agent's records of closed payment channels.
     #[error(transparent)]
     Arbitrator(#[from] ArbError),
-    /// The address of another member's agent.
+    /// The address of another member's agent is invalid.
     #[error(transparent)]
     Address(#[from] sdk::connection::AddressError),
-    /// It is in no block after a long time, and was taken back.
-    #[error("no orderer has taken it, and the agent has taken it back: {0}; try again later")]
+    /// The order timed out before reaching an orderer, and was cancelled.
+    #[error("the order timed out, so the agent cancelled it: {0}; try again later")]
     TakenBack(String),
-    /// It is in no block after a long time.
+    /// The order is not in a block after a long time, but may still be executed.
     #[error(
-        "it is in no block yet and will still be carried out if it comes into one: {0}; do not repeat it before `statement` shows what has \
-         become of it"
+        "the order is not in a block yet and may still be executed: {0}; do not repeat it until `statement` \
+         shows its outcome"
     )]
     Open(String),
-    /// An earlier order has been in no block for a long time.
+    /// An earlier order has been pending for a long time.
     #[error(
-        "nothing was sent, since an earlier order of this account is in no block yet: {0}; `statement` lists it"
+        "nothing was sent, because an earlier order of this account is still pending: {0}; `statement` lists it"
     )]
     Behind(String),
-    /// The listener for other members.
+    /// The listener for other members failed to start.
     #[error("cannot listen on {address} for other members: {reason}")]
     Listen { address: SocketAddr, reason: String },
 }
 
-/// A member of a channel. Cheap to clone; its work ends with [`stop`](Self::stop).
+/// A member of a channel. Cheap to clone; call [`stop`](Self::stop) to end its tasks.
 #[derive(Clone)]
 pub struct Member(Arc<Shared>);
 
@@ -145,7 +145,7 @@ struct Shared {
     rules: Rules,
     fold: Fold,
     replica: Replica,
-    /// The file of the replica, which is only read here.
+    /// The replica's file. Read-only here.
     state: Store,
     submitter: Submitter,
     store: Store,
@@ -153,18 +153,18 @@ struct Shared {
     listeners: Listeners,
     arbitrator: ChainArbitrator,
     life: TaskGroup,
-    /// One order of an account at a time: each has the next number.
+    /// Serializes the account's orders, because each needs the next sequence number.
     orders: tokio::sync::Mutex<()>,
     event_dates: statement::EventDates,
 }
 
 impl Member {
-    /// Opens what lies in the folder, and goes on with it. To be called on a runtime.
+    /// Opens the records in the folder and resumes from them. Must be called within a Tokio runtime.
     pub async fn start(settings: MemberSettings, rules: Rules) -> Result<Self, MemberError> {
         Self::start_with(settings, rules, MemberOptions::default()).await
     }
 
-    /// The same with what the program brings along.
+    /// Like [`start`](Self::start), with additional options.
     pub async fn start_with(
         settings: MemberSettings,
         rules: Rules,
@@ -186,7 +186,7 @@ impl Member {
     ) -> Result<Self, MemberError> {
         let file = ConnectionFile::read(&settings.connection)?;
         let genesis = genesis(&file, &settings.connection)?;
-        // What is in no block decides about money, too.
+        // The absence of a message from all blocks also affects funds, so stale reads are not allowed.
         let client = Client::new(&file, Options::default())?.without_stale_reads();
         let folder = &settings.folder;
         std::fs::create_dir_all(folder).map_err(|error| wrong(folder, &error))?;
@@ -230,42 +230,43 @@ impl Member {
         &self.0.channel
     }
 
-    /// The MSP id of this member's organisation.
+    /// Returns the MSP id of this member's organisation.
     pub fn organisation(&self) -> &str {
         &self.0.organisation
     }
 
-    /// The account that holds its money.
+    /// Returns the account that holds this member's funds.
     pub fn account(&self) -> Account {
         self.0.key.account()
     }
 
-    /// The key of that account.
+    /// Returns the account's key.
     pub fn key(&self) -> &AccountKey {
         &self.0.key
     }
 
-    /// The state of the channel.
+    /// Returns the replica of the channel's state.
     pub fn replica(&self) -> &Replica {
         &self.0.replica
     }
 
-    /// What this member sends to the channel.
+    /// Returns the submitter for this member's messages to the channel.
     pub fn submitter(&self) -> &Submitter {
         &self.0.submitter
     }
 
-    /// What only this member has: to be saved, and never to be written.
+    /// Returns this member's private records. Use them for backups, and do not write to them.
     pub fn records(&self) -> &Store {
         &self.0.store
     }
 
-    /// All records of the replica's file as they are now, for a [snapshot](state::replica::snapshot).
+    /// Returns a consistent view of the replica's file, for a [snapshot](state::replica::snapshot).
     pub fn state_view(&self) -> Result<View, StoreError> {
         self.0.state.view()
     }
 
-    /// Why its files are not written at the moment, if that is so. What it promises waits until they are.
+    /// Returns the error that currently prevents writing the member's files, if any. New commitments wait until writes
+    /// succeed.
     pub fn disk_trouble(&self) -> Option<String> {
         let own = self.0.store.trouble();
         own.or_else(|| self.0.replica.disk_trouble())
@@ -275,17 +276,18 @@ impl Member {
         &self.0.payments
     }
 
-    /// What it sees elsewhere and votes on. The program runs listeners with [`Listeners::run`].
+    /// Returns the listeners, which observe external events and vote on them. Start one with [`Listeners::run`].
     pub fn listeners(&self) -> &Listeners {
         &self.0.listeners
     }
 
-    /// Closes them, and brings what is open there to its end.
+    /// Returns the arbitrator, which closes payment channels and resolves their open contracts.
     pub fn arbitrator(&self) -> &ChainArbitrator {
         &self.0.arbitrator
     }
 
-    /// What of a setup this program lacks. It stops before the first block that goes by such a setup.
+    /// Returns the part of a setup that this binary does not support, if any. The member stops before the first block
+    /// under such a setup.
     pub fn missing(&self, setup: &Setup) -> Option<FoldError> {
         self.0.fold.missing(setup)
     }
@@ -299,18 +301,19 @@ impl Member {
         Ok(self.0.submitter.submit(&key, setup::NAME, &message).await?)
     }
 
-    /// Ready when its work has ended, by [`stop`](Self::stop) or by a fault of the program, which the log names.
+    /// Resolves when the member's tasks have ended, either through [`stop`](Self::stop) or through a bug, which is
+    /// logged.
     pub async fn ended(&self) {
         self.0.life.ended().await;
     }
 
-    /// Ends its work. What is durable stays, and the next start goes on with it, once all handles are dropped.
+    /// Stops the member's tasks. Once all handles are dropped, the next start resumes from the durable state.
     pub async fn stop(self) {
         self.0.life.end().await;
     }
 }
 
-/// Opens a file. One that has just been closed is in use for a moment longer.
+/// Opens a file, retrying because a file that was just closed stays locked briefly.
 async fn open(path: &Path) -> Result<Store, StoreError> {
     let until = Instant::now() + CLOSING_TIME_MAX;
     loop {
@@ -321,7 +324,7 @@ async fn open(path: &Path) -> Result<Store, StoreError> {
     }
 }
 
-/// Connects the member with the others, and has its payment channels guarded and brought to their ends.
+/// Connects the member to its partners, and starts the guard and the arbitrator for its payment channels.
 async fn start_payments(
     life: &TaskGroup,
     settings: &MemberSettings,
@@ -406,7 +409,7 @@ async fn start_payments(
     Ok((payments, arbitrator))
 }
 
-/// Guards for the organisations in `guard_for`, and for nobody else.
+/// Serves as guard only for the organisations in `guard_for`.
 fn serve_guarded(guard: &Watcher, guard_for: Vec<String>) -> ServeGuardedAccount {
     let (guard, guard_for) = (guard.clone(), Arc::new(guard_for));
     Arc::new(move |stream, organisation, account| {
@@ -414,15 +417,16 @@ fn serve_guarded(guard: &Watcher, guard_for: Vec<String>) -> ServeGuardedAccount
         Box::pin(async move {
             if !guard_for.contains(&organisation) {
                 tracing::warn!(
-                    "{organisation} asks to be guarded, and is not among those whom this agent guards for"
+                    "{organisation} asked this agent to be its guard, but is not listed in Channel.GuardFor"
                 );
-                let reason =
-                    format!("the guard does not guard for {organisation}; name that in its Channel.GuardFor");
-                let _ = remote::refuse(stream, &reason).await; // the client may have gone
+                let reason = format!(
+                    "the guard does not serve {organisation}; add that organisation to the guard's Channel.GuardFor"
+                );
+                let _ = remote::refuse(stream, &reason).await; // the client may have disconnected
                 return;
             }
             if let Err(error) = remote::serve_account(stream, &organisation, account, &guard).await {
-                tracing::debug!("the connection of {organisation} to its guard has ended: {error}");
+                tracing::debug!("the guard connection from {organisation} was closed: {error}");
             }
         })
     })
@@ -462,8 +466,8 @@ async fn follow_config(replica: Replica, config: watch::Sender<Arc<configtx::Bun
     }
 }
 
-/// Keeps older programs out of the files once the channel goes by rules that they lack: there they would follow it no more, and go on
-/// paying.
+/// Locks older binaries out of the files once the channel uses rules that they lack. They would stop following the
+/// channel but keep making payments.
 async fn raise_formats(replica: Replica, files: [Store; 2]) {
     let (mut position, mut rules) = (replica.position(), RulesVersion::V1);
     loop {
@@ -474,7 +478,7 @@ async fn raise_formats(replica: Replica, files: [Store; 2]) {
         rules = raised;
         for file in &files {
             if let Err(error) = format::raise_for(file, rules).await {
-                tracing::warn!("{error}; older programs can still open the file");
+                tracing::warn!("{error}; older versions can still open the file");
             }
         }
     }

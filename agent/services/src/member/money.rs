@@ -1,4 +1,4 @@
-//! A member's money on the channel itself: issuing, transferring, redeeming.
+//! A member's funds on the ordering channel: issuing, transferring and redeeming.
 
 use prost::Message as _;
 
@@ -14,7 +14,7 @@ use state::wire::asset::asset_message::Kind;
 use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 
 impl Member {
-    /// Brings money of an asset into circulation that this member's organisation issues.
+    /// Issues an amount of an asset whose issuer is this member's organisation.
     pub async fn issue(&self, asset: &str, to: Account, amount: u64) -> Result<Code, MemberError> {
         let _turn = self.turn().await?;
         let begin = format!("{ISSUE}{asset}/");
@@ -38,12 +38,12 @@ impl Member {
         match self.answer(&key, submitted).await? {
             code @ (Code::Ok | Code::OldNumber) => Ok(code),
             code if self.rejections_are_final(asset::NAME) => Ok(code),
-            // Only an issue that creates money uses up a number.
+            // Only a successful issue consumes a number.
             code => Err(replayable(code)),
         }
     }
 
-    /// Transfers money of this member's account.
+    /// Transfers funds from this member's account.
     pub async fn transfer(
         &self,
         to: Account,
@@ -62,7 +62,7 @@ impl Member {
             .await
     }
 
-    /// Takes money out of the channel: its issuer pays it to `to`.
+    /// Redeems funds from the channel. The issuer pays them out to `to`.
     pub async fn redeem(&self, asset: &str, amount: u64, to: &str) -> Result<Code, MemberError> {
         let redemption = |number| Redemption {
             number,
@@ -74,8 +74,8 @@ impl Member {
             .await
     }
 
-    /// Submits an order of this member's account, for the module that `purpose` names: `body` makes it from its number, and
-    /// `message` is what the module reads. A rejection that this returns is final.
+    /// Submits an order from this member's account to the module that `purpose` names. `body` builds the order from its
+    /// number, and `message` wraps it for the module. A returned rejection is final.
     pub async fn order<B: prost::Message, M: prost::Message>(
         &self,
         purpose: Purpose,
@@ -83,7 +83,7 @@ impl Member {
         message: impl FnOnce(Order) -> M,
     ) -> Result<Code, MemberError> {
         let _turn = self.turn().await?;
-        // Orders of before count first, also those whose callers have gone: two of one number would be one.
+        // Wait for earlier orders, even those whose callers are gone: two orders with the same number would collide.
         self.wait_for_earlier(ORDER).await?;
         let (number, module) = (self.next_order()?, purpose.module);
         let message = message(self.sign_order(purpose, &body(number)));
@@ -120,7 +120,7 @@ impl Member {
         }
     }
 
-    /// What an account has of each asset, in the order of the assets.
+    /// Returns an account's balance of each asset, in the setup's order.
     pub fn balances(&self, account: Account) -> Result<Vec<(String, u64)>, MemberError> {
         let read = self.0.replica.read(|state| {
             let assets = setup::current(state).assets.into_iter();

@@ -1,10 +1,10 @@
-//! What a program can choose beyond the settings of its member.
+//! Options that a binary can set in addition to its member's settings.
 
 use payments::UnknownChannels;
 use payments::arbitrator::Extensions;
 use state::replica::history::Retention;
 
-/// For [`Member::start_with`](super::Member::start_with).
+/// Options for [`Member::start_with`](super::Member::start_with).
 #[derive(Clone, Default)]
 pub struct MemberOptions {
     pub(super) unknown_channels: UnknownChannels,
@@ -13,21 +13,21 @@ pub struct MemberOptions {
 }
 
 impl MemberOptions {
-    /// What becomes of payment channels of the member's account that it has no record of.
+    /// Sets how to handle the account's payment channels of which the member has no record.
     #[must_use]
     pub fn with_unknown_channels(mut self, unknown_channels: UnknownChannels) -> Self {
         self.unknown_channels = unknown_channels;
         self
     }
 
-    /// How much history the replica keeps.
+    /// Sets how much history the replica keeps.
     #[must_use]
     pub fn with_retention(mut self, retention: Retention) -> Self {
         self.retention = retention;
         self
     }
 
-    /// Resolvers and logs of the program's own.
+    /// Sets custom resolvers and logs.
     #[must_use]
     pub fn with_arbitrator(mut self, extensions: Extensions) -> Self {
         self.arbitrator = extensions;

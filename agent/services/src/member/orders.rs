@@ -1,4 +1,4 @@
-//! Orders of this member's account that are in no block yet.
+//! Pending orders of this member's account.
 
 use std::time::Duration;
 
@@ -16,45 +16,45 @@ use state::submit::OpenMessage;
 use state::wire::asset::asset_message::Kind;
 use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 
-/// How long a caller waits for the block: longer than orderers usually need to elect a leader or to start again.
+/// How long a caller waits for the block. Longer than orderers usually need to elect a leader or restart.
 pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_mins(3);
-/// Beginnings of the keys of orders and issues.
+/// Key prefixes of orders and issues.
 pub(super) const ORDER: &str = "order/";
 pub(super) const ISSUE: &str = "issue/";
 
-/// An order that is in no block yet.
+/// An order that is not in a block yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenOrder {
-    /// By which [`Member::take_back`] names it.
+    /// The id to pass to [`Member::take_back`].
     pub id: String,
     /// `issue`, `transfer`, `redeem`, or the name of a module.
     pub kind: String,
     /// Name of the asset.
     pub asset: String,
-    /// How much.
+    /// Amount, in the asset's unit.
     pub amount: u64,
-    /// Who gets it.
+    /// The recipient.
     pub to: String,
-    /// What the sender wrote.
+    /// The sender's note.
     pub note: String,
-    /// An orderer may have it, so it cannot be taken back.
+    /// Whether an orderer may have received the order, in which case it cannot be cancelled.
     pub may_be_ordered: bool,
-    /// For people.
+    /// Human-readable reason why the order is pending.
     pub waits_for: String,
 }
 
 impl OpenOrder {
-    /// None: the message is no order.
+    /// Returns `None` if the message is not an order.
     fn of(open: &OpenMessage, trouble: Option<&str>) -> Option<Self> {
         let id = std::str::from_utf8(&open.key).ok()?;
         if ![ORDER, ISSUE].iter().any(|begin| id.starts_with(begin)) {
             return None;
         }
         let waits_for = match (&open.refusal, trouble) {
-            (Some(refusal), _) => format!("the orderers do not take it: {refusal}"),
-            (None, Some(trouble)) => format!("the agent does not get on with the channel: {trouble}"),
-            (None, None) if open.may_be_ordered => "it is sent, and in no block yet".to_owned(),
-            (None, None) => "no orderer has taken it yet".to_owned(),
+            (Some(refusal), _) => format!("the orderers reject it: {refusal}"),
+            (None, Some(trouble)) => format!("the agent cannot follow the channel: {trouble}"),
+            (None, None) if open.may_be_ordered => "it was sent, but is not in a block yet".to_owned(),
+            (None, None) => "no orderer has accepted it yet".to_owned(),
         };
         let other = Self {
             id: id.to_owned(),
@@ -120,11 +120,11 @@ fn written(account: &[u8]) -> String {
 }
 
 fn body<B: prost::Message + Default>(order: &Order) -> B {
-    B::decode(order.body.clone()).unwrap_or_default() // this agent has made it
+    B::decode(order.body.clone()).unwrap_or_default() // this agent encoded it
 }
 
 impl Member {
-    /// Orders that are in no block yet, also where nobody waits for the answer any more. The oldest first.
+    /// Returns the orders that are not in a block yet, oldest first, including those whose callers are gone.
     pub fn open_orders(&self) -> Vec<OpenOrder> {
         let trouble = self.0.replica.position().borrow().trouble.clone();
         let open = self.0.submitter.open_messages();
@@ -134,7 +134,7 @@ impl Member {
         orders.collect()
     }
 
-    /// Takes back an order that no orderer has got. False: it is in a block, or may still come into one.
+    /// Cancels an order that no orderer has received. Returns false if it is in a block or may still be ordered.
     pub async fn take_back(&self, id: &str) -> bool {
         let is_order = [ORDER, ISSUE].iter().any(|begin| id.starts_with(begin));
         let is_taken = is_order && self.0.submitter.take_back(id.as_bytes()).await;
@@ -144,19 +144,19 @@ impl Member {
         is_taken
     }
 
-    /// Whether the channel or a partner has shown this account. Nobody may have the key of another one.
+    /// Returns whether this account has appeared on the channel or as a partner. An unseen account may have no owner.
     pub fn has_seen(&self, account: Account) -> Result<bool, MemberError> {
         let is_met = account == self.account() || self.0.payments.has_met(account);
         Ok(is_met || self.0.replica.read(|state| asset::is_known(state, account))?)
     }
 
-    /// One order at a time: each has the next number.
+    /// Serializes orders, because each needs the next sequence number.
     pub(super) async fn turn(&self) -> Result<MutexGuard<'_, ()>, MemberError> {
         let turn = timeout(ANSWER_TIME_MAX, self.0.orders.lock()).await;
-        turn.map_err(|_| MemberError::Behind("others wait as well".to_owned()))
+        turn.map_err(|_| MemberError::Behind("other orders are waiting as well".to_owned()))
     }
 
-    /// Waits until no other order is open whose key begins with `begin`, and not for ever.
+    /// Waits, with a timeout, until no order whose key starts with `begin` is pending.
     pub(super) async fn wait_for_earlier(&self, begin: &str) -> Result<(), MemberError> {
         let earlier = self.0.submitter.wait_for_all(begin.as_bytes());
         timeout(ANSWER_TIME_MAX, earlier).await.map_err(|_| {
@@ -166,7 +166,7 @@ impl Member {
         })
     }
 
-    /// Waits for the code of an order, and not for ever. One that no orderer has got by then is taken back.
+    /// Waits for an order's result code. On timeout, cancels the order if no orderer has received it.
     pub(super) async fn answer(
         &self,
         key: &str,

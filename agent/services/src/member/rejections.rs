@@ -1,4 +1,4 @@
-//! Keeps rejected orders from being replayed where the channel's rules do not: before version 3, and for modules of applications.
+//! Prevents the replay of rejected orders where the channel's rules do not: before version 3, and for custom modules.
 //!
 //! ```text
 //! try it on the replica ──rejected──> not sent
@@ -23,11 +23,11 @@ use state::wire::relay::{Offer, RelayMessage, relay_message};
 const EXPOSED: &[u8] = b"exposed order";
 /// How long a message that the replica rejects waits for blocks that may make it valid.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Ends the submission key of an order that voids a rejected one.
+/// Suffix of the submission key of an order that voids a rejected one.
 pub(super) const VOID: &str = "/void";
 const NOTE: &str = "voids a rejected order";
 
-/// An order that only uses up its number.
+/// An order that only consumes its number.
 enum Void {
     Transfer(AssetMessage),
     Offer(RelayMessage),
@@ -63,7 +63,7 @@ impl Member {
         Ok(code.filter(|code| *code != Code::Ok))
     }
 
-    /// Records the number of an order that is about to be sent. None: it was taken back.
+    /// Records the number of an order that is about to be sent. `None` means that it was cancelled.
     pub(super) async fn set_exposed(&self, number: Option<u64>) -> Result<(), StoreError> {
         if self.recorded_order()? == number {
             return Ok(());
@@ -97,7 +97,7 @@ impl Member {
         Err(replayable(code))
     }
 
-    /// Uses up `number`. False: another order has used it, or the account has no harmless order to send.
+    /// Consumes `number`. Returns false if another order has used it, or the account has no harmless order to send.
     async fn void(&self, number: u64) -> Result<bool, MemberError> {
         let key = format!("{ORDER}{number}{VOID}");
         let submitter = &self.0.submitter;
@@ -115,8 +115,8 @@ impl Member {
         Ok(code != Code::OldNumber && self.next_order()? > number)
     }
 
-    /// A transfer to the account itself, or without money the end of an offer that was never made. From version 3 on the
-    /// transfer is of nothing, and its rejection uses up the number.
+    /// Builds a transfer to the account itself or, if it has no funds, the withdrawal of an offer that was never made.
+    /// From version 3, the transfer has amount zero and its rejection consumes the number.
     fn void_order(&self, number: u64) -> Result<Option<Void>, StoreError> {
         let (account, is_final) = (self.account(), self.rejections_are_final(asset::NAME));
         let (owned, unoffered) = self.0.replica.read(|state| {
@@ -150,17 +150,17 @@ impl Member {
         };
         let kind = Some(relay_message::Kind::Offer(self.sign_order(relay::OFFER, &offer)));
         let message = RelayMessage { kind };
-        // The setup may have left out the module since.
+        // The setup may have removed the module in the meantime.
         let rejection = self.rejection(relay::NAME, &message.encode_to_vec().into())?;
         Ok(rejection.is_none().then_some(Void::Offer(message)))
     }
 
-    /// Voids rejected orders whose callers have gone, or that could not be voided at first. Runs while the replica does.
+    /// Voids rejected orders whose callers are gone, or that could not be voided earlier. Runs until the replica stops.
     pub(super) async fn keep_voiding(self) {
         let mut position = self.0.replica.position();
         loop {
             if let Err(error) = self.void_leftover().await {
-                tracing::warn!("a rejected order cannot be voided; retrying at the next block: {error}");
+                tracing::warn!("cannot void a rejected order; retrying at the next block: {error}");
             }
             if position.changed().await.is_err() {
                 return;

@@ -1,4 +1,4 @@
-//! Payment channels of a program's own protocol, which this member watches.
+//! Watched payment channels of an application's custom protocol.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -14,14 +14,15 @@ use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{Closer, Move, Open, Register, SettlementMessage, Signed};
 
 impl Member {
-    /// Answers old states of the payment channels that it is given, and has them paid out, also after a restart. It keeps them apart from
-    /// the member's own ones and from those of guarded members, and hands them to no guard elsewhere.
+    /// Returns the watcher, which refutes old states of the payment channels given to it and gets them paid out, even
+    /// after a restart. It keeps them separate from the member's own channels and those of guarded members, and does
+    /// not share them with remote guards.
     pub fn watcher(&self) -> Watcher {
         self.0.payments.watcher_for_applications()
     }
 
-    /// Opens a payment channel that [the watcher](Self::watcher) has, with both signatures over its params. The member's account signs
-    /// nothing.
+    /// Opens a payment channel that [the watcher](Self::watcher) is watching, using both signatures over its params.
+    /// The member's account signs nothing.
     pub async fn open_watched(
         &self,
         id: &PaymentChannelId,
@@ -37,7 +38,7 @@ impl Member {
         self.submit_settlement(Kind::Open(Open { params })).await
     }
 
-    /// Closes such a payment channel with the newest states that the watcher has. A final state needs no `closer`.
+    /// Closes a watched payment channel with the watcher's latest states. A final state needs no `closer`.
     pub async fn close_watched(
         &self,
         id: &PaymentChannelId,
@@ -50,7 +51,7 @@ impl Member {
         self.submit_settlement(Kind::Register(register)).await
     }
 
-    /// Makes a move of the app of such a payment channel on the ordering channel, after its dispute window has ended.
+    /// Submits an app move for a watched payment channel to the ordering channel, after its dispute window has ended.
     pub async fn move_watched(&self, signed: Move) -> Result<Code, MessageError> {
         self.watched(&signed.id).await?;
         self.submit_settlement(Kind::Move(signed)).await
@@ -58,7 +59,7 @@ impl Member {
 
     async fn watched(&self, id: &PaymentChannelId) -> Result<Watched, MessageError> {
         let kept = self.watcher().kept(id).await;
-        // For a sub-channel it is the record of its parent.
+        // For a sub-channel, the watcher returns its parent's record.
         let is_it = |kept: &Watched| {
             kept.params
                 .as_ref()

@@ -140,7 +140,7 @@ fn the_modules_that_come_with_the_agent_can_be_read_and_take_no_messages() {
     for (arguments, told) in [
         (&["module", "list", "notes"][..], "setup has no module `notes`"),
         (&["module", "get", "asset", "nothing"], "has no record 'nothing'"),
-        (&["module", "send", "setup", "-"], "comes with the agent"),
+        (&["module", "send", "setup", "-"], "is a built-in module"),
     ] {
         let said = bank.fail(arguments);
         assert!(said.contains(told), "{said}");

@@ -1,4 +1,4 @@
-//! Beats that come too early, and windows that end too early.
+//! Beats that start too early, and windows that end too early.
 
 use super::{Fault, without_roles};
 use crate::adversary::alarms::{ALARM, Alarms};
@@ -22,7 +22,7 @@ impl Module for FaultyClock {
         Clock.apply(state, message, block)
     }
 
-    /// Adds the ticks that are missing where the fault would make a beat.
+    /// Adds the missing ticks wherever the fault would start a beat.
     fn end_of_block(&self, state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
         let tickers = setup::tickers(block.setup, block.config);
         let ticked = state.list::<Tick>(b"ticked/", usize::MAX);

@@ -1,14 +1,14 @@
-//! Deliberate faults, to see that the episodes notice each of them.
+//! Deliberate faults, used to verify that the episodes detect each of them.
 //!
-//! A fault of a rule is a wrapper around the module that has the rule: it changes what the module is given, or what it has
-//! written. A fault of a member is one around its [`Pair`](payments::pair::Pair).
+//! A faulty rule is a wrapper around the module that implements the rule, and changes the module's input or its writes.
+//! A faulty member is a wrapper around its [`Pair`](payments::pair::Pair).
 //!
 //! | file | wraps |
 //! |---|---|
-//! | `clock` | the clock, and entries that are due |
+//! | `clock` | the clock and scheduled entries |
 //! | `money` | transfers, redemptions and payment channels |
 //! | `relay` | metered sessions |
-//! | `votes` | votes, and the listener's decision what to vote |
+//! | `votes` | votes, and the listener's voting decision |
 //! | `pair` | a member's side of a payment channel |
 
 mod clock;
@@ -26,34 +26,34 @@ use state::wire::setup::asset::Source;
 pub(super) use pair::FaultyPair;
 pub(super) use votes::decide;
 
-/// What is wrong in an episode on purpose.
+/// The fault that is injected into an episode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// Nothing: every property must hold.
+    /// No fault: every property must hold.
     Nothing,
 
-    /// Clock, asset, votes: all certificates of an organisation speak for it, whatever role the setup names.
+    /// Clock, asset, votes: any certificate of an organisation can act for it, regardless of the role in the setup.
     AnyCertificate,
 
-    /// Clock: one tick less than a majority makes a beat.
+    /// Clock: one tick fewer than a majority starts a beat.
     FewerTicks,
     /// Clock: ticks of an organisation count after the setup has removed it from the tickers.
     RemovedTick,
-    /// Clock: windows are shorter than their time.
+    /// Clock: windows are shorter than configured.
     ShortWindow,
     /// Clock: entries run a beat too early.
     DueEarly,
 
     /// Asset: an order may have any number.
     OrderAgain,
-    /// Asset: the setup has no say in how little can be redeemed.
+    /// Asset: the setup's minimum redemption is ignored.
     SmallRedemptions,
-    /// Setup: votes can be left out before the contract has paid the last redemption.
+    /// Setup: the votes module can be removed before the contract has paid the last redemption.
     UnpaidIsForgotten,
 
     /// Settlement: a newer state restarts the window.
     WindowRestarts,
-    /// Settlement: one state that is not newer refuses all that come with it.
+    /// Settlement: one outdated state causes all states in the same message to be rejected.
     OldRefusesAll,
     /// Settlement: a sub-channel's state counts only with a newer ledger state.
     SubNeedsLedger,
@@ -61,7 +61,7 @@ pub(super) enum Fault {
     ShortSubWindow,
     /// Settlement: version 0, which has no signatures, cannot start a dispute.
     ZeroNeedsSignatures,
-    /// Settlement: a final state pays at once although it has locks.
+    /// Settlement: a final state pays out immediately although it has locks.
     LockedPaysAtOnce,
     /// Settlement: balances are paid again with the locks.
     PaidTwice,
@@ -72,17 +72,17 @@ pub(super) enum Fault {
 
     /// Relay: one supplier can have several shares of a session.
     SameSupplier,
-    /// Relay: a second claim replaces the first one, even when challenges are known.
+    /// Relay: a second claim replaces the first one, even after challenges are known.
     NewRoot,
-    /// Relay: the sum of a claim need not be that of its requests.
+    /// Relay: the sum of a claim need not match its requests.
     AnySum,
     /// Relay: only the first challenge to a claim counts.
     OneChallenge,
-    /// Relay: a leaf may stand for a request of another session.
+    /// Relay: a leaf may represent a request from another session.
     AnySession,
     /// Relay: a request may have several leaves, under keys of the supplier's choice.
     AnyKey,
-    /// Relay: a leaf answers any number.
+    /// Relay: a leaf answers a challenge for any number.
     AnyNumber,
     /// Relay: an unanswered challenge costs the bond in sessions of older rules too.
     SilentBond,
@@ -103,38 +103,38 @@ pub(super) enum Fault {
 
     /// Votes: the threshold is rounded down.
     RoundedDown,
-    /// Votes: without any voter everything passes.
+    /// Votes: without any voters, every resolution passes.
     NobodyDecides,
-    /// Votes: those of an earlier term count.
+    /// Votes: votes from an earlier term count.
     OldTermCounts,
-    /// Votes: an old vote counts again when its envelope is repeated.
+    /// Votes: an old vote counts again when its envelope is replayed.
     OldTurnCounts,
     /// Votes: organisations that have left the config keep their power.
     AwayInTotal,
-    /// Votes: an organisation that comes back into the config continues its old term.
+    /// Votes: an organisation that rejoins the config continues its old term.
     ReturnsWithOldTerm,
     /// Votes: a removed voter starts with its first term again.
     TermIsForgotten,
-    /// Votes: taking back a vote has no effect.
+    /// Votes: withdrawing a vote has no effect.
     TakeBackIgnored,
     /// Votes: after a change of voters only new votes are counted.
     NotCountedAgain,
     /// Votes: the clock stops before the next attempt may open.
     PauseIsNotDue,
-    /// Votes: what is done can be voted for again.
+    /// Votes: an executed resolution can be voted for again.
     DoneIsForgotten,
-    /// Votes: a signature for the outside contract counts only if its organisation sends it.
+    /// Votes: a signature for the external contract counts only if its own organisation sends it.
     LeaversAreSilent,
-    /// Listener: a vote that may still be in transit is not taken back.
+    /// Listener: a vote that may still be in flight is not withdrawn.
     InFlightIgnored,
-    /// Listener: it does not vote again in a new term.
+    /// Listener: votes are not repeated in a new term.
     VotesOnce,
 
-    /// Pair: the leader signs a second state of one version.
+    /// Pair: the leader signs two states with the same version.
     SignsTwice,
-    /// Pair: more is signed after a final state.
+    /// Pair: further states are signed after a final state.
     SignsAfterFinal,
-    /// Pair: more is signed in a dispute.
+    /// Pair: further states are signed during a dispute.
     SignsInDispute,
     /// Pair: the leader accepts a refused state after it has signed the void.
     AcceptsRefused,
@@ -142,40 +142,40 @@ pub(super) enum Fault {
     VoidsLast,
     /// Pair: the follower signs changes that it has not agreed to.
     SignsUnchecked,
-    /// Pair: money is passed on under a lock that ends later than the one that pays for it.
+    /// Pair: a payment is forwarded under a lock that expires after the incoming lock.
     PassesOnLonger,
-    /// Pair: money is passed on although the lock that pays for it is only in a half-signed state.
+    /// Pair: a payment is forwarded although the incoming lock is only in a half-signed state.
     PassesOnHalf,
-    /// Pair: an incoming lock is given up although an older state that may count still has the outgoing one.
+    /// Pair: an incoming lock is released although an older, still valid state has the outgoing lock.
     SeesNewestLocks,
-    /// Pair: a lock is settled when it is too late to claim the one that pays for it.
+    /// Pair: an outgoing lock is settled when it is too late to claim the incoming lock.
     SettlesTooLate,
-    /// Pair: more is signed in a sub-channel after a state that settles it.
+    /// Pair: further states are signed in a sub-channel after it is settled.
     SettledGoesOn,
 
-    /// Money counts before the guard has the state.
+    /// A payment counts before the guard has the state.
     GuardIsBehind,
-    /// The guard does not look at the channel when it gets a state, only when it is time.
+    /// The guard checks the channel only on schedule, not when it receives a state.
     GuardWaits,
-    /// The guard looks a beat later than it may.
+    /// The guard checks the channel one beat too late.
     GuardLooksLate,
     /// The guard has no preimages.
     GuardLacksPreimages,
-    /// The guard answers only with states of the sub-channels that it sees in the dispute.
+    /// The guard responds only with states of the sub-channels that it sees in the dispute.
     GuardAnswersInPart,
     /// A member accepts payments although it has seen no new block for too long.
     AcceptsOutdated,
-    /// A member goes on with an old backup.
+    /// A member continues from an old backup.
     RestoredGoesOn,
-    /// An application goes on to sign requests for a supplier that serves none.
+    /// An application keeps signing requests for a supplier that serves none.
     SignsOn,
-    /// An application counts as signed what a supplier says to have seen.
+    /// An application trusts a supplier's count of signed requests.
     BelievesSupplier,
     /// A supplier serves more sessions than its stake has bonds for.
     ServesUncovered,
     /// A supplier buys with the stake that it needs for its own claims.
     BuysWithBonds,
-    /// A supplier serves requests whose leaves are too long to be shown.
+    /// A supplier serves requests whose leaves are too long to be proved.
     ServesLong,
     /// A supplier serves for less than its price.
     ServesCheap,
@@ -183,13 +183,13 @@ pub(super) enum Fault {
     ClaimsUnsynced,
     /// A supplier sends proofs without checking them first.
     ShowsUnchecked,
-    /// A listener stores how far it has read before it has reported the events there.
+    /// A listener stores its cursor before it has reported the events up to it.
     CursorFirst,
-    /// An event that was taken back is not reported again when it happens after all.
+    /// A withdrawn event is not reported again if it occurs after all.
     TakenBackIsKnown,
 }
 
-/// The setup of a block without the roles that it asks for.
+/// Returns the setup of a block without its role requirements.
 fn without_roles(block: &BlockCtx<'_>) -> Setup {
     let mut setup = block.setup.clone();
     let issuers = setup
@@ -206,7 +206,7 @@ fn without_roles(block: &BlockCtx<'_>) -> Setup {
 }
 
 impl Fault {
-    /// Makes a channel fold by rules with this fault.
+    /// Injects this fault into a channel's rules.
     pub(super) fn plant(self, chain: &mut Chain) {
         if self == Self::Nothing {
             return;

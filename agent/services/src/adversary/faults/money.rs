@@ -1,4 +1,4 @@
-//! Orders that work twice, and payment channels that pay too early, too late or too much.
+//! Orders that execute twice, and payment channels that pay too early, too late or too much.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -62,7 +62,7 @@ impl Module for FaultySetups {
     }
 }
 
-/// Makes the number of a transfer the account's next one.
+/// Sets the account's next order number to that of the transfer.
 fn expect_number_of(state: &mut StateTx<'_>, message: &Message) -> Option<()> {
     let kind = AssetMessage::decode(message.data.clone()).ok()?.kind?;
     if let asset_message::Kind::Transfer(order) = kind {
@@ -83,7 +83,7 @@ impl FaultySettlement {
         Self { module, fault }
     }
 
-    /// A Register has counted: changes what follows from it, or refuses it after all.
+    /// Runs after a successful Register: changes its effects, or rejects it after all.
     fn registered(
         &self,
         state: &mut StateTx<'_>,

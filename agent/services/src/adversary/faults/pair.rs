@@ -1,4 +1,4 @@
-//! A member that signs what it should not: the real [`Pair`], with a fault in what it is told, remembers or says.
+//! A member that signs invalid states: the real [`Pair`], with a fault in its input, its record or its output.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -100,7 +100,7 @@ impl FaultyPair {
         locks
     }
 
-    /// Goes on with another record.
+    /// Continues with a modified record.
     fn change(&mut self, change: impl FnOnce(&mut Record)) {
         let mut record = self.record().clone();
         change(&mut record);
@@ -108,7 +108,7 @@ impl FaultyPair {
         self.pair = Pair::new(record, subs.collect(), self.key.clone());
     }
 
-    /// Forgets the state that waits for a signature, or that the complete one is final.
+    /// Forgets the half-signed state, or that the complete state is final.
     fn forget_signed(&mut self) {
         let is_final = self.complete().r#final;
         match self.fault {
@@ -129,7 +129,7 @@ impl FaultyPair {
         }
     }
 
-    /// What the member believes of locks elsewhere.
+    /// Returns the member's faulty view of locks in other payment channels.
     fn told(&self, context: &PairContext) -> PairContext {
         let mut context = context.clone();
         for about in context.hashes.values_mut() {

@@ -123,7 +123,7 @@ fn keep_claim(state: &mut StateTx<'_>, session: &[u8], supplier: Account, claime
     state.write(&key(&[b"claim/", session, &supplier.0]), claimed);
 }
 
-/// What a supplier claims, for which session.
+/// Decodes a claim into its session, supplier and root.
 fn read_claim(state: &StateTx<'_>, signed: &Signed) -> Option<(SessionHeader, Account, Bytes)> {
     let claim = Claim::decode(signed.body.clone()).ok()?;
     let supplier = Account::from_bytes(&signed.account).ok()?;
@@ -166,7 +166,7 @@ fn refuse_second(state: &StateTx<'_>, signed: &Signed) -> Option<Code> {
     (!claimed.challenges.is_empty()).then_some(Code::Bad)
 }
 
-/// Judges each leaf as one of the session that its request names.
+/// Validates each leaf against the session that its request names.
 fn accept_proof(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) -> Option<Code> {
     let proof = Proof::decode(signed.body.clone()).ok()?;
     let supplier = Account::from_bytes(&signed.account).ok()?;
@@ -233,7 +233,7 @@ fn stake_key(account: Account, header: &SessionHeader) -> Vec<u8> {
     key(&[b"stake/", &account.0, b"/", header.asset.as_bytes()])
 }
 
-/// The application gets the bond of a supplier.
+/// Transfers a supplier's bond to the application.
 fn take_bond(state: &mut StateTx<'_>, header: &SessionHeader, supplier: Account) {
     let application = Account::from_bytes(&header.application).expect("an account");
     let mut loser = staked(state, supplier, &header.asset);

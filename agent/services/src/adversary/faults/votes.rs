@@ -1,4 +1,4 @@
-//! Votes that count too often, too late or for too much, and listeners that vote wrongly.
+//! Votes that count too often, too late or with too much power, and listeners that vote incorrectly.
 
 use std::sync::{Arc, LazyLock};
 
@@ -163,7 +163,7 @@ fn round_down(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
     }
 }
 
-/// Removes everything that waits for the count of the next block.
+/// Removes all resolutions that are waiting to be counted in the next block.
 fn forget_waiting(state: &mut StateTx<'_>) {
     for (place, ()) in state.list::<()>(b"waits/", usize::MAX) {
         let id = &place[size_of::<u64>()..];
@@ -174,7 +174,7 @@ fn forget_waiting(state: &mut StateTx<'_>) {
     }
 }
 
-/// What a listener does about an event.
+/// Returns a listener's action for an event.
 pub(in crate::adversary) fn decide(fault: Fault, event: &Waiting, known: &EventState) -> Step {
     let is_open = known.attempt.is_open(known.beat);
     let stands_in = |term| is_open && known.kept.is_vote(known.attempt.number, term);

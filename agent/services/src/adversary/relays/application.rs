@@ -1,4 +1,4 @@
-//! Who opens sessions, signs requests, and asks suppliers to show leaves.
+//! An application: opens sessions, signs requests, and challenges suppliers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,16 +18,16 @@ use state::modules::relay::{NUMBERS, SigningAllowance, claimed, offers_from, sta
 use state::testing::EURO;
 use state::wire::relay::{LeafProof, SessionHeader};
 
-/// So many offers are read.
+/// Number of offers that are read.
 const OFFERS_MAX: usize = 3;
 
-/// When an application asks for leaves.
+/// When an application challenges a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Habit {
-    /// When a claim counts more requests than it has signed. Only these are honest.
+    /// When a claim counts more requests than the application has signed. The only honest habit.
     Fair,
     Always,
-    /// When it can hardly be answered any more.
+    /// When there is barely time left to respond.
     Late,
     Never,
 }
@@ -35,16 +35,16 @@ enum Habit {
 pub(super) struct Application {
     pub(super) key: AccountKey,
     habit: Habit,
-    /// Keys of the leaves that may stand for its requests.
+    /// Keys of the leaves that may represent the application's requests.
     signed: BTreeMap<Part, BTreeSet<Bytes>>,
-    /// By supplier.
+    /// Signing allowances, by supplier.
     allowances: BTreeMap<Account, SigningAllowance>,
-    /// Requests that suppliers say to have seen, where that is believed.
+    /// Number of requests that suppliers report and the application believes.
     believed: u64,
     asked: BTreeMap<Part, Asked>,
 }
 
-/// Numbers that an application asks for, and whether none of its requests stands behind one of them.
+/// The challenged numbers, and whether any of them has no real request.
 type Asked = ([u64; NUMBERS], bool);
 
 impl Application {
@@ -75,12 +75,12 @@ impl Application {
         self.signed.get(part).map_or(0, BTreeSet::len) as u64
     }
 
-    /// Whether it has asked for a number that nothing of its own stands behind. None if it has asked for nothing.
+    /// Returns whether the application challenged a number without a real request, or `None` if it made no challenge.
     pub(super) fn finds_false(&self, part: &Part) -> Option<bool> {
         self.asked.get(part).map(|(_, is_false)| *is_false)
     }
 
-    /// A dishonest one names a supplier twice now and then.
+    /// Opens a session. A dishonest application occasionally names a supplier twice.
     pub(super) fn open(&self, world: &mut World) {
         let account = self.key.account();
         let staked = world.chain.read(|state| staked(state, account, EURO));
@@ -106,7 +106,7 @@ impl Application {
             Vec::new()
         };
         let message = if world.random.random_bool(0.3) {
-            // For a request of each supplier, so that there can be many such sessions at a time.
+            // Enough for one request per supplier, so that many such sessions can be open at once.
             let amount = PRICE * suppliers.len() as u64;
             open_session_of(&world.chain, &self.key, &suppliers, amount)
         } else {
@@ -115,13 +115,13 @@ impl Application {
         world.send_message(message);
     }
 
-    /// Whether it signs another request for a supplier.
+    /// Returns whether the application signs another request for a supplier.
     fn may_sign(&mut self, world: &World, fault: Fault, supplier: Account) -> bool {
         let allowance = self.allowances.entry(supplier).or_default();
         allowance.sign(Duration::from_secs(world.beat())) || fault == Fault::SignsOn
     }
 
-    /// Notes what a supplier has done with a request.
+    /// Records whether a supplier served a request.
     pub(super) fn note(&mut self, world: &World, fault: Fault, supplier: Account, is_served: bool) {
         let allowance = self.allowances.entry(supplier).or_default();
         if is_served {
@@ -134,14 +134,14 @@ impl Application {
         }
     }
 
-    /// Requests for a supplier in all sessions.
+    /// Returns the number of requests signed for a supplier across all sessions.
     pub(super) fn signed_for(&self, supplier: Account) -> usize {
         let parts = self.signed.iter().filter(|((_, other), _)| *other == supplier);
         parts.map(|(_, signed)| signed.len()).sum()
     }
 
-    /// Some requests for a supplier. An honest application sends no more than the share pays for; others send some that are too
-    /// long, or too late.
+    /// Signs some requests for a supplier. An honest application stays within the share; a dishonest one sends some
+    /// that are too long or too late.
     pub(super) fn sign(
         &mut self,
         world: &mut World,
@@ -174,7 +174,7 @@ impl Application {
         leaves
     }
 
-    /// Looks at a supplier's claim, and asks for leaves. It says so again until that stands.
+    /// Checks a supplier's claim and challenges it, resending until the challenge is ordered.
     pub(super) fn doubt(
         &mut self,
         world: &mut World,
@@ -206,7 +206,7 @@ impl Application {
         world.send_message(message);
     }
 
-    /// Numbers below a claimed count.
+    /// Draws random numbers below a claimed count.
     fn draw(&self, world: &mut World, tree: Option<&Tree>, part: &Part, count: u64) -> Asked {
         let numbers = [(); NUMBERS].map(|()| world.random.random_range(0..count));
         let is_real = |number: &u64| {

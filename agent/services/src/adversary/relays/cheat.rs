@@ -1,4 +1,4 @@
-//! What a dishonest supplier does: it claims more than it has served, and knows which numbers it can show.
+//! A dishonest supplier: it claims more than it has served, and knows which numbers it can prove.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ impl Supplier {
         }
     }
 
-    /// What it can put into its tree: also requests of other sessions with the same application.
+    /// Returns the leaves available for its tree, including requests from other sessions with the same application.
     fn leaves(&self, world: &mut World, header: &SessionHeader) -> Vec<LeafProof> {
         let with_others = world.random.random_bool(0.25);
         let files = self.files.values().filter(|file| {
@@ -66,7 +66,7 @@ impl Supplier {
         self.send_claim(world, trees, header, tree);
     }
 
-    /// A second claim, with real leaves for the numbers that were asked for.
+    /// Submits a second claim, with real leaves for the challenged numbers.
     fn claim_what_was_asked(
         &self,
         world: &mut World,
@@ -96,7 +96,7 @@ impl Supplier {
         trees.insert(tree.root.clone(), tree);
     }
 
-    /// The application may have named somebody who asks for a leaf that there is, before others ask.
+    /// If the application named a colluding challenger, makes it challenge a real leaf before anyone else challenges.
     fn have_friend_ask(&self, world: &mut World, trees: &Trees, header: &SessionHeader, claimed: &Claimed) {
         let is_friend = header.challengers.contains(&friend().account().to_bytes());
         let tree = trees.get(&claimed.root).filter(|_| is_friend);
@@ -111,7 +111,7 @@ impl Supplier {
         }
     }
 
-    /// Shows what it can, and seldom tries its luck with the rest.
+    /// Proves the leaves it has, and occasionally tries to forge the rest.
     fn answer(&self, world: &mut World, trees: &Trees, header: &SessionHeader, claimed: &Claimed) {
         let is_open = |asked: &&Challenged| !asked.is_answered;
         for asked in claimed.challenges.iter().filter(is_open) {

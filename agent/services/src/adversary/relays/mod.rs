@@ -1,16 +1,16 @@
-//! Sessions of applications with suppliers, honest and not.
+//! Sessions between applications and suppliers, both honest and dishonest.
 //!
-//! An honest supplier crashes now and then, but is back before a window is over: it is paid for each request that is on its disk,
-//! and never loses a bond. An honest application pays for nothing that it has not signed, unless all numbers that it asks for
-//! happen to be real leaves. Honest suppliers buy too, and accounts without any money offer the same service. In some episodes
-//! suppliers sleep for longer and lose records: then they lose exactly the bonds of the claims that they could not prove. A
-//! quarter of the channels has version 2 of the rules, under which even those bonds are safe.
+//! An honest supplier crashes occasionally but restarts before a window ends: it is paid for each request on its disk,
+//! and never loses a bond. An honest application never pays for a request it has not signed, unless all challenged
+//! numbers happen to be real leaves. Honest suppliers also buy, and accounts without funds offer the same service. In
+//! some episodes suppliers stay offline longer and lose records; they then lose exactly the bonds of the claims that
+//! they could not prove. A quarter of the channels use rules version 2, under which even those bonds are safe.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `application` | who opens sessions, signs requests and asks for leaves |
-//! | `supplier` | what an honest supplier does |
-//! | `cheat` | what the others do |
+//! | `application` | opens sessions, signs requests and challenges claims |
+//! | `supplier` | the honest supplier |
+//! | `cheat` | dishonest suppliers |
 
 mod application;
 mod cheat;
@@ -41,13 +41,13 @@ use state::wire::relay::{
 };
 use supplier::Supplier;
 
-/// Nobody asks for a new session after this beat. An order that was refused can come again later, and open one then.
+/// Last beat at which a new session is requested. A rejected order can still be replayed later and open one.
 const LAST_OPENING: u64 = 30;
-/// By then everything has ended.
+/// Beat by which every episode has ended.
 const LAST_BEAT: u64 = 110;
-/// Most requests that an application signs for a supplier that refuses each.
+/// Maximum number of requests that an application signs for a supplier that refuses all of them.
 const UNSERVED_MAX: usize = 20;
-/// Most that is reserved for a claim, in its sum.
+/// Maximum amount reserved for a claim, as a multiple of its sum.
 const RESERVED_MAX: u64 = 10;
 
 static MARKET: LazyLock<Chain> = LazyLock::new(|| market(Rules::default(), short_windows));
@@ -60,7 +60,7 @@ static MARKET_OF_VERSION_2: LazyLock<Chain> = LazyLock::new(|| {
 
 /// A supplier's part in a session.
 type Part = (Bytes, Account);
-/// What all suppliers have made, by the roots.
+/// All suppliers' trees, by root.
 type Trees = BTreeMap<Bytes, Tree>;
 
 struct Episode {
@@ -69,7 +69,7 @@ struct Episode {
     applications: Vec<Application>,
     suppliers: Vec<Supplier>,
     trees: Trees,
-    /// Suppliers may sleep through windows and lose records of their disks.
+    /// Whether suppliers may miss windows and lose records from their disks.
     is_careless: bool,
     /// The bonds that each supplier must have lost.
     forfeited: BTreeMap<Account, u64>,
@@ -107,7 +107,7 @@ pub(super) fn play(seed: u64, fault: Fault, is_traced: bool) -> World {
     episode.world
 }
 
-/// For a trace: what is said, and by whom.
+/// Describes a message and its sender, for the trace.
 pub(super) fn describe(data: Bytes) -> String {
     let message = RelayMessage::decode(data).unwrap_or_default();
     let (what, account) = match &message.kind {
@@ -169,7 +169,7 @@ impl Episode {
         self.world.order(&message);
     }
 
-    /// Accounts cost nothing, so somebody could offer as often as it likes to hide the others.
+    /// Accounts are free, so an attacker could submit any number of offers to hide the others.
     fn offer_without_stake(&mut self) {
         let account = key(self.world.random.random_range(100..=u8::MAX));
         let message = offer(&self.world.chain, &account, "https://weather.example");
@@ -180,7 +180,7 @@ impl Episode {
             .check(are_known, "whoever offers a service has staked a bond");
     }
 
-    /// An application opens a session or not, and uses and watches those that it has.
+    /// An application may open a session, and uses and monitors its existing sessions.
     fn use_service(&mut self, at: usize) {
         let application = &mut self.applications[at];
         if self.world.beat() < LAST_OPENING && self.world.random.random_bool(0.25) {
@@ -202,7 +202,8 @@ impl Episode {
         }
     }
 
-    /// All that is staked is what the module has taken from accounts, and nobody has more reserved than staked.
+    /// Checks that the total stake equals the amount the module holds, and that no account has more reserved than
+    /// staked.
     fn check_stakes(&mut self) {
         let (stakes, held) = self.world.chain.read(|state| {
             let stakes = state.list_of::<Staked>(relay::NAME, b"stake/", usize::MAX);
@@ -234,7 +235,7 @@ impl Episode {
         }
     }
 
-    /// What the channel has told of each session, against what was served and signed.
+    /// Compares the channel's events for each session with the served and signed requests.
     fn count(&mut self) {
         if self.world.is_broken() {
             return;

@@ -1,4 +1,4 @@
-//! A supplier: what it keeps of each session, and what an honest one does.
+//! A supplier: its records of each session, and its honest behaviour.
 
 use std::collections::BTreeMap;
 
@@ -18,24 +18,24 @@ use state::wire::relay::{LeafProof, SessionHeader};
 pub(super) struct Supplier {
     pub(super) key: AccountKey,
     pub(super) is_honest: bool,
-    /// It refuses each request, and claims it.
+    /// Whether the supplier refuses every request but still claims it.
     pub(super) is_refusing: bool,
-    /// By session.
+    /// Records, by session.
     pub(super) files: BTreeMap<Bytes, File>,
-    /// After a crash it is there again at this beat.
+    /// The beat at which the supplier restarts after a crash.
     wakes: u64,
-    /// When it has last done all that was due.
+    /// The beat at which it last completed all due work.
     looked: u64,
 }
 
-/// What a supplier has of a session.
+/// A supplier's record of a session.
 pub(super) struct File {
     pub(super) header: SessionHeader,
-    /// Served requests that are on its disk.
+    /// Served requests that are on disk.
     pub(super) log: Vec<LeafProof>,
     /// Served requests that a crash loses.
     memory: Vec<LeafProof>,
-    /// Made when the session is over, and on its disk.
+    /// Built and persisted when the session ends.
     tree: Option<Tree>,
 }
 
@@ -52,12 +52,13 @@ impl Supplier {
         }
     }
 
-    /// How many served requests are on its disk.
+    /// Returns the number of served requests on disk.
     pub(super) fn served(&self, session: &Bytes) -> u64 {
         self.files.get(session).map_or(0, |file| file.log.len()) as u64
     }
 
-    /// A request has come. An honest supplier does not serve each; the others keep whatever was signed. Returns whether it is served.
+    /// Handles a request, and returns whether it is served. An honest supplier refuses some; dishonest ones keep every
+    /// signed request.
     pub(super) fn serve(
         &mut self,
         world: &mut World,
@@ -94,7 +95,8 @@ impl Supplier {
             && (self.has_bond(world, header, served + 1) || fault == Fault::ServesUncovered)
     }
 
-    /// Whether its free stake is enough for so many requests of this session and all others that it has served and not claimed yet.
+    /// Returns whether the free stake covers the bonds for `count` requests in this session and for all other unclaimed
+    /// requests.
     fn has_bond(&self, world: &World, header: &SessionHeader, count: u64) -> bool {
         world.chain.read(|state| {
             let free = staked(state, self.key.account(), EURO).free();
@@ -102,7 +104,7 @@ impl Supplier {
         })
     }
 
-    /// What it has to have free for all that it has served and not claimed yet, but in one session.
+    /// Returns the stake needed for all served but unclaimed requests, outside the session `except`.
     fn bonds(&self, state: &StateTx<'_>, except: &[u8]) -> u64 {
         let account = self.key.account();
         let is_unclaimed = |file: &&File| {
@@ -118,7 +120,7 @@ impl Supplier {
             .sum()
     }
 
-    /// It buys too, with the same stake: a session reserves some of what it does not need as a supplier.
+    /// Also buys with the same stake: a session reserves part of the stake that it does not need as a supplier.
     pub(super) fn buy(&self, world: &mut World, fault: Fault) {
         let account = self.key.account();
         let free = world.chain.read(|state| {
@@ -132,13 +134,14 @@ impl Supplier {
         });
         if free >= PRICE {
             let amount = world.random.random_range(PRICE..=free);
-            // From itself, so that nobody else can claim anything.
+            // It buys from itself, so that no other supplier can claim anything.
             let message = open_session_of(&world.chain, &self.key, &[account], amount);
             world.order(&message);
         }
     }
 
-    /// Does what is due, unless it crashes before or in the middle. It is not away for a whole window, unless it is careless.
+    /// Performs due work, unless the supplier crashes before or during it. Only a careless supplier stays offline for a
+    /// whole window.
     pub(super) fn look(&mut self, world: &mut World, fault: Fault, trees: &mut Trees, is_careless: bool) {
         let now = world.beat();
         if now < self.wakes {
@@ -191,7 +194,7 @@ impl File {
         (self.log.len() + self.memory.len()) as u64
     }
 
-    /// The session is over: first everything is on the disk, then its tree is made.
+    /// At the end of a session, flushes all requests to disk and then builds the tree.
     fn flush(&mut self, fault: Fault) -> Tree {
         if fault != Fault::ClaimsUnsynced {
             self.log.append(&mut self.memory);
@@ -201,7 +204,7 @@ impl File {
         tree
     }
 
-    /// Claims, or shows what was asked for, until that stands.
+    /// Submits the claim or the requested proofs, until they are ordered.
     fn go_on(&self, key: &AccountKey, world: &mut World, fault: Fault) {
         let (id, account) = (&self.header.id, key.account());
         let Some(tree) = &self.tree else {
@@ -229,7 +232,7 @@ impl File {
         }
     }
 
-    /// A leaf, if the supplier still has it and it would not cost the bond.
+    /// Returns a leaf if the supplier still has it and proving it would not cost the bond.
     fn show(
         &self,
         tag: &ChannelTag,

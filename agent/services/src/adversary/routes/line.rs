@@ -1,5 +1,5 @@
-//! A payment channel between the honest member and the adversary. Both sides run the members' code, but the adversary's agrees to
-//! everything, hears what it likes, and keeps each state that the honest member has signed.
+//! A payment channel between the honest member and the adversary. Both sides run the members' code, but the adversary
+//! agrees to everything, drops messages at will, and keeps each state that the honest member has signed.
 
 use std::collections::VecDeque;
 
@@ -24,36 +24,36 @@ use state::wire::settlement::{
     Balances, Closer, LedgerState, Open, Params, Register, ShownSub, Signed, SubState,
 };
 
-/// What each puts in.
+/// Each party's deposit.
 pub(super) const FIRST: u64 = 20;
 
-/// Of a sub-channel, if one is named.
+/// A message, with the id of its sub-channel if it has one.
 type Said = (Option<Id>, Kind);
 
 pub(super) struct Line {
     pub(super) id: Id,
     pub(super) opening: Open,
-    /// The honest side, with what its guard has.
+    /// The honest side, with its guard's record.
     pub(super) member: FaultyPair,
     pub(super) watched: Watched,
-    /// The member has asked for the end alone.
+    /// Whether the member has requested a unilateral close.
     pub(super) is_closing: bool,
-    /// What the adversary can show: states with both signatures, in the order in which the member has signed them.
+    /// States with both signatures that the adversary can register, in the order in which the member signed them.
     pub(super) held: Vec<Signed>,
     pub(super) held_subs: Vec<ShownSub>,
-    /// By payments within the payment channel: what the member has got, less what it has paid.
+    /// The member's net income from direct payments in the payment channel.
     paid: i128,
     partner: Pair,
     keys: [AccountKey; 2],
     tag: ChannelTag,
     to_member: VecDeque<Said>,
     to_partner: VecDeque<Said>,
-    /// What the partner has proposed, for which it may get a signature.
+    /// The partner's proposals, which may still be signed.
     proposed: Vec<(Option<Id>, Propose)>,
 }
 
 impl Line {
-    /// `keys` of the honest member and of the adversary.
+    /// `keys` are those of the honest member and the adversary, in that order.
     pub(super) fn new(keys: [AccountKey; 2], leads: bool, tag: ChannelTag, fault: Fault) -> Self {
         let mut parts = keys.each_ref();
         if !leads {
@@ -105,7 +105,8 @@ impl Line {
         }
     }
 
-    /// The honest member has taken steps: its guard has what is complete, its books what is decided, and the adversary its signatures.
+    /// Applies the honest member's steps: complete states go to its guard, decided payments to its accounts, and
+    /// signatures to the adversary.
     pub(super) fn keep(&mut self, steps: Steps) {
         let is_newer = steps.ledger.is_newer;
         if is_newer {
@@ -126,7 +127,7 @@ impl Line {
         }
     }
 
-    /// What a payment brings the member.
+    /// Returns a payment's effect on the member's balance.
     fn amount(&self, request: &Request) -> i128 {
         match &request.change {
             Some(Change::Pay(pay)) if !request.is_refused() => {
@@ -141,7 +142,7 @@ impl Line {
         }
     }
 
-    /// What the member can be sure of by payments: those in states that it has signed alone may count against it.
+    /// Returns the member's guaranteed net income. Payments in states that only it has signed may count against it.
     pub(super) fn sure(&self) -> i128 {
         let subs = self.member.subs().filter_map(|sub| self.member.sub_record(sub));
         let records = subs.chain([self.member.record()]);
@@ -177,7 +178,7 @@ impl Line {
             _ => return,
         };
         match sub {
-            None if self.held.contains(&signed) => {} // the same again, on a new connection
+            None if self.held.contains(&signed) => {} // resent on a new connection
             None => self.held.push(signed),
             Some(id) => {
                 let record = self.member.sub_record(id);
@@ -194,13 +195,13 @@ impl Line {
         self.keys[1].sign(purpose, &self.tag, body)
     }
 
-    /// What the honest member hears at this place among all that is on its way to it.
+    /// Removes the message at this index from those in flight to the honest member.
     pub(super) fn heard(&mut self, place: usize) -> Option<Said> {
         self.to_member.remove(place)
     }
 
-    /// The adversary hears what is at this place. `refuses`: it will not sign it; `knows`: it has the preimages. False: there is
-    /// nothing.
+    /// Delivers the message at this index to the adversary. With `refuses` it does not sign, and with `knows` it has
+    /// the preimages. Returns false if there is no such message.
     pub(super) fn partner_hears(&mut self, place: usize, refuses: bool, knows: bool) -> bool {
         let Some((sub, kind)) = self.to_partner.remove(place) else {
             return false;
@@ -237,7 +238,7 @@ impl Line {
         }
     }
 
-    /// There is a new connection. Returns what the member says on it.
+    /// Simulates a reconnect. Returns the messages that the member sends on the new connection.
     pub(super) fn reconnect(&mut self) -> Steps {
         self.to_member.clear();
         self.to_partner.clear();
@@ -246,7 +247,8 @@ impl Line {
         self.member.resume()
     }
 
-    /// Everything is fine to the adversary: it has never used a hash before, and pays for each itself.
+    /// Returns a context that permits everything: the adversary has never used a hash before, and funds each lock
+    /// itself.
     fn reckless(&self, knows: bool) -> PairContext {
         let state = self.partner.complete();
         let stands = |hash: &Hash| state.locks.iter().any(|lock| lock.hash == hash[..]);
@@ -265,7 +267,7 @@ impl Line {
         }
     }
 
-    /// What the adversary says to the channel, with states of sub-channels or without.
+    /// Builds the adversary's Register message, with or without sub-channel states.
     pub(super) fn show(&self, ledger: Option<&Signed>, subs: Vec<ShownSub>) -> Register {
         Register {
             closer: Some(self.closer(1)),
@@ -276,11 +278,11 @@ impl Line {
     }
 
     fn closer(&self, who: usize) -> Closer {
-        let params = self.watched.params.as_ref().expect("what it is about");
+        let params = self.watched.params.as_ref().expect("the channel's params");
         closer(&self.keys[who], params)
     }
 
-    /// The member begins to close alone, with what its guard has.
+    /// The member starts a unilateral close with its guard's states.
     pub(super) fn close(&mut self) -> Register {
         self.member.stop();
         self.is_closing = true;
@@ -291,7 +293,7 @@ impl Line {
     }
 }
 
-/// What was done in the payment channel, and in each sub-channel.
+/// Returns the steps of the payment channel and of each sub-channel.
 fn one_by_one(steps: Steps) -> impl Iterator<Item = (Option<Id>, Step)> {
     let subs = steps.subs.into_iter().map(|(id, step)| (Some(id), step));
     std::iter::once((None, steps.ledger)).chain(subs)

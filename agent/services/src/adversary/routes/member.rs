@@ -1,4 +1,4 @@
-//! What the honest member does: the real rules, with the real order of learning, guarding and signing.
+//! The honest member: the real rules, with the real order of learning preimages, updating the guard and signing.
 
 use bytes::Bytes;
 use rand::RngExt as _;
@@ -24,7 +24,7 @@ use state::testing::EURO;
 use state::wire::settlement::settlement_message::Kind;
 
 impl Episode {
-    /// What it knows when something is to happen in a payment channel.
+    /// Returns the member's context for a change in a payment channel.
     fn context(&self, at: usize, requests: &[Request]) -> PairContext {
         let line = &self.lines[at];
         let named = requests
@@ -51,8 +51,8 @@ impl Episode {
         })
     }
 
-    /// Hears what is at this place on the way to it. A preimage that it is shown for its own money is kept first, also with the
-    /// guards. False: there is nothing.
+    /// Delivers the message at this index to the member. A preimage for its own funds is stored first, including with
+    /// the guards. Returns false if there is no such message.
     pub(super) fn hear(&mut self, at: usize, place: usize) -> bool {
         let Some((sub, kind)) = self.lines[at].heard(place) else {
             return false;
@@ -84,7 +84,8 @@ impl Episode {
         here.map(|(_, place)| place)
     }
 
-    /// The guard of each payment channel with a lock that this preimage pays gets it, and looks at once.
+    /// Gives the preimage to the guard of each payment channel with a matching lock, which checks the channel
+    /// immediately.
     fn learn(&mut self, preimage: Preimage) {
         let hash = hash(&preimage);
         if !self.known.insert(hash) || self.fault == Fault::GuardLacksPreimages {
@@ -99,7 +100,7 @@ impl Episode {
         }
     }
 
-    /// Does what follows, and goes on with what it wants.
+    /// Applies the steps, and continues with the member's pending requests.
     pub(super) fn take(&mut self, at: usize, mut steps: Steps) {
         let context = self.context(at, &[]);
         steps.add(self.lines[at].member.go_on(&context));
@@ -137,7 +138,7 @@ impl Episode {
         }
     }
 
-    /// Does its duties as a payer, a receiver and somebody on the way.
+    /// Performs the member's duties as payer, recipient and intermediary.
     pub(super) fn keep_routes(&mut self) {
         for preimage in self.revealed() {
             if !self.locks.case(&hash(&preimage)).places.is_empty() {
@@ -148,12 +149,12 @@ impl Episode {
             let case = self.locks.case(&hash);
             let facts = self.facts(&hash, &case);
             if case.is_paid && (facts.is_known || facts.outgoing.is_none()) {
-                self.locks.tell_payers(&hash, &Err(PaymentError::Stopping)); // nobody listens
+                self.locks.tell_payers(&hash, &Err(PaymentError::Stopping)); // no receiver is waiting
             }
             for (id, place) in case.places {
                 let at = usize::from(self.lines[0].id != id);
                 let next = LockAction::of(&place.lock, &facts);
-                // Where nobody signs any more, the ordering channel still pays what an invoice asks for.
+                // Even if no more states are signed, the ordering channel still pays the invoice amount.
                 let is_needed = place.is_open || (next == LockAction::Accept && self.stands(at).is_some());
                 if place.lock.is_incoming && is_needed {
                     self.carry_out(at, hash, &place, &next);
@@ -188,7 +189,7 @@ impl Episode {
             LockAction::GiveBack(_) => self.request(at, None, give_back(&hash)),
             LockAction::PassOn => {
                 self.locks.note_return(&hash, "it came back");
-                // Whatever it is asked for, it does not agree to a lock that ends later than the one that pays for it.
+                // Whatever the request, the member must refuse a lock that expires after the incoming lock.
                 let later = self.world.random.random_range(0..=6);
                 let expiry = (place.lock.expiry + 2).saturating_sub(later);
                 let lock = lock(hash, place.lock.amount, expiry, Vec::new());
@@ -197,7 +198,7 @@ impl Episode {
         }
     }
 
-    /// Pays, also an invoice of the adversary, or uses sub-channels.
+    /// Pays directly, pays one of the adversary's invoices, or uses sub-channels.
     pub(super) fn want(&mut self, at: usize) {
         let state = self.lines[at].member.complete().clone();
         let random = &mut self.world.random;
@@ -223,7 +224,7 @@ impl Episode {
         }
     }
 
-    /// The guard does its duties. Preimages have their own time, which it knows.
+    /// Runs the guard's duties. Preimages have their own deadlines, which the guard tracks.
     pub(super) fn guard(&mut self, at: usize, only_reveals: bool) {
         let (now, delay) = (self.world.beat(), self.world.delay);
         let watched = &self.lines[at].watched;
@@ -238,7 +239,7 @@ impl Episode {
         }
     }
 
-    /// Asks for the end alone, once, where nobody else has.
+    /// Requests a unilateral close, at most once and only if there is no dispute yet.
     pub(super) fn close(&mut self, at: usize) {
         let is_open = self.stands(at).is_some_and(|channel| channel.dispute.is_none());
         let line = &mut self.lines[at];
@@ -249,7 +250,7 @@ impl Episode {
         }
     }
 
-    /// Sees how its payment channel stands.
+    /// Checks the status of the member's payment channel.
     pub(super) fn look(&mut self, at: usize) {
         if self.stands(at).is_none_or(|channel| channel.dispute.is_some()) {
             let line = &mut self.lines[at];

@@ -1,15 +1,15 @@
-//! Payments by the honest member, to it, and over it, with sub-channels beside them. It has a payment channel with each of the
-//! adversary's accounts.
+//! Payments from, to and through the honest member, alongside sub-channels. The member has a payment channel with each
+//! of the adversary's accounts.
 //!
-//! While the member is honest and its guard looks in time, it pays only for receipts, gets what its invoices ask for once it has used
-//! their preimages, and loses nothing by money that it passes on (`docs/spec/services.md` §2.7).
+//! If the member is honest and its guard checks in time, it pays only in exchange for receipts, receives its invoice
+//! amounts once it has used their preimages, and loses nothing by forwarding payments (`docs/spec/services.md` §2.7).
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | here | what the adversary does, and what there is in the end |
-//! | `member` | what the honest member does |
+//! | here | the adversary's actions, and the final check |
+//! | `member` | the honest member's actions |
 //! | `line` | a payment channel |
-//! | `plots` | how the adversary makes use of each fault |
+//! | `plots` | how the adversary exploits each fault |
 
 mod line;
 mod member;
@@ -34,14 +34,14 @@ use state::testing::key;
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{Balances, Conclude, LedgerState, PaymentChannel, Register, Reveal};
 
-/// Secrets of the adversary; those of the honest member's invoices come behind them.
+/// Number of the adversary's secrets. The secrets of the honest member's invoices follow them.
 const SECRETS: u8 = 12;
 const INVOICES: u8 = 4;
-/// Farthest end of a lock, in beats.
+/// Maximum lifetime of a lock, in beats.
 const LOCK_MAX: u64 = 24;
-/// What is new enough to be of use at the end of a window.
+/// Number of recent states that are still useful at the end of a window.
 const RECENT: usize = 4;
-/// By then everything has ended.
+/// Beat by which every episode has ended.
 const LAST_BEAT: u64 = 200;
 
 struct Episode {
@@ -51,13 +51,13 @@ struct Episode {
     locks: Locks,
     /// Hashes whose preimages the member has.
     known: BTreeSet<Hash>,
-    /// What the member pays by itself, if it gets a receipt.
+    /// The member's own payments, which it owes if it gets a receipt.
     own: BTreeMap<Hash, u64>,
-    /// By invoices of the member whose preimages it has used.
+    /// Income from the member's invoices whose preimages it has used.
     earned: u64,
     guard_looks: u64,
     member_looks: u64,
-    /// The member wants to be out of both payment channels.
+    /// Whether the member is closing both payment channels.
     is_closing: bool,
 }
 
@@ -65,12 +65,12 @@ fn secret(number: u8) -> Preimage {
     [number; 32]
 }
 
-/// In the order of the numbers.
+/// Returns the hashes of all secrets, ordered by number.
 fn all_hashes() -> impl Iterator<Item = Hash> {
     (0..SECRETS + INVOICES).map(|number| hash(&secret(number)))
 }
 
-/// What the honest member asks for under this number.
+/// Returns the amount of the honest member's invoice with this number.
 fn invoice_amount(number: u8) -> u64 {
     u64::from(number % 3) + 2
 }
@@ -119,7 +119,7 @@ fn settle_sub(nonce: &Bytes) -> Change {
     }))
 }
 
-/// A payment or something about a sub-channel, and where.
+/// Returns a random payment or sub-channel change, with the sub-channel that it applies to.
 fn plain_wish(random: &mut StdRng, state: &LedgerState) -> (Option<Id>, Change) {
     match (random.random_range(0..10), state.subs.first()) {
         (0..3, None) => {
@@ -149,7 +149,7 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
 }
 
 impl Episode {
-    /// `leads`: whether the honest member does, with each of the adversary's accounts.
+    /// `leads` says whether the honest member is the leader with each of the adversary's accounts.
     fn new(mut world: World, fault: Fault, leads: [bool; 2]) -> Self {
         let tag = *world.chain.fold.channel();
         let line = |(number, leads)| Line::new([key(1), key(number)], leads, tag, fault);
@@ -173,7 +173,7 @@ impl Episode {
 
     fn step(&mut self) {
         let at = self.world.random.random_range(0..self.lines.len());
-        // Mostly in order.
+        // Messages usually arrive in order.
         let place = usize::from(self.world.random.random_bool(0.1));
         match self.world.random.random_range(0..100) {
             0..30 => {
@@ -195,12 +195,12 @@ impl Episode {
         }
     }
 
-    /// How the channel has a payment channel.
+    /// Returns a payment channel's record on the ordering channel.
     fn stands(&self, at: usize) -> Option<PaymentChannel> {
         self.world.payment_channel(&self.lines[at].id)
     }
 
-    /// The adversary pays, is paid, or gives money back.
+    /// The adversary pays, is paid, or refunds a payment.
     fn adversary_wants(&mut self, at: usize) {
         let (now, line) = (self.world.beat(), &mut self.lines[at]);
         let state = line.member.complete().clone();
@@ -249,7 +249,7 @@ impl Episode {
         }
     }
 
-    /// The adversary shows one of the newest states, and some of sub-channels.
+    /// The adversary registers one of the latest states, with some sub-channel states.
     fn show(&mut self, at: usize, recent: usize) {
         let (line, random) = (&self.lines[at], &mut self.world.random);
         let count = random.random_range(0..=2);
@@ -263,7 +263,7 @@ impl Episode {
         self.world.order(&message(Kind::Register(register)));
     }
 
-    /// The adversary shows its secrets when that is most awkward: around the ends of their locks.
+    /// The adversary reveals its secrets at the worst moment: around the expiry of their locks.
     fn reveal(&mut self) {
         let now = self.world.beat();
         for number in 0..SECRETS {
@@ -314,7 +314,7 @@ impl Episode {
         self.world.tick();
     }
 
-    /// Where a window ends now, there is no answer to what is shown.
+    /// If a window ends now, registers a state that cannot be refuted in time.
     fn show_at_the_end(&mut self) {
         let now = self.world.beat();
         for at in 0..self.lines.len() {
@@ -343,7 +343,7 @@ impl Episode {
         }
     }
 
-    /// What the member has in the end, against what it can be sure of.
+    /// Compares the member's final balance with its guaranteed minimum.
     fn count(&mut self) {
         let revealed: BTreeSet<_> = self.revealed().iter().map(hash).collect();
         let has_receipt = |hash: &Hash| self.known.contains(hash) || revealed.contains(hash);

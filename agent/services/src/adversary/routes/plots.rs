@@ -1,12 +1,11 @@
-//! How the adversary makes use of some faults. Random episodes come upon some of these too rarely. Without the fault,
-//! the same does no harm.
+//! Scripted exploits for faults that random episodes hit too rarely. Without the fault, the same script does no harm.
 
 use super::*;
 
-/// What is paid over the member: 4, under the first secret.
+/// Amount routed through the member, under the first secret.
 const AMOUNT: u64 = 4;
 
-/// The honest member leads both payment channels, and its messages come into a block as late as they may, after one beat.
+/// The honest member leads both payment channels, and its messages are ordered as late as allowed, after one beat.
 fn check(fault: Fault, plot: fn(&mut Episode)) {
     for fault in [Fault::Nothing, fault] {
         let mut world = World::new(0, fault, false);
@@ -23,21 +22,21 @@ impl Episode {
         while self.lines[at].partner_hears(0, false, false) || self.hear(at, 0) {}
     }
 
-    /// The adversary locks money to the member, which is to pass it on.
+    /// The adversary sends the member a locked payment to forward.
     fn receive(&mut self, expiry: u64) {
         let route = vec!["the other one".to_owned()];
         let change = lock(hash(&secret(0)), AMOUNT, expiry, route);
         self.lines[0].partner_wants(None, change, false);
     }
 
-    /// The member is asked to pass it on.
+    /// Asks the member to forward the payment.
     fn pass_on(&mut self, expiry: u64) {
         let change = lock(hash(&secret(0)), AMOUNT, expiry, Vec::new());
         self.request(1, None, change);
         self.talk(1);
     }
 
-    /// Nobody does anything but the guards.
+    /// Advances to `beat`, with only the guards acting.
     fn wait_until(&mut self, beat: u64) {
         while self.world.beat() < beat {
             for at in 0..self.lines.len() {
@@ -57,7 +56,7 @@ impl Episode {
         self.world.end()
     }
 
-    /// Both put 5 into a sub-channel of the first payment channel.
+    /// Both parties deposit 5 into a sub-channel of the first payment channel.
     fn open_sub(&mut self) -> (Id, Bytes) {
         self.request(0, None, open_sub(5, 5));
         self.talk(0);
@@ -65,7 +64,7 @@ impl Episode {
         (sub_id(&state.id, &state.subs[0]), state.subs[0].nonce.clone())
     }
 
-    /// The adversary shows the state that the member has signed last, if there is one of this version.
+    /// The adversary registers the last state that the member signed, if this version exists.
     fn show_last(&mut self, version: u64) {
         let line = &self.lines[0];
         let last = line.held.last().filter(|_| line.held.len() as u64 >= version);
@@ -74,9 +73,9 @@ impl Episode {
     }
 }
 
-/// The preimage is shown between the ends of the two.
+/// The preimage is revealed between the two expiries.
 #[test]
-fn a_lock_that_ends_after_the_one_that_pays_for_it() {
+fn outgoing_lock_outliving_incoming_lock_is_exploitable() {
     check(Fault::PassesOnLonger, |episode| {
         let now = episode.world.beat();
         episode.receive(now + 10);
@@ -89,7 +88,7 @@ fn a_lock_that_ends_after_the_one_that_pays_for_it() {
 
 /// The adversary never signs the state in which it pays.
 #[test]
-fn money_that_is_passed_on_before_it_has_come() {
+fn forwarding_a_half_signed_payment_is_exploitable() {
     check(Fault::PassesOnHalf, |episode| {
         let now = episode.world.beat();
         episode.receive(now + 20);
@@ -99,9 +98,9 @@ fn money_that_is_passed_on_before_it_has_come() {
     });
 }
 
-/// The adversary asks for the end of the lock that it is paid by, and never signs that state.
+/// The adversary requests the cancellation of the lock that pays it, and never signs that state.
 #[test]
-fn money_that_is_given_back_before_it_is_back() {
+fn refunding_before_outgoing_lock_ends_is_exploitable() {
     check(Fault::SeesNewestLocks, |episode| {
         let now = episode.world.beat();
         let hash = hash(&secret(0));
@@ -116,9 +115,9 @@ fn money_that_is_given_back_before_it_is_back() {
     });
 }
 
-/// The member gets the preimage when it can be in no block in time.
+/// The member receives the preimage too late to get it into a block in time.
 #[test]
-fn a_lock_that_is_settled_at_the_last_moment() {
+fn settling_a_lock_too_late_is_exploitable() {
     check(Fault::SettlesTooLate, |episode| {
         let now = episode.world.beat();
         episode.receive(now + 10);
@@ -130,9 +129,9 @@ fn a_lock_that_is_settled_at_the_last_moment() {
     });
 }
 
-/// The adversary pays in a sub-channel, and has it settled with the balances of before.
+/// The adversary pays in a sub-channel, then settles it with the earlier balances.
 #[test]
-fn a_payment_in_a_sub_channel_that_is_settled() {
+fn paying_in_a_settled_sub_channel_is_exploitable() {
     check(Fault::SettledGoesOn, |episode| {
         let (sub, nonce) = episode.open_sub();
         episode.request(0, None, settle_sub(&nonce));
@@ -144,10 +143,10 @@ fn a_payment_in_a_sub_channel_that_is_settled() {
     });
 }
 
-/// A refused state settles a sub-channel, for which the channel forgets its states. Then the void brings it back, with its first
-/// balances.
+/// A refused state settles a sub-channel, so the channel forgets its states. The void then restores the sub-channel
+/// with its initial balances.
 #[test]
-fn a_void_of_a_state_that_settles_a_sub_channel() {
+fn voiding_a_sub_channel_settlement_is_exploitable() {
     check(Fault::VoidsLast, |episode| {
         let (sub, nonce) = episode.open_sub();
         episode.lines[0].partner_wants(Some(&sub), pay(AMOUNT), false);
@@ -162,7 +161,7 @@ fn a_void_of_a_state_that_settles_a_sub_channel() {
 }
 
 #[test]
-fn an_invoice_whose_preimage_the_guard_lacks() {
+fn guard_without_invoice_preimage_is_exploitable() {
     check(Fault::GuardLacksPreimages, |episode| {
         let expiry = episode.world.beat() + 10;
         let change = lock(

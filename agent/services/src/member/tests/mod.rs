@@ -1,5 +1,5 @@
-//! Two whole agents pay each other, and the power of one of them goes in the middle of a write. `routes` has three, and `restored`
-//! one that has only a backup.
+//! Two complete agents pay each other, and one loses power in the middle of a write. `routes` has three agents, and
+//! `restored` has one with only a backup.
 
 mod restored;
 mod routes;
@@ -19,12 +19,12 @@ use state::modules::settlement::payment_channel;
 use state::modules::settlement::testing::{alice, bob};
 use state::testing::{Chain, EURO, MATERIAL, client};
 
-/// Each has an amount of its own, a power of two, so that the balances tell which of them count.
+/// Each payment has a distinct power of two as its amount, so the balances show which payments were applied.
 const PAYMENTS: usize = 10;
-/// What each puts in: all that it has, and more than it pays.
+/// Each party's deposit: its whole balance, and more than it pays.
 const DEPOSIT: u64 = 2000;
 const CUTS_MAX: u64 = 25;
-/// Stories that are played side by side.
+/// Maximum number of scenarios that run concurrently.
 const TOGETHER_MAX: usize = 8;
 const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -32,7 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 struct Agent {
     settings: MemberSettings,
     orderer: SocketAddr,
-    /// With its own records. The copy of the state is made again at each start.
+    /// Holds the agent's own records. The state is rebuilt at each start.
     disk: Disk,
     life: TaskGroup,
     replica: Replica,
@@ -63,7 +63,7 @@ impl Agent {
         }
     }
 
-    /// Starts again, if its power has gone, with what its disk still has.
+    /// Restarts the agent from its disk's surviving contents, if it has lost power.
     async fn recover(&mut self, seed: u64) {
         if self.disk.is_off() {
             self.restart(seed).await;
@@ -76,7 +76,7 @@ impl Agent {
         *self = Self::start(self.settings.clone(), self.orderer, disk).await;
     }
 
-    /// Whether it sees that all money of a payment channel is paid out.
+    /// Returns whether the agent sees the payment channel as fully paid out.
     fn sees_end(&self, id: &[u8]) -> bool {
         let events = self.replica.events_about(id, 0, 1).unwrap();
         let read = self.replica.read(|state| payment_channel(state, id)).unwrap();
@@ -128,7 +128,7 @@ async fn funded_orderer() -> (Arc<FakeOrderer>, SocketAddr) {
     FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await
 }
 
-/// Once both know of their money.
+/// Opens a payment channel once both agents see their funds.
 async fn open_between([alice, bob]: &[Agent; 2]) -> Bytes {
     for agent in [alice, bob] {
         while agent.balance(&agent.settings.key) < DEPOSIT {
@@ -150,9 +150,9 @@ async fn open_between([alice, bob]: &[Agent; 2]) -> Bytes {
     }
 }
 
-/// Alice has money for one of the two.
+/// Alice can fund only one of the two payment channels.
 #[tokio::test]
-async fn a_payment_channel_that_the_ordering_channel_refuses_is_gone_on_both_sides() {
+async fn rejected_payment_channel_is_removed_on_both_sides() {
     let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let [alice, bob] = &agents;
@@ -194,9 +194,9 @@ async fn a_payment_channel_that_the_ordering_channel_refuses_is_gone_on_both_sid
     }
 }
 
-/// The copy of the state is empty after a start from a backup, and says of no payment channel that it is open.
+/// After a start from a backup the state is empty, and so lists no payment channel as open.
 #[tokio::test]
-async fn a_payment_channel_counts_as_closed_when_that_stands_in_a_block() {
+async fn payment_channel_is_closed_only_once_in_a_block() {
     let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let id = open_between(&agents).await;
@@ -204,7 +204,7 @@ async fn a_payment_channel_counts_as_closed_when_that_stands_in_a_block() {
     before.life.end().await;
     let agent = Agent::start(before.settings, address, before.disk.survivor(0)).await;
     let closed = timeout(TIMEOUT, agent.payments.close(&id)).await;
-    closed.expect("it comes to an end").unwrap();
+    closed.expect("completes in time").unwrap();
     let channel = agent.replica.read(|state| payment_channel(state, &id));
     let channel = channel.unwrap().expect("its window is open");
     assert!(channel.dispute.is_some());
@@ -213,7 +213,7 @@ async fn a_payment_channel_counts_as_closed_when_that_stands_in_a_block() {
     }
 }
 
-/// Whether a payment is reported as made before the power of one of the two goes.
+/// Returns whether a payment is reported as complete before either agent loses power.
 async fn pay(agents: &[Agent; 2], id: &Bytes, number: usize) -> bool {
     let payer = &agents[number % 2].payments;
     let power_goes = async {
@@ -227,7 +227,8 @@ async fn pay(agents: &[Agent; 2], id: &Bytes, number: usize) -> bool {
     }
 }
 
-/// The whole story; `cut`: whose disk is cut off, and after how many steps. Returns the steps of both disks.
+/// Runs the whole scenario. `cut` selects the disk that loses power, and after how many steps. Returns the step counts
+/// of both disks.
 async fn play(cut: Option<(usize, u64)>) -> [u64; 2] {
     let (_orderer, address) = funded_orderer().await;
     let mut agents = agents(address).await;
@@ -245,7 +246,7 @@ async fn play(cut: Option<(usize, u64)>) -> [u64; 2] {
     }
     let steps = [0, 1].map(|who| agents[who].disk.steps().saturating_sub(begin[who]));
     while !agents.iter().all(|agent| agent.sees_end(&id)) {
-        // It may have been asked for before a cut, and be under way.
+        // The close may have been requested before a power cut, and still be in flight.
         let finished = timeout(Duration::from_millis(500), agents[0].payments.finish(&id));
         drop(finished.await);
         for agent in &mut agents {
@@ -260,11 +261,11 @@ async fn play(cut: Option<(usize, u64)>) -> [u64; 2] {
     steps
 }
 
-/// Alice has made the payments with even numbers, and Bob those with odd ones.
+/// Alice made the even-numbered payments, and Bob the odd-numbered ones.
 fn check(alice: u64, bob: u64, made: [bool; PAYMENTS]) {
     assert_eq!(alice + bob, 2 * DEPOSIT);
     let of_alice: u64 = (0..PAYMENTS).step_by(2).map(|number| 1_u64 << number).sum();
-    // Those of Bob that count, and those of Alice that do not.
+    // Bob's payments that were applied, plus Alice's that were not.
     let sum = alice + of_alice - DEPOSIT;
     assert!(sum < (1 << PAYMENTS), "more than all payments");
     for (number, is_made) in made.into_iter().enumerate() {
@@ -275,8 +276,8 @@ fn check(alice: u64, bob: u64, made: [bool; PAYMENTS]) {
 }
 
 #[tokio::test]
-async fn a_payment_that_was_reported_counts_once_whichever_write_is_cut_off() {
-    let steps = timeout(TIMEOUT, play(None)).await.expect("it comes to an end");
+async fn reported_payment_applies_once_after_any_power_cut() {
+    let steps = timeout(TIMEOUT, play(None)).await.expect("completes in time");
     let all = [0, 1].map(|who| cuts(steps[who], CUTS_MAX).map(move |cut| (who, cut)));
     let stories = all.into_iter().flatten().map(|cut| async move {
         let played = timeout(TIMEOUT, play(Some(cut))).await;

@@ -1,4 +1,4 @@
-//! An agent that has lost its disk closes its payment channels with the newest states, which others have.
+//! An agent that has lost its disk closes its payment channels with the latest states, which it obtains from others.
 
 use prost::Message as _;
 
@@ -6,7 +6,7 @@ use super::*;
 use state::wire::settlement::adjudicator_event::Kind;
 use state::wire::settlement::{AdjudicatorEvent, LedgerState};
 
-/// Version of the first state that was shown to close a payment channel, once there is one.
+/// Waits for a payment channel's close, and returns the version of the first registered state.
 async fn first_shown(agent: &Agent, id: &Bytes) -> u64 {
     let find = || {
         let events = agent.replica.events_about(id, 0, usize::MAX).unwrap().into_iter();
@@ -25,9 +25,9 @@ async fn first_shown(agent: &Agent, id: &Bytes) -> u64 {
     timeout(TIMEOUT, looking).await.expect("it is closed")
 }
 
-/// Alice has paid him since. She is off when he is back, so nobody would answer an older state.
+/// Alice has paid Bob since his backup. She is offline when he restarts, so nobody would refute an older state.
 #[tokio::test]
-async fn a_restored_member_shows_no_state_before_its_partner_has_shown_the_newest() {
+async fn restored_member_waits_for_partners_latest_state() {
     let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let id = open_between(&agents).await;
@@ -53,9 +53,9 @@ async fn a_restored_member_shows_no_state_before_its_partner_has_shown_the_newes
     }
 }
 
-/// As after a backup that is older than the payment channel, or without any.
+/// Happens after restoring a backup that predates the payment channel, or with no backup at all.
 #[tokio::test]
-async fn a_payment_channel_without_a_record_is_closed_with_the_newest_state_of_the_partner() {
+async fn unrecorded_channel_closes_with_partners_latest_state() {
     let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let id = open_between(&agents).await;

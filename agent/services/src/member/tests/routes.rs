@@ -1,4 +1,4 @@
-//! Payments over an agent in the middle, and in sub-channels, also when the power of one of the agents goes in the middle of a write.
+//! Payments through an intermediary and in sub-channels, including when one agent loses power in the middle of a write.
 
 use futures::future::join_all;
 
@@ -9,17 +9,17 @@ use payments::wire::payments::Pay;
 use state::testing::key;
 
 const AMOUNT: u64 = 250;
-/// The most that the bank passes on.
+/// Maximum amount that the bank forwards.
 const PASSED_ON_MAX: u64 = 500;
 const CUTS_MAX: u64 = 10;
-/// For how many beats of a second everybody keeps the preimage of a payment.
+/// How long agents keep a payment's preimage, in one-second beats.
 const KEPT: u64 = 8 * 24 * 60 * 60;
 
-/// A payer, the bank, and a receiver, each of whom calls the one before.
+/// A payer, the bank and a recipient, each of which dials the previous one.
 struct Route {
     _orderer: Arc<FakeOrderer>,
     agents: [Agent; 3],
-    /// The payment channels, in which the first one of both has put everything.
+    /// The payment channels, each funded entirely by the first of its two parties.
     ids: [Bytes; 2],
 }
 
@@ -45,7 +45,7 @@ impl Route {
             agents.push(Agent::start(settings, address, Disk::default()).await);
         }
         let Ok(agents) = <[Agent; 3]>::try_from(agents) else {
-            panic!("there are three");
+            panic!("expected three agents");
         };
         let [payer, bank, receiver] = &agents;
         let ids = [open(payer, bank).await, open(bank, receiver).await];
@@ -56,7 +56,7 @@ impl Route {
         }
     }
 
-    /// Over the bank.
+    /// Pays the invoice through the bank.
     async fn pay(&self, invoice: &Invoice) -> Result<(), PaymentError> {
         let [payer, bank, _] = &self.agents;
         let route = [bank.settings.key.account().to_string()];
@@ -65,7 +65,7 @@ impl Route {
         Ok(())
     }
 
-    /// What the payer and the bank have in the payment channels that they have opened.
+    /// Returns the balances of the payer and the bank in the payment channels that they opened.
     fn balances(&self) -> [u64; 2] {
         [0, 1].map(|at| {
             let id = &self.ids[at];
@@ -73,20 +73,20 @@ impl Route {
             let mut found = found.filter(|channel| channel.id == *id);
             let channel = found.next().expect("it is open");
             let [balance] = &channel.assets[..] else {
-                panic!("one asset");
+                panic!("expected one asset");
             };
             assert_eq!(balance.own + balance.theirs + balance.locked, DEPOSIT);
             balance.own
         })
     }
 
-    /// Who has the preimage of an invoice.
+    /// Returns which agents have the preimage of an invoice.
     fn knows(&self, invoice: &Invoice) -> [bool; 3] {
         let knows = |agent: &Agent| agent.payments.preimages().get(&invoice.hash).is_some();
         self.agents.each_ref().map(knows)
     }
 
-    /// All of them look for what is old at this beat.
+    /// Makes all agents prune the records that have expired by this beat.
     async fn forget_until(&self, beat: u64) {
         for agent in &self.agents {
             agent.payments.forget_until(beat).await.unwrap();
@@ -98,7 +98,7 @@ impl Route {
     }
 }
 
-/// Once the first one knows of its money and of the other one.
+/// Opens a payment channel once `one` sees its funds and is connected to `other`.
 async fn open(one: &Agent, other: &Agent) -> Bytes {
     while one.balance(&one.settings.key) < DEPOSIT {
         sleep(POLL_INTERVAL).await;
@@ -119,7 +119,7 @@ async fn open(one: &Agent, other: &Agent) -> Bytes {
 }
 
 #[tokio::test]
-async fn an_invoice_is_paid_once_over_somebody_else() {
+async fn invoice_is_paid_once_through_an_intermediary() {
     let route = Route::new().await;
     let shop = &route.agents[2].payments;
     let mut received = shop.received();
@@ -128,7 +128,7 @@ async fn an_invoice_is_paid_once_over_somebody_else() {
     let read = route.agents[0].payments.read_invoice(&text).unwrap();
     for _ in 0..2 {
         let paid = timeout(TIMEOUT, route.pay(&read)).await;
-        paid.expect("it comes to an end").unwrap();
+        paid.expect("completes in time").unwrap();
     }
     let money = timeout(TIMEOUT, received.recv()).await.unwrap().unwrap();
     assert_eq!((money.amount, &money.id), (AMOUNT, &route.ids[1]));
@@ -137,13 +137,13 @@ async fn an_invoice_is_paid_once_over_somebody_else() {
     route.end().await;
 }
 
-/// To the payer the preimage is the receipt, by which it does not pay again.
+/// The payer keeps the preimage as its receipt, which prevents paying twice.
 #[tokio::test]
-async fn a_payment_is_forgotten_in_the_end_by_all_but_its_payer() {
+async fn payment_is_eventually_pruned_by_all_but_the_payer() {
     let mut route = Route::new().await;
     let invoice = route.agents[2].payments.request(EURO, AMOUNT).await.unwrap();
     let paid = timeout(TIMEOUT, route.pay(&invoice)).await;
-    paid.expect("it comes to an end").unwrap();
+    paid.expect("completes in time").unwrap();
     let settled = async {
         let has_lock = |agent: &Agent| agent.payments.has_incoming(&invoice.hash);
         while route.agents.iter().any(has_lock) {
@@ -174,7 +174,7 @@ async fn a_payment_is_forgotten_in_the_end_by_all_but_its_payer() {
             }
         }
     };
-    let paid = timeout(TIMEOUT, pays_too).await.expect("it comes to an end");
+    let paid = timeout(TIMEOUT, pays_too).await.expect("completes in time");
     let error = paid.unwrap_err().to_string();
     assert!(error.contains("no such invoice"), "{error}");
     assert_eq!(route.balances(), [DEPOSIT - AMOUNT; 2]);
@@ -182,7 +182,7 @@ async fn a_payment_is_forgotten_in_the_end_by_all_but_its_payer() {
 }
 
 #[tokio::test]
-async fn money_that_cannot_get_to_its_receiver_comes_back_with_the_reason() {
+async fn undeliverable_payment_is_refunded_with_the_reason() {
     let route = Route::new().await;
     let request = async |amount| route.agents[2].payments.request(EURO, amount).await.unwrap();
     let too_much = request(PASSED_ON_MAX + 1).await;
@@ -193,7 +193,7 @@ async fn money_that_cannot_get_to_its_receiver_comes_back_with_the_reason() {
         (too_little, "does not match the invoice"),
     ] {
         let paid = timeout(TIMEOUT, route.pay(&invoice)).await;
-        let error = paid.expect("it comes to an end").unwrap_err().to_string();
+        let error = paid.expect("completes in time").unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
         assert_eq!(route.balances(), [DEPOSIT; 2]);
     }
@@ -201,7 +201,7 @@ async fn money_that_cannot_get_to_its_receiver_comes_back_with_the_reason() {
 }
 
 #[tokio::test]
-async fn a_sub_channel_has_payments_of_its_own_until_it_is_settled() {
+async fn sub_channel_carries_payments_until_it_is_settled() {
     let route = Route::new().await;
     let (payer, bank) = (&route.agents[0].payments, &route.agents[1].payments);
     let id = &route.ids[0];
@@ -214,7 +214,7 @@ async fn a_sub_channel_has_payments_of_its_own_until_it_is_settled() {
     };
     let returned = bank.pay_all_in(id, &sub, vec![change; 2]).await;
     assert!(returned.iter().all(Result::is_ok), "{returned:?}");
-    send(1).await; // and so the payer has the other payments too
+    send(1).await; // ensures that the payer has received the other payments too
     let shown = payer.list().into_iter().find(|channel| channel.id == *id);
     let shown = shown.expect("it is open");
     assert_eq!(shown.assets[0].own, DEPOSIT - 100);
@@ -227,7 +227,8 @@ async fn a_sub_channel_has_payments_of_its_own_until_it_is_settled() {
     route.end().await;
 }
 
-/// The whole story; `cut`: whose disk is cut off, and after how many steps. Returns the steps of all disks.
+/// Runs the whole scenario. `cut` selects the disk that loses power, and after how many steps. Returns the step counts
+/// of all disks.
 async fn play(cut: Option<(usize, u64)>) -> [u64; 3] {
     let mut route = Route::new().await;
     let invoice = route.agents[2].payments.request(EURO, AMOUNT).await.unwrap();
@@ -259,8 +260,8 @@ async fn play(cut: Option<(usize, u64)>) -> [u64; 3] {
 }
 
 #[tokio::test]
-async fn a_payment_over_somebody_else_arrives_once_whichever_write_is_cut_off() {
-    let steps = timeout(TIMEOUT, play(None)).await.expect("it comes to an end");
+async fn routed_payment_arrives_once_after_any_power_cut() {
+    let steps = timeout(TIMEOUT, play(None)).await.expect("completes in time");
     let all = [0, 1, 2].map(|who| cuts(steps[who], CUTS_MAX).map(move |cut| (who, cut)));
     let stories = all.into_iter().flatten().map(|cut| async move {
         let played = timeout(TIMEOUT, play(Some(cut))).await;
