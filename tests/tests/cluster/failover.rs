@@ -153,7 +153,7 @@ pub(crate) async fn every_command_fails_over_and_reports_it() {
         "{errors}"
     );
     assert!(
-        errors.contains(&format!("block {next} did not come within 4s")),
+        errors.contains(&format!("timed out after 4s waiting for block {next}")),
         "{errors}"
     );
 

@@ -100,7 +100,7 @@ pub(crate) async fn recent_joiner_follows_then_orders_once_added() {
     let oracle = oracle();
     let mut cluster = with_history(ClusterSpec::of(3), &oracle).await;
     let admin = cluster.members[3].addresses().admin.to_string();
-    assert!(warning(&cluster, 3, &[]).contains("cannot see whether"));
+    assert!(warning(&cluster, 3, &[]).contains("cannot determine whether"));
     let said = warning(&cluster, 3, &["--node-admin", &admin]);
     assert!(said.contains("it has not joined, and has 0 blocks of"), "{said}");
 

@@ -118,7 +118,7 @@ pub(crate) async fn one_command_rotates_all_keys_under_load() {
     let steps = [
         "channel fixture: new keys of",
         "channel alone",
-        "orders nothing until",
+        "the channel stalls until",
     ];
     assert_says(signed(&cluster, &["config", "rotate", "--dry-run"]), 0, &steps);
     let unsigned = [
@@ -182,7 +182,7 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
         signed(&cluster, &hasty),
         1,
         &[
-            "until the channels know who is active",
+            "for the channels to refresh their active members",
             "would lose its quorum",
             "run this command again",
         ],
@@ -232,7 +232,7 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
     assert_says(
         signed(&cluster, &["config", "rotate", "--yes"]),
         0,
-        &["uses these keys already"],
+        &["already uses these keys"],
     );
     assert_rotated(&cluster).await;
     cluster.assert_converged(&all, &oracle).await;

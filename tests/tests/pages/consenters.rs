@@ -308,7 +308,7 @@ fn solo_channel_is_refused_on_a_second_node() {
     let join = "ordain channel join --block alone.block";
     network.assert_fails(join, "2 nodes are to join it");
     network.run(&format!("{join} -c first.json"));
-    network.assert_fails(&format!("{join} -c second.json"), "has it already");
+    network.assert_fails(&format!("{join} -c second.json"), "has already joined it");
     network.join_unchecked(2, "alone.block");
     network.assert_fails("ordain doctor", "it is a solo channel, but is on 2 nodes");
 }

@@ -15,9 +15,9 @@ const FETCH_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Show a block as JSON: a block file, or a block of the channel by its number.
 ///
-/// The same as ordain decode common.Block: envelopes, headers, transactions and configs are decoded. ordain genesis,
-/// ordain channel fetch, ordain deliver --save and peer channel fetch write block files. The block is not verified; ordain
-/// deliver does that.
+/// Equivalent to ordain decode common.Block: decodes envelopes, headers, transactions and configs. Block files are
+/// written by ordain genesis, ordain channel fetch, ordain deliver --save and peer channel fetch. The block is not
+/// verified; use ordain deliver for that.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain block mychannel.block

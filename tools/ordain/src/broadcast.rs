@@ -45,10 +45,10 @@ pub(super) struct Args {
     /// When to acknowledge an envelope [default: the node's setting].
     #[arg(long, value_enum)]
     acknowledge: Option<AcknowledgeArg>,
-    /// How many envelopes may be unanswered.
+    /// Maximum number of in-flight envelopes.
     #[arg(long, value_name = "N", default_value = "128")]
     in_flight: NonZeroUsize,
-    /// How long to wait for another answer while some are missing, such as 10s [default: no limit].
+    /// How long to wait for the next outstanding response, such as 10s [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
     /// Print a JSON object for each acknowledged envelope: index (from 0) and `tx_id`, or file with --raw.
@@ -98,10 +98,10 @@ impl fmt::Display for EnvelopeName {
     }
 }
 
-/// Unanswered envelopes in the order sent, with the time of sending.
+/// In-flight envelopes in send order, with their send times.
 type PendingEnvelopes = Arc<Mutex<VecDeque<(EnvelopeName, Instant)>>>;
 
-/// How often late answers are checked for.
+/// Interval between checks for overdue responses.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Args {
@@ -130,7 +130,7 @@ impl Args {
             is_reported: false,
         };
         let mut receiving = Box::pin(answers.receive(self.json));
-        // A refusal ends the command even while standard input stays open.
+        // A rejection stops the command even while standard input stays open.
         tokio::select! {
             sent = &mut sending => sent.and(receiving.await),
             received = &mut receiving => received,
@@ -138,8 +138,9 @@ impl Args {
     }
 }
 
-/// Opens a stream to the first reachable node, or on a BFT channel to all. Also returns the name of the other end, and the type of
-/// envelopes: peers end their event streams at a transaction that is not their own, but BFT orders nothing else.
+/// Opens a stream to the first reachable node, or to all nodes on a BFT channel. Also returns the remote name and the
+/// envelope type: peers close their event streams at an endorser transaction that is not theirs, but BFT orders no
+/// other type.
 async fn open(
     file: &ConnectionFile,
     options: BroadcastOptions,
@@ -220,12 +221,12 @@ impl Sender {
 struct Receiver {
     answers: BroadcastAnswers,
     pending: PendingEnvelopes,
-    /// Name of the other end, for messages.
+    /// Name of the remote node or quorum, for error messages.
     from: String,
     time_max: Option<Duration>,
-    /// Time of the last answer.
+    /// Time of the last response.
     answered: Instant,
-    /// Whether the user was told that the next one is late.
+    /// Whether the delay of the next response has been reported.
     is_reported: bool,
 }
 
@@ -257,14 +258,14 @@ impl Receiver {
         }
     }
 
-    /// Names what may or may not be ordered, so that it can be looked for.
+    /// Prints the ids of envelopes with an unknown outcome, so that the user can search for them.
     fn name_unanswered(&self) {
         for (name, _) in self.pending.lock().iter() {
             eprintln!("unanswered: {name}");
         }
     }
 
-    /// Reports a late answer, or gives up.
+    /// Reports an overdue response, or fails after the timeout.
     fn check_delay(&mut self) -> Result<(), Failure> {
         let (count, sent) = {
             let pending = self.pending.lock();
@@ -276,14 +277,14 @@ impl Receiver {
             self.name_unanswered();
             let message = format!("no answer from {from} within {time_max:?}; unanswered envelopes: {count}");
             return Err(Failure::new(message).hint(
-                "they may or may not be ordered: look for their ids with ordain find before sending them again; ordain status \
-                 shows whether the nodes are well",
+                "they may or may not be ordered: search for their ids with ordain find before sending them \
+                 again; ordain status shows whether the nodes are healthy",
             ));
         }
         if late >= NOTICE_DELAY && !self.is_reported {
             eprintln!(
-                "waiting for an answer from {from}; unanswered envelopes: {count}; ordain status shows whether the \
-                 nodes are well"
+                "waiting for an answer from {from}; unanswered envelopes: {count}; ordain status shows \
+                 whether the nodes are healthy"
             );
             self.is_reported = true;
         }

@@ -29,7 +29,7 @@ pub(crate) async fn check(
     }
 }
 
-/// The config that `update` leads to. None if there is no valid one, which the node reports with its own reason.
+/// Returns the config that results from `update`, or `None` if it is invalid; the node then reports the reason.
 pub(crate) fn applied(current: &Bundle, update: &UpdateEnvelope) -> Option<Bundle> {
     Bundle::new(current.channel_id().clone(), update.applied_to(current).ok()?).ok()
 }
@@ -96,7 +96,7 @@ pub(crate) fn refusal(error: &UpdateError) -> Failure {
             "give the address that they will use, or have a certificate issued for it; ordain network add-node does both for a \
              new node"
         }
-        UpdateError::BlockValidation => "make the update again with ordain config diff, which derives the policy",
+        UpdateError::BlockValidation => "recreate the update with ordain config diff, which derives the policy",
         UpdateError::Address { .. } => {
             "the quorum needs this consenter: correct the address. If it is right, run the command on a host that can reach it"
         }

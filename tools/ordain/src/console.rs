@@ -16,21 +16,22 @@ use super::{Failure, admin_tls, output};
 
 /// Requests are few, and one of them may read a large block.
 const THREADS: usize = 2;
-/// How long to try whether the admin listeners speak TLS, which the connection file may not say.
+/// Timeout for probing whether the admin listeners use TLS, which the connection file may not specify.
 const ADMIN_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Show what a channel holds, on a page in your browser.
+/// Browse a channel in a web console.
 ///
-/// Serves the page on this machine and prints its link. It shows blocks as they come, envelopes, the config and who may change
-/// it, and the nodes; it finds blocks and transactions. It reads from the orderers of Ordain or Fabric, or from peers of Fabric,
-/// which also say what is valid. An identity that may read the channel is enough. Nothing is changed.
+/// Serves the console on this machine and prints its link. The console shows new blocks, envelopes, the config and who
+/// may change it, and the nodes, and can search for blocks and transactions. It reads from Ordain or Fabric orderers,
+/// or from Fabric peers, which also report transaction validity. Any identity that may read the channel is sufficient.
+/// The console is read-only.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain console -c ordain-quickstart/connection.json
   ordain console --peer peer0.org1.example.com:7051 --channel mychannel --msp user/msp --msp-id Org1MSP --ca tlsca.pem
   ordain console -c connection.json --listen 10.0.0.5:8420 --tls-cert console.crt --tls-key console.key")]
 pub(super) struct Args {
-    /// Port of the page on this machine; 0 for any that is free.
+    /// Local port of the console; 0 picks a free port.
     #[arg(long, value_name = "PORT", default_value_t = 0, conflicts_with = "listen")]
     port: u16,
     /// Serve the page to other machines at this address, which needs TLS.
@@ -39,13 +40,13 @@ pub(super) struct Args {
     /// Certificate of the page (PEM), with its chain.
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     tls_cert: Option<PathBuf>,
-    /// Its key (PEM).
+    /// Private key of the certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
-    /// Another name under which browsers reach the page, such as that of a proxy in front; may be repeated.
+    /// Additional host name under which browsers reach the console, such as a reverse proxy's; may be repeated.
     #[arg(long = "name", value_name = "HOST")]
     names: Vec<String>,
-    /// Folder for the index of transactions, which is made again if it is lost [default: ordain in the user's cache].
+    /// Folder for the transaction index, which is rebuilt if lost [default: ordain in the user's cache].
     #[arg(long, value_name = "DIR")]
     cache: Option<PathBuf>,
     #[command(flatten)]
@@ -53,11 +54,11 @@ pub(super) struct Args {
 }
 
 fn listen(text: &str) -> Result<Listen, String> {
-    Listen::parse(text).ok_or_else(|| "it should look like 10.0.0.5:8420".to_owned())
+    Listen::parse(text).ok_or_else(|| "expected HOST:PORT, such as 10.0.0.5:8420".to_owned())
 }
 
 impl Args {
-    /// In a runtime of its own, so that large blocks do not delay other requests.
+    /// Runs the console in its own runtime, so that large blocks do not delay other requests.
     pub(super) fn run(self) -> Result<(), Failure> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(THREADS)
@@ -107,7 +108,7 @@ impl Args {
             format_args!("channel {channel}: {link}"),
             &serde_json::json!({"channel": channel, "url": link}),
         )?;
-        eprintln!("Open this link in a browser. Ctrl-C ends the console.");
+        eprintln!("Open this link in a browser. Press Ctrl-C to stop the console.");
         tokio::select! {
             () = console.run() => Err(Failure::new("the console's listener exited unexpectedly")
                 .hint("start the console again, and report this bug")),
@@ -125,7 +126,7 @@ async fn listeners(connection: &ConnectionFile) -> Result<Nodes, Failure> {
     })
 }
 
-/// Waits for Ctrl-C, or for another program to end this one.
+/// Waits for SIGINT or SIGTERM.
 async fn interrupted() -> Result<(), Failure> {
     let install = |kind| signal(kind).map_err(|error| Failure::new(format!("cannot start: {error}")));
     let (mut interrupt, mut terminate) = (

@@ -21,7 +21,7 @@ pub(super) struct Args {
     /// Full name of the message's type, such as common.Block, common.Config or common.Envelope.
     #[arg(value_name = "TYPE", required_unless_present_any = ["list", "type_flag"])]
     type_name: Option<String>,
-    /// The type, as configtxlator takes it.
+    /// The type, in configtxlator's syntax.
     #[arg(long = "type", value_name = "TYPE", hide = true, conflicts_with = "type_name")]
     type_flag: Option<String>,
     /// List the names of all types instead.

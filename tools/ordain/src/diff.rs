@@ -20,7 +20,7 @@ use super::{Failure, decode};
   ordain diff --channel mychannel --original config.pb --updated edited.pb --output update.pb
   ordain diff --channel mychannel --original config.pb --updated edited.pb --json
 
-  The whole way, from the newest config block:
+  Complete workflow, from the newest config block:
     ordain block config.block | jq .data.data[0].payload.data.config > config.json
     jq '.channel_group.groups.Orderer.values.BatchTimeout.value.timeout = \"1s\"' config.json > edited.json
     ordain encode common.Config --input config.json --output config.pb

@@ -7,9 +7,9 @@ use super::files::{self, Input, Output};
 
 /// Convert JSON to a protobuf message.
 ///
-/// The JSON is as ordain decode writes it. Missing and null members are left unset, unknown ones are refused. Maps are
-/// written in the order of their keys, so the same content always gives the same bytes, the same as with configtxlator.
-/// A config can be decoded, edited and encoded again. A block cannot: its signatures and its data hash no longer match.
+/// Accepts JSON as written by ordain decode. Missing and null fields are left unset; unknown fields are rejected. Maps
+/// are written in key order, so the output is deterministic and identical to configtxlator's. A config can be decoded,
+/// edited and re-encoded. A block cannot, because its signatures and data hash would no longer match.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain encode common.Config --input config.json --output config.pb
@@ -24,7 +24,7 @@ pub(super) struct Args {
     /// Full name of the message's type, such as common.Config or common.Envelope.
     #[arg(value_name = "TYPE", required_unless_present = "type_flag")]
     type_name: Option<String>,
-    /// The type, as configtxlator takes it.
+    /// The type, in configtxlator's syntax.
     #[arg(long = "type", value_name = "TYPE", hide = true, conflicts_with = "type_name")]
     type_flag: Option<String>,
     /// Accept base64 where ordain decode --lenient writes it.

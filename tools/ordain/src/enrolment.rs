@@ -1,4 +1,4 @@
-//! `MSPID:FILE`, the value of `--identity`: who signs blocks for a consenter of a BFT channel.
+//! `MSPID:FILE`, the value of `--identity`: the block signing identity of a BFT consenter.
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -14,7 +14,7 @@ impl FromStr for Enrolment {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (msp_id, certificate) = text.split_once(':').ok_or("it should be MSPID:FILE")?;
+        let (msp_id, certificate) = text.split_once(':').ok_or("expected MSPID:FILE")?;
         Ok(Self {
             msp_id: msp_id.to_owned(),
             certificate: certificate.into(),

@@ -11,10 +11,10 @@ use serde_json::json;
 
 use super::{Failure, output};
 
-/// Others cannot read a new file: a message may hold a private key.
+/// New files are private, because a message may contain a private key.
 const NEW_FILE_MODE: u32 = 0o600;
 
-/// Above the JSON of a large block. Also ends an endless stream.
+/// Larger than the JSON of a large block. Also bounds an endless stream.
 const INPUT_BYTES_MAX: u64 = 256 << 20;
 
 const STDOUT: &str = "/dev/stdout";
@@ -79,7 +79,7 @@ fn read_limited(input: impl io::Read) -> io::Result<Vec<u8>> {
     let (mut input, mut content) = (input.take(INPUT_BYTES_MAX), Vec::new());
     input.read_to_end(&mut content)?;
     if input.limit() == 0 && input.into_inner().read(&mut [0])? > 0 {
-        let message = format!("it exceeds the limit of {} MiB", INPUT_BYTES_MAX >> 20);
+        let message = format!("input exceeds the limit of {} MiB", INPUT_BYTES_MAX >> 20);
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
     }
     Ok(content)
@@ -87,9 +87,8 @@ fn read_limited(input: impl io::Read) -> io::Result<Vec<u8>> {
 
 /// The text of a file, without the byte-order mark that some editors add.
 pub(super) fn text(content: &[u8]) -> Result<&str, Failure> {
-    let text = std::str::from_utf8(content).map_err(|error| {
-        Failure::new(format!("not text in UTF-8: {error}")).hint("save the file as UTF-8")
-    })?;
+    let text = std::str::from_utf8(content)
+        .map_err(|error| Failure::new(format!("not valid UTF-8: {error}")).hint("save the file as UTF-8"))?;
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }
 
@@ -101,7 +100,7 @@ fn read_stdin() -> Result<Vec<u8>, Failure> {
 /// Replaces the content of `path` atomically. An existing file keeps its mode, a new one gets `new_mode`. Pipes and
 /// other special files are written to directly.
 pub(super) fn replace(path: &Path, content: &[u8], new_mode: u32) -> Result<(), Failure> {
-    // Standard output may be a file with the output of other commands, which must stay.
+    // Standard output may be redirected to a file that holds other commands' output, which must be preserved.
     if path == Path::new(STDOUT) {
         return output::bytes(content);
     }
@@ -143,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_file_is_private_and_an_old_one_keeps_its_mode() {
+    fn new_file_is_private_and_existing_mode_is_kept() {
         let folder = tempfile::tempdir().unwrap();
         let (new, old) = (folder.path().join("new"), folder.path().join("old"));
         fs::write(&old, "before").unwrap();
@@ -160,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_stays_and_leads_to_the_new_content() {
+    fn symlink_is_kept_and_target_is_replaced() {
         let folder = tempfile::tempdir().unwrap();
         let (file, link) = (folder.path().join("file"), folder.path().join("link"));
         fs::write(&file, "before").unwrap();
@@ -171,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_ordinary_file_is_written_to() {
+    fn special_files_are_written_directly() {
         replace(Path::new("/dev/null"), b"gone", NEW_FILE_MODE).unwrap();
         assert!(replace(Path::new("/"), b"", NEW_FILE_MODE).is_err());
         assert!(replace(Path::new("no-such-folder/file"), b"", NEW_FILE_MODE).is_err());

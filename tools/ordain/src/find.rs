@@ -16,16 +16,16 @@ use super::{Failure, output};
 
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 
-/// Find the block that a transaction is in.
+/// Find the block that contains a transaction.
 ///
-/// A local index of the channel is made from its blocks at the first time, which may take some minutes, and brought up to date later.
-/// It may be deleted. `ordain console` uses the same one. Hashes of blocks are found too.
+/// The first run builds a local index of the channel, which may take several minutes; later runs update it. The index
+/// is safe to delete and is shared with `ordain console`. Block hashes can be searched too.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain find 3f2a9c51b0e84d7766a1f0c2d95e7b3810c4a6de52f79b08c3d1e6f7a8b90124 -c connection.json
   ordain find $TXID -c connection.json --json | jq .block
 
-Exit status: 0 it was found; 1 it is in none of the blocks, or the node refuses.")]
+Exit status: 0 found; 1 not found, or the node refuses.")]
 pub(super) struct Args {
     /// Transaction id or block hash, or a unique prefix of at least 4 digits.
     #[arg(value_name = "TXID")]
@@ -90,9 +90,9 @@ async fn confirm(file: &ConnectionFile, place: Location, id: &IdPrefix) -> Resul
     }
     let block = place.block;
     Err(Failure::new(format!(
-        "a node has shown it in block {block}, but the verified block does not contain it"
+        "a node reported the id in block {block}, but the verified block does not contain it"
     ))
-    .hint("the node is faulty; ask another one with --orderer, and with an empty folder as --cache"))
+    .hint("the node is faulty; select another one with --orderer, and use an empty folder as --cache"))
 }
 
 /// Updates the index from the first node that delivers all its blocks, and returns it with that node's height.
@@ -119,7 +119,7 @@ async fn update(source: &BlockSource, folder: &Path) -> Result<(Arc<TransactionI
             outcome => return Ok(outcome?),
         }
     }
-    let unreachable = || Failure::new("no node can be reached any longer").hint("run the command again");
+    let unreachable = || Failure::new("no node is reachable any more").hint("run the command again");
     Err(errors.into_iter().next().unwrap_or_else(unreachable))
 }
 
@@ -131,9 +131,10 @@ async fn search(source: &BlockSource, folder: &Path, id: &IdPrefix) -> Result<Lo
         Lookup::Ambiguous => {
             Err(Failure::new(format!("several ids start with {id}")).hint("give more digits"))
         }
-        Lookup::Missing => Err(
-            Failure::new(format!("it is in none of the blocks up to {}", height - 1))
-                .hint("check the id and the channel; a pending transaction may still be committed"),
-        ),
+        Lookup::Missing => Err(Failure::new(format!(
+            "the id was not found in the blocks up to {}",
+            height - 1
+        ))
+        .hint("check the id and the channel; a pending transaction may still be committed")),
     }
 }

@@ -22,8 +22,8 @@ pub(crate) fn check(current: &Bundle, new: &Bundle, update: &UpdateEnvelope) -> 
     for path in changed_admin_policies(before, after, "/Channel") {
         if update.signers_satisfy(current, &path) && !update.signers_satisfy(new, &path) {
             output::warn(&[format!(
-                "the signers of this update will no longer satisfy {path}, so they cannot undo it; make sure that somebody can \
-                 sign for the new rule"
+                "the signers of this update will no longer satisfy {path}, so they cannot undo it; make sure \
+                 that the new rule can be satisfied"
             )]);
         }
     }

@@ -1,8 +1,8 @@
-//! The command line `ordain`: one file a command, each a thin layer over the library `client`.
+//! The `ordain` command line: one module per command, each a thin layer over the `client` library.
 //!
-//! Exit codes: 0 done; 1 refused, failed, or a promise found broken; 2 invalid command line; 3 the nodes have problems;
-//! 130 ended by Ctrl-C before everything was done. Results go to stdout, everything else to stderr. Progress and colours
-//! are drawn on a terminal only, colours not if `NO_COLOR` is set.
+//! Exit codes: 0 success; 1 rejected, failed, or a guarantee was violated; 2 invalid command line; 3 the nodes have
+//! problems; 130 interrupted by Ctrl-C. Results go to stdout, everything else to stderr. Progress and colours are shown
+//! only on a terminal; `NO_COLOR` disables colours.
 
 // A module with parts is NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
@@ -45,7 +45,7 @@ use clap::{Parser, Subcommand};
 
 use cli::{Failure, convention, output, prompt, table};
 
-/// Create identities and channels, change configs, submit envelopes, read and verify blocks, measure.
+/// Create identities and channels, change configs, submit envelopes, read and verify blocks, run benchmarks.
 #[derive(Debug, Parser)]
 #[command(
     name = "ordain",
@@ -101,7 +101,7 @@ enum Command {
   ordain completions zsh > ~/.zfunc/_ordain          with fpath+=~/.zfunc before compinit in ~/.zshrc
   ordain completions fish > ~/.config/fish/completions/ordain.fish")]
     Completions {
-        /// Which shell.
+        /// The shell to generate completions for.
         shell: cli::Shell,
     },
     /// Write a man page for each command.
@@ -160,7 +160,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::ManPages { folder } => cli::manual::write_pages(convention::command::<Cli>(), &folder)
             .map_err(|error| {
                 let message = format!("cannot write to the folder {}: {error}", folder.display());
-                Failure::new(message).hint("choose a folder that you may write to")
+                Failure::new(message).hint("choose a writable folder")
             }),
     }
 }
@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_command_teaches_by_example() {
+    fn every_command_has_an_example() {
         cli::manual::check_help(&convention::command::<Cli>());
     }
 

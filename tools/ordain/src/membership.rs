@@ -122,7 +122,8 @@ impl Goal {
         Wait::at_most(Some(time_max)).until(what, poll).await
     }
 
-    /// All `added` nodes order, and every node that orders sees them. A `kept` node may lag for reasons of its own.
+    /// Whether all `added` nodes are ordering, and every ordering node sees them as active. A `kept` node may lag for
+    /// unrelated reasons.
     fn is_reached(&self, added: &[ChannelInfo], kept: &[ChannelInfo]) -> bool {
         let ordering: Vec<_> = added
             .iter()

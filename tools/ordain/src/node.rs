@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::nodes::NodesArgs;
 use super::{Failure, failure, output};
 
-/// Change what running nodes do.
+/// Manage running nodes.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain node log-level -c connection.json")]
@@ -18,19 +18,20 @@ pub(super) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show or change what nodes write to their logs.
+    /// Show or change the log level of nodes.
     ///
-    /// A change applies at once, until the node is restarted; the variable `FABRIC_LOGGING_SPEC` sets what it starts with.
+    /// A change applies immediately and lasts until the node restarts. The variable `FABRIC_LOGGING_SPEC` sets the
+    /// initial level.
     #[command(after_long_help = "Examples:
   ordain node log-level -c connection.json
   ordain node log-level debug -c connection.json
   ordain node log-level info:orderer.consensus=debug --operations node1:8443 --ca tlsca.pem \\
       --client-cert admin.crt --client-key admin.key")]
     LogLevel {
-        /// A level for everything (debug, info, warn, error), and after colons LOGGER=LEVEL for some loggers.
+        /// A default level (debug, info, warn, error), optionally followed by colon-separated LOGGER=LEVEL overrides.
         #[arg(value_name = "SPEC")]
         spec: Option<String>,
-        /// Print one JSON object a node.
+        /// Print one JSON object per node.
         #[arg(long)]
         json: bool,
         #[command(flatten)]
@@ -55,7 +56,7 @@ impl Args {
                     spec,
                 })?,
                 Ok(spec) => output::line(format!("{:<24} {spec}", node.name))?,
-                // Goes on with the other nodes.
+                // Continue with the other nodes.
                 Err(failure) => {
                     if let Some(before) = failed.replace(failure) {
                         failure::report(&before);
@@ -67,7 +68,7 @@ impl Args {
     }
 }
 
-/// Sets the spec if one is given, and returns the one in force.
+/// Sets the log spec if one is given, and returns the active spec.
 async fn log_level(node: &NodeAccess, spec: Option<&str>) -> Result<String, Failure> {
     let operations = node.operations.as_ref().ok_or_else(|| {
         Failure::usage(format!("no operations listener of {} is known", node.name))

@@ -32,11 +32,11 @@ pub(super) struct NodesArgs {
 
 /// The nodes, with TLS settings for other listeners.
 pub(super) struct Nodes {
-    /// At least one.
+    /// Never empty.
     pub(super) access: Vec<NodeAccess>,
-    /// For admin listeners.
+    /// TLS settings for admin listeners.
     pub(super) tls: Option<ClientTls>,
-    /// If one was given.
+    /// The connection file, if one was given.
     pub(super) file: Option<ConnectionFile>,
 }
 

@@ -26,7 +26,7 @@ pub(super) struct BlockView {
     entries: Vec<EnvelopeView>,
 }
 
-/// A decoded envelope, without what cannot be decoded.
+/// A decoded envelope; fields that cannot be decoded are omitted.
 #[derive(Debug, Default, Serialize)]
 struct EnvelopeView {
     bytes: usize,
@@ -139,7 +139,7 @@ fn kind_name(header: &ChannelHeader) -> String {
     )
 }
 
-/// Text unchanged, other data as its size.
+/// Returns a preview of printable text, or the size of binary data.
 fn preview(data: &[u8]) -> String {
     let printable = |text: &&str| !text.chars().any(|c| c.is_control() && c != '\t');
     match std::str::from_utf8(data).ok().filter(printable) {
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_shown_and_other_data_counted() {
+    fn preview_shows_text_or_binary_size() {
         let hello = block(b"hello");
         let table = hello.table();
         assert!(
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn json_holds_the_data_whole() {
+    fn json_contains_full_data() {
         let json = serde_json::to_value(block(b"hello")).unwrap();
         assert_eq!(json["entries"][0]["data"], "aGVsbG8=");
         assert_eq!(json["entries"][0]["type"], "ENDORSER_TRANSACTION");
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_entry_is_shown_as_such() {
+    fn unreadable_entry_is_marked() {
         let block = protos::block::next(protos::BlockNumber(1), &[1; 32], vec!["junk".into()]);
         let shown = BlockView::new(&SealedBlock::seal(&block).unwrap(), false);
         assert!(shown.table().contains("(unreadable)"));

@@ -1,4 +1,4 @@
-//! The binary `ordain` as a shell sees it: files made, exit codes, what stderr says. Nothing here needs a node.
+//! Black-box tests of the `ordain` binary: created files, exit codes and stderr. No node is needed.
 
 mod program;
 
@@ -15,7 +15,7 @@ fn bundle(path: &Path) -> Bundle {
 }
 
 #[test]
-fn identities_and_a_raft_channel_in_two_commands() {
+fn two_commands_create_identities_and_raft_channel() {
     let folder = tempfile::tempdir().unwrap();
     let orgs = "--orderer-org OrdererMSP:example.com:nodes=3 --org Org1MSP:org1.example.com:users=2";
     succeed(folder.path(), &format!("crypto {orgs}"));
@@ -33,7 +33,7 @@ fn identities_and_a_raft_channel_in_two_commands() {
 }
 
 #[test]
-fn bft_refuses_ed25519_nodes_with_the_command_that_makes_others() {
+fn bft_rejects_ed25519_nodes_and_suggests_command() {
     let folder = tempfile::tempdir().unwrap();
     succeed(
         folder.path(),
@@ -78,7 +78,7 @@ fn bft_consenters_can_be_named_one_by_one() {
 }
 
 #[test]
-fn a_network_is_made_for_bft() {
+fn network_init_creates_bft_network() {
     let folder = tempfile::tempdir().unwrap();
     let printed = succeed(folder.path(), "network init net --nodes 4 --consensus bft");
     assert!(printed.contains("channel mychannel, 4 nodes"), "{printed}");
@@ -87,7 +87,7 @@ fn a_network_is_made_for_bft() {
 }
 
 #[test]
-fn a_solo_channel_out_of_msp_folders_named_one_by_one() {
+fn solo_channel_is_created_from_msp_folders() {
     let folder = tempfile::tempdir().unwrap();
     succeed(
         folder.path(),
@@ -157,7 +157,7 @@ fn genesis_warns_of_addresses_that_the_network_lacks() {
 }
 
 #[test]
-fn existing_identities_are_left_alone() {
+fn existing_identities_are_not_overwritten() {
     let folder = tempfile::tempdir().unwrap();
     succeed(folder.path(), "crypto --org A:a.test");
     let output = ordain(folder.path(), "crypto --org A:a.test");
@@ -166,7 +166,7 @@ fn existing_identities_are_left_alone() {
 }
 
 #[test]
-fn identities_out_of_a_file_and_what_the_file_adds_later() {
+fn identities_are_generated_and_extended_from_file() {
     let folder = tempfile::tempdir().unwrap();
     let template = succeed(folder.path(), "crypto template");
     std::fs::write(folder.path().join("c.yaml"), &template).unwrap();
@@ -191,7 +191,7 @@ fn identities_out_of_a_file_and_what_the_file_adds_later() {
 }
 
 #[test]
-fn a_mistake_in_a_file_is_named_with_line_and_key_and_nothing_is_made() {
+fn config_error_names_line_and_creates_nothing() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(
         folder.path().join("c.yaml"),
@@ -212,7 +212,7 @@ fn a_mistake_in_a_file_is_named_with_line_and_key_and_nothing_is_made() {
 }
 
 #[test]
-fn a_file_that_asks_for_nothing_makes_nothing_and_that_is_said() {
+fn empty_config_warns_and_creates_nothing() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("other.yaml"), "General: {ListenPort: 7050}\n").unwrap();
     for action in ["generate", "extend"] {
@@ -224,7 +224,7 @@ fn a_file_that_asks_for_nothing_makes_nothing_and_that_is_said() {
 }
 
 #[test]
-fn what_is_missing_is_named_with_what_to_do() {
+fn missing_input_is_reported_with_hint() {
     let folder = tempfile::tempdir().unwrap();
     for (arguments, what, next) in [
         (
@@ -250,7 +250,7 @@ fn what_is_missing_is_named_with_what_to_do() {
 }
 
 #[test]
-fn a_certificate_with_the_key_of_another_is_named_with_what_to_do() {
+fn mismatched_key_is_reported_with_hint() {
     let folder = tempfile::tempdir().unwrap();
     succeed(folder.path(), "crypto --org A:a.test:users=2");
     let users = "crypto/peerOrganizations/a.test/users";
@@ -270,7 +270,7 @@ fn a_certificate_with_the_key_of_another_is_named_with_what_to_do() {
 }
 
 #[test]
-fn a_command_line_without_sense_is_exit_code_2() {
+fn invalid_command_line_exits_with_2() {
     let folder = tempfile::tempdir().unwrap();
     for (arguments, word) in [
         ("deliver --channel ch", "--msp-id"),
@@ -311,7 +311,7 @@ fn a_command_line_without_sense_is_exit_code_2() {
 }
 
 #[test]
-fn a_folder_in_place_of_the_connection_file_is_named() {
+fn folder_as_connection_file_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::create_dir(folder.path().join("connection.json")).unwrap();
     let output = ordain(folder.path(), "status");

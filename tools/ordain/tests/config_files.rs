@@ -25,9 +25,9 @@ fn two_configs() -> tempfile::TempDir {
     folder
 }
 
-/// Such as that of a script that gathers what several commands say.
+/// For example, a script may collect the output of several commands in one file.
 #[test]
-fn a_file_behind_standard_output_keeps_what_it_has() {
+fn redirected_stdout_keeps_existing_content() {
     let folder = two_configs();
     let gathered = folder.path().join("gathered");
     std::fs::write(&gathered, "before\n").unwrap();
@@ -45,7 +45,7 @@ fn a_file_behind_standard_output_keeps_what_it_has() {
 }
 
 #[test]
-fn two_configs_are_compared_and_the_update_is_signed_until_it_is_allowed() {
+fn update_is_computed_and_signed_until_allowed() {
     let folder = two_configs();
     let shown = succeed(
         folder.path(),
@@ -64,7 +64,7 @@ channel mych, config 0 -> 1
 needs
   /Channel/Orderer/Admins: 1 of 1, has 0: not satisfied
     /Channel/Orderer/OrdererMSP/Admins: 1 of [OrdererMSP.admin]: not satisfied
-signed by nobody
+no signatures
 
 written to update.pb
 "
@@ -94,7 +94,7 @@ written to update.pb
     assert_eq!(change["details"][0]["new"], "200");
     let again = ordain(folder.path(), &sign);
     assert!(
-        stderr(&again).contains("has signed already"),
+        stderr(&again).contains("has already signed"),
         "{}",
         stderr(&again)
     );
@@ -102,7 +102,7 @@ written to update.pb
 }
 
 #[test]
-fn configs_are_taken_as_json_and_as_protobuf_too() {
+fn configs_are_accepted_as_json_and_protobuf() {
     let folder = two_configs();
     let block = |name: &str| std::fs::read(folder.path().join(name)).unwrap();
     let config = |name: &str| {
@@ -134,13 +134,13 @@ fn configs_are_taken_as_json_and_as_protobuf_too() {
 }
 
 #[test]
-fn what_makes_no_sense_is_exit_code_2_and_what_fails_1() {
+fn usage_errors_exit_2_and_failures_exit_1() {
     let folder = two_configs();
     std::fs::write(folder.path().join("junk"), "junk").unwrap();
     for (arguments, code, word) in [
         ("config set-batch --max-messages 5", 2, "--yes"),
         ("config set-batch --yes", 2, "--max-messages"),
-        ("config set-options election_tick --yes", 2, "there is no = in it"),
+        ("config set-options election_tick --yes", 2, "expected NAME=VALUE"),
         ("config set-batch --max-messages 5 --yes", 2, "--msp-id"),
         ("config add-org application Org3 --yes", 2, "--org-msp"),
         ("config add-consenter h:1 --dry-run", 2, "--msp-id"),
@@ -160,7 +160,7 @@ fn what_makes_no_sense_is_exit_code_2_and_what_fails_1() {
     }
 }
 
-/// The config of a block file, as `ordain diff` takes it.
+/// Saves the config of a block file in the format that `ordain diff` expects.
 fn save_config(folder: &Path, block: &str, config: &str) {
     let block = std::fs::read(folder.join(block)).unwrap();
     let bundle = configtx::Bundle::from_block(&prost::Message::decode(&block[..]).unwrap()).unwrap();
@@ -172,7 +172,7 @@ fn save_config(folder: &Path, block: &str, config: &str) {
 }
 
 #[test]
-fn an_update_without_its_envelope_is_told_apart_from_what_is_no_update() {
+fn bare_update_is_distinguished_from_invalid_file() {
     let folder = two_configs();
     save_config(folder.path(), "old.block", "old.pb");
     save_config(folder.path(), "new.block", "new.pb");
@@ -184,12 +184,12 @@ fn an_update_without_its_envelope_is_told_apart_from_what_is_no_update() {
         let text = stderr(&output);
         assert_eq!(output.status.code(), Some(1), "{text}");
         assert!(text.contains("is not a config update"), "{text}");
-        assert_eq!(text.contains("ordain config diff writes"), is_told, "{text}");
+        assert_eq!(text.contains("use ordain config diff"), is_told, "{text}");
     }
 }
 
 #[test]
-fn an_update_against_another_config_says_what_does_not_fit() {
+fn update_for_another_config_reports_mismatch() {
     let folder = two_configs();
     succeed(
         folder.path(),

@@ -1,4 +1,5 @@
-//! What holds for every command of `ordain`, those to come included: the binary is asked command by command.
+//! Properties of every `ordain` command. Commands are discovered from the binary, so new ones are covered
+//! automatically.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -7,9 +8,9 @@ use client::ConnectionFile;
 use client::connection_file::{IdentityFiles, OrdererAddresses};
 use serde_json::Value;
 
-/// Nobody listens there.
+/// An address with no listener.
 const NOWHERE: &str = "127.0.0.1:1";
-/// The same, and not in the connection file.
+/// An address with no listener that is not in the connection file.
 const UNLISTED: &str = "127.0.0.1:2";
 
 fn ordain(folder: &Path, arguments: &[&str]) -> Output {
@@ -32,7 +33,7 @@ fn folder() -> tempfile::TempDir {
     tempfile::tempdir().unwrap()
 }
 
-/// Every command, as the words after `ordain`: what each help lists, from the first on.
+/// Returns every command as its words after `ordain`, by walking the help output.
 fn commands() -> Vec<Vec<String>> {
     let mut found = vec![Vec::new()];
     let mut next = 0;
@@ -71,7 +72,7 @@ fn every_command_has_help_on_stdout_without_colours() {
 }
 
 #[test]
-fn every_command_refuses_an_unknown_flag_with_2_and_the_way_to_help() {
+fn unknown_flag_exits_2_and_points_to_help() {
     for command in commands() {
         let output = with(&command, "--no-such-flag");
         let errors = text(&output.stderr);
@@ -83,7 +84,7 @@ fn every_command_refuses_an_unknown_flag_with_2_and_the_way_to_help() {
 }
 
 #[test]
-fn colours_are_for_terminals_and_never_with_no_color() {
+fn colours_require_terminal_and_respect_no_color() {
     let output = Command::new(env!("CARGO_BIN_EXE_ordain"))
         .args(["bench", "--no-such-flag"])
         .env("NO_COLOR", "1")
@@ -94,7 +95,7 @@ fn colours_are_for_terminals_and_never_with_no_color() {
 }
 
 #[test]
-fn completions_know_every_command() {
+fn completions_include_every_command() {
     let commands = commands();
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let output = ordain(folder().path(), &["completions", shell]);
@@ -118,10 +119,10 @@ fn has_advice(command: &str, errors: &str) -> bool {
     })
 }
 
-/// What begins like a block: whether a node can join with it is for the node to say.
+/// A minimal block that passes the client's check; only the node validates it further.
 const BLOCK: [u8; 4] = [0x0a, 0, 0x12, 0];
 
-/// Commands that speak to a node, with all that they need but the connection.
+/// Commands that contact a node, with all required arguments except the connection.
 const REMOTE: [&str; 25] = [
     "block 3",
     "channel create other",
@@ -151,7 +152,7 @@ const REMOTE: [&str; 25] = [
 ];
 
 #[test]
-fn a_connection_file_that_is_not_there_is_exit_code_1_and_advice() {
+fn missing_connection_file_exits_1_with_hint() {
     let folder = folder();
     std::fs::write(folder.path().join("there"), BLOCK).unwrap();
     for command in REMOTE {
@@ -168,7 +169,7 @@ fn a_connection_file_that_is_not_there_is_exit_code_1_and_advice() {
 }
 
 #[test]
-fn status_shows_a_node_that_is_not_there_and_ends_with_1() {
+fn status_shows_unreachable_node_and_exits_1() {
     let folder = folder();
     write_connection(folder.path());
     let output = ordain(folder.path(), &words("status -c connection.json"));
@@ -184,7 +185,7 @@ fn status_shows_a_node_that_is_not_there_and_ends_with_1() {
 }
 
 #[test]
-fn the_connection_file_of_the_folder_or_the_variable_stands_in_for_c() {
+fn default_connection_file_comes_from_folder_or_variable() {
     let (folder, elsewhere) = (folder(), tempfile::tempdir().unwrap());
     write_connection(folder.path());
     let named = folder.path().join("connection.json");
@@ -315,7 +316,7 @@ fn local_commands_print_one_json_object() {
 }
 
 #[test]
-fn a_file_that_is_not_there_is_exit_code_1_and_advice() {
+fn missing_file_exits_1_with_hint() {
     let folder = folder();
     write_connection(folder.path());
     for command in [
@@ -363,7 +364,7 @@ fn write_connection(folder: &Path) {
 }
 
 #[test]
-fn a_node_that_is_not_there_is_exit_code_1_and_advice() {
+fn unreachable_node_exits_1_with_hint() {
     let folder = folder();
     write_connection(folder.path());
     std::fs::write(folder.path().join("there"), BLOCK).unwrap();
@@ -381,7 +382,7 @@ fn a_node_that_is_not_there_is_exit_code_1_and_advice() {
 }
 
 #[test]
-fn a_key_type_that_no_identity_has_is_named_with_what_there_is() {
+fn unavailable_key_type_error_lists_available_types() {
     let folder = folder();
     write_connection(folder.path());
     let output = ordain(folder.path(), &words("bench -c connection.json --key p256"));
@@ -393,7 +394,7 @@ fn a_key_type_that_no_identity_has_is_named_with_what_there_is() {
 }
 
 #[test]
-fn a_load_that_memory_cannot_hold_is_refused_in_plain_words() {
+fn load_exceeding_memory_limit_is_rejected() {
     let folder = folder();
     write_connection(folder.path());
     let output = ordain(folder.path(), &words("bench -c connection.json -n 100000000"));
@@ -405,7 +406,7 @@ fn a_load_that_memory_cannot_hold_is_refused_in_plain_words() {
 }
 
 #[test]
-fn a_file_that_is_no_config_update_is_not_handed_in() {
+fn invalid_config_update_file_is_not_submitted() {
     let folder = folder();
     write_connection(folder.path());
     std::fs::write(folder.path().join("junk"), "junk").unwrap();

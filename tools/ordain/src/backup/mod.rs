@@ -18,26 +18,26 @@ use super::deliver::read_block;
 use super::{Failure, output};
 use migrated::ProvenBlocks;
 
-/// The copy is synced after so many bytes, which bounds what a crash can cost.
+/// Number of bytes between syncs, which bounds the data lost in a crash.
 const SYNC_BYTES: u64 = 32 << 20;
 /// The time without a block after which another node is tried, if there is one.
 const BLOCK_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long to retry while no node can be read from.
+/// How long to retry while no node is readable.
 const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 
 /// Copy a channel's blocks into a file, or update such a copy, while the nodes run.
 ///
-/// Every block's link, data hash and signatures are verified under the channel's configs before it is written. An
-/// existing copy is continued after its newest block; a block that an interrupted run left unfinished is removed. Each
-/// run may use another node of the channel; a node whose newest common block differs is refused. Everybody who may read
-/// the channel may copy it. While no node orders the channel, the blocks that there are are copied. `orderer ledger import` loads the copy into the data folder of a node; the file has the
-/// format of Fabric's block files.
+/// Verifies each block's link, data hash and signatures against the channel's configs before writing it. Resumes an
+/// existing copy after its newest block, and removes an incomplete block left by an interrupted run. Each run may use a
+/// different node; a node whose newest common block differs is rejected. Any identity that may read the channel can
+/// copy it. If no node is ordering the channel, the existing blocks are copied. `orderer ledger import` loads the copy
+/// into a node's data folder. The file uses Fabric's block file format.
 ///
 /// If a node fails or lacks a block, the command continues with the next node of the connection file. A node serves pruned blocks
 /// from its archive. If no node can, the command fails and names the first available block, for --from.
 #[derive(Debug, clap::Args)]
-// Elsewhere -o is the orderer; one letter cannot be both.
+// Other commands use -o for the orderer; here it is the output file.
 #[command(mut_arg("orderer", |orderer| orderer.short(None)))]
 #[command(after_long_help = "Examples:
   ordain backup -c connection.json -o mychannel.blocks
@@ -45,12 +45,12 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
   ordain backup -c connection.json --channel other --orderer localhost:7060 -o other.blocks --json
 
 Exit status: 0 the copy has all blocks that the node had; 1 the node refuses, a block does not verify, or the copy
-cannot be written; what is in the copy stays good.")]
+cannot be written; the existing copy remains valid.")]
 pub(super) struct Args {
     /// The copy; created if it does not exist.
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
-    /// First block of the copy; give it each time that the copy is continued. Such a copy cannot be imported by itself.
+    /// First block of the copy; repeat this flag when resuming. A partial copy cannot be imported on its own.
     #[arg(long, value_name = "BLOCK", default_value_t = 0)]
     from: u64,
     /// Last block [default: the newest, as of now].
@@ -66,7 +66,7 @@ pub(super) struct Args {
 #[derive(Debug, Serialize)]
 struct BackupResult {
     channel: String,
-    /// The block behind the newest one of the copy.
+    /// Number of the copy's newest block, plus one.
     height: u64,
     /// Blocks added by this run.
     added: u64,
@@ -84,7 +84,7 @@ impl Args {
         let mut copy = if self.from == 0 {
             BlockCopy::open(&self.output)?
         } else {
-            // A copy that begins with a later block is verified by the channel's configs.
+            // Verifying a partial copy requires the channel's config blocks.
             choose(&nodes.source).await?;
             let configs = nodes
                 .configs(&nodes.one(Position::Newest).await?, genesis.as_ref())
@@ -133,7 +133,7 @@ impl Args {
     }
 }
 
-/// The nodes that the blocks come from.
+/// The nodes to copy blocks from.
 struct Nodes {
     source: BlockSource,
     timeouts: Timeouts,
@@ -208,12 +208,13 @@ impl Nodes {
         if copy.hash_of(common)? == Some(here) {
             return Ok(());
         }
-        Err(
-            Failure::new(format!("block {common} of this node is not the one in the copy")).hint(
-                "the copy is of another channel, or one of the two is forged: compare with another node, and start a \
-                 new copy under another name",
-            ),
-        )
+        Err(Failure::new(format!(
+            "block {common} on this node differs from the block in the copy"
+        ))
+        .hint(
+            "the copy belongs to another channel, or one of the blocks is forged: compare with another \
+                 node, and start a new copy under a different name",
+        ))
     }
 
     /// Copies blocks up to `last`, and returns how many were added.
@@ -254,10 +255,8 @@ impl Nodes {
 
 fn check_genesis(genesis: Option<&SealedBlock>, block: &SealedBlock) -> Result<(), Failure> {
     if genesis.is_some_and(|genesis| genesis.number() == block.number() && genesis.hash() != block.hash()) {
-        return Err(
-            Failure::new("block 0 of this node is not the one in the genesis file")
-                .hint("the node serves another channel of this name"),
-        );
+        return Err(Failure::new("block 0 on this node differs from the genesis file")
+            .hint("the node serves a different channel with the same name"));
     }
     Ok(())
 }

@@ -9,11 +9,12 @@ use super::{Nodes, check_genesis};
 use crate::Failure;
 use crate::connect::unreachable;
 
-/// A node that serves so many blocks in a row serves all behind them. Of the pruned ones it has only some.
+/// A node that serves this many consecutive blocks serves all later ones too. Pruning keeps only isolated blocks.
 const ROW_BLOCKS: u64 = 64;
 
 impl Nodes {
-    /// All config blocks up to `newest`, each verified under the one before it. No node prunes the blocks that this takes.
+    /// Returns all config blocks up to `newest`, each verified against its predecessor. Nodes never prune the blocks
+    /// needed for this.
     pub(super) async fn configs(
         &self,
         newest: &SealedBlock,
@@ -36,7 +37,8 @@ impl Nodes {
         Ok(configs)
     }
 
-    /// The failure if no node delivers the block at `position`. If it is pruned, names the first block that the node serves.
+    /// Builds the error for a block that no node delivers. If the block is pruned, the error names the first available
+    /// block.
     pub(super) async fn explain(&self, errors: ReadErrors, position: Position) -> Failure {
         let (Some((node, _)), Position::Number(wanted)) =
             (errors.first().filter(|(_, error)| error.is_not_found()), position)
@@ -52,7 +54,8 @@ impl Nodes {
             self.source.address(*node)
         );
         Failure::new(what).hint(format!(
-            "name a node that has them with --orderer beside -c, or begin a copy under another name with --from {first}"
+            "select a node that has the blocks with -c and --orderer, or start a copy under a different name \
+             with --from {first}"
         ))
     }
 
@@ -84,17 +87,17 @@ impl Nodes {
     }
 }
 
-/// Never above its own number, whatever the block says: so a walk back ends.
+/// Returns the last config index, capped at the block's own number so that a backward walk terminates.
 fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, Failure> {
     let named = block::last_config(&sealed.decode().map_err(Failure::new)?);
     Ok(named.map_err(Failure::new)?.min(sealed.number()))
 }
 
-/// Only its hash is needed, and it may be large.
+/// Drops the block's data, which may be large; only the hash is needed.
 fn without_data(sealed: &SealedBlock) -> Result<SealedBlock, Failure> {
     let mut block = sealed.decode().map_err(Failure::new)?;
     block.data = None;
     let bytes = SealedBlock::seal(&block).map_err(Failure::new)?.bytes().clone();
-    // Read anew, since the header still shares the memory of the whole block.
+    // Parse again, because the header still shares the buffer of the whole block.
     SealedBlock::from_bytes(bytes).map_err(Failure::new)
 }

@@ -9,7 +9,7 @@ use indicatif::ProgressBar;
 
 const REDRAW: Duration = Duration::from_millis(100);
 
-/// First signed envelopes, then delivered ones.
+/// Shows the number of signed envelopes, then the number of delivered ones.
 pub(super) fn of_load(progress: &Arc<Progress>, envelopes: usize) -> ProgressBar {
     let envelopes = envelopes as u64;
     show(progress, envelopes, move |progress| {
@@ -40,7 +40,7 @@ fn show(
         return bar;
     }
     let (watched, drawn) = (progress.clone(), bar.clone());
-    // Its own thread, since the load keeps the runtime's only thread busy.
+    // Use a separate thread, because the load keeps the runtime's only thread busy.
     std::thread::spawn(move || {
         while !drawn.is_finished() {
             let (message, position) = state(&watched);

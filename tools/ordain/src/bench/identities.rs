@@ -27,7 +27,7 @@ impl KeyArg {
     }
 }
 
-/// An identity, and its files for messages.
+/// An identity, with its file paths for error messages.
 struct ListedIdentity<'a> {
     files: &'a IdentityFiles,
     identity: Arc<SigningIdentity>,
@@ -39,7 +39,7 @@ impl ListedIdentity<'_> {
     }
 }
 
-/// A signer for each channel and key type, in the order of their turns.
+/// Returns a signer for each channel and key type, in round-robin order.
 pub(super) fn signers(
     connection: &ConnectionFile,
     keys: &[KeyArg],
@@ -59,7 +59,7 @@ fn parse(channel: &str) -> Result<ChannelId, Failure> {
     ChannelId::parse(channel).map_err(|error| Failure::usage(format!("channel {channel:?}: {error}")))
 }
 
-/// Without requested key types, the default identity of the connection file.
+/// Returns the identities with the requested key types, or the connection file's default identity if `keys` is empty.
 fn chosen(connection: &ConnectionFile, keys: &[KeyArg]) -> Result<Vec<Arc<SigningIdentity>>, Failure> {
     if keys.is_empty() {
         return Ok(vec![Arc::new(connection.signing_identity()?)]);

@@ -26,32 +26,32 @@ use identities::KeyArg;
 /// Each stream has its own connection.
 const STREAMS_MAX: u64 = 1000;
 const IN_FLIGHT_MAX: u64 = 1_000_000;
-/// Default number of unanswered envelopes on a stream.
+/// Default number of in-flight envelopes per stream.
 const IN_FLIGHT: usize = 1000;
-/// Default number of unanswered envelopes on a connection with one stream for each envelope.
+/// Default number of in-flight envelopes per connection with `--one-by-one`.
 const IN_FLIGHT_ONE_BY_ONE: usize = 32;
-/// Default number of connections for such streams.
+/// Default number of connections with `--one-by-one`.
 const CONNECTIONS: usize = 4;
 /// No node accepts larger messages.
 const PAYLOAD_BYTES_MAX: u64 = 100 << 20;
 
-/// Measure channels, and check that every acknowledged envelope is delivered exactly once.
+/// Benchmark channels, and check that every acknowledged envelope is delivered exactly once.
 ///
-/// Signs all envelopes first, sends them on several streams, follows the blocks of each channel, and looks for every
-/// acknowledged envelope in them, byte by byte. Prints throughput and the latency until the envelope's block arrives;
-/// into a file or a pipe also one line of JSON. Latencies are measured from the moment of sending; with --rate from the
-/// moment at which the envelope was due, so that waiting for a stalled node is included.
+/// Signs all envelopes first, sends them on several streams, follows each channel's blocks, and checks that they
+/// contain every acknowledged envelope, byte for byte. Prints throughput and the latency until the envelope's block
+/// arrives, plus one line of JSON if the output is a file or pipe. Latency is measured from the send time, or with
+/// --rate from the scheduled time, so that it includes waiting for a stalled node.
 ///
-/// Signed envelopes are kept in memory until they are sent: about 2.1 KiB each with the usual payload of 1 KiB, 106 MB
-/// for 50,000 (--memory sets the limit). The load uses the processor too: on the node's machine the numbers are those of
-/// both together.
+/// Signed envelopes are kept in memory until they are sent: about 2.1 KiB each with the default payload of 1 KiB, 106
+/// MB for 50,000 (--memory sets the limit). The load generator also uses CPU: on the node's machine, it competes with
+/// the node.
 ///
 /// On BFT channels each envelope goes to all orderers, and is acknowledged once a quorum has accepted it.
 ///
-/// With --one-by-one each envelope has a stream of its own, as with Fabric's gateway; the streams share a few
-/// connections. That costs a node several times as much as long streams.
+/// With --one-by-one, each envelope uses its own stream, as with Fabric's gateway, and the streams share a few
+/// connections. This costs a node several times as much as persistent streams.
 ///
-/// With --read nothing is sent: the command reads existing chains from block 0 on, and measures that.
+/// With --read, nothing is sent: the command measures reading existing chains from block 0.
 ///
 /// Ctrl-C stops sending, waits for the envelopes in flight, and reports on them.
 #[derive(Debug, clap::Args)]
@@ -70,7 +70,7 @@ pub(super) struct Args {
     /// Number of envelopes to send, over all streams and channels.
     #[arg(short = 'n', long, value_name = "N", default_value_t = 50_000, value_parser = between::<usize>(1, u64::from(u32::MAX)))]
     envelopes: usize,
-    /// Bytes of random data in each.
+    /// Bytes of random data per envelope.
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = between::<usize>(0, PAYLOAD_BYTES_MAX))]
     payload: usize,
     /// Broadcast streams, each on its own connection, spread over all orderers.
@@ -82,16 +82,16 @@ pub(super) struct Args {
     /// With --one-by-one: connections that the streams share, spread over all orderers [default: 4].
     #[arg(long, value_name = "N", requires = "one_by_one", value_parser = between::<usize>(1, STREAMS_MAX))]
     connections: Option<usize>,
-    /// How many envelopes of a stream may be unanswered, or of a connection with --one-by-one [default: 1000, or 32].
+    /// Maximum number of in-flight envelopes per stream, or per connection with --one-by-one [default: 1000, or 32].
     #[arg(long, value_name = "N", value_parser = between::<usize>(1, IN_FLIGHT_MAX))]
     in_flight: Option<usize>,
-    /// Process id of the node, if it runs on this machine: the report then has the processor time that it used.
+    /// Process id of the node, if it runs on this machine; adds its CPU time to the report.
     #[arg(long, value_name = "PID")]
     pid: Option<u32>,
     /// When to acknowledge an envelope [default: the node's setting].
     #[arg(long, value_enum)]
     acknowledge: Option<AcknowledgeArg>,
-    /// Envelopes per second over all streams; as fast as they are answered if not given.
+    /// Envelopes per second over all streams; unlimited if not given.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
     /// Type of the signing key; the connection file must list an identity with it. Several are used in turn.
@@ -100,7 +100,7 @@ pub(super) struct Args {
     /// Channel [default: that of the connection file]. May be repeated: envelopes are spread over all.
     #[arg(long, value_name = "NAME")]
     channel: Vec<String>,
-    /// How long to wait for another answer, or another block, while some are missing.
+    /// How long to wait for the next outstanding response or block.
     #[arg(long, value_name = "TIME", default_value = "30s", visible_alias = "timeout", value_parser = duration)]
     patience: Duration,
     /// Memory for signed envelopes, in MiB.
@@ -112,7 +112,7 @@ pub(super) struct Args {
     /// With --read: do not verify links, hashes and signatures.
     #[arg(long, requires = "read")]
     no_verify: bool,
-    /// Print only the line of JSON, also on a terminal.
+    /// Print only the JSON line, even on a terminal.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -159,7 +159,7 @@ impl Args {
         self.print_report(&report, || verdict(&report))
     }
 
-    /// Before a long run, not after it.
+    /// Validates `--pid` up front, so that a long run is not wasted.
     fn check_pid(&self) -> Result<(), Failure> {
         match self.pid {
             Some(pid) if load::cpu_time(pid).is_none() => {
@@ -255,7 +255,7 @@ impl Args {
         if !self.json {
             output::line(report)?;
         }
-        // In a file or a pipe the line is for programs.
+        // Scripts that read a file or pipe expect the JSON line.
         if self.json || !std::io::stdout().is_terminal() {
             output::json(report)?;
         }
@@ -271,7 +271,7 @@ fn verdict(report: &LoadReport) -> Result<(), Failure> {
         if report.interrupted && report.failures.is_empty() {
             return Err(stop::interrupted());
         }
-        return Err(Failure::new("not everything was acknowledged and delivered").hint(reasons(report)));
+        return Err(Failure::new("not all envelopes were acknowledged and delivered").hint(reasons(report)));
     }
     if report.duplicated == 0 && !report.read_to_tip {
         return Err(Failure::new(format!(
@@ -288,13 +288,14 @@ fn verdict(report: &LoadReport) -> Result<(), Failure> {
     if report.acknowledge == Acknowledge::Committed.as_str() {
         return Err(failure.hint("keep the node's data folder and log: this must never happen"));
     }
-    Err(failure
-        .hint("if the node was killed: only --acknowledge committed promises that an envelope outlives that"))
+    Err(failure.hint(
+        "if the node was killed: only --acknowledge committed guarantees that an envelope survives a crash",
+    ))
 }
 
 fn reasons(report: &LoadReport) -> String {
     match report.failures.first() {
         Some(first) => format!("the first reason was: {first}"),
-        None => "look at the node's log".to_owned(),
+        None => "check the node's log".to_owned(),
     }
 }

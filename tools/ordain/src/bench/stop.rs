@@ -1,4 +1,4 @@
-//! Ctrl-C ends a run early, with a report; a second Ctrl-C ends it at once.
+//! Ctrl-C stops a run early and prints a report; a second Ctrl-C exits immediately.
 
 use std::pin::pin;
 
@@ -9,7 +9,7 @@ use super::Failure;
 
 /// The failure of an interrupted run.
 pub(super) fn interrupted() -> Failure {
-    Failure::interrupted("interrupted before everything was done")
+    Failure::interrupted("interrupted before completion")
 }
 
 /// Runs `work`, asks it to stop at the first signal, and drops it at the second.

@@ -23,7 +23,7 @@ pub(super) struct Args {
     /// Show which blocks the archive lacks, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before giving up blocks.
+    /// Do not ask for confirmation before abandoning missing blocks.
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]

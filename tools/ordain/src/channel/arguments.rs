@@ -1,4 +1,4 @@
-//! Arguments that the commands of `ordain channel` share. The flags of osnadmin work as well.
+//! Arguments shared by the `ordain channel` subcommands. The flags of osnadmin are also accepted.
 
 use std::path::PathBuf;
 
@@ -51,7 +51,7 @@ pub(super) struct AdminArgs {
     /// Admin listener of one node.
     #[arg(short, long, value_name = "HOST:PORT", alias = "orderer-address")]
     admin: Option<String>,
-    /// Print the node's answers as JSON, one object a line.
+    /// Print the node's responses as JSON, one object per line.
     #[arg(long, help_heading = None, alias = "no-status")]
     pub(super) json: bool,
     #[command(flatten)]
@@ -62,8 +62,9 @@ impl AdminArgs {
     pub(super) fn file(&self) -> Result<Option<ConnectionFile>, Failure> {
         let file = connection_file(self.connection.as_deref(), self.admin.as_slice());
         file.map_err(|failure| match &self.connection {
-            Some(path) if !path.exists() && is_channel_name(path) => failure
-                .hint("-c names a connection file here; the channel is given as it is, or with --channelID"),
+            Some(path) if !path.exists() && is_channel_name(path) => failure.hint(
+                "-c names a connection file here; pass the channel as an argument, or with --channelID",
+            ),
             _ => failure,
         })
     }
@@ -116,19 +117,19 @@ impl AdminArgs {
             .is_some_and(|text| text.starts_with("https://"))
             && tls.is_none()
         {
-            return Err(Failure::usage("--ca is missing: whom to trust for https"));
+            return Err(Failure::usage("--ca is missing: https requires a CA certificate"));
         }
         Ok((file, self.admin, tls))
     }
 
-    /// As [`first`](Self::first), for a client of another kind.
+    /// Like [`first`](Self::first), but returns the address and TLS settings instead of a client.
     pub(super) async fn first_listener(self) -> Result<(Address, Option<ClientTls>), Failure> {
         let address = self.addresses()?.into_iter().next().ok_or_else(no_node)?;
         let (_, _, tls) = self.resolve().await?;
         Ok((address, tls.as_ref().map(TlsFiles::load).transpose()?))
     }
 
-    /// The chosen node, or all of the connection file.
+    /// Returns a client for the chosen node, or for every node in the connection file.
     pub(super) async fn clients(self) -> Result<Vec<AdminClient>, Failure> {
         let (file, admin, tls) = self.resolve().await?;
         if let Some(text) = admin {
@@ -144,7 +145,8 @@ impl AdminArgs {
         Ok(file.admins()?)
     }
 
-    /// The chosen node, or the first of the connection file that answers. Prints which one, unless it is the first.
+    /// Returns the chosen node, or the first responsive node in the connection file. Reports any fallback to a later
+    /// node.
     pub(super) async fn any(self) -> Result<AdminClient, Failure> {
         let clients = self.clients().await?;
         if let [only] = &clients[..] {
@@ -152,7 +154,7 @@ impl AdminArgs {
         }
         let mut errors = Vec::new();
         for client in clients {
-            let what = format!("an answer from {}", client.url());
+            let what = format!("a response from {}", client.url());
             let answer = Wait::default().until(what, client.list()).await?;
             if let Err(error @ AdminError::Transport { .. }) = answer {
                 errors.push(error);
@@ -179,7 +181,7 @@ fn no_node() -> Failure {
         .hint("name its admin listener with --admin, or a connection file with -c")
 }
 
-/// Whether this may be a channel name, which is what `-c` takes in osnadmin.
+/// Whether `path` looks like a channel name, which osnadmin expects after `-c`.
 fn is_channel_name(path: &std::path::Path) -> bool {
     path.extension().is_none() && path.to_str().is_some_and(|text| ChannelId::parse(text).is_ok())
 }

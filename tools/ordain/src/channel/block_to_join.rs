@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::{Failure, admin_tls};
 
-/// How long another node may delay a join.
+/// Timeout for querying other nodes before a join.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Addresses = BTreeSet<(String, u32)>;
@@ -57,8 +57,8 @@ async fn replacement(given: &Bytes, file: Option<ConnectionFile>) -> Option<Resu
     select(&known, &found, node_count).transpose()
 }
 
-/// The block to join with instead of one that lists `known`. The channel may have migrated to BFT, where up to f of the
-/// nodes are Byzantine: so f + 1 nodes must report the block, and none a BFT config.
+/// Selects a replacement for a join block that lists `known`. The channel may have migrated to BFT, where up to f nodes
+/// are Byzantine, so f + 1 nodes must report the block and none may report a BFT config.
 fn select(
     known: &Addresses,
     found: &[NewestConfig],
@@ -137,7 +137,7 @@ mod tests {
         ports.iter().map(|port| ("host".to_owned(), *port)).collect()
     }
 
-    /// The number of the block that replaces one of consenter 1 alone, if nodes report these blocks.
+    /// Returns the number of the block that replaces a join block listing only consenter 1, given these reports.
     fn selected(reports: &[(u64, Option<&[u32]>)], node_count: usize) -> Result<Option<u64>, Failure> {
         let report = |(number, ports): &(u64, Option<&[u32]>)| {
             let block = block::next(
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn block_is_outdated_without_two_known_consenters() {
+    fn block_is_outdated_without_two_known_consenters_left() {
         for (known, current, expected) in [
             (&[1][..], &[1][..], false),
             (&[], &[], false),

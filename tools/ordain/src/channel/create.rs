@@ -24,8 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Create a channel with the nodes and organisations of an existing one, and join all nodes.
 ///
-/// The new channel starts with a copy of the existing channel's current config: consenters, organisations, policies and batch
-/// settings. The command waits until the channel orders. Other commands then select it with --channel.
+/// The new channel starts with a copy of the existing channel's current config: consenters, organisations, policies and
+/// batch settings. The command waits until the channel is ready. Other commands then select it with --channel.
 ///
 /// The connection file must list all consenters, and all its nodes must be running. If the command is interrupted, run it again. For
 /// a channel with other members, use ordain genesis and ordain channel join.
@@ -43,7 +43,7 @@ pub(super) struct Args {
     /// File for the genesis block [default: CHANNEL.block].
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// How long to wait until the channel orders.
+    /// How long to wait for the channel to become ready.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = crate::genesis::duration)]
     timeout: Duration,
     /// Connection file (JSON) with the nodes' admin listeners [default: the file that `ORDAIN_CONNECTION` names, or
@@ -164,7 +164,7 @@ async fn agreed_config(nodes: &[Node], source: &ChannelId, timeout: Duration) ->
     let config = verified_config(first)?;
     if config.orderer().consensus_type.state == ConsensusState::Maintenance {
         return Err(Failure::new(format!("channel {source} is in maintenance mode"))
-            .hint("end it with ordain config maintenance off, or name another channel with --from"));
+            .hint("disable it with ordain config maintenance off, or name another channel with --from"));
     }
     Ok(config)
 }
@@ -229,7 +229,8 @@ fn save(path: &Path, genesis: &SealedBlock, channel: &ChannelId) -> Result<(), F
     Ok(write_block(path, &genesis.decode()?)?)
 }
 
-/// Nodes are joined in order and the first refusal ends the command, so two concurrent runs cannot mix their genesis blocks.
+/// Nodes are joined in order and the first rejection stops the command, so two concurrent runs cannot mix their genesis
+/// blocks.
 async fn join(node: &Node, genesis: &SealedBlock) -> Result<(), Failure> {
     let joined = answer(&node.admin, node.admin.join(genesis.bytes().clone())).await;
     joined.map(drop).map_err(|failure| {

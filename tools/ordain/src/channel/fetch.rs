@@ -38,7 +38,7 @@ pub(super) struct Args {
     /// Name of the channel, instead of the argument.
     #[arg(long, alias = "channelID", value_name = "NAME", conflicts_with = "second")]
     channel: Option<String>,
-    /// The block, as osnadmin takes it.
+    /// The block, in osnadmin's syntax.
     #[arg(
         short = 'b',
         long = "blockID",
@@ -112,7 +112,7 @@ async fn from_any(
                 }
                 if !info.is_ordering() && matches!(choice, BlockChoice::Newest | BlockChoice::Config) {
                     eprintln!(
-                        "{} does not order {channel} at the moment, nor does any other node: there may be newer blocks",
+                        "neither {} nor any other node is currently ordering {channel}: there may be newer blocks",
                         node.url()
                     );
                 }
@@ -121,7 +121,7 @@ async fn from_any(
             Err(error) => errors.push(error),
         }
     }
-    // What a node says of the channel explains more than that another one is down.
+    // A node's response about the channel is more informative than a connection error.
     errors.sort_by_key(|error| matches!(error, AdminError::Transport { .. }));
     Err(unreachable(errors))
 }
@@ -130,10 +130,8 @@ async fn from_any(
 fn write(fetched: &SealedBlock, file: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let Some(path) = file else {
         if std::io::stdout().is_terminal() {
-            return Err(
-                Failure::usage("a block is not text, and standard output is a terminal")
-                    .hint("name a file with -o, or pipe it on"),
-            );
+            return Err(Failure::usage("cannot write a binary block to a terminal")
+                .hint("name a file with -o, or redirect the output"));
         }
         return Output::to(None).write(fetched.bytes());
     };
@@ -151,7 +149,7 @@ fn write(fetched: &SealedBlock, file: Option<PathBuf>, json: bool) -> Result<(),
     }
     let kind = if config { "config block" } else { "block" };
     output::line(format!(
-        "{kind} {} of {} bytes is in {named}",
+        "wrote {kind} {} ({} bytes) to {named}",
         saved.number, saved.bytes
     ))
 }

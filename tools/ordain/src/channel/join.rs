@@ -1,5 +1,5 @@
-//! `ordain channel join`, and the checks before it: the node may still be starting, and for a wrong file it would only report that it does not
-//! decode.
+//! `ordain channel join` and its preflight checks: the node may still be starting, and it reports a wrong file only as
+//! a decoding error.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,13 +20,13 @@ use super::arguments::AdminArgs;
 use super::{Failure, as_osnadmin, join_checks, print_info, read};
 use crate::connect::Wait;
 
-const BLOCK_FILES: &str = "ordain genesis makes the first block of a new channel; ordain channel fetch CHANNEL config gets \
-                           the newest config block of one that exists";
+const BLOCK_FILES: &str = "ordain genesis creates the first block of a new channel; ordain channel fetch CHANNEL config fetches the \
+     newest config block of an existing channel";
 
-/// Pause between two attempts to connect.
+/// Delay between connection attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Join a channel with its config block; with a connection file, on all its nodes that do not have it.
+/// Join a channel using its config block; with a connection file, join all listed nodes that lack the channel.
 ///
 /// Waits for nodes that are just starting. The node then fetches all blocks of the channel, unless --recent or --at is given.
 ///
@@ -40,17 +40,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
   ordain channel join --recent --admin localhost:7053         without the old blocks"
 )]
 pub(super) struct Args {
-    /// Block file, such as ordain genesis makes [default: the genesis block of the connection file].
+    /// Block file, for example from ordain genesis [default: the genesis block of the connection file].
     #[arg(short, long, value_name = "FILE", alias = "config-block")]
     block: Option<PathBuf>,
-    /// Begin at the newest block. Of those before it the node gets only what it needs to verify the configs, and cannot serve the
-    /// rest. On a raft channel a majority of the consenters must confirm the block.
+    /// Start at the newest block. The node fetches only the earlier blocks needed to verify the configs, and cannot
+    /// serve the rest. On a Raft channel, a majority of the consenters must confirm the block.
     #[arg(long)]
     recent: bool,
-    /// Like --recent, but begin at this block, for whose hash you vouch (ordain deliver --json shows hashes).
+    /// Like --recent, but start at this block, whose hash you trust (ordain deliver --json shows hashes).
     #[arg(long, value_name = "NUMBER@HASH")]
     at: Option<TrustedBlock>,
-    /// How long to wait for nodes on whose admin address nobody listens yet.
+    /// How long to wait for nodes that are not yet listening on their admin address.
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = crate::genesis::duration)]
     timeout: Duration,
     /// Fail unless the block belongs to this channel.
@@ -82,7 +82,7 @@ impl Args {
                 client.join(content.clone()).await
             };
             match answer {
-                // Others may lack it: it was removed from them.
+                // This node has the channel, but it may have been removed from other nodes.
                 Err(error @ AdminError::Refused { status: 405, .. }) => had = Some(error),
                 answer => {
                     print_joined(answer?, &client, json)?;
@@ -100,7 +100,7 @@ fn print_joined(mut info: ChannelInfo, node: &AdminClient, json: bool) -> Result
         info.more.insert("node".to_owned(), node.url().into());
         return print_info(&info, json);
     }
-    // A node that has just joined has not heard from the other members yet, which would read as their failure.
+    // A node that has just joined has not contacted the other members yet; do not show them as failed.
     if let Some(consensus) = &mut info.consensus {
         consensus.active.clear();
     }
@@ -108,7 +108,7 @@ fn print_joined(mut info: ChannelInfo, node: &AdminClient, json: bool) -> Result
     crate::output::line(format_args!("  joined on {}", node.url()))
 }
 
-/// The inner error is one that any join can have.
+/// The inner error covers the failures common to all joins.
 async fn join_recent(
     client: &AdminClient,
     block: Bytes,
@@ -133,12 +133,12 @@ async fn join_recent(
 }
 
 fn no_block() -> Failure {
-    Failure::usage("no block to join with is given").hint(
+    Failure::usage("no join block is given").hint(
         "name its file with --block, or a connection file with -c that has a genesis block (key genesis)",
     )
 }
 
-/// Waits until all `addresses` accept connections, for at most `time_max`. Later errors are the node's to report.
+/// Waits up to `time_max` until all `addresses` accept connections. The subsequent request reports any error.
 pub(crate) async fn wait_for_listeners(addresses: &[Address], time_max: Duration) {
     let mut wait = Wait::at_most(Some(time_max));
     let all = async {
@@ -159,7 +159,7 @@ async fn is_refused(address: &Address) -> bool {
     connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
-/// Checks that the file at `path` has a block, and of `channel` if that is given.
+/// Checks that the file at `path` contains a block, and that the block belongs to `channel` if given.
 fn check(content: Bytes, path: &Path, channel: Option<&ChannelId>) -> Result<Bytes, Failure> {
     let refuse = |what: String| Err(Failure::new(format!("{} {what}", path.display())).hint(BLOCK_FILES));
     let block = match protos::limits::decode::<Block>(content.clone()) {
@@ -171,7 +171,7 @@ fn check(content: Bytes, path: &Path, channel: Option<&ChannelId>) -> Result<Byt
             "is a block of channel {}, not of {named}",
             read.channel_id
         )),
-        // The node decides whether it can join with it.
+        // The node validates the block further.
         _ => Ok(content),
     }
 }
@@ -199,7 +199,7 @@ mod tests {
     use crate::signer::signer;
 
     #[tokio::test]
-    async fn a_node_that_is_just_starting_is_waited_for_and_not_for_ever() {
+    async fn waits_for_starting_node_until_timeout() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address: Address = listener.local_addr().unwrap().to_string().parse().unwrap();
         drop(listener);
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_than_blocks_are_named_for_what_they_are() {
+    fn non_block_files_are_identified_in_error() {
         let transaction = signer().sign(
             HeaderType::ConfigUpdate,
             Bytes::new(),
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_must_be_of_the_channel_that_is_named() {
+    fn block_of_another_channel_is_rejected() {
         let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/blocks");
         let block = Bytes::from(std::fs::read(vectors.join("raft-one.block")).unwrap());
         let check = |channel: &str| {

@@ -20,10 +20,10 @@ use tokio::time::timeout;
 use crate::connect::lists;
 use crate::{Failure, admin_tls, consenters, output};
 
-/// A node that does not respond within this time counts as one without the channel.
+/// A node that does not respond within this time is assumed not to have the channel.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-const NEW_BLOCK: &str = "correct the consenters, and make the block again with ordain genesis";
+const NEW_BLOCK: &str = "correct the consenters, and recreate the block with ordain genesis";
 
 /// Checks the join of the nodes `joining` with `block`. `file` lists the other known nodes.
 pub(super) async fn check(
@@ -33,7 +33,7 @@ pub(super) async fn check(
 ) -> Result<(), Failure> {
     let block = protos::limits::decode::<Block>(block.clone()).ok();
     let genesis = block.filter(|block| block.header.as_ref().is_some_and(|header| header.number == 0));
-    // A later block belongs to a channel that orders, and the node reports an invalid one.
+    // A later block belongs to a working channel. The node itself reports invalid blocks.
     let Some(config) = genesis.and_then(|block| Bundle::from_block(&block).ok()) else {
         return Ok(());
     };
@@ -59,9 +59,12 @@ async fn check_solo(
         ))
     };
     if joining.len() > 1 {
-        return Err(refusal(format!("and {} nodes are to join it", joining.len())).hint(
-            "for several nodes make the block with ordain genesis --consensus etcdraft; for one, name it with -c and --admin",
-        ));
+        return Err(
+            refusal(format!("and {} nodes are to join it", joining.len())).hint(
+                "for several nodes, create the block with ordain genesis --consensus etcdraft; for one node, \
+             select it with -c and --admin",
+            ),
+        );
     }
     // The node itself reports that it has the channel.
     let Some(file) = file.filter(|_| !joining.is_empty()) else {
@@ -75,7 +78,7 @@ async fn check_solo(
         None => serving_endpoint(config, file).await,
     };
     holder.map_or(Ok(()), |holder| {
-        Err(refusal(format!("and {holder} has it already")).hint(
+        Err(refusal(format!("and {holder} has already joined it")).hint(
             "to add nodes, run ordain config migrate-to-raft, and let them join with the newest config block (ordain channel \
              fetch CHANNEL config)",
         ))
@@ -110,7 +113,8 @@ async fn check_keys(config: &Bundle, file: &ConnectionFile) -> Result<(), Failur
     Ok(())
 }
 
-/// Only a warning: the nodes may reach each other at other addresses than this host does, for example in a container network.
+/// Only warns: the nodes may reach each other at different addresses than this host uses, for example in a container
+/// network.
 fn warn_of_other_addresses(config: &Bundle, file: &ConnectionFile, nodes: &RunningNodes) {
     let entries = entries(config);
     let running = entries.iter().filter(|entry| nodes.of(entry).is_some());

@@ -29,9 +29,9 @@ pub(super) use join::wait_for_listeners;
 
 /// Create, join and leave channels, list them, fetch and prune blocks, submit config updates.
 ///
-/// Talks to the admin listener of a node, as osnadmin does: https with --ca, --client-cert and --client-key, plain http
-/// without. Prints text, or with --json the node's own answer. If the node refuses, the exit status is 1, whatever the
-/// HTTP status was.
+/// Connects to a node's admin listener, like osnadmin: over https with --ca, --client-cert and --client-key, otherwise
+/// over plain http. Prints text, or the node's raw response with --json. If the node rejects the request, the exit
+/// status is 1 regardless of the HTTP status.
 ///
 /// The flags of osnadmin work too: --channelID, --config-block, -o, --ca-file. Three things differ: -c is the connection file, -o of
 /// fetch is the output file, and remove asks first, unless --yes is given.
@@ -53,7 +53,7 @@ enum Action {
     Join(join::Args),
     /// List the channels of a node: name, relation, status, height.
     ///
-    /// With --json the list as the node gives it, which has only the names.
+    /// With --json, prints the node's raw list, which contains only the names.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Examples:
@@ -86,8 +86,9 @@ enum Action {
     },
     /// Remove a channel from one node, with its blocks and its consensus log.
     ///
-    /// The other nodes keep it, and so does the channel's config: ordain config remove-consenter changes that. The data
-    /// cannot be restored, so the command asks for confirmation. The node can join a channel of that name again at once.
+    /// The other nodes and the channel config are unaffected; use ordain config remove-consenter to change the config.
+    /// The data cannot be restored, so the command asks for confirmation. The node can rejoin a channel with that name
+    /// immediately.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Examples:
@@ -108,9 +109,9 @@ enum Action {
     Fetch(fetch::Args),
     /// Submit a signed config update.
     ///
-    /// Before anything is sent, the file is compared with CHANNEL, and the node is asked whether it has that channel.
-    /// The node answers before the update is in a block: ordain channel info shows when the height has grown. A node
-    /// that takes no config updates refuses.
+    /// Before submitting, the command checks that the file is an update for CHANNEL and that the node has that channel.
+    /// The node responds before the update is committed; ordain channel info shows when the height has increased. A
+    /// node that does not accept config updates rejects the request.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Example:
@@ -168,12 +169,12 @@ async fn info(channel: &ChannelId, admin: AdminArgs) -> Result<(), Failure> {
     print_info(&answer(&client, client.info(channel)).await?, json)
 }
 
-/// Awaits the answer to a request to `client`, and prints that it waits if it takes long.
+/// Awaits a response from `client`, and prints a notice if it is slow.
 async fn answer<T>(
     client: &AdminClient,
     answer: impl Future<Output = Result<T, AdminError>>,
 ) -> Result<T, Failure> {
-    let what = format!("an answer from {}", client.url());
+    let what = format!("a response from {}", client.url());
     Ok(Wait::default().until(what, answer).await??)
 }
 
@@ -204,7 +205,7 @@ async fn list(admin: AdminArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// For scripts, as the node's answer has no content.
+/// JSON output for scripts, because the node's response is empty.
 #[derive(Serialize)]
 struct RemovalResult<'a> {
     removed: &'a str,
@@ -232,7 +233,7 @@ async fn remove(channel: &ChannelId, yes: bool, admin: AdminArgs) -> Result<(), 
             removed: channel.as_str(),
         });
     }
-    output::line(format!("{channel} is removed from this node ({})", client.url()))
+    output::line(format!("removed {channel} from this node ({})", client.url()))
 }
 
 /// Prints one line and any problems, or one line of JSON.
@@ -304,7 +305,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_is_called_by_its_address_and_active_members_stay_numbers() {
+    fn leader_is_shown_by_address_and_members_by_id() {
         let text = r#"{"type":"etcdraft","id":1,"leader":2,"term":7,"members":[1,2,4],"active":[1,2],"addresses":["a:1","b:2","c:4"]}"#;
         let mut consensus: Consensus = serde_json::from_str(text).unwrap();
         assert_eq!(
@@ -316,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_bft_channel_the_view_and_the_quorum_are_told() {
+    fn bft_summary_shows_view_and_quorum() {
         let text =
             r#"{"type":"BFT","id":1,"leader":2,"term":7,"members":[1,2,3,4],"active":[],"addresses":[]}"#;
         assert_eq!(

@@ -11,19 +11,21 @@ use crate::{Failure, output, prompt};
 
 /// Delete old blocks of a channel from the disk of one node.
 ///
-/// Only whole files of blocks go, and only once the node's archive (FileLedger.Archive) has them, from which it goes on serving
-/// them; without an archive, only while another orderer serves them. The newest file stays, and so do the blocks by which the
-/// chain is verified, and what another consenter still lacks. To have the node do this by itself, set FileLedger.Retain.
+/// Deletes only whole block files, and only once they are in the node's archive (FileLedger.Archive), from which the
+/// node continues to serve them. Without an archive, another orderer must serve them. The node keeps the newest file,
+/// the blocks needed to verify the chain, and blocks that another consenter still lacks. To prune automatically, set
+/// FileLedger.Retain.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel prune mychannel --older-than 30d --admin localhost:7053 --dry-run
   ordain channel prune mychannel --older-than 30d --admin localhost:7053
 
-Exit status: 0 all is pruned that may go, which may be nothing; 1 the node refuses, or does not answer.")]
+Exit status: 0 all eligible blocks were pruned, possibly none; 1 the node refuses, or does not answer.")]
 pub(super) struct Args {
     #[command(flatten)]
     channel: ChannelArgs,
-    /// Prune blocks that the node wrote at least so long ago, such as 30d, 12h or 90s; the unit m is refused as ambiguous [default: as its FileLedger.Retain says].
+    /// Prune blocks older than this, such as 30d, 12h or 90s; the unit m is rejected as ambiguous [default: the node's
+    /// FileLedger.Retain].
     #[arg(long, value_name = "TIME", value_parser = age)]
     older_than: Option<Duration>,
     /// Show which blocks would be pruned, and change nothing.
@@ -44,7 +46,7 @@ fn age(text: &str) -> Result<Duration, &'static str> {
         return Err("the unit m could mean minutes or months; use d, h or s, as in 180d or 360s");
     }
     let age = parse_age(text).or_else(|| crate::genesis::duration(text).ok());
-    age.ok_or("a time such as 30d, 12h or 90s is expected")
+    age.ok_or("expected a duration such as 30d, 12h or 90s")
 }
 
 impl Args {
@@ -59,7 +61,7 @@ impl Args {
         };
         let (began, cut_off) = (Instant::now(), cut_off(self.older_than, Timestamp::now()));
         let ask = async |dry_run| {
-            // The cut-off must not move while the user thinks, or the node works.
+            // Keep the cut-off fixed while waiting for the user or the node.
             let older_than = request.older_than.map(|age| age.saturating_add(began.elapsed()));
             let response = client.prune(
                 &channel,
@@ -71,7 +73,7 @@ impl Args {
             );
             Ok::<_, Failure>(
                 Wait::default()
-                    .until(format!("an answer from {address}"), response)
+                    .until(format!("a response from {address}"), response)
                     .await??,
             )
         };
@@ -152,7 +154,7 @@ fn consequence(report: &PruneReport, request: PruneRequest) -> Option<String> {
     })
 }
 
-/// Where the node has the channel's blocks, and what keeps it from pruning.
+/// Describes where the node stores the channel's blocks and what prevents pruning.
 pub(super) fn in_words(retention: Retention) -> Vec<String> {
     let disk = format!("on disk from block {}", retention.first_block);
     let archive = match retention.archived_from.zip(retention.archived_height) {

@@ -17,11 +17,11 @@ use crate::{consenters, lockout};
 
 /// Returns the envelope unchanged if it is an update of `channel`.
 ///
-/// It names the channel in two places, and a node uses the inner one (`docs/spec/behaviour.md` §8).
+/// The envelope names the channel twice, and a node uses the inner name (`docs/spec/behaviour.md` §8).
 pub(super) fn check(envelope: Bytes, channel: &ChannelId, file: &Path) -> Result<Bytes, Failure> {
     let refuse = |what: String| {
         Err(Failure::new(format!("{}: {what}", file.display()))
-            .hint("it should be a signed envelope of type CONFIG_UPDATE for the channel that is named"))
+            .hint("expected a signed envelope of type CONFIG_UPDATE for the given channel"))
     };
     let opened = match Opened::open(envelope.clone()) {
         Ok(opened) => opened,
@@ -48,7 +48,7 @@ pub(super) fn check(envelope: Bytes, channel: &ChannelId, file: &Path) -> Result
     Ok(envelope)
 }
 
-/// Asks for the channel first: an update of a channel that a node of Fabric does not have makes it unusable
+/// Checks first that the node has the channel: an update for an unknown channel makes a Fabric node unusable
 /// (`docs/spec/behaviour.md` §8).
 pub(super) async fn submit(
     client: &AdminClient,
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_update_of_the_named_channel_is_submitted() {
+    fn update_for_another_channel_is_rejected() {
         let check = |envelope: Bytes, channel: &str| {
             check(envelope, &ChannelId::parse(channel).unwrap(), Path::new("u"))
         };

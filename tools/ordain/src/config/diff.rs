@@ -74,11 +74,13 @@ fn with_derived_policy(edited: Config) -> Config {
     }
 }
 
-/// Reads the old config as if it were in force.
+/// Reads the old config and treats it as the current one.
 fn old_config(path: &Path, connection: &ConnectionArgs) -> Result<Bundle, Failure> {
     let read = file::config(path)?;
     let name = connection.channel_name(read.channel.map(|channel| channel.to_string()))?;
-    let name = name.ok_or_else(|| Failure::usage("--channel is missing: the channel of these configs"))?;
+    let name = name.ok_or_else(|| {
+        Failure::usage("--channel is missing: specify the channel that these configs belong to")
+    })?;
     let channel = ChannelId::parse(&name).map_err(Failure::usage)?;
     Bundle::new(channel, read.config)
         .map_err(|error| Failure::new(format!("{} is not a valid config: {error}", path.display())))

@@ -11,7 +11,7 @@ use super::report::Report;
 use super::session::Session;
 use super::show::ShowArgs;
 
-/// Show what an update in a file changes, which signatures it needs, and which it has.
+/// Show the changes in an update file, and its required and present signatures.
 #[derive(Debug, clap::Args)]
 // Here --config is a channel config.
 #[command(mut_arg("connection", |connection| connection.visible_alias(None)))]

@@ -21,7 +21,7 @@ const NEW_FILE_MODE: u32 = 0o640;
 
 pub(super) struct ConfigFile {
     pub(super) config: Config,
-    /// If the file names it.
+    /// The channel, if the file names one.
     pub(super) channel: Option<ChannelId>,
 }
 
@@ -97,8 +97,8 @@ pub(super) fn update(path: &Path) -> Result<UpdateEnvelope, Failure> {
         let failure = Failure::new(format!("{} is not a config update: {error}", path.display()));
         if is_bare_update(bytes) {
             failure.hint(
-                "it is a common.ConfigUpdate without an envelope, as ordain diff writes it; ordain config diff writes \
-                 one that has it, and ordain encode --help shows how to put one around this",
+                "the file is a common.ConfigUpdate without an envelope, as written by ordain diff; use \
+                 ordain config diff instead, or see ordain encode --help for how to wrap it",
             )
         } else {
             failure
@@ -106,7 +106,7 @@ pub(super) fn update(path: &Path) -> Result<UpdateEnvelope, Failure> {
     })
 }
 
-/// Whether it is a `common.ConfigUpdate` without an envelope.
+/// Whether `bytes` is a `common.ConfigUpdate` without an envelope.
 fn is_bare_update(bytes: Bytes) -> bool {
     configtx::limits::check_update(&bytes).is_ok()
         && ConfigUpdate::decode(bytes).is_ok_and(|update| ChannelId::parse(&update.channel_id).is_ok())
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_organisation_as_json_is_the_group_it_was() {
+    fn organisation_group_round_trips_through_json() {
         let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/crypto");
         let org = GenesisOrg {
             name: "Org3".into(),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_replaced_and_keeps_its_mode() {
+    fn replaced_file_keeps_its_mode() {
         use std::os::unix::fs::PermissionsExt as _;
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("update.pb");

@@ -12,12 +12,12 @@
 //! | `task` | the steps that all tasks share |
 //! | `migrate` | several updates in a row, to another consensus type |
 //! | `new_node` | a new node that becomes a consenter |
-//! | `rotate` | new keys of nodes, into all their channels |
+//! | `rotate` | rotation of node keys in all their channels |
 //! | `session` | a connection to a node, with the channel's config and an identity |
 //! | `signers` | `--sign-as` |
 //! | `file` | configs and updates in files |
 //! | `report`, `needs` | the changes of an update, and its signatures |
-//! | `show` | that as text or JSON |
+//! | `show` | the report as text or JSON |
 //! | `send` | confirming, submitting, waiting |
 
 mod diff;
@@ -106,10 +106,10 @@ enum Action {
   ordain config remove-org application Org3MSP \\
       -c connection.json --sign-as org1/admin/msp --sign-as org2/admin/msp")]
     RemoveOrg(Task<edits::RemoveOrg>),
-    /// Replace an organisation's certificate authorities, administrators or roles.
+    /// Replace an organisation's CAs, administrators or roles.
     ///
-    /// The whole MSP is replaced by the folder's content, except for its revocation lists. To change authorities
-    /// without interruption, use a folder with the old and the new ones first, and later one with only the new ones.
+    /// Replaces the whole MSP with the folder's content, except for its revocation lists. To change CAs without
+    /// downtime, first use a folder with both the old and the new CAs, and later one with only the new CAs.
     #[command(after_long_help = "Example:
   ordain config set-org-msp Org1MSP --org-msp org1/new-msp -c connection.json --sign-as org1/admin/msp")]
     SetOrgMsp(Task<edits::SetOrgMsp>),
@@ -129,8 +129,8 @@ enum Action {
     SetEndpoints(Task<edits::SetEndpoints>),
     /// Add a consenter to a raft or BFT channel.
     ///
-    /// Start the node and have it join the channel first: until it has the blocks, it counts as one that has failed. Add or remove one
-    /// consenter at a time. ordain network add-node does all of it, and makes what the node needs.
+    /// Start the node and join it to the channel first: until it has caught up, it counts as a failed node. Add or
+    /// remove one consenter at a time. ordain network add-node performs all these steps and generates the node's files.
     #[command(after_long_help = "Examples:
   ordain config add-consenter orderer3.example.com:7050 --tls-cert orderer3/tls/server.crt \\
       -c connection.json --sign-as admin/msp
@@ -170,7 +170,7 @@ enum Action {
   ordain config set-capability channel V3_0 \\
       -c connection.json --sign-as org1/admin/msp --sign-as ordererorg/admin/msp")]
     SetCapability(Task<edits::SetCapability>),
-    /// Set the policy for a resource of the applications.
+    /// Set the policy for an application resource.
     #[command(after_long_help = "Example:
   ordain config set-acl event/Block /Channel/Application/Readers \\
       -c connection.json --sign-as org1/admin/msp")]

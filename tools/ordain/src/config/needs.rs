@@ -21,7 +21,7 @@ fn hopeless(element: &ChangedElement) -> Option<String> {
     let key = &element.key;
     match &element.policy {
         AskedPolicy::Missing(path) => Some(format!(
-            "{STEP}{path}, which does not exist: nobody can change {key}"
+            "{STEP}{path}, which does not exist: {key} cannot be changed"
         )),
         _ if element.fate == ElementChange::Lost => {
             Some(format!("{STEP}warning: {key} is in no group and would be lost"))
@@ -68,7 +68,7 @@ fn describe(policy: &PolicyState, depth: usize, lines: &mut Vec<String>) {
 pub(super) fn signatures(explanation: &Explanation) -> Vec<String> {
     let Explanation { given, counted, .. } = explanation;
     if *given == 0 {
-        return vec!["signed by nobody".to_owned()];
+        return vec!["no signatures".to_owned()];
     }
     let name = |(msp_id, subject): (&str, &str)| format!("{STEP}{}, {}", plain(msp_id), plain(subject));
     let mut lines = vec!["signed by".to_owned()];
@@ -82,7 +82,7 @@ pub(super) fn signatures(explanation: &Explanation) -> Vec<String> {
     lines
 }
 
-/// With its sub-policies.
+/// Converts a policy and its sub-policies to JSON.
 pub(super) fn policy_json(policy: &PolicyState) -> Value {
     let asks = match &policy.asks {
         Asks::Signatures { rule, .. } => json!({ "rule": rule }),

@@ -22,7 +22,7 @@ use crate::connect::{ConnectionArgs, NOTICE_DELAY, Wait};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const UPDATE_TIME_MAX: Duration = Duration::from_mins(1);
 
-/// A node that runs, with the identities from which its own was made.
+/// A running node, and the organisation that issued its identity.
 pub(crate) struct NewNode {
     pub(crate) address: Address,
     pub(crate) admin: AdminClient,
@@ -37,14 +37,14 @@ pub(crate) struct AddOptions {
     pub(crate) connection: PathBuf,
     /// Administrators that sign.
     pub(crate) sign_as: Vec<SignAs>,
-    /// File for the update, in place of submitting it.
+    /// File to write the update to instead of submitting it.
     pub(crate) output: Option<PathBuf>,
     /// Timeout for fetching the blocks.
     pub(crate) time_max: Duration,
 }
 
 impl NewNode {
-    /// Has the node join the channel, waits until it follows, and adds it to the consenters.
+    /// Joins the node to the channel, waits until it has caught up, and adds it to the consenters.
     pub(crate) async fn add(&self, how: AddOptions) -> Result<(), Failure> {
         let session = Session::open(ConnectionArgs::of_file(how.connection)).await?;
         self.join(&session).await?;
@@ -80,7 +80,7 @@ impl NewNode {
         }
     }
 
-    /// Ends when the node has the channel's blocks. Says what keeps it from them.
+    /// Waits until the node has caught up, and prints the reason for any delay.
     async fn follow(&self, session: &Session) -> Result<(), Failure> {
         let (began, mut told) = (Instant::now(), None);
         while let Progress::Behind(_) = session.progress(&self.address, None).await {
@@ -96,7 +96,7 @@ impl NewNode {
         Ok(())
     }
 
-    /// Its own certificates, which are found by the one that it shows: several nodes can have the same host.
+    /// Finds the node's certificates by the TLS certificate that it presents, because several nodes can share a host.
     async fn certificates(
         &self,
         session: &Session,
@@ -111,11 +111,11 @@ impl NewNode {
         };
         let Some(name) = self.organisation.nodes.iter().find(is_shown) else {
             let text = format!(
-                "the node at {} shows a certificate that is not in {}",
+                "the node at {} presents a certificate that is not in {}",
                 self.address,
                 self.crypto.display()
             );
-            return Err(Failure::new(text).hint("start the node in the folder that was made for it"));
+            return Err(Failure::new(text).hint("start the node in the folder that was created for it"));
         };
         let enrolment = bft_consenter::Enrolment {
             msp_id: self.organisation.msp_id.clone(),

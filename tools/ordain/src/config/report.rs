@@ -1,4 +1,4 @@
-//! An update compared with the config in force, and its outcome.
+//! An update compared with the current config, and its outcome.
 
 use std::path::PathBuf;
 
@@ -12,17 +12,17 @@ use super::needs;
 
 pub(super) struct Report {
     channel: String,
-    /// Of the config in force.
+    /// Sequence number of the current config.
     sequence: u64,
     update: ExplainedUpdate,
-    /// Accepted by a node.
+    /// Whether a node accepted the update.
     pub(super) submitted: bool,
     pub(super) ordered: Option<OrderedUpdate>,
     pub(super) written: Option<PathBuf>,
 }
 
 impl Report {
-    /// Judges `update` as a node with the config `current` would.
+    /// Validates `update` as a node with the config `current` would.
     pub(super) fn new(current: &Bundle, update: &UpdateEnvelope) -> Result<Self, Failure> {
         let (channel, sequence) = (current.channel_id(), current.sequence());
         let update = ExplainedUpdate::new(current, update).map_err(|error| {
@@ -40,7 +40,7 @@ impl Report {
         })
     }
 
-    /// Whose signatures could complete the update; none if it has enough.
+    /// Returns the signers that could complete the update, or `None` if it has enough signatures.
     pub(super) fn missing_signers(&self) -> Option<String> {
         let is_allowed = self.update.explanation.is_allowed();
         (!is_allowed).then(|| self.update.missing().join(", "))
@@ -78,7 +78,7 @@ impl Report {
         [vec![head], needs, signatures].concat().join("\n")
     }
 
-    /// The same for scripts.
+    /// Returns the report as JSON.
     pub(super) fn json(&self) -> Value {
         let explanation = &self.update.explanation;
         let signers = explanation.counted.iter();

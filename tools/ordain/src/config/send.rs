@@ -1,4 +1,4 @@
-//! Confirming, submitting, waiting.
+//! Confirms and submits a config update, and waits for its block.
 
 use std::time::{Duration, SystemTime};
 
@@ -17,17 +17,17 @@ use super::super::{Failure, admin_tls, membership, prompt};
 use super::session::Session;
 
 const TRY_AGAIN_PAUSE: Duration = Duration::from_millis(500);
-/// Sent for a second or two after a consenter has joined or the leader has changed.
+/// Rejection reasons returned for a second or two after a consenter joins or the leader changes.
 const NOBODY_KNOWN_ALIVE: [&str; 2] = ["not known yet which consenters are alive", " 0 out of "];
 
-/// Begins a permanent refusal, although its status is `SERVICE_UNAVAILABLE`.
+/// Prefix of a rejection that is permanent despite its `SERVICE_UNAVAILABLE` status.
 const REFUSED_BY_CONSENSUS: &str = "consensus refuses the config";
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Submitting")]
 pub(super) struct SendArgs {
-    /// Submit through an admin listener (REST) instead of Broadcast: this one, or without an address that of
-    /// the first node of the connection file that can be reached.
+    /// Submit through an admin listener (REST) instead of Broadcast. Without an address, use the first reachable node
+    /// in the connection file.
     #[arg(long, value_name = "HOST:PORT", require_equals = true, num_args = 0..=1, default_missing_value = "")]
     admin: Option<String>,
     /// Exit when the node has accepted the update, without waiting for its block.
@@ -38,12 +38,12 @@ pub(super) struct SendArgs {
     wait_max: Duration,
 }
 
-/// Asks for confirmation. `wants` says what would be done.
+/// Asks for confirmation. `wants` describes the action.
 pub(super) fn confirm(wants: &str) -> Result<(), Failure> {
     prompt::confirm(wants, "not submitted")
 }
 
-/// Fails at once if the user could not be asked later.
+/// Fails early if confirmation will be needed but there is no terminal.
 pub(super) fn require_confirmation(yes: bool) -> Result<(), Failure> {
     let instead = "give --yes to submit without confirmation, --output FILE to let others sign first, or --dry-run to see the change";
     prompt::require_terminal(yes, "submit", instead)
@@ -167,14 +167,14 @@ async fn explain_conflict(refusal: Failure, session: &Session, sequence: ConfigS
             now.block.number(),
             now.bundle.sequence()
         )),
-        // An error here says less than the refusal.
+        // The rejection is more informative than an error here.
         _ => refusal,
     }
 }
 
 async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
     let submit = broadcast::submit_all(&session.connection, BroadcastOptions::default(), [sealed]);
-    let sent = Wait::default().until("an answer to the update", submit).await?;
+    let sent = Wait::default().until("a response to the update", submit).await?;
     let Err(error) = sent else { return Ok(()) };
     let BroadcastError::Refused { status, info, .. } = &error else {
         return Err(Failure::from(error).into());
@@ -184,7 +184,7 @@ async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
     let name = broadcast::status_name(*status);
     let failure = if error.is_outcome_unknown() {
         Failure::new(format!("the update is not confirmed: {name} {info}"))
-            .hint("it may still be ordered: ordain config fetch shows whether it is in force. It cannot be applied twice")
+            .hint("it may still be ordered: ordain config fetch shows whether it has taken effect. It cannot be applied twice")
     } else {
         Failure::new(format!("the node refused the update: {name} {info}")).hint(advice(*status, info))
     };
@@ -201,16 +201,17 @@ fn advice(status: i32, info: &str) -> &'static str {
         400 if info.contains("invalid consenter mapping") => CORRECT_IT,
         503 if info.contains(REFUSED_BY_CONSENSUS) => CORRECT_IT,
         400 if info.contains("certificate") => {
-            "a certificate in the update is at fault, not a signature. That of a consenter must be valid, and issued by a \
-             TLS authority that an orderer organisation has in its MSP: ordain config set-org-msp adds one"
+            "a certificate in the update is at fault, not a signature. A consenter's certificate must be \
+             valid and issued by a TLS CA in an orderer organisation's MSP; add a CA with ordain config \
+             set-org-msp"
         }
         400 if is_above_absolute_max(info) => ABOVE_ABSOLUTE_MAX,
         403 => {
-            "the identity of the connection must meet the channel's writers policy, and in maintenance mode the \
-             orderers' one: use a connection file of somebody who does"
+            "the connection's identity must satisfy the channel's writers policy, and in maintenance mode \
+             the orderers' writers policy: use a connection file with such an identity"
         }
         503 => {
-            "it was not ordered: submit it again in a moment; ordain status shows whether the channel orders"
+            "the update was not ordered: submit it again in a moment; ordain status shows whether the channel is ready"
         }
         _ => "ordain config explain shows which signatures the policies require, and who has signed",
     }
@@ -249,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_that_passes_is_told_from_those_that_stay() {
+    fn temporary_and_permanent_refusals_are_distinguished() {
         assert!(advice(503, "").contains("submit it again in a moment"));
         assert!(advice(503, "consensus refuses the config: policy").contains("never be ordered"));
         assert!(advice(403, "").contains("writers policy"));
@@ -257,7 +258,7 @@ mod tests {
         let too_large = "message payload is 11 bytes and exceeds maximum allowed 10 bytes";
         assert!(advice(400, too_large).contains("AbsoluteMaxBytes"));
         let consenter = "consenter h:1 has invalid certificate: verifying tls client cert";
-        assert!(advice(400, consenter).contains("TLS authority"));
+        assert!(advice(400, consenter).contains("TLS CA"));
         let alive =
             |count| format!("is invalid: {count} out of 13 nodes are alive, configuration will result in");
         assert!(nobody_is_known_alive(&alive(0)));
@@ -266,7 +267,7 @@ mod tests {
         assert!(nobody_is_known_alive(untold));
     }
 
-    /// How often an update is submitted that is refused `refusals` times, and whether it succeeds.
+    /// Returns the number of attempts, and the result, for an update that is rejected `refusals` times.
     async fn tries(refusals: u32, passes: bool, time_max: Duration) -> (u32, bool) {
         let count = Cell::new(0);
         let submit = async || {
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_update_is_submitted_again_while_the_refusal_passes_and_there_is_time() {
+    async fn temporary_refusal_is_retried_until_timeout() {
         let long = Duration::from_mins(1);
         assert_eq!(tries(2, true, long).await, (3, true));
         assert_eq!(tries(2, false, long).await, (1, false));

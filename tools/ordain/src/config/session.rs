@@ -15,17 +15,17 @@ use tokio::time::timeout;
 use super::super::connect::{ConnectionArgs, Wait, connect_to_read};
 use super::super::{Failure, admin_tls};
 
-/// How long a node may take to say which blocks it has.
+/// Timeout for querying a new node.
 const NEW_NODE_TIME_MAX: Duration = Duration::from_secs(5);
-/// A node that lacks no more blocks follows the channel.
+/// A node that lags by fewer blocks than this counts as caught up.
 const BLOCKS_ON_THEIR_WAY: u64 = 10;
 
-/// How far a node is with a channel's blocks.
+/// A node's progress in replicating a channel.
 pub(super) enum Progress {
     Follows,
-    /// What it lacks, or why it cannot be asked.
+    /// The node is behind or cannot be queried; contains the reason.
     Behind(String),
-    /// It runs, but its admin listener is not known.
+    /// The node is running, but its admin listener is unknown.
     Unknown,
 }
 
@@ -45,7 +45,7 @@ impl Progress {
 }
 
 pub(super) struct Session {
-    /// With the connected node first.
+    /// The connection file, with the connected node first.
     pub(super) file: ConnectionFile,
     pub(super) connection: Connection,
     pub(super) identity: Arc<SigningIdentity>,
@@ -133,8 +133,8 @@ impl Session {
         Ok(())
     }
 
-    /// How far the node at `address`, which is to be a consenter, is with the channel's blocks. A node that only follows serves no
-    /// blocks, so this takes its admin listener: `admin`, or else the one in the connection file.
+    /// Returns the replication progress of the prospective consenter at `address`. A follower serves no blocks, so this
+    /// queries its admin listener: `admin`, or else the one in the connection file.
     pub(super) async fn progress(&self, address: &Address, admin: Option<&Address>) -> Progress {
         let asked = async {
             let newest = self.config().await?.newest.0;
@@ -153,7 +153,7 @@ impl Session {
         match timeout(NEW_NODE_TIME_MAX, asked).await {
             Ok(Ok(progress)) => progress,
             Ok(Err(failure)) => Progress::Behind(failure.to_string()),
-            Err(_) => Progress::Behind(format!("no answer within {NEW_NODE_TIME_MAX:?}")),
+            Err(_) => Progress::Behind(format!("no response within {NEW_NODE_TIME_MAX:?}")),
         }
     }
 

@@ -17,14 +17,14 @@ use super::signers::{self, SignAs};
 
 /// Sign an update in a file.
 ///
-/// The update itself and existing signatures stay the same, byte for byte. The file keeps its mode. A node is needed only to
-/// look up the MSP id of an MSP folder, or to find out which administrators of the connection file must sign.
+/// The update and its existing signatures are preserved byte for byte, and the file keeps its mode. A node is needed
+/// only to look up the MSP id of an MSP folder, or to determine which administrators of the connection file must sign.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config sign update.pb --sign-as Org2MSP=org2/admin/msp
   ordain config sign update.pb -c connection.json --sign-as org2/admin/msp")]
 pub(super) struct Args {
-    /// The update, as commands such as set-batch write it with --output.
+    /// The update file, as written by commands such as set-batch with --output.
     file: PathBuf,
     /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
     /// connection file, and the administrators of its organisation and of the nodes if needed].

@@ -49,7 +49,7 @@ impl SignAs {
     }
 }
 
-/// Finds the organisation whose authorities issued the certificate.
+/// Finds the organisation whose CA issued the certificate.
 fn find_owner(folder: &Path, channel: Option<&Bundle>) -> Result<SigningIdentity, Failure> {
     let Some(bundle) = channel else {
         return Err(
@@ -125,7 +125,7 @@ pub(super) fn sign(update: &mut UpdateEnvelope, identities: &[Arc<SigningIdentit
     for identity in identities {
         if update.is_signed_by(identity) {
             eprintln!(
-                "{} ({}) has signed already",
+                "{} ({}) has already signed",
                 identity.msp_id(),
                 identity.certificate().common_name()
             );
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_msp_id_stands_before_an_equals_sign() {
+    fn msp_id_is_parsed_before_equals_sign() {
         let named = SignAs::Named {
             msp_id: "Org1MSP".into(),
             folder: "a=b/msp".into(),

@@ -12,8 +12,8 @@ use super::show::ShowArgs;
 
 /// Submit a signed update, and wait until it is ordered.
 ///
-/// Shows the update first and asks for confirmation. The identity of the connection submits it, but does not sign the
-/// update itself. If another update was ordered first, the command says so.
+/// Shows the update and asks for confirmation. The connection's identity submits the update but does not sign it. If
+/// another update was ordered first, the command reports the conflict.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config submit update.pb -c connection.json --yes")]
@@ -38,7 +38,7 @@ impl Args {
         let session = Session::open(self.connection).await?;
         if session.signer.channel() != update.channel() {
             return Err(Failure::usage(format!(
-                "the update is for channel {}, and the connection for {}",
+                "the update is for channel {}, but the connection is for {}",
                 update.channel(),
                 session.signer.channel()
             )));

@@ -32,7 +32,7 @@ pub(super) struct Task<E: Edit> {
     connection: ConnectionArgs,
 }
 
-/// How a config is changed, whatever the change.
+/// Options common to all config changes.
 #[derive(Debug, Args)]
 pub(super) struct ChangeArgs {
     /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
@@ -117,8 +117,8 @@ impl ChangeArgs {
     }
 }
 
-/// The update from the config in force to `edited`; none if they are the same. Fails if nodes of this version could
-/// not run the new config.
+/// Computes the update from the current config to `edited`, or `None` if they are equal. Fails if nodes of this version
+/// could not run the new config.
 pub(super) fn compute(current: &Bundle, edited: &Config) -> Result<Option<UpdateEnvelope>, Failure> {
     let channel = current.channel_id();
     let update = match compute_update(channel.as_str(), current.config(), edited) {
@@ -127,12 +127,14 @@ pub(super) fn compute(current: &Bundle, edited: &Config) -> Result<Option<Update
     };
     let invalid =
         |error: &dyn std::fmt::Display| Failure::new(format!("the new config is not valid: {error}"));
-    let new = Bundle::new(channel.clone(), edited.clone()).map_err(|error| match error {
+    let new = Bundle::new(channel.clone(), edited.clone()).map_err(|error| {
+        match error {
         BundleError::Structure(StructureError::EndpointsMissing { ref org }) => invalid(&error).hint(format!(
-            "capability V3_0 replaces the global orderer addresses by those of each organisation: ordain config set-endpoints \
-             {org} HOST:PORT..."
+            "capability V3_0 replaces the global orderer addresses with per-organisation endpoints: ordain \
+             config set-endpoints {org} HOST:PORT..."
         )),
         _ => invalid(&error),
+    }
     })?;
     new.check_supported().map_err(|error| invalid(&error))?;
     refuse_unknown_msp_ids(current, &new)?;
@@ -140,8 +142,8 @@ pub(super) fn compute(current: &Bundle, edited: &Config) -> Result<Option<Update
     Ok(Some(UpdateEnvelope::new(channel.clone(), &update)))
 }
 
-/// Refuses policies that come to name an organisation which the channel does not have, such as `OrdererMsp` for
-/// `OrdererMSP`: they can lock everybody out, and whoever adds an organisation of that name can sign for them.
+/// Rejects policies that newly name an unknown organisation, such as `OrdererMsp` for `OrdererMSP`. They can lock all
+/// members out, and an organisation added later under that name could satisfy them.
 fn refuse_unknown_msp_ids(current: &Bundle, new: &Bundle) -> Result<(), Failure> {
     let before = current.policies().unknown_msp_ids();
     let mut unknown = new.policies().unknown_msp_ids().into_iter();
@@ -169,7 +171,7 @@ fn refuse_blocking_size_limit(current: &Bundle, new: &Bundle) -> Result<(), Fail
     }
     let refusal = format!("with envelopes of {limit} bytes at most, the config could never be changed again");
     Err(Failure::new(refusal).hint(format!(
-        "the limit holds for configs too: give --absolute-bytes {needed} or more"
+        "the limit also applies to configs: give --absolute-bytes {needed} or more"
     )))
 }
 
@@ -196,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_size_limit_that_no_update_fits_into_is_refused_and_found() {
+    fn size_limit_blocking_updates_is_rejected_and_diagnosed() {
         let current = config();
         let with_limit = |bytes| {
             let change = BatchChange {
@@ -216,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_names_an_organisation_which_the_channel_lacks_is_refused() {
+    fn policy_naming_unknown_organisation_is_rejected() {
         let current = config();
         let with_rule = |before: &Bundle, path: &str, rule: &str| {
             let rule = parse_policy("Signature", rule).unwrap();
@@ -232,7 +234,7 @@ mod tests {
             "{error}"
         );
 
-        // Where it has happened, other changes go on.
+        // A config that already has the mistake still accepts other changes.
         let locked = Bundle::new(current.channel_id().clone(), mistyped).unwrap();
         let other = with_rule(&locked, "/Channel/Application/Admins", "OR('Org1MSP.admin')");
         assert!(compute(&locked, &other).unwrap().is_some());

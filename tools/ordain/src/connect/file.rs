@@ -9,7 +9,7 @@ use client::connection_file::ConnectionFile;
 
 use crate::Failure;
 
-/// Names a connection file for all commands.
+/// Environment variable that names the default connection file.
 const VARIABLE: &str = "ORDAIN_CONNECTION";
 /// Used if it is in the working folder.
 const FILE_NAME: &str = "connection.json";
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_match_in_their_usual_spellings() {
+    fn equivalent_address_spellings_match() {
         assert!(is_same_address("https://localhost:7053", "127.0.0.1:7053"));
         assert!(is_same_address("Node1.test:7053", "node1.test:7053"));
         assert!(!is_same_address("127.0.0.1:7053", "127.0.0.1:7054"));
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_variable_comes_before_the_working_folder() {
+    fn variable_takes_precedence_over_working_folder() {
         let find = |variable: Option<&str>, is_here| {
             let found = DefaultFile::find(variable.map(PathBuf::from), is_here);
             found.map(|found| found.to_string()).unwrap_or_default()

@@ -29,7 +29,7 @@ pub(super) struct ConnectionArgs {
 }
 
 impl ConnectionArgs {
-    /// Those of a connection file.
+    /// Returns arguments that specify only a connection file.
     pub(super) fn of_file(path: PathBuf) -> Self {
         let node = NodeArgs {
             connection: Some(path),
@@ -38,7 +38,7 @@ impl ConnectionArgs {
         Self { channel: None, node }
     }
 
-    /// The channel's name: from the arguments, else the one `read` elsewhere, else from the default connection file.
+    /// Returns the channel name from the arguments, else `read`, else from the default connection file.
     pub(super) fn channel_name(&self, read: Option<String>) -> Result<Option<String>, Failure> {
         let file = self.node.connection.as_deref();
         let file = file.map(ConnectionFile::read).transpose()?;
@@ -67,13 +67,13 @@ impl ConnectionArgs {
 pub(super) struct ReadArgs {
     #[command(flatten)]
     connection: ConnectionArgs,
-    /// Read from this peer of Fabric in place of the orderers; may be repeated.
+    /// Read from this Fabric peer instead of the orderers; may be repeated.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "orderer")]
     peer: Vec<String>,
 }
 
 impl ReadArgs {
-    /// The connection file with the nodes to read from, and what they are.
+    /// Returns the connection file with the nodes to read from, and their Deliver service.
     pub(super) fn resolve(mut self) -> Result<(ConnectionFile, DeliverService), Failure> {
         if self.peer.is_empty() {
             self.peer = self.connection.node.profile_peers()?;
@@ -124,7 +124,7 @@ pub(super) struct TlsArgs {
     /// Private key of the TLS client certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "client_cert")]
     client_key: Option<PathBuf>,
-    /// Name to expect in the server's certificate, in place of the address.
+    /// Name to expect in the server's certificate, instead of the address.
     #[arg(long, value_name = "NAME")]
     server_name: Option<String>,
 }
@@ -141,7 +141,9 @@ impl TlsArgs {
                 server_name: file.and_then(|file| file.server_name),
             },
             (None, Some(file)) => file,
-            (None, None) if given => return Err(Failure::usage("--ca is missing: whom to trust for TLS")),
+            (None, None) if given => {
+                return Err(Failure::usage("--ca is missing: TLS requires a CA certificate"));
+            }
             (None, None) => return Ok(None),
         };
         if self.client_cert.is_some() {

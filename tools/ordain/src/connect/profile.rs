@@ -68,5 +68,5 @@ pub(crate) fn refuse_profile(file: &ConnectionFile) -> Result<(), Failure> {
     Err(Failure::usage(format!(
         "{path} is a Fabric connection profile, which has no operations or admin addresses"
     ))
-    .hint("name the listeners with --operations and --admin in place of -c"))
+    .hint("name the listeners with --operations and --admin instead of -c"))
 }

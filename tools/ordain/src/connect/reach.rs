@@ -15,14 +15,14 @@ pub(crate) struct ConnectedOrderer {
     pub(crate) place: usize,
     pub(crate) address: Address,
     pub(crate) connection: Connection,
-    /// It does not order the channel that is to be read, nor does any other one.
+    /// Whether no node, including this one, is currently ordering the channel.
     pub(crate) is_stale: bool,
 }
 
 /// Connects to the first orderer that can be reached. Prints which one, unless it is the first.
 pub(crate) async fn connect(targets: &[Target]) -> Result<ConnectedOrderer, Failure> {
     let names: Vec<String> = targets.iter().map(|target| target.address.to_string()).collect();
-    let what = format!("an answer from {}", names.join(" or "));
+    let what = format!("a response from {}", names.join(" or "));
     let connecting = connection::connect_first(targets);
     let (place, connection) = Wait::default()
         .until(what, connecting)
@@ -75,7 +75,7 @@ pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Fai
                     continue;
                 }
             };
-            // A node that refuses is the last choice. The request that follows reports its reason.
+            // A node that rejects the request is the last choice. The next request reports the reason.
             let tip = source.tip(node).await.ok();
             if best.as_ref().is_none_or(|(best, ..)| tip > *best) {
                 best = Some((tip, node, connection));
@@ -86,7 +86,7 @@ pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Fai
         }
         best
     };
-    let what = format!("an answer from {}", names.join(" or "));
+    let what = format!("a response from {}", names.join(" or "));
     let best = Wait::default().until(what, survey).await?;
     let (tip, place, connection) = best.ok_or_else(|| unreachable(errors))?;
     source.prefer(place);
@@ -108,8 +108,8 @@ pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Fai
     })
 }
 
-/// The orderers that can be reached, at least one. Prints the others. A single orderer is not tried, as there is no
-/// alternative.
+/// Returns the reachable orderers (at least one) and reports the others. A single orderer is not probed, because there
+/// is no alternative.
 pub(crate) async fn reachable(targets: Vec<Target>) -> Result<Vec<Target>, Failure> {
     if targets.len() == 1 {
         return Ok(targets);

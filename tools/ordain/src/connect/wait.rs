@@ -1,4 +1,4 @@
-//! Waits for answers, and says so if that takes long.
+//! Waits for responses and prints a notice if they are slow.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -12,9 +12,9 @@ pub(crate) const NOTICE_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(crate) struct Wait {
-    /// Limit for each answer; none for no limit.
+    /// Timeout for each response; `None` for no limit.
     time_max: Option<Duration>,
-    /// Whether the user was told.
+    /// Whether the notice has been printed.
     is_reported: bool,
 }
 
@@ -26,7 +26,7 @@ impl Wait {
         }
     }
 
-    /// Awaits `answer`. If that takes long, prints once that it waits for `what`.
+    /// Awaits `answer`. If it is slow, prints "waiting for `what`" once.
     pub(crate) async fn until<T>(
         &mut self,
         what: impl Display,
@@ -44,8 +44,8 @@ impl Wait {
             }
         };
         answered.map_err(|_| {
-            Failure::new(format!("{what} did not come within {time_max:?}"))
-                .hint("ordain status shows whether the nodes are well; --timeout sets how long to wait")
+            Failure::new(format!("timed out after {time_max:?} waiting for {what}"))
+                .hint("ordain status shows whether the nodes are healthy; --timeout sets how long to wait")
         })
     }
 }
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_waits_is_told_once_and_gives_up_in_time() {
+    async fn slow_wait_is_reported_once_and_times_out() {
         let mut wait = Wait::at_most(Some(NOTICE_DELAY * 2));
         assert_eq!(wait.until("an answer", ready(7)).await.unwrap(), 7);
         assert!(!wait.is_reported);

@@ -114,7 +114,7 @@ impl OrgArg {
         self.nodes.is_some()
     }
 
-    /// Describes its identities. `names` are additional names of its nodes.
+    /// Returns the specification of the organisation's identities. `names` are additional names for its nodes.
     pub(crate) fn spec(&self, kind: OrgKind, key: KeyType, names: &[&str]) -> OrgSpec {
         let (prefix, nodes, users) = match kind {
             OrgKind::Orderer => ("orderer", self.nodes.unwrap_or(1), self.users.unwrap_or(0)),
@@ -200,7 +200,7 @@ mod tests {
     type Make = fn(&Path, &[OrgSpec], SystemTime) -> Result<Vec<OrgPaths>, CryptoError>;
 
     #[test]
-    fn organisations_are_read_part_by_part() {
+    fn organisation_argument_is_parsed_by_parts() {
         let org: OrgArg = "Org1MSP:org1.test:users=2:peers=3".parse().unwrap();
         assert_eq!(
             (org.msp_id.as_str(), org.domain.as_str()),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn unusable_names_are_rejected_where_they_are_typed() {
+    fn invalid_names_are_rejected_when_parsing() {
         for name in ["*.org.test", "o1.svc.", "::1", "[::1]", "10.0.0.1"] {
             assert!(host_name(name).is_ok(), "{name}");
         }
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_call_adds_organisations_and_replaces_none_by_itself() {
+    fn second_run_adds_organisations_without_replacing() {
         let root = tempfile::tempdir().unwrap();
         let call = |org: &str, make: Make| {
             let flags = OrgFlags {

@@ -23,11 +23,11 @@ const FLAGS_TREE: &str = "crypto";
 
 /// Create identities: organisations with certificate authorities, nodes and users.
 ///
-/// Each organisation gets a folder with two authorities (signing, TLS), an administrator, and its nodes and users, with
-/// the layout of cryptogen. Keys are PKCS#8, readable only by their owner. Existing files are never deleted or
-/// overwritten, and a run that fails leaves nothing behind.
+/// Each organisation gets a folder in cryptogen's layout, with two CAs (signing and TLS), an administrator, and its
+/// nodes and users. Keys are PKCS#8 and readable only by their owner. Existing files are never deleted or overwritten,
+/// and a failed run leaves nothing behind.
 ///
-/// Flags say what to create, or a crypto-config.yaml: --config.
+/// Describe the organisations with flags, or in a crypto-config.yaml given with --config.
 ///
 /// For trials and tests. In production, keep the keys of certificate authorities elsewhere.
 #[derive(Debug, clap::Args)]
@@ -68,10 +68,10 @@ enum Action {
     Template,
 }
 
-/// Create organisations. Without --config and organisations: those of the template.
+/// Create organisations; without --config or organisation flags, use the template.
 ///
-/// With a file, keys are ECDSA (P-256) unless it says otherwise; with flags, P-256 for orderer organisations and
-/// Ed25519 for the others, unless --key says otherwise. With a file, the domain of each peer organisation is printed.
+/// With a file, keys default to ECDSA (P-256). With flags, they default to P-256 for orderer organisations and Ed25519
+/// for the others; --key overrides this. With a file, the domain of each peer organisation is printed.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto generate --config crypto-config.yaml --output crypto-config
@@ -86,21 +86,21 @@ struct Generate {
     config: Option<PathBuf>,
     #[command(flatten)]
     flags: OrgFlags,
-    /// Folder to create them in [default: crypto, with a file crypto-config].
+    /// Output folder [default: crypto, or crypto-config when using a file].
     #[arg(long, visible_alias = "out", value_name = "DIR", help_heading = None)]
     output: Option<PathBuf>,
-    /// Replace existing organisations: their folder is renamed to DOMAIN.old. The new authorities do not vouch for
-    /// the old identities.
+    /// Replace existing organisations, renaming their folders to DOMAIN.old. The old identities are not valid under the
+    /// new CAs.
     #[arg(long, help_heading = None)]
     replace: bool,
 }
 
 /// Add organisations, nodes and users that the file lists and the folder does not have yet.
 ///
-/// The existing authorities issue the new certificates. Their roles, and names such as localhost, are those of the organisation's
-/// other nodes, whatever the file says. Existing files are not changed.
+/// The existing CAs issue the new certificates. Roles and additional names such as localhost are copied from the
+/// organisation's other nodes, regardless of the file. Existing files are not changed.
 ///
-/// ordain network add-node does all that another node of a network needs.
+/// To add a node to a network in one step, use ordain network add-node.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   Raise a Count in crypto-config.yaml, or add an organisation; then
@@ -155,7 +155,7 @@ impl Generate {
         let orgs = if let Some(file) = &self.config {
             read(file)?
         } else {
-            eprintln!("no --config and no organisation: creating those of ordain crypto template");
+            eprintln!("no --config and no organisation: using ordain crypto template");
             config::template()?
         };
         let mut created = Vec::new();

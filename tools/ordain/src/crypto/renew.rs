@@ -12,13 +12,13 @@ use serde::Serialize;
 use super::{FLAGS_TREE, Failure};
 use crate::{files, output};
 
-/// Mode of a new file; the old one has its own.
+/// Mode of a new file; an existing file keeps its mode.
 const FILE_MODE: u32 = 0o644;
 const KEY_MODE: u32 = 0o600;
 /// Certificates of a node or user in its folder.
 const TLS: [&str; 2] = ["tls/server.crt", "tls/client.crt"];
 const ENROLMENT: &str = "msp/signcerts";
-/// An authority that ends sooner should be replaced, which takes updates of all channels.
+/// A CA that expires sooner than this should be replaced, which requires updating all channels.
 const AUTHORITY_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
 
 /// Renew certificates for ten more years, with the same names, and with the same keys or new TLS keys.
@@ -36,7 +36,7 @@ pub(super) struct Args {
     /// Certificate (PEM), or folder of a node or user.
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// Folder with the organisations and the keys of their authorities.
+    /// Folder with the organisations and their CA keys.
     #[arg(long, value_name = "DIR", default_value = FLAGS_TREE)]
     crypto: PathBuf,
     /// Also replace the TLS keys, and keep the old files as NAME.old. Enrolment certificates in a folder are left unchanged.
@@ -165,7 +165,7 @@ fn renew(crypto: &Path, file: &Path) -> Result<Renewal, Failure> {
         Ok(renewed) => renewed,
         Err(RenewalError::AuthorityExpires { end }) if is_far_away(&end) => {
             output::step(format!(
-                "{}: unchanged, valid as long as its authority, until {end}",
+                "{}: unchanged, valid as long as its CA, until {end}",
                 file.display()
             ))?;
             return Ok(renewal(false, end));
@@ -187,11 +187,11 @@ fn explain(file: &Path, error: &RenewalError) -> Failure {
     let failure = Failure::new(format!("{}: {error}", file.display()));
     match error {
         RenewalError::NoAuthority { .. } => failure.hint(
-            "name the folder with that authority and its key with --crypto, or have whoever keeps the key issue a certificate for the \
-             same key",
+            "use --crypto to name the folder with that CA and its key, or ask the CA's operator to issue a \
+             certificate for the same key",
         ),
         RenewalError::Authority | RenewalError::AuthorityExpires { .. } => failure.hint(
-            "before an authority expires, begin with a new one: ordain config set-org-msp takes an MSP folder with both",
+            "add a new CA before the old one expires: ordain config set-org-msp accepts an MSP folder with both",
         ),
         RenewalError::NotPem | RenewalError::Crypto(_) => failure,
     }
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_certificates_in_the_folder_of_a_node_are_renewed() {
+    fn all_certificates_in_node_folder_are_renewed() {
         let root = tempfile::tempdir().unwrap();
         let now = SystemTime::now();
         let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::Ed25519);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_that_ends_soon_is_an_error() {
+    fn renewal_fails_if_ca_expires_soon() {
         let root = tempfile::tempdir().unwrap();
         let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::Ed25519).with_node("o1", &[]);
         let long_ago = SystemTime::now() - Duration::from_hours(3600 * 24);

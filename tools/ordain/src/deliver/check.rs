@@ -1,5 +1,5 @@
-//! Verifies delivered blocks: from the genesis block on if the connection file names one. Otherwise the first config
-//! is trusted, and the user told so.
+//! Verifies delivered blocks, from the genesis block if the connection file names one. Otherwise the first config is
+//! trusted, and the summary reports that.
 
 use std::path::Path;
 
@@ -32,10 +32,10 @@ fn check_same(known: &SealedBlock, got: &SealedBlock) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::new(format!(
-        "block {} of this node is not the one in the genesis file",
+        "block {} on this node differs from the genesis file",
         got.number()
     ))
-    .hint("the node serves another channel of this name, or the connection file is of another network"))
+    .hint("the node serves a different channel with the same name, or the connection file belongs to another network"))
 }
 
 /// Explains why the block before `first` cannot be fetched; most often the chain is shorter.

@@ -26,12 +26,12 @@ pub(super) use check::read_block;
 
 /// Read the blocks of a channel, and verify them.
 ///
-/// Each block's link to the one before it, its data hash and its orderers' signatures are verified under the config in
-/// force, from the genesis block on if the connection file names one. The last line says what was verified. If a block
-/// does not verify, the command ends with exit status 1.
+/// Verifies each block's link to its predecessor, its data hash and its orderer signatures against the config active at
+/// that block, starting from the genesis block if the connection file names one. The last line reports what was
+/// verified. If verification fails, the command exits with status 1.
 ///
-/// Blocks come from a node that orders the channel. If none does, for example without a majority, they come from one that
-/// has them, and a message says that newer ones may exist. --follow then waits until the channel orders again.
+/// Blocks are read from a node that orders the channel. If there is none, for example without a majority, they are read
+/// from a node that has them, with a warning that newer blocks may exist. --follow then waits until ordering resumes.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain deliver -c ordain-quickstart/connection.json                    all existing blocks
@@ -60,10 +60,11 @@ pub(super) struct Args {
     /// Output format [default: table on a terminal, json elsewhere].
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// The same as --format json.
+    /// Equivalent to --format json.
     #[arg(long, conflicts_with = "format")]
     json: bool,
-    /// Also save each block as it came: to this file, or if its name has {}, to one file for each block number.
+    /// Also save each block as received: to this file, or to one file per block if the name contains {} for the block
+    /// number.
     #[arg(long, visible_alias = "output", value_name = "FILE")]
     save: Option<PathBuf>,
     /// Skip verification.
@@ -123,7 +124,7 @@ enum Format {
     Table,
     /// A line for each block.
     Blocks,
-    /// One JSON object a line, with all data as base64.
+    /// One JSON object per line, with all data as base64.
     Json,
 }
 
@@ -150,7 +151,7 @@ impl Args {
             };
             Ok::<_, Failure>((first, last, check))
         };
-        let answer = format!("an answer from {}", reached.address);
+        let answer = format!("a response from {}", reached.address);
         let (first, last, mut check) = wait.until(answer, begin).await??;
         let mut printer = Printer {
             format,
@@ -170,7 +171,7 @@ impl Args {
 }
 
 impl Args {
-    /// A node would answer `NOT_FOUND`, which does not explain the mistake.
+    /// Rejects a reversed range. A node would return `NOT_FOUND`, which does not explain the mistake.
     fn check_order(&self) -> Result<(), Failure> {
         match (self.from, self.to) {
             (From::Number(from), To::Number(to)) if from > to => Err(Failure::usage(format!(
@@ -270,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn positions_are_names_or_numbers() {
+    fn positions_parse_as_names_or_numbers() {
         assert_eq!("oldest".parse(), Ok(From::Oldest));
         assert_eq!("12".parse(), Ok(From::Number(12)));
         assert_eq!("newest".parse(), Ok(To::Newest));

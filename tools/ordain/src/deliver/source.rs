@@ -13,9 +13,9 @@ use crate::{Failure, admin_tls};
 pub(super) struct Source {
     file: ConnectionFile,
     blocks: Blocks,
-    /// The orderer that the user was last told.
+    /// The orderer last reported to the user.
     from: Address,
-    /// Whether the user was last told that no orderer orders the channel.
+    /// Whether the last notice reported that no orderer is ordering the channel.
     is_stale: bool,
     wait: Wait,
 }
@@ -61,7 +61,7 @@ impl Source {
             }
             block => block?,
         };
-        let block = block.ok_or_else(|| Failure::new("the program is about to end"))?;
+        let block = block.ok_or_else(|| Failure::new("the command is shutting down"))?;
         let from = self.blocks.orderer();
         if *from != self.from {
             eprintln!("{} delivers no more blocks; continuing with {from}", self.from);
@@ -97,7 +97,7 @@ async fn first_stored(file: &ConnectionFile) -> Option<u64> {
     firsts.into_iter().min()
 }
 
-/// The next block. Prints meanwhile if the channel is ordered no longer, or again.
+/// Receives the next block, and reports when ordering stalls or resumes in the meantime.
 async fn receive(blocks: &mut Blocks, is_stale: &mut bool) -> Result<Option<SealedBlock>, Error> {
     loop {
         match timeout(NOTICE_DELAY, blocks.next()).await {

@@ -29,16 +29,16 @@ use crate::connect::default_file;
 
 /// Advice for a block that does not verify.
 const DISTRUST: &str =
-    "do not trust this node's answers: compare the block with another node's, and with your genesis block";
+    "do not trust this node: compare the block with another node's, and with your genesis block";
 
 /// Advice for a block that a node cannot read.
 const DAMAGED: &str =
-    "ordain doctor names the block; docs/operating/recover.md#damaged-blocks says how to replace it";
+    "ordain doctor identifies the block; docs/operating/recover.md#damaged-blocks explains how to replace it";
 
 const MSP_FOLDER: &str = "an MSP folder has the user's certificate in signcerts and the key in keystore";
 
-const NOT_FOUND: &str = "the block is pruned and in no readable archive, or the node lacks the channel; ordain channel list shows \
-                         what the node has, and --from starts at a later block";
+const NOT_FOUND: &str = "the block is pruned and not in a readable archive, or the node lacks the channel; ordain channel list shows \
+     the node's channels, and --from starts at a later block";
 
 /// Prints a failure, and names the connection file if it was chosen by default.
 pub(crate) fn report(failure: &Failure) -> ExitCode {
@@ -103,8 +103,8 @@ fn connect(error: &ConnectError) -> Failure {
             "is the node running, and is this the address of its general listener?"
         }
         ConnectError::Tls { .. } => {
-            "check that --ca is the TLS authority of the node, that the address is a name in its certificate \
-             (else give --server-name), and whether the node requires a client certificate (--client-cert, \
+            "check that --ca is the node's TLS CA, that the address is a name in its certificate (otherwise \
+             give --server-name), and whether the node requires a client certificate (--client-cert, \
              --client-key)"
         }
         ConnectError::Name(_) => "give a host name with --server-name",
@@ -121,7 +121,7 @@ fn manifest(error: &ManifestError) -> Failure {
 
 fn msp_folder(error: &MspFolderError) -> Failure {
     match error {
-        // It says what to do itself.
+        // This error already includes the next step.
         MspFolderError::Read { path, .. } if path.ends_with(PKCS11_FILE) => Failure::new(error),
         _ => Failure::new(error).hint(MSP_FOLDER),
     }
@@ -150,12 +150,12 @@ fn connection_file(error: &ConnectionFileError) -> Failure {
             return Failure::new(error);
         }
         ConnectionFileError::Io { .. } => {
-            "check the path; relative ones start from the working folder, and inside a connection file from its \
-             folder. orderer quickstart writes such a file, FOLDER/connection.json"
+            "check the path; relative paths start from the working folder, or inside a connection file from \
+             that file's folder. orderer quickstart writes such a file, FOLDER/connection.json"
         }
         ConnectionFileError::Parse { .. } => {
-            "it should be JSON with the keys channel, identity, orderers, and optionally genesis, identities, tls, \
-             admin_tls, operations_tls"
+            "expected JSON with the keys channel, identity, orderers, and optionally genesis, identities, \
+             tls, admin_tls, operations_tls"
         }
         ConnectionFileError::Channel { .. } => {
             "a channel's name is a lower-case letter, then lower-case letters, digits, dots and dashes"
@@ -170,8 +170,8 @@ fn connection_file(error: &ConnectionFileError) -> Failure {
         ConnectionFileError::Tls {
             source: TlsError::Pair(_),
             ..
-        } => "give certificate and key of one pair",
-        ConnectionFileError::Tls { .. } => "authorities, certificate and key should be PEM files",
+        } => "give a matching certificate and key",
+        ConnectionFileError::Tls { .. } => "the CA certificates, certificate and key must be PEM files",
         ConnectionFileError::Identity(error) => return msp_folder(error),
         ConnectionFileError::Admin(_) => return Failure::new(error),
     };
@@ -213,7 +213,7 @@ fn client_library(error: &sdk::Error) -> Failure {
         }
         sdk::Error::Refused { status, .. } if status == "NOT_FOUND" => Failure::new(error).hint(NOT_FOUND),
         sdk::Error::Refused { .. } => Failure::new(error).hint(
-            "check --msp, --msp-id and the channel's name; ordain channel list shows what the node has",
+            "check --msp, --msp-id and the channel's name; ordain channel list shows the node's channels",
         ),
         _ => Failure::new(error),
     }
@@ -227,7 +227,7 @@ fn read(error: &ReadError) -> Failure {
         }
         ReadError::Verify { .. } => Failure::new(error).hint(DISTRUST),
         ReadError::OtherGenesis { .. } => Failure::new(error).hint(
-            "the node serves another channel of this name, or the connection file is of another network",
+            "the node serves a different channel with the same name, or the connection file belongs to another network",
         ),
     }
 }
@@ -243,7 +243,7 @@ fn copy(error: &CopyError) -> Failure {
             failure.hint("the file was not changed: keep it, and start a new copy under another name")
         }
         CopyError::InUse { .. } => {
-            failure.hint("wait until the other one has finished; this one continues from there")
+            failure.hint("wait for the other backup to finish, then run the command again to resume")
         }
         CopyError::Disk { .. } => failure,
     }
@@ -300,7 +300,7 @@ fn json(error: &JsonError) -> Failure {
 fn fill(error: &FillError) -> Failure {
     match error {
         FillError::Deliver(error) => deliver(error),
-        FillError::Index(_) => Failure::new(error).hint("--cache names another folder for it"),
+        FillError::Index(_) => Failure::new(error).hint("choose another folder for the index with --cache"),
         FillError::Silent | FillError::Emptied => Failure::new(error).hint("run the command again"),
     }
 }
@@ -319,7 +319,7 @@ fn genesis(error: &GenesisSpecError) -> Failure {
     let failure = Failure::new(error);
     match error {
         GenesisSpecError::Ed25519Consenter { .. } => {
-            failure.hint("ordain crypto --key p256 makes identities that BFT takes")
+            failure.hint("ordain crypto --key p256 creates identities that BFT accepts")
         }
         _ => failure,
     }
@@ -329,7 +329,7 @@ fn network(error: &NetworkError) -> Failure {
     let failure = Failure::new(error);
     match error {
         NetworkError::NoUser => failure.hint("give the first --org a user: users=1"),
-        NetworkError::Write { .. } => failure.hint("name a folder that you may write to"),
+        NetworkError::Write { .. } => failure.hint("choose a writable folder"),
         _ => failure,
     }
 }

@@ -6,14 +6,13 @@ use client::participation::AdminError;
 
 use super::unless_certificate_required;
 
-/// Part of the reasons for which nodes, also those of Fabric, refuse something that is too large.
+/// Fragments of the reasons that Ordain and Fabric nodes give for oversized requests.
 const BODY_TOO_LARGE: &str = "request body too large";
 const MESSAGE_TOO_LARGE: &str = "received message larger than max";
 const ENVELOPE_TOO_LARGE: &str = "exceeds maximum allowed";
 
-pub(crate) const ABOVE_ABSOLUTE_MAX: &str = "the channel accepts no envelope above its AbsoluteMaxBytes, and a config is one \
-                                             envelope: send less in one, or raise the limit with ordain config set-batch \
-                                             --absolute-bytes";
+pub(crate) const ABOVE_ABSOLUTE_MAX: &str = "the channel rejects envelopes larger than its AbsoluteMaxBytes, and a config is one envelope: send smaller \
+     envelopes, or raise the limit with ordain config set-batch --absolute-bytes";
 
 /// Whether this is the reason for an envelope that is too large for the channel.
 pub(crate) fn is_above_absolute_max(reason: &str) -> bool {
@@ -23,9 +22,9 @@ pub(crate) fn is_above_absolute_max(reason: &str) -> bool {
 /// Advice for unanswered envelopes after a stream broke with this error.
 fn after_break(text: &str) -> &'static str {
     if text.contains(MESSAGE_TOO_LARGE) {
-        "the first unanswered envelope is too large, and neither it nor any after it was ordered. The node accepts no \
-         message above General.MaxRecvMsgSize: send less in one envelope, or set that higher in the node's orderer.yaml \
-         and restart the node"
+        "the first unanswered envelope is too large, and neither it nor any after it was ordered. The node \
+         rejects messages larger than General.MaxRecvMsgSize: send smaller envelopes, or raise that limit in \
+         the node's orderer.yaml and restart the node"
     } else {
         "the unanswered envelopes may or may not have been ordered; look for their ids with ordain find before sending them again"
     }
@@ -35,8 +34,9 @@ pub(super) fn admin(error: &AdminError) -> Failure {
     let failure = Failure::new(error);
     match error {
         AdminError::Refused { reason, .. } if reason.ends_with(BODY_TOO_LARGE) => failure.hint(
-            "the node accepts no request above ChannelParticipation.MaxRequestBodySize (1 MB by default; its log \
-             names the limit in force): set it higher in the node's orderer.yaml and restart the node",
+            "the node rejects requests larger than ChannelParticipation.MaxRequestBodySize (1 MB by default; \
+             its log shows the current limit): raise the limit in the node's orderer.yaml and restart the \
+             node",
         ),
         AdminError::Refused { reason, .. } if is_above_absolute_max(reason) => {
             failure.hint(ABOVE_ABSOLUTE_MAX)
@@ -44,20 +44,21 @@ pub(super) fn admin(error: &AdminError) -> Failure {
         AdminError::Transport { .. } => failure.hint(unless_certificate_required(
             error,
             "is this the address of the node's admin listener? If it uses TLS, add -c with a connection file \
-             that has admin_tls, or give --ca, --client-cert and --client-key of the orderer organisation's TLS authority",
+             that has admin_tls, or give --ca, --client-cert and --client-key from the orderer \
+             organisation's TLS CA",
         )),
         AdminError::Refused {
             status: 405, reason, ..
         } if reason.starts_with("invalid request method") => {
-            failure.hint("only Ordain's nodes can do that, not Fabric's")
+            failure.hint("this operation is supported by Ordain nodes only, not by Fabric's")
         }
         AdminError::Refused { status: 404, .. } => {
-            failure.hint("ordain channel list shows what the node has")
+            failure.hint("ordain channel list shows the node's channels")
         }
         AdminError::Refused {
             status: 405, reason, ..
         } if reason.contains("already exists") => {
-            failure.hint("the node is in this channel already; see ordain channel info NAME")
+            failure.hint("the node has already joined this channel; see ordain channel info NAME")
         }
         AdminError::Refused { status: 405, .. } => {
             failure.hint("ordain channel info NAME shows the node's role and status in the channel")
@@ -74,7 +75,7 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
              peers may not, and the role is an OU of the certificate in lower case: check --msp, --msp-id and the \
              channel",
         ),
-        // Whoever reads "refused" sends it again.
+        // Avoid the word "refused": the user would send the envelope again.
         BroadcastError::Refused { index, status, info } if error.is_outcome_unknown() => {
             let status = status_name(*status);
             failure
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_large_gets_the_setting_that_limits_it() {
+    fn size_errors_name_the_limiting_setting() {
         let refused = |reason: &str| AdminError::Refused {
             status: 400,
             reason: reason.to_owned(),
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_envelope_that_may_still_be_ordered_is_not_called_refused() {
+    fn unknown_outcome_is_not_reported_as_refused() {
         let message = |info: &str| {
             let error = BroadcastError::Refused {
                 index: 3,
@@ -141,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_message_that_was_too_large_the_outcome_is_known() {
+    fn oversized_message_has_known_outcome() {
         let too_large = after_break("received message larger than max (11 vs. 10)");
         assert!(
             too_large.contains("neither it nor any after it was ordered")

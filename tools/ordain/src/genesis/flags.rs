@@ -66,7 +66,8 @@ pub(super) struct FlagArgs {
     /// Consensus type [default: solo for one node, etcdraft for several, bft with --identity].
     #[arg(long, value_enum)]
     consensus: Option<ConsensusArg>,
-    /// What peers must support to join the channel. `V2_0` is for those of Fabric 2.5 too, and for P-256 keys alone.
+    /// Capability that peers must support to join the channel. `V2_0` also admits Fabric 2.5 peers, but allows only
+    /// P-256 keys.
     #[arg(long, value_enum, value_name = "NAME", default_value_t = ChannelCapability::default())]
     capability: ChannelCapability,
     #[command(flatten)]
@@ -105,7 +106,7 @@ struct BatchArgs {
     /// Preferred maximum size of a block in bytes.
     #[arg(long = "batch-preferred-bytes", value_name = "BYTES", default_value_t = 2 << 20)]
     preferred_bytes: u32,
-    /// How long a block's first envelope waits for others, such as 500ms or 2s. Without effect with BFT.
+    /// How long a block's first envelope waits for others, such as 500ms or 2s. Has no effect with BFT.
     #[arg(long = "batch-timeout", value_name = "TIME", default_value = "2s", value_parser = duration)]
     timeout: Duration,
 }
@@ -122,7 +123,7 @@ where
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (key, value) = text.split_once('=').ok_or("it should contain an =")?;
+        let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
         let key = key.parse().map_err(|error| format!("{error}"))?;
         let value = value.parse().map_err(|error| format!("{error}"))?;
         Ok(Self(key, value))
@@ -153,7 +154,7 @@ impl FlagArgs {
         }
     }
 
-    /// The given consensus type, or the default for a channel of so many nodes.
+    /// Returns the given consensus type, or the default for this number of nodes.
     fn consensus(&self, nodes: usize) -> ConsensusArg {
         match self.consensus {
             Some(given) => given,
@@ -322,7 +323,7 @@ fn orderer_nodes(manifest: &Manifest) -> Vec<&str> {
         .collect()
 }
 
-/// Refuses identities that a channel with the capability `V2_0` does not take.
+/// Rejects Ed25519 identities, which a channel with capability `V2_0` does not accept.
 fn refuse_ed25519(root: &Path, manifest: &Manifest) -> Result<(), Failure> {
     let has_ed25519 = |org: &&ManifestOrg| {
         let paths = org.paths(root);
@@ -331,15 +332,15 @@ fn refuse_ed25519(root: &Path, manifest: &Manifest) -> Result<(), Failure> {
     };
     match manifest.organisations.iter().find(has_ed25519) {
         Some(org) => Err(Failure::usage(format!(
-            "{} has Ed25519 keys, which channels with --capability V2_0 do not take",
+            "{} has Ed25519 keys, which channels with --capability V2_0 do not accept",
             org.msp_id
         ))
-        .hint("make identities with ordain crypto --key p256")),
+        .hint("create identities with ordain crypto --key p256")),
         None => Ok(()),
     }
 }
 
-/// Makes the organisations that run nodes anew, with keys that BFT takes.
+/// Returns the command that recreates the orderer organisations with keys that BFT accepts.
 fn p256_command(root: &Path, manifest: &Manifest) -> String {
     let orgs = manifest.organisations.iter();
     let orgs = orgs.filter(|org| org.kind == OrgKind::Orderer).map(|org| {
@@ -372,7 +373,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_channel_for_peers_of_fabric_2_takes_no_ed25519_keys() {
+    fn capability_v2_rejects_ed25519_keys() {
         for (key, fits) in [(KeyType::P256, true), (KeyType::Ed25519, false)] {
             let root = tempfile::tempdir().unwrap();
             let org = OrgSpec::new(OrgKind::Peer, "org1.test", key);

@@ -15,7 +15,7 @@ pub(super) struct FileArgs {
     /// The profile that describes the channel.
     #[arg(long, value_name = "NAME", conflicts_with_all = flags::IDS)]
     profile: Option<String>,
-    /// The file.
+    /// Path of configtx.yaml.
     #[arg(long, value_name = "FILE", conflicts_with = "config_path")]
     config: Option<PathBuf>,
     /// The folder with configtx.yaml or configtx.yml; no other is searched.

@@ -17,13 +17,13 @@ use from_file::FileArgs;
 
 /// Create the genesis block of a channel.
 ///
-/// Either from flags: the organisations come from a folder that ordain crypto created, or from MSP folders, and
-/// everything else has the usual defaults: the clients of every organisation may write, a majority of the
-/// administrators changes the config, and the signature of any orderer makes a block valid, with BFT those of a quorum.
+/// With flags, the organisations come from a folder created by ordain crypto, or from MSP folders. Everything else uses
+/// defaults: clients of every organisation may write, a majority of the administrators can change the config, and a
+/// block needs the signature of any orderer, or of a quorum with BFT.
 ///
-/// Or from a profile of a configtx.yaml (see below).
+/// Alternatively, use a profile of a configtx.yaml (see below).
 ///
-/// Warnings on standard error say why nodes could not join with the block. To join: ordain channel join. For another
+/// Warnings on standard error explain why nodes could not join with the block. Join with ordain channel join. For a new
 /// channel with the members of an existing one, ordain channel create does both steps.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "configtx.yaml:
@@ -40,7 +40,7 @@ Examples:
         --node orderer0.example.com=h0:7050 --node orderer1.example.com=h1:7050 \\
         --node orderer2.example.com=h2:7050 --batch-max-count 200 --batch-timeout 500ms
 
-  BFT over four nodes, of which one may fail or lie:
+  BFT over four nodes, of which one may crash or be Byzantine:
     ordain crypto --orderer-org OrdererMSP:example.com:nodes=4 --org Org1MSP:org1.example.com
     ordain genesis --channel mychannel --crypto crypto --consensus bft
 

@@ -33,23 +33,23 @@ In two steps, as in a script:
   (cd orderer4 && exec orderer 2> orderer.log) &
   ordain network add-node --address 127.0.0.1:7080")]
 pub(super) struct Args {
-    /// Folder that ordain network init has made.
+    /// Folder created by ordain network init.
     #[arg(value_name = "FOLDER", default_value = ".")]
     folder: PathBuf,
     /// Address of the node for clients and the other nodes [default: a free port of this machine].
     #[arg(long, value_name = "HOST:PORT")]
     address: Option<Address>,
-    /// Make the files of the node, and exit.
+    /// Create the node's files and exit.
     #[arg(long)]
     only_files: bool,
-    /// Administrator who signs the change of the channel: MSPID=DIR, a connection file, or an MSP folder. May be repeated
-    /// [default: that of the organisation that runs the nodes].
+    /// Administrator who signs the config update: MSPID=DIR, a connection file, or an MSP folder. May be repeated
+    /// [default: the administrator of the orderer organisation].
     #[arg(long, value_name = "IDENTITY")]
     sign_as: Vec<SignAs>,
-    /// Write the change of the channel to this file for others to sign (ordain config sign), and do not submit it.
+    /// Write the config update to this file for others to sign (ordain config sign), and do not submit it.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// How long to wait for the node to start, and then for it to have the blocks.
+    /// How long to wait for the node to start, and then for it to catch up.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = genesis::duration)]
     timeout: Duration,
 }
@@ -57,14 +57,13 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let crypto = self.folder.join(CRYPTO);
-        let file = ConnectionFile::read(&connection_file(&self.folder)).map_err(|error| {
-            Failure::new(error).hint("name the folder of a network that ordain network init has made")
-        })?;
+        let file = ConnectionFile::read(&connection_file(&self.folder))
+            .map_err(|error| Failure::new(error).hint("name a folder created by ordain network init"))?;
         let listed = self.address.as_ref().and_then(|address| find(&file, address));
         let addresses = match listed {
             Some(addresses) if self.only_files => {
                 return Err(Failure::new(format!(
-                    "{} is in the network already",
+                    "{} is already in the network",
                     addresses.address
                 )));
             }
@@ -100,7 +99,7 @@ impl Args {
         Ok(())
     }
 
-    /// Makes the files of the node, and says how to go on.
+    /// Creates the node's files and prints the next steps.
     fn make(&self, file: &ConnectionFile, organisation: &ManifestOrg) -> Result<OrdererAddresses, Failure> {
         let mut ports = Ports::default();
         ports.add(file);
@@ -125,7 +124,7 @@ impl Args {
         names.find(|name| !is_taken(name)).unwrap_or_default()
     }
 
-    /// Those given, or else the administrator in the folder of identities.
+    /// Returns the `--sign-as` identities, or else the administrator in the crypto folder.
     fn signers(&self, organisation: &ManifestOrg) -> Vec<SignAs> {
         if !self.sign_as.is_empty() {
             return self.sign_as.clone();
@@ -163,10 +162,10 @@ fn next_steps(folder: &Path, node: &NodeSpec, only_files: bool) -> String {
     let then = if only_files {
         "Then add it to the channel"
     } else {
-        "It is added to the channel once it has the blocks. If you end this command before, go on"
+        "The node is added to the channel once it has caught up. If you stop this command earlier, resume with"
     };
     format!(
-        "{}: made, for {}\n\n{start}\n{then}:\n  ordain network add-node {} --address {}\n",
+        "{}: created for {}\n\n{start}\n{then}:\n  ordain network add-node {} --address {}\n",
         own,
         node.address,
         shell::word(folder),

@@ -1,4 +1,4 @@
-//! `ordain network init --agents`: what members need to pay each other.
+//! `ordain network init --agents`: creates the agents that members need to pay each other.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -13,7 +13,7 @@ use devnet::program;
 use super::nodes::Ports;
 use super::{CRYPTO, Failure};
 
-/// Timeout of an incomplete block: short, since whoever tries payments waits for single ones.
+/// Batch timeout. Short, because a user trying out payments waits for each one.
 pub(super) const BATCH_TIMEOUT: Duration = Duration::from_millis(250);
 const PROGRAM: &str = "ordain-agent";
 /// Distance between the first ports of two agents.
@@ -21,18 +21,17 @@ const STEP: u16 = 10;
 /// Organisations that pay each other.
 pub(super) const ORGANISATIONS: [&str; 2] = ["BankMSP:bank.example", "ShopMSP:shop.example"];
 
-/// Refuses a network whose members cannot pay each other, before anything is made.
+/// Rejects a network that cannot run agents, before any files are created.
 pub(super) fn check(spec: &NetworkSpec) -> Result<(), Failure> {
     if spec.clients.len() < 2 {
         return Err(
-            Failure::usage("agents pay each other, and there is one organisation")
+            Failure::usage("--agents needs at least two organisations, but there is only one")
                 .hint("give a second --org"),
         );
     }
     if !spec.nodes.iter().all(|node| is_local(&node.address)) {
-        return Err(Failure::usage("--agents is for networks on this machine").hint(
-            "elsewhere each member runs its own: docs/services/settings.md has the settings of an agent",
-        ));
+        return Err(Failure::usage("--agents is for networks on this machine")
+            .hint("on other machines each member runs its own agent; see docs/services/settings.md"));
     }
     run(&["--version".as_ref()])
 }
@@ -59,7 +58,7 @@ pub(super) fn make(folder: &Path, spec: &NetworkSpec, first: u16) -> Result<(), 
     Ok(())
 }
 
-/// Runs the agent's program to its end.
+/// Runs `ordain-agent` and waits for it to exit.
 fn run(arguments: &[&OsStr]) -> Result<(), Failure> {
     let output = Command::new(program::find(PROGRAM)).args(arguments).output();
     let output = output.map_err(|error| {

@@ -23,7 +23,7 @@ use super::crypto::OrgArg;
 use super::{Failure, output};
 use nodes::{Nodes, Ports};
 
-const TWO_NODES: &str = "a channel of two nodes stops when either fails; three go on without one";
+const TWO_NODES: &str = "a channel of two nodes stops when either fails; three nodes tolerate one failure";
 
 /// Folder with the identities of a network.
 const CRYPTO: &str = "crypto";
@@ -53,12 +53,11 @@ enum Action {
 
 /// Create all files of a network in a folder, and print the commands that start it.
 ///
-/// The folder gets identities, the genesis block of a channel that the nodes order with Raft or BFT, a folder for each node
-/// with its settings and keys, and a connection file. Without options that is one node on this machine; ordain
-/// network add-node adds more later.
+/// Creates identities, the genesis block of a Raft or BFT channel, a folder with settings and keys for each node, and a
+/// connection file. By default the network has one node on this machine; add more with ordain network add-node.
 ///
-/// The folder of a node is all that it needs: for nodes on other machines, copy it there. Keep the folder crypto to
-/// yourself, since it has the keys of the certificate authorities.
+/// Each node's folder is self-contained: to run the node on another machine, copy the folder there. Keep the crypto
+/// folder private, because it contains the CA keys.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain network init my-network
@@ -78,14 +77,14 @@ struct Init {
     /// Number of nodes on this machine, or the address of each node, separated by commas.
     #[arg(long, value_name = "NUMBER|HOST:PORT,...", default_value = "1")]
     nodes: Nodes,
-    /// How the nodes order together.
+    /// Consensus type.
     #[arg(long, value_enum, value_name = "TYPE", default_value_t = ClusterConsensus::Etcdraft)]
     consensus: ClusterConsensus,
-    /// What peers must support to join the channel. `V2_0` is for those of Fabric 2.5 too.
+    /// Capability that peers must support to join the channel. `V2_0` also admits Fabric 2.5 peers.
     #[arg(long, value_enum, value_name = "NAME", default_value_t = ChannelCapability::default())]
     capability: ChannelCapability,
-    /// Keys of the identities [default: p256 for the orderers; ed25519 for clients, with --consensus bft or `--capability V2_0`
-    /// p256]. Nodes that order with BFT have P-256 keys in any case.
+    /// Key type of the identities [default: p256 for orderers; ed25519 for clients, or p256 with --consensus bft or
+    /// `--capability V2_0`]. BFT nodes always have P-256 keys.
     #[arg(long, value_enum, value_name = "TYPE")]
     key: Option<KeyArg>,
     /// Organisation that runs the nodes: MSP id and domain.
@@ -95,8 +94,8 @@ struct Init {
     /// Org1MSP:org1.example.com; with --agents BankMSP:bank.example and ShopMSP:shop.example].
     #[arg(long, value_name = "MSPID:DOMAIN[:users=N][:peers=N]")]
     org: Vec<OrgArg>,
-    /// Make an agent for each of them too, with an account and a setup, so that they can pay each other: `ordain-agent`. PORT is the
-    /// first port [default: 9050].
+    /// Also create an agent (`ordain-agent`) for each organisation, with an account and a setup, so that they can pay
+    /// each other. PORT is the first port [default: 9050].
     #[arg(long, value_name = "PORT", num_args = 0..=1, require_equals = true, default_missing_value = "9050")]
     agents: Option<u16>,
 }
@@ -182,15 +181,15 @@ impl Init {
         })
     }
 
-    /// The type of keys, as far as the capability leaves a choice.
+    /// Returns the requested key type, restricted by the capability.
     fn key_asked(&self) -> Result<Option<KeyArg>, Failure> {
         if self.capability == ChannelCapability::V3_0 {
             return Ok(self.key);
         }
         if self.key == Some(KeyArg::Ed25519) || self.consensus == ClusterConsensus::Bft {
             return Err(Failure::usage(
-                "peers of Fabric 2 know neither Ed25519 keys nor BFT: --capability V2_0 goes with --key p256 and \
-                 --consensus etcdraft",
+                "peers of Fabric 2 support neither Ed25519 keys nor BFT: --capability V2_0 requires --key \
+                 p256 and --consensus etcdraft",
             ));
         }
         Ok(Some(KeyArg::P256))
@@ -237,7 +236,7 @@ fn refuse_unless_empty(folder: &Path) -> Result<(), Failure> {
     }
 }
 
-/// The ports of networks in the same folder, which may not run yet.
+/// Returns the ports of sibling networks, which may not be running yet.
 fn ports_beside(folder: &Path) -> Ports {
     let folder = std::path::absolute(folder);
     let parent = folder.as_deref().ok().and_then(Path::parent);
@@ -257,7 +256,7 @@ fn refuse_shared_ids(spec: &NetworkSpec) -> Result<(), Failure> {
     }
 }
 
-/// The commands from a new network with agents to a payment.
+/// Returns the commands that start a new network with agents and make a first payment.
 fn first_payment(folder: &Path, spec: &NetworkSpec) -> String {
     let payee = spec.clients.get(1).map_or("", |org| &org.identities.domain);
     format!(
@@ -291,7 +290,7 @@ fn next_steps(folder: &Path, spec: &NetworkSpec) -> String {
         text.push_str(if count == 1 {
             "Start the node:\n"
         } else {
-            "Start the nodes, each in a terminal of its own:\n"
+            "Start the nodes, each in its own terminal:\n"
         });
         for node in &spec.nodes {
             let _ = writeln!(

@@ -71,7 +71,7 @@ impl Nodes {
     }
 }
 
-/// One more node, at `address` or on this machine, beside those that have the ports `taken`.
+/// Returns the spec of an additional node, at `address` or on this machine, avoiding the ports in `taken`.
 pub(super) fn another(name: String, address: Option<Address>, mut taken: Ports) -> Result<NodeSpec, Failure> {
     let address = match address {
         Some(address) => address,
@@ -93,7 +93,7 @@ fn spec(name: String, address: Address, ports: &mut Ports) -> Result<NodeSpec, F
 }
 
 fn no_port(above: u16) -> Failure {
-    Failure::new(format!("no port from {above} on is free"))
+    Failure::new(format!("no free port at or above {above}"))
         .hint("choose other ports with --nodes HOST:PORT,...")
 }
 
@@ -102,7 +102,7 @@ fn no_port(above: u16) -> Failure {
 pub(super) struct Ports(BTreeSet<(String, u16)>);
 
 impl Ports {
-    /// Those of the networks in the folders of `parent`, whose nodes may not run yet.
+    /// Returns the ports of the networks under `parent`, whose nodes may not be running yet.
     pub(super) fn of_networks_in(parent: &Path) -> Self {
         let entries = fs::read_dir(parent).into_iter().flatten().flatten();
         let files = entries.filter_map(|entry| ConnectionFile::read(&connection_file(&entry.path())).ok());
@@ -113,7 +113,7 @@ impl Ports {
         ports
     }
 
-    /// Adds those that a connection file names.
+    /// Adds the ports that a connection file lists.
     pub(super) fn add(&mut self, file: &ConnectionFile) {
         let nodes = file.orderers.iter();
         let addresses =
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn each_listener_of_a_host_has_a_port_of_its_own() {
+    fn listeners_on_one_host_get_distinct_ports() {
         assert_eq!(
             ports("a.internal:7050,a.internal:7053,b.internal:7050"),
             [[7050, 7054, 7055], [7053, 7056, 7057], [7050, 7053, 7054]]
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_somebody_has_is_passed_over() {
+    fn port_in_use_is_skipped() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let _taken = TcpListener::bind(taken).unwrap();
         let node = taken.port() - TO_ADMIN;
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn two_networks_beside_each_other_have_ports_of_their_own_before_they_run() {
+    fn sibling_networks_get_distinct_ports_before_start() {
         let parent = tempfile::tempdir().unwrap();
         let first = parent.path().join("first");
         fs::create_dir(&first).unwrap();
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_and_no_address_is_refused() {
+    fn invalid_count_or_address_is_rejected() {
         for bad in ["0", "101", "", "a", "a:1,", "a:1,b"] {
             assert!(bad.parse::<Nodes>().is_err(), "{bad:?}");
         }

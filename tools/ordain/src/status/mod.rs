@@ -17,16 +17,18 @@ use problems::{Kind, Problem, problems};
 
 /// Refresh interval on a terminal.
 const INTERVAL_SECONDS: u64 = 2;
-/// Certificates that expire within so many days are yellow.
+/// Certificates that expire within this many days are shown in yellow.
 const DAYS_FEW: i64 = 30;
 
 /// Show the state of all nodes and their channels, and any problems.
 ///
-/// Asks the operations listener of each node (/readyz). With only an admin listener, and of Fabric's orderers, less is
-/// known. On a terminal the table is refreshed every two seconds until Ctrl-C; elsewhere it is printed once.
+/// Queries the operations listener of each node (/readyz). Less information is available from an admin listener alone,
+/// and from Fabric's orderers. On a terminal the table is refreshed every two seconds until Ctrl-C; otherwise it is
+/// printed once.
 ///
-/// LAG is the number of blocks that another node has and this one does not. ACTIVE is how many members of the channel
-/// answer the leader, with BFT also how many are needed. VIEW is what BFT has in place of a TERM. Problems and warnings are listed below the table, with the next step; ordain doctor looks further.
+/// LAG is the number of blocks by which the node trails another node. ACTIVE is the number of members that respond to
+/// the leader, with the quorum for BFT. VIEW is the BFT equivalent of TERM. Problems and warnings are listed below the
+/// table with the next step; ordain doctor runs more checks.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain status -c ordain-quickstart/connection.json
@@ -39,13 +41,13 @@ answer, but a node or a channel is not ready, a member is missing, or the connec
 pub(super) struct Args {
     #[command(flatten)]
     nodes: NodesArgs,
-    /// Refresh every so many seconds, even if standard output is not a terminal.
+    /// Refresh at this interval, even if standard output is not a terminal.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     watch: Option<u64>,
     /// Print once and exit, even on a terminal.
     #[arg(long, conflicts_with = "watch")]
     once: bool,
-    /// Print everything as JSON, one object a line.
+    /// Print everything as JSON, one object per line.
     #[arg(long)]
     json: bool,
 }
@@ -59,7 +61,7 @@ impl Args {
         let interval = self.watch.or(live.then_some(INTERVAL_SECONDS));
         let mut wait = Wait::default();
         loop {
-            let status = wait.until("the answers of all nodes", nodes.status()).await?;
+            let status = wait.until("responses from all nodes", nodes.status()).await?;
             if self.json {
                 output::json(&status)?;
             } else {
@@ -145,7 +147,7 @@ fn state(state: &str) -> Cell {
     Cell::colored(state.replace('_', " "), color)
 }
 
-/// Of the fullest file system.
+/// Formats the free space of the fullest file system.
 fn free(node: &NodeStatus) -> String {
     let share = |disk: &&client::operations::Disk| {
         u128::from(disk.free_bytes) * 1000 / u128::from(disk.total_bytes.max(1))
@@ -235,14 +237,14 @@ fn role(info: &ChannelInfo) -> String {
     }
 }
 
-/// Active consenters, of how many.
+/// Formats the number of active consenters and the total.
 fn active(consensus: &Consensus) -> Cell {
     let mut members = consensus.members.len().to_string();
     if consensus.is_bft() {
         // Writing to a `String` cannot fail.
         let _ = write!(members, " (min {})", consensus.quorum());
     }
-    // The list is from before the leader was lost.
+    // Without a leader, the list is stale.
     if consensus.active.is_empty() || consensus.leader == 0 {
         return Cell::new(format!("? of {members}"));
     }

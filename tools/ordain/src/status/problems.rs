@@ -33,7 +33,7 @@ pub(super) struct Problem<'a> {
     channel: Option<&'a str>,
     message: String,
     next: Option<String>,
-    /// Or what the nodes should have in common.
+    /// The affected nodes, or the property on which the nodes differ.
     nodes: Vec<String>,
 }
 

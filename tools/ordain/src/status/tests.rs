@@ -51,7 +51,7 @@ fn channel(info: ChannelInfo, lag: u64, reason: Option<(&str, &str)>) -> Channel
 }
 
 #[test]
-fn nodes_channels_and_what_is_wrong_are_shown_below_each_other() {
+fn shows_nodes_then_channels_then_problems() {
     let gone = NodeStatus {
         node: "n3:7050".to_owned(),
         state: "unreachable".to_owned(),
@@ -96,7 +96,7 @@ not all reachable: 1 of 3 nodes ready
 }
 
 #[test]
-fn a_missing_member_is_one_warning_however_many_nodes_tell_it_and_not_well() {
+fn missing_member_is_one_warning_and_degrades_status() {
     let warned = |name, id| {
         let mut channel = channel(info(12, id, 1, &[1, 2]), 0, None);
         channel.said.reasons.push(Reason {
@@ -120,7 +120,7 @@ degraded: 2 of 2 nodes ready, 1 warning
 ";
     assert!(text.ends_with(end), "{text}");
     assert!(verdict(status.verdict).is_err());
-    // Other warnings leave the channels as good as they are.
+    // Other warnings do not degrade the channels.
     status.verdict = Verdict::Well;
     let text = show(&status, "", false);
     assert!(
@@ -130,7 +130,7 @@ degraded: 2 of 2 nodes ready, 1 warning
 }
 
 #[test]
-fn a_channel_on_no_node_is_told_with_the_command_that_joins_it() {
+fn missing_channel_is_reported_with_join_command() {
     let status = ClusterStatus {
         verdict: Verdict::NotReady,
         nodes: vec![NodeStatus {
@@ -166,7 +166,7 @@ fn three_nodes_fit_a_terminal_of_80_columns() {
 }
 
 #[test]
-fn a_bft_channel_has_views_and_names_its_quorum_within_80_columns() {
+fn bft_view_and_quorum_fit_80_columns() {
     let named = |name, id, active: &[u64]| {
         let mut info = info(123_456, id, 1, active);
         info.name = "quickstart".to_owned();
@@ -191,7 +191,7 @@ fn a_bft_channel_has_views_and_names_its_quorum_within_80_columns() {
 }
 
 #[test]
-fn sizes_have_the_unit_that_fits() {
+fn sizes_use_largest_fitting_unit() {
     for (bytes, text) in [
         (5, "5 B"),
         (2048, "2 KiB"),
@@ -203,7 +203,7 @@ fn sizes_have_the_unit_that_fits() {
 }
 
 #[test]
-fn certificates_that_end_are_painted() {
+fn expiring_certificates_are_coloured() {
     let mut node = node("n", channel(info(1, 1, 1, &[1]), 0, None));
     for (days, cell) in [
         (3000, Cell::new("3000 days")),

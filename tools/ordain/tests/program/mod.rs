@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-/// With `arguments`, which stand between blanks.
+/// Runs `ordain` with whitespace-separated `arguments`.
 pub(crate) fn ordain(folder: &Path, arguments: &str) -> Output {
     Command::new(env!("CARGO_BIN_EXE_ordain"))
         .current_dir(folder)
@@ -12,7 +12,7 @@ pub(crate) fn ordain(folder: &Path, arguments: &str) -> Output {
         .unwrap()
 }
 
-/// Its standard output, when it succeeds.
+/// Runs `ordain`, asserts success, and returns its standard output.
 pub(crate) fn succeed(folder: &Path, arguments: &str) -> String {
     let output = ordain(folder, arguments);
     assert!(output.status.success(), "{arguments}: {}", stderr(&output));

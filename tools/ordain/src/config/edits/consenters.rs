@@ -70,10 +70,10 @@ impl CertificateArgs {
     }
 }
 
-/// Who signs blocks for a consenter of a BFT channel.
+/// The block signing identity of a BFT consenter.
 #[derive(Debug, Args)]
 struct IdentityArgs {
-    /// On a BFT channel: its organisation and enrolment certificate (PEM).
+    /// Organisation and enrolment certificate (PEM) of the consenter, on a BFT channel.
     #[arg(long, value_name = "MSPID:FILE")]
     identity: Option<Enrolment>,
 }
@@ -90,7 +90,7 @@ impl IdentityArgs {
     }
 }
 
-/// Where to ask whether a new consenter follows the channel.
+/// Arguments for checking whether a new consenter has caught up.
 #[derive(Debug, Args)]
 struct ProgressArgs {
     /// Admin listener of the new node, to verify its keys and whether it has the channel's blocks [default: the one in the connection file].
@@ -116,8 +116,8 @@ impl ProgressArgs {
                  first (ordain channel join)"
             )],
             Progress::Unknown => vec![format!(
-                "cannot see whether {address} follows {channel}; until it does, it counts as one that has failed. Name its admin \
-                 listener with --node-admin"
+                "cannot determine whether {address} follows {channel}; until it does, it counts as a failed \
+                 node. Specify its admin listener with --node-admin"
             )],
         }
     }
@@ -125,7 +125,7 @@ impl ProgressArgs {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct AddConsenter {
-    /// Its address for the other consenters.
+    /// Address at which the other consenters reach the node.
     #[arg(value_name = "HOST:PORT")]
     address: Address,
     #[command(flatten)]
@@ -160,7 +160,7 @@ impl Edit for AddConsenter {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct RemoveConsenter {
-    /// Its address in the config.
+    /// Address of the consenter in the config.
     #[arg(value_name = "HOST:PORT")]
     address: Address,
 }
@@ -173,10 +173,10 @@ impl Edit for RemoveConsenter {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct ReplaceConsenter {
-    /// Its address in the config.
+    /// Address of the old consenter in the config.
     #[arg(value_name = "HOST:PORT")]
     old: Address,
-    /// The new one's address for the other consenters.
+    /// Address at which the other consenters reach the new node.
     #[arg(value_name = "NEW-HOST:PORT")]
     new: Address,
     #[command(flatten)]
@@ -210,7 +210,7 @@ impl Edit for ReplaceConsenter {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct RotateConsenterCert {
-    /// Its address in the config.
+    /// Address of the consenter in the config.
     #[arg(value_name = "HOST:PORT")]
     address: Address,
     #[command(flatten)]

@@ -27,7 +27,7 @@ pub(super) use consenters::{
 };
 pub(super) use organisations::{AddOrg, RemoveOrg, Revoke, SetAnchorPeers, SetEndpoints, SetOrgMsp};
 
-/// A batch timeout above this is more likely a slip of the unit than meant: clients give up on an envelope sooner.
+/// A longer batch timeout is probably a unit mistake: clients time out sooner.
 const USUAL_BATCH_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// One change to a config.
@@ -35,7 +35,7 @@ pub(super) trait Edit: Args {
     /// Whether the channel is in maintenance mode before or after the change.
     const NEEDS_ORDERER_IDENTITY: bool = false;
 
-    /// Makes the change, reading the files that the arguments name.
+    /// Applies the change, reading the files named in the arguments.
     fn apply(&self, config: Config) -> Result<Config, Failure>;
 
     /// A node that the arguments name with its admin listener, and that the connection file may lack.
@@ -85,7 +85,8 @@ impl Edit for SetBatch {
 fn long_timeout(timeout: Duration) -> Option<String> {
     (timeout > USUAL_BATCH_TIMEOUT_MAX).then(|| {
         format!(
-            "with this batch timeout an envelope waits up to {} for its block, unless others fill it; usual is 2s or less",
+            "with this batch timeout an envelope waits up to {} for its block, unless the block fills up; 2s \
+             or less is typical",
             GoDuration::from_std(timeout)
         )
     })
@@ -93,13 +94,14 @@ fn long_timeout(timeout: Duration) -> Option<String> {
 
 #[derive(Debug, Args)]
 pub(super) struct SetOptions {
-    /// An option and its new value, such as `leader_heartbeat_timeout=3s`; its name as in the config or in `configtx.yaml`.
+    /// An option and its new value, such as `leader_heartbeat_timeout=3s`, named as in the config or in
+    /// `configtx.yaml`.
     #[arg(value_name = "NAME=VALUE", required = true, value_parser = option)]
     options: Vec<(String, String)>,
 }
 
 fn option(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("there is no = in it")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
@@ -130,7 +132,7 @@ impl Edit for SetPolicy {
     }
 }
 
-/// The first word of a rule tells its type.
+/// Parses a rule; its first word determines the policy type.
 fn parse(rule: &str) -> Result<Policy, Failure> {
     let first = rule.split(' ').next().unwrap_or_default();
     let kind = match first {
@@ -142,19 +144,19 @@ fn parse(rule: &str) -> Result<Policy, Failure> {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum CapabilityArg {
-    /// Everybody on the channel must support them.
+    /// Capabilities that all nodes on the channel must support.
     Channel,
-    /// Its orderers must support them.
+    /// Capabilities that orderers must support.
     Orderer,
-    /// Its peers must support them.
+    /// Capabilities that peers must support.
     Application,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct SetCapability {
-    /// The group.
+    /// The config group.
     group: CapabilityArg,
-    /// All capabilities it requires, such as `V3_0`.
+    /// All capabilities that the group requires, such as `V3_0`.
     #[arg(required = true)]
     names: Vec<String>,
 }
@@ -195,9 +197,9 @@ impl Edit for SetAcl {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Switch {
-    /// Only config updates by orderer organisations are accepted.
+    /// Accept only config updates from orderer organisations.
     On,
-    /// Everything is accepted.
+    /// Accept all messages.
     Off,
 }
 
@@ -220,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_timeout_above_half_a_minute_is_warned_of() {
+    fn batch_timeout_above_30_seconds_warns() {
         assert_eq!(long_timeout(Duration::from_secs(30)), None);
         assert!(long_timeout(Duration::from_mins(1)).is_some());
         let warning = long_timeout(Duration::from_hours(2)).unwrap();

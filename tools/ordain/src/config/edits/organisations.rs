@@ -17,9 +17,9 @@ use super::Edit;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum PartArg {
-    /// It runs orderers.
+    /// An organisation that runs orderers.
     Orderer,
-    /// It uses the channel.
+    /// An organisation that uses the channel.
     Application,
 }
 
@@ -34,17 +34,18 @@ impl From<PartArg> for Part {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct AddOrg {
-    /// Its part in the channel.
+    /// The organisation's role in the channel.
     part: PartArg,
-    /// Its name in the config, usually its MSP id.
+    /// The organisation's name in the config, usually its MSP id.
     name: String,
-    /// Its MSP folder.
+    /// The organisation's MSP folder.
     #[arg(long, value_name = "DIR", required_unless_present = "org_json")]
     org_msp: Option<PathBuf>,
-    /// Its MSP id [default: its name].
+    /// The organisation's MSP id [default: its name].
     #[arg(long, value_name = "ID")]
     org_msp_id: Option<String>,
-    /// Its group as JSON, as configtxgen -printOrg prints it, instead of an MSP folder and the usual policies.
+    /// The organisation's config group as JSON (from configtxgen -printOrg), instead of an MSP folder and the default
+    /// policies.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["org_msp", "org_msp_id", "endpoint", "anchor_peer"])]
     org_json: Option<PathBuf>,
     /// Address of one of its orderers. May be repeated.
@@ -109,7 +110,7 @@ impl AddOrg {
 pub(in crate::config) struct RemoveOrg {
     /// The part of the channel to remove it from.
     part: PartArg,
-    /// Its name in the config.
+    /// The organisation's name in the config.
     name: String,
 }
 
@@ -125,12 +126,12 @@ impl Edit for RemoveOrg {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct SetOrgMsp {
-    /// Its name in the config.
+    /// The organisation's name in the config.
     name: String,
-    /// Its new MSP folder.
+    /// The new MSP folder.
     #[arg(long, value_name = "DIR")]
     org_msp: PathBuf,
-    /// Its MSP id, which cannot change [default: its name].
+    /// The MSP id, which cannot change [default: the organisation's name].
     #[arg(long, value_name = "ID")]
     org_msp_id: Option<String>,
 }
@@ -148,7 +149,7 @@ impl Edit for SetOrgMsp {
 pub(in crate::config) struct Revoke {
     /// The organisation's name in the config.
     name: String,
-    /// Certificate revocation list of one of its authorities (PEM or DER).
+    /// Certificate revocation list from one of the organisation's CAs (PEM or DER).
     #[arg(long, value_name = "FILE")]
     crl: PathBuf,
 }
@@ -163,7 +164,7 @@ impl Edit for Revoke {
 pub(in crate::config) struct SetAnchorPeers {
     /// The organisation's name in the config.
     name: String,
-    /// All its anchor peers; without any, the existing ones are removed.
+    /// The complete list of anchor peers; an empty list removes the existing ones.
     #[arg(value_name = "HOST:PORT")]
     peers: Vec<Address>,
 }
@@ -178,7 +179,7 @@ impl Edit for SetAnchorPeers {
 pub(in crate::config) struct SetEndpoints {
     /// The organisation's name in the config.
     name: String,
-    /// All its endpoints.
+    /// The complete list of endpoints.
     #[arg(value_name = "HOST:PORT", required = true)]
     addresses: Vec<Address>,
 }

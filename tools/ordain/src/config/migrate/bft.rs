@@ -26,9 +26,9 @@ const LIST_ADMIN: &str = "list its admin listener in the connection file";
 /// All consenters must be reachable. The command gets their enrolment certificates from the nodes, and verifies them and all
 /// steps before it changes anything.
 ///
-/// It then submits up to four config updates, each once the one before is in a block: channel capability `V3_0` if it is missing,
-/// maintenance mode on, the consensus type with the identities of the consenters, maintenance mode off. From the second one
-/// on, clients are refused until it is done. If the command is interrupted, run it again: it continues from there.
+/// It then submits up to four config updates, each after the previous one is committed: channel capability `V3_0` if
+/// missing, maintenance mode on, the consensus type with the consenters' identities, and maintenance mode off. Clients
+/// are rejected from the second update until the end. If the command is interrupted, run it again to resume.
 ///
 /// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator if the
 /// connection file refers to one; otherwise give --msp and --msp-id. There is no way back to Raft.
@@ -57,7 +57,7 @@ impl FromStr for ConsenterIdentity {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let parts = text.split_once('=');
-        let (address, enrolment) = parts.ok_or("it should be HOST:PORT=MSPID:FILE")?;
+        let (address, enrolment) = parts.ok_or("expected HOST:PORT=MSPID:FILE")?;
         Ok(Self {
             address: address.parse::<Address>().map_err(|error| error.to_string())?,
             enrolment: enrolment.parse()?,
@@ -218,7 +218,7 @@ pub(super) async fn verify(
     Ok(warnings)
 }
 
-/// Peers of a channel without it refuse the blocks that BFT orders.
+/// Returns the step that enables `V3_0`, if needed. Without this capability, peers reject BFT blocks.
 fn missing_capability(current: &Bundle) -> Option<Step> {
     let consensus = &current.orderer().consensus_type;
     let is_missing = consensus.kind == ETCDRAFT && !current.capabilities().v3();
@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_names_its_consenter() {
+    fn identity_argument_requires_consenter_address() {
         let read: ConsenterIdentity = "[::1]:7050=OrdererMSP:a=b/cert.pem".parse().unwrap();
         assert_eq!(read.address.to_string(), "[::1]:7050");
         assert_eq!(read.enrolment.msp_id, "OrdererMSP");

@@ -1,5 +1,5 @@
-//! Changes of the consensus type: several updates in a row. Each starts from the config in force, so an interrupted migration
-//! can be continued.
+//! Consensus type migration as a sequence of updates. Each update is computed from the current config, so an
+//! interrupted migration can be resumed.
 //!
 //! ```text
 //! old type ─▶ old type, maintenance ─▶ new type, maintenance ─▶ new type
@@ -37,8 +37,8 @@ pub(super) use raft::Args as ToRaft;
 const IN_MAINTENANCE: &str = "; the channel is in maintenance mode: run the command again, or leave it with ordain config \
                               maintenance off";
 /// Advice if the new BFT members order nothing.
-const NOT_ORDERING: &str = "the type is BFT now, and a quorum must run it: restart the nodes of Fabric. ordain doctor names \
-                            other causes; for wrong identities see docs/operating/bft.md#wrong-identities";
+const NOT_ORDERING: &str = "the consensus type is now BFT, and a quorum must run it: restart any Fabric nodes. ordain doctor reports \
+     other causes; for wrong identities see docs/operating/bft.md#wrong-identities";
 
 #[derive(Debug, clap::Args)]
 struct MigrationArgs {
@@ -87,7 +87,7 @@ impl Step {
     }
 }
 
-/// The steps that are left from type `from` to type `to`. `change` makes the one between.
+/// Returns the remaining steps from type `from` to type `to`. `change` builds the step that changes the type.
 fn remaining(
     now: &ConsensusType,
     (from, to): (&str, &str),
@@ -108,7 +108,7 @@ fn remaining(
 }
 
 impl MigrationArgs {
-    /// Connects, and reads the config in force.
+    /// Connects and reads the current config.
     async fn open(self) -> Result<(Migration, Bundle), Failure> {
         if !self.dry_run {
             let instead = "give --yes to migrate without confirmation, or --dry-run to see the steps";
@@ -145,7 +145,7 @@ impl Migration {
         }))
     }
 
-    /// Submits the steps, each once the one before is in a block. Returns their blocks.
+    /// Submits each step after the previous one is committed. Returns their blocks.
     async fn submit_all(
         &self,
         current: &Bundle,
@@ -169,7 +169,7 @@ impl Migration {
             for step in steps {
                 eprintln!("  {}", step.description);
             }
-            send::confirm(&format!("do this to channel {}", current.channel_id()))?;
+            send::confirm(&format!("apply these steps to channel {}", current.channel_id()))?;
         }
         for step in steps {
             let block = self.submit(step).await.map_err(|failure| {
@@ -184,7 +184,7 @@ impl Migration {
         Ok(ordered)
     }
 
-    /// Makes and checks every update, so that clients are not refused for a migration that cannot finish.
+    /// Builds and validates every update up front, so that a migration that cannot finish never locks clients out.
     async fn rehearse(&self, current: &Bundle, steps: &[Step]) -> Result<(), Failure> {
         let mut config = Bundle::new(current.channel_id().clone(), current.config().clone())?;
         for step in steps {
@@ -214,7 +214,7 @@ impl Migration {
         Ok(Some(update))
     }
 
-    /// Submits one update, made from the current config, and waits for its block.
+    /// Submits one update, computed from the current config, and waits for its block.
     async fn submit(&self, step: &Step) -> Result<Option<OrderedUpdate>, Failure> {
         let current = self.session.config().await?.bundle;
         let Some(update) = self.prepare(step, &current)? else {
@@ -258,7 +258,7 @@ fn refuse_outsider(session: &Session, current: &Bundle) -> Result<(), Failure> {
     }
     let ids: Vec<_> = organisations.values().map(|org| org.msp_id.as_str()).collect();
     Err(Failure::usage(format!(
-        "the identity of the connection is of {own}, and in maintenance mode only orderer organisations are let in"
+        "the connection's identity belongs to {own}, but only orderer organisations have access in maintenance mode"
     ))
     .hint(format!(
         "give --msp and --msp-id of an administrator of {}",
@@ -273,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_goes_on_wherever_it_was_interrupted() {
+    fn interrupted_migration_resumes_at_any_step() {
         let left = |kind: &str, state| {
             let consensus = ConsensusType {
                 kind: kind.to_owned(),

@@ -8,12 +8,12 @@ use super::super::super::Failure;
 use super::super::edits::CertificateArgs;
 use super::{MigrationArgs, Step, remaining};
 
-/// Move a channel from one node alone (solo) to Raft, so that more nodes can join it.
+/// Migrate a single-node (solo) channel to Raft, so that more nodes can join it.
 ///
-/// Submits three config updates, each once the one before is in a block: maintenance mode on, the consensus type with this
-/// node as the only consenter, maintenance mode off. In between, clients are refused. If the command is interrupted, run it
-/// again: it continues from there. The consenter's TLS certificate is the one that the node shows on the connection, unless
-/// another one is given.
+/// Submits three config updates, each after the previous one is committed: maintenance mode on, the consensus type with
+/// this node as the only consenter, and maintenance mode off. Clients are rejected in the meantime. If the command is
+/// interrupted, run it again to resume. By default, the consenter's TLS certificate is the one that the node presents
+/// on the connection.
 ///
 /// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator if the
 /// connection file refers to one; otherwise give --msp and --msp-id. Afterwards, ordain config add-consenter adds nodes.
@@ -21,7 +21,7 @@ use super::{MigrationArgs, Step, remaining};
 #[command(after_long_help = "Example:
   ordain config migrate-to-raft -c connection.json")]
 pub(in crate::config) struct Args {
-    /// The node's address for other consenters [default: the one of the connection].
+    /// The node's address for other consenters [default: the connection's address].
     #[arg(value_name = "HOST:PORT")]
     address: Option<Address>,
     #[command(flatten)]

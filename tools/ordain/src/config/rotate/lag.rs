@@ -1,7 +1,7 @@
-//! A node that has stopped stays in the lists of active members for a while.
+//! Accounts for the delay before a stopped node drops out of the lists of active members.
 //!
-//! An admin listener that does not answer may be that of such a node, or just be out of reach. Once the lists have caught up,
-//! they tell which.
+//! An unresponsive admin listener may belong to a stopped node, or may just be unreachable. The lists distinguish the
+//! two cases once they are up to date.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use crate::Failure;
 
 /// A raft leader sends a list that was stable for four ticks, with its next message.
 const SEND_TICKS: u32 = 5;
-/// For ticks that come late.
+/// Allowance for late ticks.
 const MARGIN: Duration = Duration::from_secs(1);
 
-/// The first node of the connection file whose admin listener does not answer.
+/// Returns the first node in the connection file whose admin listener does not respond.
 pub(super) async fn silent_node(file: &ConnectionFile) -> Result<Option<String>, Failure> {
     for (address, admin) in node::admins(file, &[])? {
         let answer = timeout(ANSWER_TIME_MAX, admin.list()).await;
@@ -43,7 +43,7 @@ pub(super) fn of(orderer: &OrdererConfig) -> Option<Duration> {
             .to_std()?
     } else {
         let options = RaftMetadata::read(metadata, Severity::Commit).ok()?.options;
-        // Followers take up to two election timeouts to give up a leader, and its list.
+        // Followers take up to two election timeouts to discard a leader and its list.
         let ticks = options
             .election_ticks
             .saturating_mul(2)
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_node_whose_admin_listener_hangs_up_is_silent() {
+    async fn node_that_closes_admin_connection_is_unresponsive() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let file = serde_json::json!({
             "channel": "ch",
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lag_follows_from_the_timeouts_of_the_channel() {
+    fn lag_is_derived_from_channel_timeouts() {
         let path =
             Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/blocks/raft-three.block");
         let block = Block::decode(&*std::fs::read(path).unwrap()).unwrap();

@@ -5,7 +5,7 @@
 //!                                        its channels can spare it ─▶ update each ─▶ it switches keys ─▶ it orders again
 //! ```
 //!
-//! Each step follows from what the nodes say at that moment, so the command keeps no state and can be repeated.
+//! Each step is derived from the nodes' current state, so the command is stateless and can be repeated.
 
 mod lag;
 mod node;
@@ -65,7 +65,7 @@ pub(super) struct Args {
     connection: NodeArgs,
 }
 
-/// What all steps work with.
+/// Context shared by all steps.
 struct Rotation {
     login: Login,
     sign_as: Vec<SignAs>,
@@ -90,7 +90,7 @@ impl Args {
         let (nodes, unasked) = rotation.survey(&self.nodes).await?;
         match (nodes.first(), &self.output) {
             (None, _) if unasked.is_empty() => {
-                eprintln!("nothing to rotate: the configs have the nodes' keys");
+                eprintln!("nothing to rotate: the configs already have the nodes' keys");
             }
             (None, _) => {}
             (Some(first), Some(folder)) => rotation.write_updates(first, folder).await?,
@@ -118,7 +118,7 @@ impl Args {
         if unasked.is_empty() {
             return Ok(());
         }
-        let text = format!("the keys of {} were not looked at", unasked.join(", "));
+        let text = format!("the keys of {} were not checked", unasked.join(", "));
         Err(Failure::new(text).hint("see the warnings above, and run this command again"))
     }
 }
@@ -132,7 +132,8 @@ fn require_signatures(is_signed: bool) -> Result<(), Failure> {
 }
 
 impl Rotation {
-    /// The nodes with something to do, in the order for it; and those that did not say.
+    /// Returns the nodes that need rotation, in rotation order, and the addresses of the nodes that could not be
+    /// queried.
     async fn survey(&self, named: &[String]) -> Result<(Vec<Node>, Vec<String>), Failure> {
         let (mut nodes, mut unasked) = (Vec::new(), Vec::new());
         for (address, admin) in node::admins(&self.login.file, named)? {
@@ -149,8 +150,8 @@ impl Rotation {
         Ok((nodes, unasked))
     }
 
-    /// Makes and checks every update, so that none is submitted if a later one would be refused. Returns whether all have the
-    /// signatures that they need.
+    /// Builds and validates every update, so that none is submitted if a later one would be rejected. Returns whether
+    /// all updates have the required signatures.
     async fn show_steps(&self, nodes: &[Node]) -> Result<bool, Failure> {
         let mut is_signed = true;
         for node in nodes {
@@ -167,7 +168,7 @@ impl Rotation {
         Ok(is_signed)
     }
 
-    /// If a node may have stopped just now, waits until the channels to be updated no longer count it as active.
+    /// If a node may have just stopped, waits until the channels to be updated no longer list it as active.
     async fn wait_out_lag(&self, nodes: &[Node]) -> Result<(), Failure> {
         let Some(silent) = lag::silent_node(&self.login.file).await? else {
             return Ok(());
@@ -181,7 +182,8 @@ impl Rotation {
         }
         if let Some(lag) = longest {
             eprintln!(
-                "the admin listener of {silent} does not answer: waiting {lag:?}, until the channels know who is active"
+                "the admin listener of {silent} does not answer: waiting {lag:?} for the channels to refresh \
+                 their active members"
             );
             tokio::time::sleep(lag).await;
         }
@@ -192,7 +194,7 @@ impl Rotation {
         self.wait_out_lag(nodes).await?;
         for node in nodes {
             self.rotate(node).await.map_err(|failure| {
-                let again = "run this command again: it goes on where it stopped";
+                let again = "run this command again to resume";
                 let next = failure
                     .next()
                     .map_or(again.to_owned(), |next| format!("{next}. Then {again}"));
@@ -210,7 +212,7 @@ impl Rotation {
         }
         node.wait_until_spared(&outdated, self.timeout).await?;
         for channel in outdated {
-            // Made anew, since the config may have changed during the wait.
+            // Recompute the update, because the config may have changed during the wait.
             if let Some(update) = Update::prepare(self, node, channel).await? {
                 update.submit(node, channel, self.timeout).await?;
                 output::step(format!(
@@ -221,10 +223,12 @@ impl Rotation {
         }
         node.switch_keys().await?;
         node.wait_until_back(self.timeout).await?;
-        output::step(format!("{address}: takes part in its channels with the new keys"))
+        output::step(format!(
+            "{address}: participates in its channels with the new keys"
+        ))
     }
 
-    /// Only one node's: each update is for one version of a config.
+    /// Writes the updates for a single node, because each update applies to one config version.
     async fn write_updates(&self, node: &Node, folder: &Path) -> Result<(), Failure> {
         let mut is_written = false;
         for channel in node.outdated() {
@@ -240,9 +244,10 @@ impl Rotation {
         let (address, folder) = (&node.address, folder.display());
         if is_written {
             eprintln!(
-                "next, for each file in {folder}: ordain config sign FILE --channel NAME, by the others. When all are signed, \
-                 and ordain status shows all nodes ready: ordain config submit FILE --channel NAME.\n\
-                 Then at once: ordain config rotate {address}. Until then that node may only follow these channels."
+                "next, for each file in {folder}, have the other signers run: ordain config sign FILE \
+                 --channel NAME. When all files are signed and ordain status shows all nodes ready: ordain \
+                 config submit FILE --channel NAME.\nThen immediately: ordain config rotate {address}. Until \
+                 then, that node may be unable to vote in these channels."
             );
         } else {
             eprintln!("the configs have the new keys of {address}; next: ordain config rotate {address}");

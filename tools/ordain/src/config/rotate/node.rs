@@ -1,4 +1,4 @@
-//! A node whose keys are rotated, as its admin listener shows it.
+//! A node whose keys are being rotated, as reported by its admin listener.
 
 use std::time::Duration;
 
@@ -14,27 +14,27 @@ use crate::connect::{NOTICE_DELAY, Wait};
 use crate::{Failure, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a node may take to say which keys it has.
+/// Timeout for querying a node's keys.
 pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
 
 pub(super) struct Node {
-    /// Its address in the connection file.
+    /// The node's address in the connection file.
     pub(super) address: String,
     admin: AdminClient,
     pub(super) keys: KeyStatus,
-    /// Those of which it is a consenter; last those that cannot order without it.
+    /// Channels in which the node is a consenter. Channels that cannot order without it come last.
     channels: Vec<Channel>,
 }
 
 pub(super) struct Channel {
     pub(super) id: ChannelId,
     pub(super) keys: ChannelKeys,
-    /// None if the node did not take part when it was first asked.
+    /// `None` if the node was not participating when first queried.
     consensus: Option<Consensus>,
 }
 
 impl Channel {
-    /// Whether it orders nothing while the node is out.
+    /// Whether the channel stalls while the node is down.
     pub(super) fn needs_node(&self) -> bool {
         let consensus = self.consensus.as_ref();
         consensus.is_some_and(|consensus| consensus.members.len() <= consensus.quorum())
@@ -74,13 +74,13 @@ impl Node {
     ) -> Result<Self, Failure> {
         let mut wait = Wait::at_most(Some(ANSWER_TIME_MAX));
         let keys = match wait
-            .until(format!("an answer from {}", admin.url()), admin.keys())
+            .until(format!("a response from {}", admin.url()), admin.keys())
             .await?
         {
             Err(AdminError::Refused { status: 404, .. }) => {
                 let hint =
                     "upgrade it, or use ordain config rotate-consenter-cert for each channel and restart it";
-                return Err(Failure::new("it is Fabric's orderer or an older Ordain").hint(hint));
+                return Err(Failure::new("the node is Fabric's orderer or an older Ordain").hint(hint));
             }
             answer => answer?,
         };
@@ -116,8 +116,8 @@ impl Node {
         self.keys.has_new_tls_key || self.keys.has_new_enrolment_key || self.outdated().next().is_some()
     }
 
-    /// Sorts nodes. One that is out already comes first, since no other can be spared before it is back; leaders come last, so
-    /// that there are few elections.
+    /// Returns the sort key for rotation. A node that is already down comes first, because no other node can be taken
+    /// down until it is back. Leaders come last to minimise elections.
     pub(super) fn turn(&self) -> (bool, usize) {
         let taking_part = || {
             self.channels
@@ -128,19 +128,19 @@ impl Node {
         (taking_part().count() == self.channels.len(), led.count())
     }
 
-    /// What happens once the configs are updated.
+    /// Describes the step that follows the config updates.
     pub(super) fn last_step(&self) -> &'static str {
         if self.keys.has_new_enrolment_key {
-            "you restart it, for its new enrolment key"
+            "restart the node to activate its new enrolment key"
         } else if self.keys.has_new_tls_key {
-            "it switches to its new TLS keys while it runs"
+            "the node switches to its new TLS keys without a restart"
         } else {
-            "it uses these keys already"
+            "the node already uses these keys"
         }
     }
 
-    /// Waits until a quorum of the others is up, or all of them where that is fewer: in the channels to be updated, and before a
-    /// restart in all.
+    /// Waits until a quorum of the other members is up, or all of them if they are fewer than a quorum. Checks the
+    /// channels to be updated, or all channels if a restart is needed.
     pub(super) async fn wait_until_spared(
         &self,
         to_update: &[&Channel],
@@ -152,11 +152,11 @@ impl Node {
         } else {
             to_update
         };
-        let what = format!("the channels of {} to do without it", self.address);
+        let what = format!("the channels of {} to have a quorum without it", self.address);
         wait_for(&what, time_max, async || self.check(channels, is_spared).await).await
     }
 
-    /// A restart takes up new TLS keys as well.
+    /// Activates the new keys. A restart also loads new TLS keys.
     pub(super) async fn switch_keys(&self) -> Result<(), Failure> {
         if self.keys.has_new_enrolment_key {
             return output::step(format!("{}: restart it now", self.address));
@@ -172,14 +172,22 @@ impl Node {
         let is_back = async || {
             let keys = self.admin.keys().await.map_err(|error| error.to_string())?;
             if keys.has_new_enrolment_key {
-                return Err("it was not restarted".to_owned());
+                return Err("the node has not been restarted".to_owned());
             }
             if let Some(channel) = self.outdated().find(|channel| !is_up_to_date(&keys, channel)) {
-                return Err(format!("{}: it lacks the block with the new config", channel.id));
+                return Err(format!(
+                    "{}: the node lacks the block with the new config",
+                    channel.id
+                ));
             }
             self.check(&all, takes_part).await
         };
-        wait_for(&format!("{} to take part again", self.address), time_max, is_back).await
+        wait_for(
+            &format!("{} to participate again", self.address),
+            time_max,
+            is_back,
+        )
+        .await
     }
 
     /// Whether the node has a config of `channel` with all its keys.
@@ -213,7 +221,8 @@ fn is_up_to_date(keys: &KeyStatus, channel: &Channel) -> bool {
     channels.any(|one| one.name == channel.keys.name && one.outdated.is_empty())
 }
 
-/// Whether it is this node that listens at a consenter's address. With wildcard certificates, host and port fit other nodes too.
+/// Whether this node is the one listening at a consenter's address. With wildcard certificates, the host and port may
+/// also match other nodes.
 async fn is_shown_at(address: &str, keys: &KeyStatus, file: &ConnectionFile) -> Result<bool, Failure> {
     let target = Target {
         address: address.parse().map_err(Failure::new)?,
@@ -221,7 +230,7 @@ async fn is_shown_at(address: &str, keys: &KeyStatus, file: &ConnectionFile) -> 
     };
     let connection = target.connect().await.map_err(|error| {
         Failure::new(format!(
-            "cannot tell whether it is the consenter {address}: {error}"
+            "cannot determine whether the node is consenter {address}: {error}"
         ))
         .hint("if it is, use ordain config rotate-consenter-cert for each of its channels")
     })?;
@@ -230,13 +239,13 @@ async fn is_shown_at(address: &str, keys: &KeyStatus, file: &ConnectionFile) -> 
     Ok(own.is_some_and(|own| connection.server_certificate() == Some(own.der())))
 }
 
-/// A channel in which the node takes no part loses nothing.
+/// Checks that the channel keeps its quorum without the node. Always succeeds if the node is not participating.
 fn is_spared(info: &ChannelInfo) -> Result<(), String> {
     let Some(consensus) = &info.consensus else {
         return Ok(());
     };
     if consensus.leader == 0 {
-        return Err("it has no leader".to_owned());
+        return Err("the channel has no leader".to_owned());
     }
     let others = consensus.members.iter().filter(|id| **id != consensus.id);
     let (up, down): (Vec<u64>, Vec<u64>) = others.partition(|id| consensus.active.contains(id));
@@ -252,7 +261,7 @@ fn is_spared(info: &ChannelInfo) -> Result<(), String> {
 
 fn takes_part(info: &ChannelInfo) -> Result<(), String> {
     let Some(consensus) = &info.consensus else {
-        let state = format!("it is {} and {}", info.consensus_relation, info.status);
+        let state = format!("the node is {} and {}", info.consensus_relation, info.status);
         return Err(info.reason.clone().unwrap_or(state));
     };
     let is_heard = consensus.leader == consensus.id || consensus.active.contains(&consensus.id);
@@ -260,17 +269,20 @@ fn takes_part(info: &ChannelInfo) -> Result<(), String> {
         return Ok(());
     }
     let trouble = consensus.trouble.as_ref().or(info.reason.as_ref());
-    Err(trouble.map_or_else(|| "no leader has heard from it yet".to_owned(), Clone::clone))
+    Err(trouble.map_or_else(
+        || "no leader has reported the node as active yet".to_owned(),
+        Clone::clone,
+    ))
 }
 
-/// Repeats `check` until it succeeds. If that takes long, prints why it does not.
+/// Repeats `check` until it succeeds, and prints the reason if that takes long.
 pub(super) async fn wait_for(
     what: &str,
     time_max: Duration,
     check: impl AsyncFn() -> Result<(), String>,
 ) -> Result<(), Failure> {
     let began = Instant::now();
-    let mut reason = "no answer".to_owned();
+    let mut reason = "no response".to_owned();
     let polling = async {
         let mut is_reported = false;
         while let Err(found) = check().await {
@@ -285,7 +297,7 @@ pub(super) async fn wait_for(
     let ended = timeout(time_max, polling).await;
     ended.map_err(|_| {
         Failure::new(format!("waited {time_max:?} for {what}: {reason}"))
-            .hint("ordain doctor says what is wrong with the nodes")
+            .hint("run ordain doctor to diagnose the nodes")
     })
 }
 
@@ -306,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_spared_if_a_quorum_of_the_others_is_up_or_all_of_them() {
+    fn node_is_spared_when_enough_others_are_up() {
         for (kind, members, leader, active, expected) in [
             ("etcdraft", 1, 1, &[][..], true),
             ("etcdraft", 2, 1, &[1, 2], true),
@@ -325,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_back_once_a_leader_has_heard_from_it() {
+    fn node_is_back_once_leader_reports_it_active() {
         assert!(takes_part(&info("etcdraft", 3, 0, &[])).is_err());
         assert!(takes_part(&info("etcdraft", 3, 2, &[2, 3])).is_err());
         assert_eq!(takes_part(&info("etcdraft", 3, 2, &[1, 2, 3])), Ok(()));

@@ -23,16 +23,17 @@ use crate::{Failure, consenters};
 pub(super) struct Update {
     pub(super) session: Session,
     pub(super) envelope: UpdateEnvelope,
-    /// Whose signatures could complete it; none if it has enough.
+    /// Signers that could complete the update, or `None` if it has enough signatures.
     pub(super) missing_signers: Option<String>,
     /// How long the channel may list a stopped member as active.
     pub(super) lag: Option<Duration>,
-    /// Of the config that it changes.
+    /// Sequence number of the config that the update changes.
     sequence: ConfigSeq,
 }
 
 impl Update {
-    /// Computes and signs it; none if the channel has the keys already, and the node has not seen that yet.
+    /// Computes and signs the update. Returns `None` if the channel already has the keys but the node has not seen that
+    /// config yet.
     pub(super) async fn prepare(
         rotation: &Rotation,
         node: &Node,
@@ -81,14 +82,14 @@ impl Update {
             kinds.join(", ")
         )];
         if channel.needs_node() {
-            parts.push("with so few consenters it orders nothing until the node is back".to_owned());
+            parts.push("with so few consenters, the channel stalls until the node is back".to_owned());
         }
         let missing = self.missing_signers.as_ref();
         parts.extend(missing.map(|signers| format!("lacks signatures of {signers}")));
         parts.join("; ")
     }
 
-    /// Submits it, and waits until it is in force.
+    /// Submits the update and waits until it takes effect.
     pub(super) async fn submit(
         &self,
         node: &Node,
@@ -97,7 +98,8 @@ impl Update {
     ) -> Result<(), Failure> {
         let send = SendArgs::without_waiting(time_max);
         send.send(&self.session, self.sequence, &self.envelope).await?;
-        // The node may miss the block, since the others refuse it from then on; or it is the only one that can be asked.
+        // Check both sources: the node may miss the block because the others reject it from then on, or it may be the
+        // only node available.
         let is_in_force = async || {
             let is_changed = |config: &Bundle| {
                 let edited = edit(config, &node.keys, &channel.keys);
@@ -111,7 +113,7 @@ impl Update {
                     .is_ok_and(|config| is_changed(&config.bundle));
             is_in_force
                 .then_some(())
-                .ok_or_else(|| "it is in no block yet".to_owned())
+                .ok_or_else(|| "the update is not committed yet".to_owned())
         };
         wait_for(&format!("the update of {}", channel.id), time_max, is_in_force).await
     }
