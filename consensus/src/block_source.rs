@@ -1,12 +1,15 @@
 //! Fetches missing blocks from other orderers.
 
-use futures::future::BoxFuture;
+use std::sync::Arc;
+
+use futures::future::{BoxFuture, FutureExt as _};
 use protos::block::Hash;
 use protos::wire::common::Block;
 use protos::{BlockNumber, Height};
 
+use crate::lifecycle::panicked;
 use crate::member::Member;
-use crate::support::{ConsenterSupport, WriteError};
+use crate::support::{BlockReadError, ConsenterSupport, WriteError, find_block};
 
 /// Blocks of one channel from other orderers. They are verified, since orderers may be dishonest.
 pub trait BlockSource: Send + Sync {
@@ -95,20 +98,23 @@ pub(crate) const MAYBE_PRUNED: &str = "they may be in a block that this node has
 /// Fetched blocks that are read at once.
 const PULLED_AT_ONCE_MAX: u64 = 32;
 
-/// Reads some of the blocks that a source has appended, from `first` on. Returns the number of the next one too.
+/// Reads some of the blocks that a source has appended, from `first` on, on a blocking thread. Returns the number of the next one too.
 ///
 /// Blocks that are pruned and not archived are left out. The cores notice the gap by the next block's number: the newest block
 /// is never pruned.
 pub(crate) fn read_pulled(
-    support: &dyn ConsenterSupport,
+    support: Arc<dyn ConsenterSupport>,
     BlockNumber(first): BlockNumber,
-) -> Result<(Vec<Block>, BlockNumber), String> {
-    let mut blocks = Vec::new();
-    let end = support.height().0.min(first + PULLED_AT_ONCE_MAX);
-    for number in (first..end).map(BlockNumber) {
-        blocks.extend(support.block(number)?);
-    }
-    Ok((blocks, BlockNumber(end.max(first))))
+) -> impl Future<Output = Result<(Vec<Block>, BlockNumber), BlockReadError>> {
+    let read = tokio::task::spawn_blocking(move || {
+        let mut blocks = Vec::new();
+        let end = support.height().0.min(first + PULLED_AT_ONCE_MAX);
+        for number in (first..end).map(BlockNumber) {
+            blocks.extend(find_block(&*support, number)?);
+        }
+        Ok((blocks, BlockNumber(end.max(first))))
+    });
+    read.map(|read| read.map_err(|error| BlockReadError::Task(panicked("block reader", error)))?)
 }
 
 /// The source of a channel without other orderers.

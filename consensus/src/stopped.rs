@@ -5,6 +5,7 @@ use protos::{BlockNumber, ChannelId};
 
 use crate::consenter::ConsenterMetadata;
 use crate::member::Member;
+use crate::wal::{Cause, EngineLog, LogError, StoppedWal};
 
 /// One consenter's log for all channels of a node. Reads and writes the disk on the calling thread.
 pub trait StoppedLog {
@@ -13,27 +14,39 @@ pub trait StoppedLog {
 
     /// Begins it anew behind the end of the ledger, durably; answers the index that it begins with. Only where *all*
     /// members of the channel are stopped, have the same blocks, and use none of their old logs again.
-    ///
-    /// # Errors
-    /// In words.
-    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, String>;
+    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError>;
 
     /// Takes a copy for the original, durably, for all channels: the node votes again. Only where nothing has happened since
     /// that the copy does not have. Answers the channels that had been found to be copied.
-    ///
-    /// # Errors
-    /// In words.
-    fn accept_copy(&self) -> Result<Vec<ChannelId>, String>;
+    fn accept_copy(&self) -> Result<Vec<ChannelId>, RepairError>;
 
     /// Durably replaces a missing or incomplete log by one that starts after the ledger, so that the member votes again. The
     /// operator vouches that no member has a later block. Returns false if the log is complete, or if the consensus type cannot
     /// be repaired this way.
-    ///
-    /// # Errors
-    /// The log cannot be read or written.
-    fn accept_loss(&self, _end: &LedgerEnd<'_>) -> Result<bool, String> {
+    fn accept_loss(&self, _end: &LedgerEnd<'_>) -> Result<bool, RepairError> {
         Ok(false)
     }
+}
+
+/// Why the log of a stopped node was not changed.
+#[derive(Debug, thiserror::Error)]
+pub enum RepairError {
+    #[error("the node has no raft log")]
+    NoLog,
+    #[error("the raft log cannot be opened: {0}")]
+    Open(#[source] LogError),
+    #[error("this node is not a consenter")]
+    NotMember,
+    /// The consensus type cannot use the end of the ledger.
+    #[error(transparent)]
+    Ledger(Cause),
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
+
+pub(crate) fn open_log(wal: &StoppedWal) -> Result<&EngineLog, RepairError> {
+    let log = Option::as_ref(wal).ok_or(RepairError::NoLog)?;
+    log.as_ref().map_err(|error| RepairError::Open(error.clone()))
 }
 
 /// The end of a channel's ledger, with its members.

@@ -11,6 +11,7 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, ConfigSeq, Envelope, Height};
 
 use crate::block_source::BlockSource;
+use crate::chain::ChainFailure;
 use crate::consenter::{ConsenterMetadata, Members};
 use crate::member::{Member, MemberIdentity};
 use crate::meter::{ChainMeter, NoMeter};
@@ -147,10 +148,33 @@ pub trait ConsenterSupport: Keys {
     fn append_block(&self, block: Block) -> BoxFuture<'static, Result<(), WriteError>>;
 }
 
-/// A block that must be there.
-pub(crate) fn read_block(support: &dyn ConsenterSupport, number: BlockNumber) -> Result<Block, String> {
-    let block = support.block(number)?;
-    block.ok_or_else(|| format!("block {number} is not in the ledger"))
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BlockReadError {
+    #[error("the ledger is empty")]
+    EmptyLedger,
+    #[error("block {0} is not in the ledger")]
+    Missing(BlockNumber),
+    /// The error of [`ConsenterSupport::block`].
+    #[error("{0}")]
+    Unreadable(String),
+    #[error(transparent)]
+    Task(ChainFailure),
+}
+
+/// [`ConsenterSupport::block`] with a typed error.
+pub(crate) fn find_block(
+    support: &dyn ConsenterSupport,
+    number: BlockNumber,
+) -> Result<Option<Block>, BlockReadError> {
+    support.block(number).map_err(BlockReadError::Unreadable)
+}
+
+/// Reads a block that must exist.
+pub(crate) fn read_block(
+    support: &dyn ConsenterSupport,
+    number: BlockNumber,
+) -> Result<Block, BlockReadError> {
+    find_block(support, number)?.ok_or(BlockReadError::Missing(number))
 }
 
 /// Why a block was not written. Whether it is in the ledger is unknown.

@@ -13,8 +13,7 @@ use super::proposal::Decision;
 use super::reach::LogReach;
 use super::records::Record;
 use crate::member::{Member, MemberIdentity};
-use crate::stopped::{LedgerEnd, LogCheck, StoppedLog};
-use crate::wal::EngineLog;
+use crate::stopped::{LedgerEnd, LogCheck, RepairError, StoppedLog, open_log};
 use crate::wal::StoppedWal;
 use crate::wal::{EntryKind, Identity, LogEntry, LogState, LogWrite, Wal as _};
 
@@ -106,16 +105,6 @@ pub(super) fn new_log(id: ConsenterId) -> LogWrite {
 /// The BFT logs of a stopped node, if it has any.
 pub struct StoppedBft(pub StoppedWal);
 
-impl StoppedBft {
-    fn log(&self) -> Result<&EngineLog, String> {
-        match &*self.0 {
-            Some(Ok(log)) => Ok(log),
-            Some(Err(error)) => Err(format!("the log cannot be opened: {error}")),
-            None => Err("the node has no log".to_owned()),
-        }
-    }
-}
-
 impl StoppedLog for StoppedBft {
     fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck {
         let log = match &*self.0 {
@@ -147,18 +136,18 @@ impl StoppedLog for StoppedBft {
         }
     }
 
-    fn accept_loss(&self, end: &LedgerEnd<'_>) -> Result<bool, String> {
-        let found = self.log()?.load(end.channel).map_err(|error| error.to_string())?;
+    fn accept_loss(&self, end: &LedgerEnd<'_>) -> Result<bool, RepairError> {
+        let found = open_log(&self.0)?.load(end.channel)?;
         if !lacks_votes(&found, end) {
             return Ok(false);
         }
         self.begin_anew(end).map(|_| true)
     }
 
-    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, String> {
-        let log = self.log()?;
-        let own = end.own.ok_or("this node is not a consenter")?;
-        let found = log.load(end.channel).map_err(|error| error.to_string())?;
+    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError> {
+        let log = open_log(&self.0)?;
+        let own = end.own.ok_or(RepairError::NotMember)?;
+        let found = log.load(end.channel)?;
         let decided = last_decision(end);
         let next = decided.latest_sequence + 1;
         let begins = LogEntry {
@@ -171,16 +160,15 @@ impl StoppedLog for StoppedBft {
             entries: vec![begins],
             ..new_log(own.id)
         };
-        let written = log.write(&[(end.channel.clone(), write)]);
-        written.map_err(|error| error.to_string())?;
+        log.write(&[(end.channel.clone(), write)])?;
         Ok(next)
     }
 
     /// The engine accepts a copy for all channels of the node.
-    fn accept_copy(&self) -> Result<Vec<ChannelId>, String> {
+    fn accept_copy(&self) -> Result<Vec<ChannelId>, RepairError> {
         match &*self.0 {
-            Some(Ok(log)) => log.accept_copy().map_err(|error| error.to_string()),
-            Some(Err(error)) => Err(format!("the log cannot be opened: {error}")),
+            Some(Ok(log)) => log.accept_copy().map_err(RepairError::Log),
+            Some(Err(error)) => Err(RepairError::Open(error.clone())),
             None => Ok(Vec::new()),
         }
     }
@@ -251,6 +239,7 @@ mod tests {
     use crate::bft::proposal::into_block;
     use crate::bft::testing::{TestKeys, config, decide, genesis, raft_config};
     use crate::support::Keys as _;
+    use crate::wal::EngineLog;
     use crate::wal::{HardState, RetiredLogOrigin, Wal};
 
     const OWN: ConsenterId = ConsenterId(3);
@@ -354,7 +343,7 @@ mod tests {
             members: &members,
             own: members.first(),
         };
-        assert_eq!(StoppedBft(Some(log).into()).begin_anew(&end), Ok(1));
+        assert_eq!(StoppedBft(Some(log).into()).begin_anew(&end).unwrap(), 1);
     }
 
     #[test]

@@ -3,10 +3,12 @@
 
 use bytes::Bytes;
 use prost::Message;
+use protos::ConsenterId;
 use protos::block::orderer_metadata;
 use protos::wire::common::{Block, Metadata};
 use protos::wire::etcdraft::BlockMetadata;
 
+use super::error::StateError;
 use crate::consenter::ConsenterMetadata;
 
 /// The form in blocks of a serialized `etcdraft.BlockMetadata`; empty stays empty.
@@ -18,19 +20,21 @@ pub(super) fn wrap(ConsenterMetadata(value): ConsenterMetadata) -> ConsenterMeta
     ConsenterMetadata(Bytes::from(metadata.encode_to_vec()))
 }
 
-/// What a block says; none where it says nothing, as a genesis block does. An error in words.
-pub fn read_block_metadata(block: &Block) -> Result<Option<BlockMetadata>, String> {
-    let orderer = orderer_metadata(block).map_err(|error| error.to_string())?;
+/// The Raft metadata of a block; none if it has none, like a genesis block.
+pub fn read_block_metadata(block: &Block) -> Result<Option<BlockMetadata>, StateError> {
+    let orderer = orderer_metadata(block)?;
     read(&ConsenterMetadata(orderer.unwrap_or_default().consenter_metadata))
 }
 
 /// The same of metadata that was taken out of its block already.
-pub(super) fn read(ConsenterMetadata(bytes): &ConsenterMetadata) -> Result<Option<BlockMetadata>, String> {
-    let wrapped = Metadata::decode(bytes.clone()).map_err(|error| error.to_string())?;
+pub(super) fn read(
+    ConsenterMetadata(bytes): &ConsenterMetadata,
+) -> Result<Option<BlockMetadata>, StateError> {
+    let wrapped = Metadata::decode(bytes.clone())?;
     if wrapped.value.is_empty() {
         return Ok(None);
     }
-    let metadata = BlockMetadata::decode(wrapped.value).map_err(|error| error.to_string())?;
+    let metadata = BlockMetadata::decode(wrapped.value)?;
     Ok(Some(metadata))
 }
 
@@ -41,6 +45,18 @@ pub fn first_block_metadata(consenters: usize) -> BlockMetadata {
         next_consenter_id: consenters as u64 + 1,
         raft_index: 0,
     }
+}
+
+/// The ids of a config with this many consenters.
+pub(super) fn consenter_ids(
+    metadata: &BlockMetadata,
+    consenters: usize,
+) -> Result<Vec<ConsenterId>, StateError> {
+    let ids = metadata.consenter_ids.len();
+    if ids != consenters {
+        return Err(StateError::IdCount { consenters, ids });
+    }
+    Ok(metadata.consenter_ids.iter().copied().map(ConsenterId).collect())
 }
 
 #[cfg(test)]
@@ -56,9 +72,9 @@ mod tests {
         };
         let wrapped = wrap(ConsenterMetadata(metadata.encode_to_vec().into()));
         assert_eq!(wrapped.0, &b"\x0a\x09\x0a\x03\x01\x02\x04\x10\x05\x18\x07"[..]);
-        assert_eq!(read(&wrapped), Ok(Some(metadata)));
+        assert_eq!(read(&wrapped).unwrap(), Some(metadata));
         assert_eq!(wrap(ConsenterMetadata::default()), ConsenterMetadata::default());
-        assert_eq!(read(&ConsenterMetadata::default()), Ok(None));
+        assert_eq!(read(&ConsenterMetadata::default()).unwrap(), None);
         assert!(read(&ConsenterMetadata(Bytes::from_static(b"\x0a\x05"))).is_err());
     }
 }

@@ -53,7 +53,9 @@ pub(super) fn open(
     }
     let (core, first) = open_core("raft", || RaftCore::open(start))?.map_err(|error| match error {
         OpenError::LostLog { reason } => HandleChainError::LostLog { reason },
-        OpenError::Unusable { reason } => HandleChainError::Unusable { reason },
+        OpenError::Unusable { reason } => HandleChainError::Unusable {
+            reason: reason.to_string(),
+        },
     })?;
     let protocol = RaftProtocol {
         intake: watch::Sender::new(core.intake()),

@@ -63,7 +63,7 @@ impl Consenter for RaftConsenter {
     }
 
     fn before_following(&self, channel: &ChannelId) -> Result<(), String> {
-        opening::note_pulls(channel, &*self.node.wal.log)
+        opening::note_pulls(channel, &*self.node.wal.log).map_err(|error| error.to_string())
     }
 
     fn channels(&self) -> Vec<ChannelId> {

@@ -11,20 +11,18 @@
 //! entries but for elections that nobody won. A member that is started with its old log by mistake therefore can be
 //! elected by nobody, and takes the new checkpoint as that of a leader far ahead.
 
-use bytes::Bytes;
-use prost::Message as _;
-use protos::block::METADATA_SLOTS;
+use std::sync::Arc;
+
 use protos::wire::common::Block;
 use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 
 use super::core::{Tip, find_loss};
+use super::error::StateError;
 use super::members::block_metadata;
 use super::opening::tip_of;
-use crate::stopped::{LedgerEnd, LogCheck, StoppedLog};
-use crate::wal::EngineLog;
-use crate::wal::StoppedWal;
-use crate::wal::{Checkpoint, HardState, Identity, LogError, LogState, LogWrite, MembersAt, Wal};
+use crate::stopped::{LedgerEnd, LogCheck, RepairError, StoppedLog, open_log};
+use crate::wal::{Checkpoint, HardState, Identity, LogState, LogWrite, MembersAt, StoppedWal, Wal};
 
 /// How far above the newest block's raft index a new log begins.
 pub const GAP: u64 = 1 << 20;
@@ -37,13 +35,9 @@ pub fn begin_anew(
     id: ConsenterId,
     newest: &Block,
     metadata: &BlockMetadata,
-) -> Result<u64, LogError> {
-    let write = new_log(id, newest, metadata).ok_or_else(|| LogError {
-        reason: "the newest block has no header".to_owned(),
-        is_disk_full: false,
-        is_in_use: false,
-        is_corrupt: false,
-    })?;
+) -> Result<u64, RepairError> {
+    let tip = tip_at(newest.clone(), metadata.clone()).map_err(unusable_ledger)?;
+    let write = new_log(id, &tip);
     let index = write.members.as_ref().map_or(0, |members| members.index);
     log.write(&[(channel.clone(), write)])?;
     Ok(index)
@@ -54,16 +48,16 @@ pub struct StoppedRaft(pub StoppedWal);
 
 impl StoppedLog for StoppedRaft {
     fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck {
-        let log = match &*self.0 {
-            None => return without_log(end),
-            Some(Err(error)) => return LogCheck::Loss(cannot_open(error)),
-            Some(Ok(log)) => log.load(end.channel),
+        let log = match open_log(&self.0) {
+            Err(RepairError::NoLog) => return without_log(end),
+            Err(error) => return LogCheck::Loss(error.to_string()),
+            Ok(log) => log.load(end.channel),
         };
         let (log, metadata) = match (log, block_metadata(end.metadata, end.members.len())) {
             (Ok(log), _) if log == LogState::default() => return without_log(end),
             (Ok(log), Ok(metadata)) => (log, metadata),
             (Err(error), _) => return LogCheck::Loss(error.to_string()),
-            (_, Err(reason)) => return LogCheck::Loss(reason),
+            (_, Err(error)) => return LogCheck::Loss(error.to_string()),
         };
         match (
             loss_of(&log, end.newest.clone(), metadata),
@@ -80,27 +74,20 @@ impl StoppedLog for StoppedRaft {
         }
     }
 
-    fn accept_copy(&self) -> Result<Vec<ChannelId>, String> {
-        self.log()?.accept_copy().map_err(|error| error.to_string())
+    fn accept_copy(&self) -> Result<Vec<ChannelId>, RepairError> {
+        Ok(open_log(&self.0)?.accept_copy()?)
     }
 
-    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, String> {
-        let log = self.log()?;
-        let own = end.own.ok_or("this node is not a consenter")?;
-        let metadata = block_metadata(end.metadata, end.members.len())?;
-        let begun = begin_anew(log, end.channel, own.id, end.newest, &metadata);
-        begun.map_err(|error| error.to_string())
+    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError> {
+        let log = open_log(&self.0)?;
+        let own = end.own.ok_or(RepairError::NotMember)?;
+        let metadata = block_metadata(end.metadata, end.members.len()).map_err(unusable_ledger)?;
+        begin_anew(log, end.channel, own.id, end.newest, &metadata)
     }
 }
 
-impl StoppedRaft {
-    fn log(&self) -> Result<&EngineLog, String> {
-        match &*self.0 {
-            Some(Ok(log)) => Ok(log),
-            Some(Err(error)) => Err(cannot_open(error)),
-            None => Err("the node has no raft log".to_owned()),
-        }
-    }
+fn unusable_ledger(error: StateError) -> RepairError {
+    RepairError::Ledger(Arc::new(error))
 }
 
 fn without_log(end: &LedgerEnd<'_>) -> LogCheck {
@@ -117,15 +104,12 @@ fn without_log(end: &LedgerEnd<'_>) -> LogCheck {
     ))
 }
 
-fn cannot_open(error: &LogError) -> String {
-    format!("the raft log cannot be opened: {error}")
-}
-
-fn new_log(id: ConsenterId, newest: &Block, metadata: &BlockMetadata) -> Option<LogWrite> {
-    let block_number = BlockNumber(newest.header.as_ref()?.number);
+/// The write that replaces a log by one that starts after `tip`.
+pub(super) fn new_log(id: ConsenterId, tip: &Tip) -> LogWrite {
+    let metadata = &tip.metadata;
     let index = metadata.raft_index.saturating_add(GAP);
     let voters: Vec<_> = metadata.consenter_ids.iter().copied().map(ConsenterId).collect();
-    Some(LogWrite {
+    LogWrite {
         identity: Some(Identity::new(id)),
         hard_state: Some(HardState {
             term: index,
@@ -140,28 +124,25 @@ fn new_log(id: ConsenterId, newest: &Block, metadata: &BlockMetadata) -> Option<
             index,
             term: index,
             voters,
-            block_number,
-            block: entry(newest),
+            block_number: tip.number,
+            block: tip.entry.clone(),
         }),
         resets: true,
         ..LogWrite::default()
-    })
+    }
 }
 
-/// A block as the entry of a log has it.
-fn entry(block: &Block) -> Bytes {
-    let mut block = block.clone();
-    block.metadata.get_or_insert_default().metadata = vec![Bytes::new(); METADATA_SLOTS];
-    block.encode_to_vec().into()
+fn tip_at(newest: Block, metadata: BlockMetadata) -> Result<Tip, StateError> {
+    let number = newest.header.as_ref().map_or(0, |header| header.number);
+    tip_of(BlockNumber(number), newest, metadata)
 }
 
 /// What shows that part of `log` is gone, where `newest` is the newest block of the ledger and `metadata` what it, or the
 /// newest before it that says anything, says. None where the log is whole, or there never was one.
 pub fn loss_of(log: &LogState, newest: Block, metadata: BlockMetadata) -> Option<String> {
-    let number = newest.header.as_ref().map_or(0, |header| header.number);
-    match tip_of(BlockNumber(number), newest, metadata) {
+    match tip_at(newest, metadata) {
         Ok(tip) => loss(log, &tip),
-        Err(reason) => Some(reason),
+        Err(error) => Some(error.to_string()),
     }
 }
 
@@ -173,9 +154,11 @@ pub(super) fn loss(log: &LogState, tip: &Tip) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use protos::block::next;
 
     use super::*;
+    use crate::wal::EngineLog;
 
     fn metadata(raft_index: u64) -> BlockMetadata {
         BlockMetadata {

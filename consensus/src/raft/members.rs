@@ -2,27 +2,20 @@
 
 use configtx::consensus_metadata::RaftMetadata;
 use configtx::{Bundle, Severity};
+use protos::BlockNumber;
 use protos::wire::etcdraft::{BlockMetadata, Consenter};
-use protos::{BlockNumber, ConsenterId};
 
-use super::block_metadata::{first_block_metadata, read};
+use super::block_metadata::{consenter_ids, first_block_metadata, read};
+use super::error::StateError;
 use super::validator::RaftValidator;
 use crate::consenter::ConsenterMetadata;
 use crate::member::{Member, Membership};
 
 impl Membership for RaftValidator {
     fn members(&self, config: &Bundle, metadata: &ConsenterMetadata) -> Result<Option<Vec<Member>>, String> {
-        let consenters = consenters(config)?;
-        let BlockMetadata { consenter_ids, .. } = block_metadata(metadata, consenters.len())?;
-        if consenter_ids.len() != consenters.len() {
-            let (ids, members) = (consenter_ids.len(), consenters.len());
-            return Err(format!(
-                "the config has {members} consenters, but the blocks have ids for {ids}"
-            ));
-        }
-        let members = consenter_ids.into_iter().zip(&consenters);
-        let members = members.map(|(id, consenter)| Member::from_raft_entry(ConsenterId(id), consenter));
-        Ok(Some(members.collect()))
+        members(config, metadata)
+            .map(Some)
+            .map_err(|error| error.to_string())
     }
 
     /// The ids are those of the config's members, and the raft index never falls.
@@ -65,16 +58,24 @@ impl Membership for RaftValidator {
     }
 }
 
-fn consenters(config: &Bundle) -> Result<Vec<Consenter>, String> {
+fn members(config: &Bundle, metadata: &ConsenterMetadata) -> Result<Vec<Member>, StateError> {
+    let consenters = consenters(config)?;
+    let ids = consenter_ids(&block_metadata(metadata, consenters.len())?, consenters.len())?;
+    let members = ids.into_iter().zip(&consenters);
+    Ok(members
+        .map(|(id, consenter)| Member::from_raft_entry(id, consenter))
+        .collect())
+}
+
+fn consenters(config: &Bundle) -> Result<Vec<Consenter>, StateError> {
     let metadata = &config.orderer().consensus_type.metadata;
-    let read = RaftMetadata::read(metadata, Severity::Commit);
-    Ok(read.map_err(|error| error.to_string())?.consenters)
+    Ok(RaftMetadata::read(metadata, Severity::Commit)?.consenters)
 }
 
 /// Metadata of the newest block that has any, for a config with this many consenters.
 pub(super) fn block_metadata(
     metadata: &ConsenterMetadata,
     consenters: usize,
-) -> Result<BlockMetadata, String> {
+) -> Result<BlockMetadata, StateError> {
     Ok(read(metadata)?.unwrap_or_else(|| first_block_metadata(consenters)))
 }

@@ -17,6 +17,7 @@
 //! | `opening`, `block_metadata` | initial state of a chain; consenter metadata in blocks |
 //! | `chain`, `inbox` | the [`Chain`](crate::Chain) in front of a driver, and its incoming messages |
 //! | `driver` | the task that runs the core |
+//! | `error` | [`StateError`]: unusable config, ledger or log |
 //! | `notices` | log lines for operators and tools |
 //! | `members` | consenters in the form shared by all consensus types |
 //! | [`membership`] | differences between two consenter sets |
@@ -27,6 +28,7 @@ mod chain;
 pub mod config;
 pub mod core;
 mod driver;
+mod error;
 mod inbox;
 pub mod ledger_only;
 mod members;
@@ -42,5 +44,6 @@ mod tests;
 
 pub use block_metadata::{first_block_metadata, read_block_metadata};
 pub use config::{RaftConsenter, RaftNode};
+pub use error::StateError;
 pub use membership::{MemberChange, MembershipError};
 pub use validator::{RaftMetadataError, RaftValidator};

@@ -93,7 +93,7 @@ impl Node {
     ///
     /// # Errors
     /// The settings are invalid.
-    pub(super) fn new(settings: &Settings, window: Window, applied: u64) -> Result<Self, String> {
+    pub(super) fn new(settings: &Settings, window: Window, applied: u64) -> Result<Self, raft::Error> {
         let config = Config {
             id: settings.id.0,
             election_tick: settings.election_ticks,
@@ -108,7 +108,7 @@ impl Node {
         };
         let raw = RawNode::new(&config, window, &Logger::root(Discard, o!()));
         let mut node = Self {
-            raw: raw.map_err(|error| error.to_string())?,
+            raw: raw?,
             voters: Vec::new(),
             missing: None,
             seed: settings.seed,

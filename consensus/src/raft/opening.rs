@@ -6,22 +6,20 @@ use bytes::Bytes;
 use configtx::consensus_metadata::{ETCDRAFT, RaftMetadata};
 use configtx::{Bundle, Severity};
 use prost::Message;
-use protos::block::{Hash, header_hash, last_config};
+use protos::block::{METADATA_SLOTS, header_hash, last_config};
 use protos::wire::common::Block;
 use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 
-use super::block_metadata::{first_block_metadata, read, read_block_metadata};
+use super::block_metadata::{consenter_ids, first_block_metadata, read, read_block_metadata};
 use super::config::RaftNode;
 use super::core::{ConfigInForce, Origin, Start, Tip};
-use super::ledger_only::{begin_anew, loss};
+use super::error::StateError;
+use super::ledger_only::{loss, new_log};
 use crate::consenter::{ConsenterMetadata, HandleChainError};
 use crate::member::Member;
-use crate::support::{ConsenterSupport, read_block};
-use crate::wal::{Identity, LogState, LogWrite, Wal};
-
-/// Slots of metadata in a block.
-const METADATA_SLOTS: usize = 5;
+use crate::support::{BlockReadError, ConsenterSupport, find_block, read_block};
+use crate::wal::{Identity, LogError, LogState, LogWrite, Wal};
 
 /// How long what was taken in may take when the chain is halted and others can go on.
 const HALT_TIME_MAX: Duration = Duration::from_secs(2);
@@ -34,8 +32,10 @@ pub(super) fn open(
     node: &RaftNode,
     [seed, incarnation]: [u64; 2],
 ) -> Result<Start, HandleChainError> {
-    let unusable = |reason: String| HandleChainError::Unusable { reason };
-    let config = config_in_force(support).map_err(|error| unusable(error.to_string()))?;
+    let unusable = |error: StateError| HandleChainError::Unusable {
+        reason: error.to_string(),
+    };
+    let config = config_in_force(support).map_err(unusable)?;
     let place = support
         .own_place(&Member::from_raft_entries(&config.consenters))
         .ok_or(HandleChainError::NotMember)?;
@@ -44,7 +44,11 @@ pub(super) fn open(
     let takes_over = said.is_none() && is_first_of_raft(support);
     let said = said.or_else(|| takes_over.then(|| first_block_metadata(members)));
     let tip = tip(support, said, members).map_err(unusable)?;
-    let id = own_id(&tip, members, place).map_err(unusable)?;
+    let id = consenter_ids(&tip.metadata, members)
+        .map_err(unusable)?
+        .get(place)
+        .copied();
+    let id = id.ok_or(HandleChainError::NotMember)?;
     let log = own_log(support, &tip, id, (members == 1, takes_over), &*node.wal.log).map_err(unusable)?;
     let origin = log.retired.as_ref().map(|_| origin(support)).transpose();
     Ok(Start {
@@ -81,21 +85,18 @@ fn own_log(
     id: ConsenterId,
     (is_alone, takes_over): (bool, bool),
     log: &dyn Wal,
-) -> Result<LogState, String> {
+) -> Result<LogState, StateError> {
     let channel = support.channel_id();
-    let load = || log.load(channel).map_err(|error| error.to_string());
-    let found = load()?;
+    let found = log.load(channel)?;
     match lost_log(&found, tip, id, is_alone, takes_over) {
         LostLog::No => return Ok(found),
         LostLog::Record(identity) => write_identity(channel, log, identity)?,
         LostLog::BeginAnew => {
-            let newest = read_block(support, tip.number)?;
-            let begun = begin_anew(log, channel, id, &newest, &tip.metadata);
-            begun.map_err(|error| error.to_string())?;
+            log.write(&[(channel.clone(), new_log(id, tip))])?;
             tracing::warn!(%channel, "A new raft log begins behind block [{}]: this node alone orders the channel", tip.number.0);
         }
     }
-    load()
+    Ok(log.load(channel)?)
 }
 
 /// What to do where a log is lost.
@@ -141,25 +142,21 @@ fn lost_log(found: &LogState, tip: &Tip, id: ConsenterId, is_alone: bool, takes_
     }
 }
 
-fn origin(support: &dyn ConsenterSupport) -> Result<Origin, String> {
-    let hash_of = |number| -> Result<Option<Hash>, String> {
-        let block = support.block(BlockNumber(number))?;
-        Ok(block.and_then(|block| block.header.as_ref().map(header_hash)))
-    };
-    let genesis = hash_of(0)?.ok_or("the ledger has no genesis block")?;
-    let first = hash_of(1)?;
+fn origin(support: &dyn ConsenterSupport) -> Result<Origin, StateError> {
+    let hash = |block: Block| block.header.as_ref().map(header_hash);
+    let genesis = hash(read_block(support, BlockNumber::GENESIS)?);
+    let genesis = genesis.ok_or(StateError::NoHeader(BlockNumber::GENESIS))?;
+    let first = find_block(support, BlockNumber(1))?.and_then(hash);
     Ok(Origin { genesis, first })
 }
 
 /// Puts on record that a follower now brings the ledger ahead of the log: a member whose certificate was replaced comes
 /// back under its id when the node has the new one.
-pub(super) fn note_pulls(channel: &ChannelId, log: &dyn Wal) -> Result<(), String> {
-    let state = log.load(channel).map_err(|error| error.to_string())?;
+pub(super) fn note_pulls(channel: &ChannelId, log: &dyn Wal) -> Result<(), LogError> {
+    let state = log.load(channel)?;
     match state.identity {
         // It is no member now, and gets an id that it never had.
-        Some(lost) if lost.id == Identity::UNKNOWN_ID => {
-            log.remove(channel).map_err(|error| error.to_string())
-        }
+        Some(lost) if lost.id == Identity::UNKNOWN_ID => log.remove(channel),
         identity => match identity.and_then(Identity::followed) {
             Some(identity) => write_identity(channel, log, identity),
             None => Ok(()),
@@ -167,47 +164,21 @@ pub(super) fn note_pulls(channel: &ChannelId, log: &dyn Wal) -> Result<(), Strin
     }
 }
 
-fn write_identity(channel: &ChannelId, log: &dyn Wal, identity: Identity) -> Result<(), String> {
+fn write_identity(channel: &ChannelId, log: &dyn Wal, identity: Identity) -> Result<(), LogError> {
     let write = LogWrite {
         identity: Some(identity),
         ..LogWrite::default()
     };
-    let written = log.write(&[(channel.clone(), write)]);
-    written.map_err(|error| error.to_string())
-}
-
-/// The node's raft id, by its place among the consenters.
-fn own_id(tip: &Tip, consenters: usize, place: usize) -> Result<ConsenterId, String> {
-    let ids = &tip.metadata.consenter_ids;
-    match ids.get(place) {
-        Some(id) if ids.len() == consenters => Ok(ConsenterId(*id)),
-        _ => Err(format!(
-            "the config has {consenters} consenters, but the metadata of block {} has ids for {}",
-            tip.number.0,
-            ids.len()
-        )),
-    }
-}
-
-/// Why a raft chain cannot work with the config in force.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum NoConfig {
-    /// The channel is not, or no longer, one of etcdraft.
-    #[error("its consensus type is {0}")]
-    OtherType(String),
-    /// What it says of raft is no good.
-    #[error("{0}")]
-    Unusable(String),
+    log.write(&[(channel.clone(), write)])
 }
 
 /// The config in force, as the core needs it.
-pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<ConfigInForce, NoConfig> {
+pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<ConfigInForce, StateError> {
     let kind = support.consensus_type();
     if kind != ETCDRAFT {
-        return Err(NoConfig::OtherType(kind));
+        return Err(StateError::OtherType(kind));
     }
-    let metadata = RaftMetadata::read(&support.consensus_metadata(), Severity::Commit);
-    let metadata = metadata.map_err(|error| NoConfig::Unusable(error.to_string()))?;
+    let metadata = RaftMetadata::read(&support.consensus_metadata(), Severity::Commit)?;
     Ok(ConfigInForce {
         sequence: support.config_seq(),
         batch: support.batch_config(),
@@ -225,9 +196,8 @@ pub(super) fn tip(
     support: &dyn ConsenterSupport,
     metadata: Option<BlockMetadata>,
     consenters: usize,
-) -> Result<Tip, String> {
-    let number = support.height().0.checked_sub(1);
-    let number = BlockNumber(number.ok_or("the ledger is empty")?);
+) -> Result<Tip, StateError> {
+    let number = support.height().tip().ok_or(BlockReadError::EmptyLedger)?;
     let block = read_block(support, number)?;
     let metadata = match metadata {
         Some(metadata) => metadata,
@@ -236,10 +206,12 @@ pub(super) fn tip(
     tip_of(number, block, metadata)
 }
 
-pub(super) fn tip_of(number: BlockNumber, mut block: Block, metadata: BlockMetadata) -> Result<Tip, String> {
-    let header = block.header.as_ref();
-    let header = header.ok_or_else(|| format!("block {} has no header", number.0))?;
-    let hash = header_hash(header);
+pub(super) fn tip_of(
+    number: BlockNumber,
+    mut block: Block,
+    metadata: BlockMetadata,
+) -> Result<Tip, StateError> {
+    let hash = header_hash(block.header.as_ref().ok_or(StateError::NoHeader(number))?);
     block.metadata.get_or_insert_default().metadata = vec![Bytes::new(); METADATA_SLOTS];
     Ok(Tip {
         number,
@@ -254,10 +226,13 @@ fn newest_metadata(
     support: &dyn ConsenterSupport,
     tip: BlockNumber,
     consenters: usize,
-) -> Result<BlockMetadata, String> {
+) -> Result<BlockMetadata, StateError> {
     for number in (1..=tip.0).rev().map(BlockNumber) {
         let said = read_block_metadata(&read_block(support, number)?);
-        if let Some(metadata) = said.map_err(|error| format!("block {}: {error}", number.0))? {
+        if let Some(metadata) = said.map_err(|error| StateError::InBlock {
+            number,
+            source: error.into(),
+        })? {
             return Ok(metadata);
         }
     }

@@ -59,7 +59,7 @@ pub(crate) fn assert_exactly_once(blocks: &[Vec<String>], expected: usize) {
 pub(crate) fn open_log(folder: &Path) -> EngineLog {
     for _ in 0..WAITS_MAX {
         match EngineLog::open(&folder.join("wal"), &folder.join("snap")) {
-            Err(error) if error.is_in_use => std::thread::sleep(WAIT),
+            Err(error) if error.is_in_use() => std::thread::sleep(WAIT),
             opened => return opened.unwrap(),
         }
     }

@@ -9,6 +9,8 @@
 //! | `writer` | the thread that writes for all channels, with one sync for many |
 //! | `retire` | the part of a log that remains when its channel is removed from this node |
 
+use std::error::Error;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use protos::ChannelId;
@@ -85,15 +87,36 @@ impl std::fmt::Debug for SharedWal {
 pub type StoppedWal = Arc<Option<Result<EngineLog, LogError>>>;
 
 /// Why the log was not read or written.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{reason}")]
-pub struct LogError {
-    /// The path and the cause.
-    pub reason: String,
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum LogError {
     /// Nothing was written. Safe to retry.
-    pub is_disk_full: bool,
-    /// Another process has the log open.
-    pub is_in_use: bool,
-    /// Opening the log found corruption, so a retry cannot succeed.
-    pub is_corrupt: bool,
+    #[error("{}: {source}", path.display())]
+    DiskFull { path: PathBuf, source: Cause },
+    #[error("{}: another process has it open", path.display())]
+    InUse { path: PathBuf },
+    /// A retry cannot succeed.
+    #[error("{}: {source}", path.display())]
+    Corrupt { path: PathBuf, source: Cause },
+    #[error("{}: {source}", path.display())]
+    Failed { path: PathBuf, source: Cause },
+    #[error("the thread that writes the raft logs has stopped")]
+    WriterStopped,
+}
+
+/// Shared, since one failure is reported to many chains.
+pub type Cause = Arc<dyn Error + Send + Sync>;
+
+impl LogError {
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Self::DiskFull { .. })
+    }
+
+    pub fn is_in_use(&self) -> bool {
+        matches!(self, Self::InUse { .. })
+    }
+
+    pub(crate) fn failed(path: impl Into<PathBuf>, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        let (path, source) = (path.into(), source.into().into());
+        Self::Failed { path, source }
+    }
 }

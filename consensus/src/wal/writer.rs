@@ -37,7 +37,7 @@ pub(crate) struct ChannelLog {
     seen: watch::Receiver<Progress>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Progress {
     /// The last write that is durable.
     pub(crate) persisted: u64,
@@ -48,7 +48,7 @@ pub(crate) struct Progress {
 impl Progress {
     /// Why nothing more will be written.
     pub(crate) fn failure(&self) -> Option<&LogError> {
-        self.error.as_ref().filter(|error| !error.is_disk_full)
+        self.error.as_ref().filter(|error| !error.is_disk_full())
     }
 }
 
@@ -102,13 +102,7 @@ impl ChannelLog {
             progress: Arc::clone(&self.progress),
         };
         if self.jobs.send(job).is_err() {
-            let error = LogError {
-                reason: "the thread that writes the raft logs has stopped".to_owned(),
-                is_disk_full: false,
-                is_in_use: false,
-                is_corrupt: false,
-            };
-            report(&self.progress, Err(error));
+            report(&self.progress, Err(LogError::WriterStopped));
         }
     }
 
@@ -172,7 +166,7 @@ fn write_retrying(log: &dyn Wal, writes: &[(ChannelId, LogWrite)], jobs: &[Job])
     }
     loop {
         match log.write(writes) {
-            Err(error) if error.is_disk_full => {
+            Err(error) if error.is_disk_full() => {
                 report_disk_full(jobs, &error);
                 std::thread::park_timeout(FULL_DISK_INTERVAL);
             }
@@ -241,7 +235,7 @@ mod tests {
                 return Err(answer);
             }
             if bad {
-                return Err(error("a gap", false));
+                return Err(LogError::failed("wal", "a gap"));
             }
             Ok(())
         }
@@ -252,15 +246,6 @@ mod tests {
 
         fn remove(&self, _: &ChannelId) -> Result<(), LogError> {
             Ok(())
-        }
-    }
-
-    fn error(reason: &str, is_disk_full: bool) -> LogError {
-        LogError {
-            reason: reason.to_owned(),
-            is_disk_full,
-            is_in_use: false,
-            is_corrupt: false,
         }
     }
 
@@ -317,10 +302,8 @@ mod tests {
         bad.settled(2).await;
         assert_eq!(good.progress.borrow().persisted, 2);
         let progress = bad.seen.borrow().clone();
-        assert_eq!(
-            (progress.persisted, progress.failure()),
-            (0, Some(&error("a gap", false)))
-        );
+        assert_eq!(progress.persisted, 0);
+        assert_eq!(progress.failure().unwrap().to_string(), "wal: a gap");
         bad.write(3, write(3));
         good.write(3, write(3));
         good.settled(3).await;
@@ -337,18 +320,19 @@ mod tests {
     #[tokio::test]
     async fn a_full_disk_is_waited_out() {
         let log = Arc::new(FakeLog::default());
-        log.answers.lock().unwrap().push(error("no room", true));
+        let (path, source) = ("wal".into(), Arc::new(std::io::Error::other("no space")));
+        log.answers
+            .lock()
+            .unwrap()
+            .push(LogError::DiskFull { path, source });
         let writer = LogWriter::start(Arc::clone(&log) as Arc<dyn Wal>);
         let mut channel = channel(&writer, "ch1");
         channel.write(1, write(1));
         let progress = channel.progress().await;
-        assert_eq!((progress.persisted, progress.failure()), (0, None));
-        assert_eq!(progress.error, Some(error("no room", true)));
-        let expected = Progress {
-            persisted: 1,
-            error: None,
-        };
-        assert_eq!(channel.progress().await, expected);
+        assert_eq!((progress.persisted, progress.failure().is_some()), (0, false));
+        assert!(progress.error.unwrap().is_disk_full());
+        let progress = channel.progress().await;
+        assert_eq!((progress.persisted, progress.error.is_some()), (1, false));
         assert_eq!(log.calls.lock().unwrap().len(), 2);
     }
 }

@@ -38,7 +38,7 @@ impl NodeConsenters {
         let consensus = &config.consensus;
         let open = || EngineLog::open(&consensus.wal_dir, &consensus.snap_dir);
         let mut log_needs_restart = Arc::default();
-        let log: Arc<dyn Wal> = match retry_while_locked(open, |error: &LogError| error.is_in_use) {
+        let log: Arc<dyn Wal> = match retry_while_locked(open, LogError::is_in_use) {
             Ok(log) => {
                 log_needs_restart = log.needs_restart();
                 Arc::new(TimedLog::new(Arc::new(log), metrics))
@@ -105,6 +105,7 @@ impl StoppedLogs {
         accepted
             .collect::<Result<Vec<_>, _>>()
             .map(|channels| channels.concat())
+            .map_err(|error| error.to_string())
     }
 
     /// The log of a consensus type; none if it has none.

@@ -110,9 +110,8 @@ impl Pull {
         if self.next >= self.support.height().next_number() {
             return vec![self.caught_up()];
         }
-        let (support, first) = (Arc::clone(&self.support), self.next);
-        let read = tokio::task::spawn_blocking(move || read_pulled(&*support, first));
-        let read = read.map(|read| read.unwrap_or_else(|error| Err(error.to_string())));
+        let read = read_pulled(Arc::clone(&self.support), self.next);
+        let read = read.map(|read| read.map_err(|error| error.to_string()));
         self.running = Some(read.map(Step::Read).boxed());
         Vec::new()
     }

@@ -10,6 +10,7 @@ use protos::wire::etcdraft::{BlockMetadata, Consenter};
 use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Height};
 
 use crate::chain::Submission;
+use crate::raft::error::StateError;
 use crate::support::{BatchConfig, WriteError};
 use crate::ticket::{TicketId, TimerToken};
 use crate::transport::ClusterMessage;
@@ -96,7 +97,7 @@ pub enum Event {
         number: BlockNumber,
         /// Whether this node's certificate is among its consenters; an error if the config cannot be read. True for
         /// another consensus type.
-        lists_this_node: Result<bool, String>,
+        lists_this_node: Result<bool, StateError>,
     },
     /// Result of [`Action::FetchCandidateHeight`](super::Action::FetchCandidateHeight).
     CandidateHeight {

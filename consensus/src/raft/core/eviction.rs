@@ -18,6 +18,7 @@ use protos::BlockNumber;
 use super::event::ConfigInForce;
 use super::{Action, Notice, RaftCore, StepContext};
 use crate::chain::Ended;
+use crate::raft::error::StateError;
 
 #[derive(Debug)]
 pub(super) struct Eviction {
@@ -113,7 +114,7 @@ impl RaftCore {
     pub(super) fn compare_with_newest_config(
         &mut self,
         number: BlockNumber,
-        lists_this_node: Result<bool, String>,
+        lists_this_node: Result<bool, StateError>,
         ctx: &mut StepContext<'_>,
     ) {
         if self.tracker.has_leader() || self.shutdown.eviction.is_evicted {
@@ -122,7 +123,10 @@ impl RaftCore {
         let is_suspecting =
             self.tracker.leaderless_for(self.clock.now) >= self.shutdown.eviction.suspicion_after;
         match lists_this_node {
-            Err(reason) => ctx.notice(Notice::UnusableConfig { number, reason }),
+            Err(error) => ctx.notice(Notice::UnusableConfig {
+                number,
+                reason: error.to_string(),
+            }),
             Ok(true) => {
                 if is_suspecting {
                     ctx.notice(Notice::StillMember { number });

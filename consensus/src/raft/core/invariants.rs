@@ -16,7 +16,7 @@ pub(super) struct Invariants {
     leader: Option<ConsenterId>,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ObservedState {
     pub(super) hard_state: HardState,
     pub(super) leader: Option<ConsenterId>,
@@ -26,36 +26,49 @@ pub(super) struct ObservedState {
     pub(super) applied: u64,
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Violation {
+    #[error("the term goes back from {0} to {1}")]
+    TermDecreased(u64, u64),
+    #[error("votes for {first} and for {second} in term {term}")]
+    TwoVotes { first: u64, second: u64, term: u64 },
+    #[error("{first} and {second} lead in term {term}")]
+    TwoLeaders {
+        first: ConsenterId,
+        second: ConsenterId,
+        term: u64,
+    },
+    #[error("entry {0} was committed, now only {1} is")]
+    CommitDecreased(u64, u64),
+    #[error("entry {} is applied, {} committed, and {} the last one", .0.applied, .0.hard_state.commit, .0.last)]
+    IndexOrder(ObservedState),
+}
+
 impl Invariants {
     /// Compares with the last check.
-    pub(super) fn check(&mut self, now: ObservedState) -> Result<(), String> {
+    pub(super) fn check(&mut self, now: ObservedState) -> Result<(), Violation> {
         let (before, state) = (self.hard_state, now.hard_state);
         let term = state.term;
         if term < before.term {
-            return Err(format!("the term goes back from {} to {term}", before.term));
+            return Err(Violation::TermDecreased(before.term, term));
         }
         if term > before.term {
             self.leader = None;
         } else if before.vote != 0 && state.vote != before.vote {
             let (first, second) = (before.vote, state.vote);
-            return Err(format!("votes for {first} and for {second} in term {term}"));
+            return Err(Violation::TwoVotes { first, second, term });
         }
         if let (Some(first), Some(second)) = (self.leader, now.leader)
             && first != second
         {
-            return Err(format!("{first} and {second} lead in term {term}"));
+            return Err(Violation::TwoLeaders { first, second, term });
         }
         self.leader = self.leader.or(now.leader);
         if state.commit < before.commit {
-            let (was, is) = (before.commit, state.commit);
-            return Err(format!("entry {was} was committed, now only {is} is"));
+            return Err(Violation::CommitDecreased(before.commit, state.commit));
         }
         if state.commit > now.last || now.applied > state.commit {
-            let ObservedState { last, applied, .. } = now;
-            return Err(format!(
-                "entry {applied} is applied, {} committed, and {last} the last one",
-                state.commit
-            ));
+            return Err(Violation::IndexOrder(now));
         }
         self.hard_state = state;
         Ok(())
@@ -71,7 +84,8 @@ impl RaftCore {
             last: self.node.last_index(),
             applied: self.apply.index(),
         };
-        if let Err(reason) = self.invariants.check(observed) {
+        if let Err(violation) = self.invariants.check(observed) {
+            let reason = violation.to_string();
             self.fail_all(&reason, ctx);
             ctx.push(Action::Broken { reason });
         }

@@ -14,6 +14,8 @@ use super::config_facts::ConfigFacts;
 use super::{Notice, RaftCore, StepContext};
 use crate::consenter::ConsenterMetadata;
 use crate::member::Member;
+use crate::raft::block_metadata::consenter_ids;
+use crate::raft::error::StateError;
 use crate::raft::membership::MemberChange;
 use crate::wal::{LogEntry, LogWrite, MembersAt, VoterChange};
 
@@ -32,15 +34,8 @@ pub(super) struct Membership {
 
 impl Membership {
     /// Combines block metadata and config; an error if they do not match.
-    pub(super) fn new(consenters: Vec<Consenter>, metadata: &BlockMetadata) -> Result<Self, String> {
-        let ids: Vec<_> = metadata.consenter_ids.iter().copied().map(ConsenterId).collect();
-        if ids.len() != consenters.len() {
-            return Err(format!(
-                "the config has {} consenters, the newest block's metadata {}",
-                consenters.len(),
-                ids.len()
-            ));
-        }
+    pub(super) fn new(consenters: Vec<Consenter>, metadata: &BlockMetadata) -> Result<Self, StateError> {
+        let ids = consenter_ids(metadata, consenters.len())?;
         Ok(Self {
             consenters,
             ids,

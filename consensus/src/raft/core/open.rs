@@ -32,20 +32,24 @@ use super::shutdown::{RunState, Shutdown};
 use super::voting::{VotingState, VotingStatus};
 use super::{Action, Clock, RaftCore, Setup, StepContext};
 use crate::consenter::Members;
+use crate::raft::error::StateError;
 use crate::raft::node::window::{LogPosition, Window};
 use crate::raft::node::{Node, Settings};
 use crate::support::{Revalidate, RevalidateError};
 use crate::wal::VoterChange;
 use crate::wal::{EntryKind, HardState, Identity, LogEntry, LogState, LogWrite, MembersAt};
 
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The log was lost earlier.
     #[error("{reason}")]
     LostLog { reason: String },
     /// The stored data is unusable.
     #[error("{reason}")]
-    Unusable { reason: String },
+    Unusable {
+        #[from]
+        reason: StateError,
+    },
 }
 
 pub(super) struct InitialState {
@@ -134,13 +138,9 @@ fn identity(id: ConsenterId) -> Identity {
     }
 }
 
-pub(super) fn unusable(reason: String) -> OpenError {
-    OpenError::Unusable { reason }
-}
-
 pub(super) fn empty(settings: &Settings, state: HardState) -> Result<Node, OpenError> {
     let window = Window::new(LogPosition::default(), Vec::new(), state, &[]);
-    Node::new(settings, window, 0).map_err(unusable)
+    Ok(Node::new(settings, window, 0).map_err(StateError::from)?)
 }
 
 impl RaftCore {
@@ -148,8 +148,7 @@ impl RaftCore {
     pub fn open(start: Start) -> Result<(Self, Vec<Action>), OpenError> {
         let settings = settings(&start);
         let initial = begin(&start, &settings)?;
-        let members = Membership::new(start.config.consenters.clone(), &start.tip.metadata);
-        let members = members.map_err(|reason| OpenError::Unusable { reason })?;
+        let members = Membership::new(start.config.consenters.clone(), &start.tip.metadata)?;
         let mut apply = ApplyState::new(&start.tip, initial.applied.index, initial.applied.term);
         if let Some(block) = initial.block {
             apply.begin_with(block);

@@ -107,8 +107,8 @@ impl RaftCore {
         }
         match Membership::new(config.consenters.clone(), &tip.metadata) {
             Ok(members) => self.members = members,
-            Err(reason) => {
-                let number = tip.number;
+            Err(error) => {
+                let (number, reason) = (tip.number, error.to_string());
                 return self.fail(WriteError { number, reason }, ctx);
             }
         }

@@ -8,7 +8,7 @@ use protos::ConsenterId;
 use protos::wire::etcdraft::{ClusterMetadata, TakenPart};
 
 use super::apply::BACKLOG_MAX;
-use super::resume::with_remedy;
+use super::resume::{LogLoss, with_remedy};
 use super::{Action, Notice, RaftCore, RunState, StepContext, VotingStatus};
 use crate::raft::wire::{self, Incoming, MessageClass, Refusal};
 use crate::transport::ClusterMessage;
@@ -101,9 +101,7 @@ impl RaftCore {
                 }
             }
             Err(Refusal::Lost { commit, last }) => {
-                let cause =
-                    format!("the leader presumes entry {commit} of the log, the last one here is {last}");
-                self.lose(with_remedy(&cause), ctx);
+                self.lose(with_remedy(&LogLoss::BehindLeader { commit, last }), ctx);
             }
             // Ids are never reused, so a higher one is newer than ours.
             Err(Refusal::WrongAddressee { to, own }) if to > own => {

@@ -100,7 +100,7 @@ impl RaftCore {
         }
         match resume(&start, &identity, &self.setup.raft) {
             Ok(initial) => self.resume_log(initial, &start, ctx),
-            Err(error) => self.lose(with_remedy(&error.to_string()), ctx),
+            Err(error) => self.lose(with_remedy(&error), ctx),
         }
     }
 

@@ -8,11 +8,29 @@ use protos::{BlockNumber, ConsenterId};
 
 use super::apply::ApplyItem;
 use super::event::{Start, Tip};
-use super::open::{InitialState, OpenError, empty, unusable};
+use super::open::{InitialState, OpenError, empty};
 use super::voting::VotingStatus;
+use crate::raft::error::StateError;
 use crate::raft::node::window::{LogPosition, Window, block_number};
 use crate::raft::node::{Node, Settings};
 use crate::wal::{Checkpoint, EntryKind, HardState, Identity, LogEntry, LogState};
+
+/// Evidence that part of the log is lost.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LogLoss {
+    #[error("entries of the log are missing behind entry {0}")]
+    Gap(u64),
+    #[error("the log is empty")]
+    Empty,
+    #[error("the log ends with entry {last}, entry {commit} was known to be committed")]
+    BehindCommit { last: u64, commit: u64 },
+    #[error("the log ends with entry {last}, the ledger with the block of entry {written}")]
+    BehindLedger { last: u64, written: u64 },
+    #[error("the leader presumes entry {commit} of the log, the last one here is {last}")]
+    BehindLeader { last: u64, commit: u64 },
+    #[error("entry {0} of the log is not the block that the ledger has from it")]
+    OtherBlock(u64),
+}
 
 pub(super) fn resume(
     start: &Start,
@@ -41,7 +59,8 @@ pub(super) fn resume(
     };
     let last = base.index + entries.len() as u64;
     let (applied, voters) = applied(log);
-    initial.lost = loss(log, identity, tip, (base, last, applied), &entries);
+    initial.lost =
+        missing_part(log, identity, tip, (base, last, applied), &entries).map(|loss| with_remedy(&loss));
     if initial.lost.is_some() {
         return Ok(initial);
     }
@@ -55,7 +74,7 @@ pub(super) fn resume(
     initial.applied = window.place(applied).unwrap_or(base);
     initial.block = newest_block(log, applied);
     initial.item = missing_blocks(initial.block.clone(), initial.applied, voters, tip);
-    initial.node = Node::new(settings, window, applied).map_err(unusable)?;
+    initial.node = Node::new(settings, window, applied).map_err(StateError::from)?;
     Ok(initial)
 }
 
@@ -96,7 +115,7 @@ fn newest_block(log: &LogState, index: u64) -> Option<Bytes> {
 }
 
 /// The base of the window and its entries. An error if some are missing.
-fn layout(log: &LogState) -> Result<(LogPosition, Vec<LogEntry>), String> {
+fn layout(log: &LogState) -> Result<(LogPosition, Vec<LogEntry>), LogLoss> {
     let checkpoint = log.checkpoint.as_ref();
     let covered = checkpoint.map_or(0, |checkpoint| checkpoint.index);
     let mut entries = log.entries.clone();
@@ -106,7 +125,7 @@ fn layout(log: &LogState) -> Result<(LogPosition, Vec<LogEntry>), String> {
         .zip(first..)
         .all(|(entry, index)| entry.index == index);
     if first > covered + 1 || !is_gapless || first == 0 {
-        return Err(format!("entries of the log are missing behind entry {covered}"));
+        return Err(LogLoss::Gap(covered));
     }
     if first == covered + 1 {
         let base = checkpoint.map_or_else(LogPosition::default, |checkpoint| LogPosition {
@@ -156,21 +175,11 @@ pub(in crate::raft) fn find_loss(log: &LogState, identity: &Identity, tip: &Tip)
         Err(reason) => return Some(with_remedy(&reason)),
     };
     let last = base.index + entries.len() as u64;
-    loss(log, identity, tip, (base, last, applied(log).0), &entries)
+    missing_part(log, identity, tip, (base, last, applied(log).0), &entries).map(|loss| with_remedy(&loss))
 }
 
-fn loss(
-    log: &LogState,
-    identity: &Identity,
-    tip: &Tip,
-    bounds: (LogPosition, u64, u64),
-    entries: &[LogEntry],
-) -> Option<String> {
-    missing_part(log, identity, tip, bounds, entries).map(|cause| with_remedy(&cause))
-}
-
-/// What operators are told of a lost log.
-pub(super) fn with_remedy(cause: &str) -> String {
+/// The text that is stored with a lost log, and shown to operators.
+pub(super) fn with_remedy(cause: &dyn std::error::Error) -> String {
     format!("{cause}: remove this node from the consenters and add it again")
 }
 
@@ -180,30 +189,26 @@ fn missing_part(
     tip: &Tip,
     (base, last, applied): (LogPosition, u64, u64),
     entries: &[LogEntry],
-) -> Option<String> {
-    let needed = log.hard_state.commit.max(applied);
-    if last < needed || applied < base.index {
-        return Some(format!(
-            "the log ends with entry {last}, entry {needed} was known to be committed"
-        ));
+) -> Option<LogLoss> {
+    let commit = log.hard_state.commit.max(applied);
+    if last < commit || applied < base.index {
+        return Some(LogLoss::BehindCommit { last, commit });
     }
     if identity.votes_from != 0 {
         return None; // the log was never complete
     }
     if last == 0 {
-        return Some("the log is empty".to_owned());
+        return Some(LogLoss::Empty);
     }
     let written = tip.metadata.raft_index;
     if identity.pulled >= written {
         return None;
     }
     if last < written {
-        return Some(format!(
-            "the log ends with entry {last}, the ledger with the block of entry {written}"
-        ));
+        return Some(LogLoss::BehindLedger { last, written });
     }
     let is_other = written > base.index && !is_tip_at(tip, base, entries);
-    is_other.then(|| format!("entry {written} of the log is not the block that the ledger has from it"))
+    is_other.then_some(LogLoss::OtherBlock(written))
 }
 
 /// Whether the entry named by the ledger's newest block is that block or an earlier one: a config block may name the

@@ -18,7 +18,8 @@ use crate::lifecycle::DriverExit;
 use crate::member::Member;
 use crate::raft::block_metadata::wrap;
 use crate::raft::core::{Action, Event, Notice};
-use crate::raft::opening::{NoConfig, config_in_force};
+use crate::raft::error::StateError;
+use crate::raft::opening::config_in_force;
 use crate::support::{ConsenterSupport, WriteError};
 use crate::transport::{ClusterMessage, MessageKind};
 
@@ -159,10 +160,10 @@ fn report(result: Result<(), WriteError>, written: Event) -> Event {
 fn config_applied(support: &dyn ConsenterSupport, number: BlockNumber) -> Event {
     match config_in_force(support) {
         Ok(config) => Event::ConfigApplied { number, config },
-        Err(NoConfig::OtherType(kind)) => Event::TypeChanged { number, kind },
-        Err(NoConfig::Unusable(reason)) => Event::WriteFailed(WriteError {
+        Err(StateError::OtherType(kind)) => Event::TypeChanged { number, kind },
+        Err(error) => Event::WriteFailed(WriteError {
             number,
-            reason: format!("it is written, but a raft chain cannot use its config: {reason}"),
+            reason: format!("it is written, but a raft chain cannot use its config: {error}"),
         }),
     }
 }

@@ -1,7 +1,7 @@
 //! Requests to other orderers. At most one of each kind runs; [`PeerQueries::answer`] returns their results.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use configtx::Bundle;
@@ -15,9 +15,11 @@ use tokio::time::sleep;
 use crate::block_source::{BlockSource, Fork, Heights, read_pulled};
 use crate::member::Member;
 use crate::raft::core::{Candidate, Event};
+use crate::raft::error::StateError;
 use crate::raft::notices::Notices;
-use crate::raft::opening::{NoConfig, config_in_force, tip};
-use crate::support::{ConsenterSupport, WriteError, read_block};
+use crate::raft::opening::{config_in_force, tip};
+use crate::shell::lock;
+use crate::support::{BlockReadError, ConsenterSupport, WriteError, read_block};
 
 /// Pause between rounds of the channel query: it doubles from the first to the last.
 const QUERY_BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -35,7 +37,7 @@ pub(super) enum QueryResult {
     /// Fetching blocks has ended.
     CaughtUp(Result<(), WriteError>),
     /// Some of the fetched blocks, and the number of the next one.
-    Pulled(Result<(Vec<Block>, BlockNumber), String>),
+    Pulled(Result<(Vec<Block>, BlockNumber), BlockReadError>),
     /// The newest config block of other orderers, if one responded.
     NewestConfig(Option<Block>),
     /// The height of a candidate, if it responded.
@@ -112,9 +114,7 @@ impl PeerQueries {
 
     /// Reads some of the fetched blocks, from `first` on.
     pub(super) fn read_pulled(&mut self, support: Arc<dyn ConsenterSupport>, first: BlockNumber) {
-        let read = tokio::task::spawn_blocking(move || read_pulled(&*support, first));
-        let read = read.map(|read| read.unwrap_or_else(|error| Err(error.to_string())));
-        self.blocks = Some(read.map(QueryResult::Pulled).boxed());
+        self.blocks = Some(read_pulled(support, first).map(QueryResult::Pulled).boxed());
     }
 
     /// Does nothing if the query is running.
@@ -237,14 +237,10 @@ fn have_no_blocks(heights: &Heights) -> bool {
         .all(|height| height.is_some_and(|height| height <= NEW))
 }
 
-fn lock(text: &Mutex<Option<String>>) -> MutexGuard<'_, Option<String>> {
-    text.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The event after blocks were fetched.
-pub(super) fn caught_up(support: &dyn ConsenterSupport) -> Result<Event, NoConfig> {
+pub(super) fn caught_up(support: &dyn ConsenterSupport) -> Result<Event, StateError> {
     let config = config_in_force(support)?;
-    let tip = tip(support, None, config.consenters.len()).map_err(NoConfig::Unusable)?;
+    let tip = tip(support, None, config.consenters.len())?;
     Ok(Event::CaughtUp { tip, config })
 }
 
@@ -285,9 +281,9 @@ pub(super) fn has_several_endpoints(support: &dyn ConsenterSupport) -> bool {
     endpoints.len() > 1
 }
 
-fn lists_this_node(support: &dyn ConsenterSupport, block: &Block) -> Result<bool, String> {
-    let bundle = Bundle::from_block(block).map_err(|error| error.to_string())?;
-    match consenters_of(bundle.orderer()).map_err(|error| error.to_string())? {
+fn lists_this_node(support: &dyn ConsenterSupport, block: &Block) -> Result<bool, StateError> {
+    let bundle = Bundle::from_block(block).map_err(Box::new)?;
+    match consenters_of(bundle.orderer())? {
         Consenters::Raft(consenters) => Ok(support
             .own_place(&Member::from_raft_entries(&consenters))
             .is_some()),

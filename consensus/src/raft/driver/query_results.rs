@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use protos::BlockNumber;
-
 use super::queries::{self, QueryResult, newest_config};
 use super::{Driver, Event};
-use crate::raft::opening::NoConfig;
+use crate::raft::error::StateError;
 use crate::support::WriteError;
 
 impl Driver {
@@ -31,7 +29,7 @@ impl Driver {
                     self.caught_up();
                 }
             }
-            QueryResult::Pulled(Err(reason)) => self.broken(self.io.support.height().0, reason),
+            QueryResult::Pulled(Err(error)) => self.fail(&error.into()),
             QueryResult::CaughtUp(Err(error)) => self.step(Event::WriteFailed(error)),
             QueryResult::NewestConfig(Some(block)) => {
                 let event = newest_config(&*self.io.support, &block);
@@ -56,14 +54,14 @@ impl Driver {
     fn caught_up(&mut self) {
         match queries::caught_up(&*self.io.support) {
             Ok(event) => self.step(event),
-            Err(NoConfig::OtherType(_)) => self.step(Event::CaughtUpToOtherType),
-            Err(NoConfig::Unusable(reason)) => self.broken(self.io.support.height().0, reason),
+            Err(StateError::OtherType(_)) => self.step(Event::CaughtUpToOtherType),
+            Err(error) => self.fail(&error),
         }
     }
 
     /// Fails the chain because of the ledger's content.
-    fn broken(&mut self, number: u64, reason: String) {
-        let number = BlockNumber(number);
+    fn fail(&mut self, error: &StateError) {
+        let (number, reason) = (self.io.support.height().next_number(), error.to_string());
         self.step(Event::WriteFailed(WriteError { number, reason }));
     }
 }

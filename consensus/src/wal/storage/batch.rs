@@ -38,6 +38,25 @@ pub(super) struct Changes {
     pub(super) next: u64,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("log of channel {channel}: {source}")]
+pub(super) struct InvalidWrite {
+    channel: ChannelId,
+    source: BatchError,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum BatchError {
+    #[error(transparent)]
+    Engine(#[from] raft_engine::Error),
+    #[error("entries from {first} on, in order: {in_order}, do not continue {} to {}", bounds.first, bounds.next.saturating_sub(1))]
+    Gap {
+        first: u64,
+        in_order: bool,
+        bounds: Bounds,
+    },
+}
+
 pub(super) struct Batch<'a> {
     known: &'a BTreeMap<ChannelId, Channel>,
     changes: Changes,
@@ -64,7 +83,14 @@ impl<'a> Batch<'a> {
     }
 
     /// Appends a write. After an error the batch must be dropped.
-    pub(super) fn add(&mut self, channel: &ChannelId, write: &LogWrite) -> Result<(), String> {
+    pub(super) fn add(&mut self, channel: &ChannelId, write: &LogWrite) -> Result<(), InvalidWrite> {
+        self.append(channel, write).map_err(|source| InvalidWrite {
+            channel: channel.clone(),
+            source,
+        })
+    }
+
+    fn append(&mut self, channel: &ChannelId, write: &LogWrite) -> Result<(), BatchError> {
         let mut found = self.channel(channel)?;
         let bounds = found.bounds;
         if write.resets {
@@ -87,7 +113,7 @@ impl<'a> Batch<'a> {
     }
 
     /// The channel's state including earlier writes of this batch; a new channel gets its number.
-    fn channel(&mut self, channel: &ChannelId) -> Result<Channel, String> {
+    fn channel(&mut self, channel: &ChannelId) -> Result<Channel, BatchError> {
         let found = self.changes.channels.get(channel);
         if let Some(found) = found.or_else(|| self.known.get(channel)) {
             return Ok(*found);
@@ -103,14 +129,13 @@ impl<'a> Batch<'a> {
         Ok(new)
     }
 
-    fn checkpoint(&mut self, channel: Channel, checkpoint: &Checkpoint) -> Result<(), String> {
+    fn checkpoint(&mut self, channel: Channel, checkpoint: &Checkpoint) -> Result<(), BatchError> {
         let entry = Entry {
             index: CHECKPOINT_INDEX,
             data: checkpoint_bytes(checkpoint),
             ..Entry::default()
         };
-        let added = self.items.add_entries::<Format>(channel.checkpoint(), &[entry]);
-        added.map_err(|error| error.to_string())?;
+        self.items.add_entries::<Format>(channel.checkpoint(), &[entry])?;
         self.put(channel.log(), CHECKPOINT, number_bytes(checkpoint.index))
     }
 
@@ -123,7 +148,7 @@ impl<'a> Batch<'a> {
         self.items.add_command(channel.log(), command);
     }
 
-    fn entries(&mut self, channel: &mut Channel, entries: &[LogEntry]) -> Result<(), String> {
+    fn entries(&mut self, channel: &mut Channel, entries: &[LogEntry]) -> Result<(), BatchError> {
         let Some(first) = entries.first() else {
             return Ok(());
         };
@@ -135,29 +160,27 @@ impl<'a> Batch<'a> {
             .zip(first..)
             .all(|(entry, index)| entry.index == index);
         if first == 0 || !fits || !in_order {
-            let Bounds { first: oldest, next } = bounds;
-            return Err(format!(
-                "entries from {first} on, in order: {in_order}, do not continue {oldest} to {}",
-                next.saturating_sub(1)
-            ));
+            return Err(BatchError::Gap {
+                first,
+                in_order,
+                bounds,
+            });
         }
         channel.bounds = Bounds {
             first: if bounds.is_empty() { first } else { bounds.first },
             next: first + entries.len() as u64,
         };
         let entries: Vec<_> = entries.iter().map(entry_for_engine).collect();
-        let added = self.items.add_entries::<Format>(channel.log(), &entries);
-        added.map_err(|error| error.to_string())
+        Ok(self.items.add_entries::<Format>(channel.log(), &entries)?)
     }
 
-    fn records(&mut self, channel: Channel, write: &LogWrite) -> Result<(), String> {
+    fn records(&mut self, channel: Channel, write: &LogWrite) -> Result<(), BatchError> {
         let mut records = records_of(write).into_iter();
         records.try_for_each(|(name, record)| self.put(channel.log(), name.as_bytes(), record))
     }
 
-    fn put(&mut self, group: u64, name: &[u8], value: Vec<u8>) -> Result<(), String> {
-        let put = self.items.put(group, name.to_vec(), value);
-        put.map_err(|error| error.to_string())
+    fn put(&mut self, group: u64, name: &[u8], value: Vec<u8>) -> Result<(), BatchError> {
+        Ok(self.items.put(group, name.to_vec(), value)?)
     }
 }
 

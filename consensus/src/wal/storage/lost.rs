@@ -14,7 +14,7 @@ use raft_engine::{Command, LogBatch};
 
 use super::batch::Batch;
 use super::read::read_records;
-use super::{EngineLog, at, io_error};
+use super::{EngineLog, io_error};
 use crate::wal::{Identity, LogError, LogState, LogWrite, Wal as _};
 
 /// Behind the name of a folder with files that do not open; a number follows.
@@ -38,7 +38,7 @@ impl EngineLog {
         for group in [damaged.log(), damaged.checkpoint()] {
             items.add_command(group, Command::Clean);
         }
-        let added = added.map_err(|reason| at(&self.folder, reason));
+        let added = added.map_err(|error| LogError::failed(&self.folder, error));
         if let Err(error) = added.and_then(|()| state.commit(&self.engine, &self.folder, &mut items)) {
             state.channels.insert(channel.clone(), damaged);
             return Err(error);
@@ -58,7 +58,7 @@ impl EngineLog {
             identity: Some(Identity::unreadable(Identity::UNKNOWN_ID, damage)),
             ..LogWrite::default()
         };
-        let channels = channels_with_log(&self.wal_dir).map_err(|error| io_error(&self.wal_dir, &error))?;
+        let channels = channels_with_log(&self.wal_dir).map_err(|error| io_error(&self.wal_dir, error))?;
         let writes: Vec<_> = channels
             .into_iter()
             .map(|channel| (channel, lost.clone()))
@@ -75,7 +75,7 @@ pub(super) fn move_aside(folder: &Path, damage: &LogError) -> Result<(), LogErro
     let renamed = free
         .ok_or_else(|| io::ErrorKind::AlreadyExists.into())
         .and_then(|aside| fs::rename(folder, &aside).map(|()| aside));
-    let aside = renamed.map_err(|error| io_error(folder, &error))?;
+    let aside = renamed.map_err(|error| io_error(folder, error))?;
     tracing::error!(
         "the raft log cannot be read, and those of all channels are lost: {damage}. Its files are now in {}, and no \
          longer needed",

@@ -23,9 +23,9 @@ use protos::ChannelId;
 use raft_engine::{Engine, LogBatch};
 
 use super::batch::Batch;
-use super::read::read_identity;
+use super::read::{ReadError, read_identity};
 use super::records::{marker_bytes, read_marker};
-use super::{EngineLog, State, TABLE, at, engine_error, io_error, lock};
+use super::{EngineLog, State, TABLE, engine_error, io_error, lock};
 use crate::wal::{Identity, LogError, LogWrite};
 
 /// Name of the record in the table.
@@ -130,14 +130,14 @@ fn numbers(folder: &Path) -> io::Result<Vec<u64>> {
 fn read_named(engine: &Engine, folder: &Path) -> Result<Option<Marker>, LogError> {
     let named = engine.get(TABLE, MARKER);
     let named = named.map(|bytes| read_marker(&bytes)).transpose();
-    named.map_err(|error| at(folder, format!("marker: {error}")))
+    named.map_err(|error| LogError::failed(folder, ReadError::record("marker", error)))
 }
 
 /// Creates a new marker for the original folder.
 pub(super) fn renew(engine: &Engine, folder: &Path, state: &Mutex<State>) -> Result<(), LogError> {
     if let Some(before) = read_named(engine, folder)? {
         let removed = before.remove_others(folder);
-        removed.map_err(|error| io_error(folder, &error))?;
+        removed.map_err(|error| io_error(folder, error))?;
     }
     name_new(engine, folder, state, LogBatch::default())
 }
@@ -149,12 +149,12 @@ fn name_new(
     state: &Mutex<State>,
     mut batch: LogBatch,
 ) -> Result<(), LogError> {
-    let marker = Marker::create(folder).map_err(|error| io_error(folder, &error))?;
+    let marker = Marker::create(folder).map_err(|error| io_error(folder, error))?;
     let named = batch.put(TABLE, MARKER.to_vec(), marker_bytes(marker));
-    named.map_err(|error| engine_error(folder, &error))?;
+    named.map_err(|error| engine_error(folder, error))?;
     let mut state = lock(state);
     if let Err(error) = state.commit(engine, folder, &mut batch) {
-        if error.is_disk_full {
+        if error.is_disk_full() {
             let _ = fs::remove_file(path(folder, marker.number)); // nothing was written that names it
         }
         return Err(error);
@@ -163,7 +163,7 @@ fn name_new(
     drop(state);
     marker
         .remove_others(folder)
-        .map_err(|error| io_error(folder, &error))
+        .map_err(|error| io_error(folder, error))
 }
 
 impl EngineLog {
@@ -172,14 +172,14 @@ impl EngineLog {
     pub(super) fn recognise(&self, markers: &Path) -> Result<(), LogError> {
         let named = read_named(&self.engine, &self.folder)?;
         let is_original = named.map_or(Ok(true), |marker| marker.is_in(markers));
-        let is_original = is_original.map_err(|error| io_error(markers, &error))?;
+        let is_original = is_original.map_err(|error| io_error(markers, error))?;
         if !is_original {
             let (copied, _) = self.rewrite_identities(Identity::copied)?;
             return name_new(&self.engine, &self.folder, &self.state, copied);
         }
         match renew(&self.engine, &self.folder, &self.state) {
             // The previous marker stays valid, and the next compaction tries again.
-            Err(error) if error.is_disk_full => Ok(()),
+            Err(error) if error.is_disk_full() => Ok(()),
             renewed => renewed,
         }
     }
@@ -209,7 +209,7 @@ impl EngineLog {
                 ..LogWrite::default()
             };
             let added = batch.add(name, &write);
-            added.map_err(|reason| at(&self.folder, format!("log of channel {name}: {reason}")))?;
+            added.map_err(|error| LogError::failed(&self.folder, error))?;
             changed.push(name.clone());
         }
         Ok((batch.finish().0, changed))

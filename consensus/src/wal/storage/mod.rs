@@ -9,6 +9,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `batch` | a row of [`LogWrite`]s as one engine batch |
+//! | `error` | classifies failures of the engine and the file system |
 //! | `lost` | what becomes of logs that cannot be read |
 //! | `marker` | whether the folder is the original or a copy |
 //! | `rewrite` | what a restart finds after a sync has failed |
@@ -52,12 +53,14 @@ use raft::eraftpb::Entry;
 use raft_engine::{Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 
 use self::batch::{Batch, Changes, Channel};
+use self::error::{engine_error, guarded, io_error};
 use self::read::{read_channel, read_records, read_table};
 use self::snap_dir::{SnapDir, remove_folder};
 use crate::wal::retire;
 use crate::wal::{Checkpoint, LogError, LogState, LogWrite, RetiredLogOrigin, Wal};
 
 mod batch;
+mod error;
 mod lost;
 mod marker;
 mod read;
@@ -74,8 +77,6 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(10);
 /// Every so many of these intervals a log that has grown names a new marker.
 const RENEWAL_INTERVALS: u64 = 6;
 const RECOVERY_THREADS: usize = 2;
-/// The system's number for an input/output error: a bad sector.
-const EIO: i32 = 5;
 
 /// The group of the table of channels.
 const TABLE: u64 = 1;
@@ -140,9 +141,9 @@ impl EngineLog {
     pub fn open(wal_dir: &Path, snap_dir: &Path) -> Result<Self, LogError> {
         let open = || Self::open_with(wal_dir, snap_dir, FILE_SIZE, PURGE_THRESHOLD);
         let (log, damage) = match open() {
-            Err(damage) if damage.is_corrupt => {
+            Err(damage @ LogError::Corrupt { .. }) => {
                 lost::move_aside(&wal_dir.join(FOLDER), &damage)?;
-                (open()?, damage.reason)
+                (open()?, damage.to_string())
             }
             opened => (opened?, "the node ended while it began a new one".to_owned()),
         };
@@ -167,10 +168,10 @@ impl EngineLog {
     ) -> Result<Self, LogError> {
         let folder = wal_dir.join(FOLDER);
         for needed in [&folder, snap_dir] {
-            std::fs::create_dir_all(needed).map_err(|error| io_error(needed, &error))?;
+            std::fs::create_dir_all(needed).map_err(|error| io_error(needed, error))?;
         }
         let text = folder.to_str();
-        let text = text.ok_or_else(|| at(&folder, "the path is not UTF-8"))?;
+        let text = text.ok_or_else(|| LogError::failed(&folder, "the path is not UTF-8"))?;
         let config = Config {
             dir: text.to_owned(),
             recovery_mode: RecoveryMode::TolerateTailCorruption,
@@ -245,8 +246,8 @@ impl EngineLog {
             return Ok(LogState::default());
         };
         let read = guarded(&self.folder, || Ok(read_channel(&self.engine, known)));
-        read.and_then(|read| read.map_err(|reason| at(&self.folder, reason)))
-            .or_else(|error| self.mark_lost(channel, &error.reason))
+        read.and_then(|read| read.map_err(|error| LogError::failed(&self.folder, error)))
+            .or_else(|error| self.mark_lost(channel, &error.to_string()))
     }
 
     /// Makes what is missing of the folders that tools look at.
@@ -287,7 +288,7 @@ impl Wal for EngineLog {
         for (channel, write) in writes {
             batch
                 .add(channel, write)
-                .map_err(|reason| at(&self.folder, format!("log of channel {channel}: {reason}")))?;
+                .map_err(|error| LogError::failed(&self.folder, error))?;
         }
         let (mut batch, changes) = batch.finish();
         state.commit(&self.engine, &self.folder, &mut batch)?;
@@ -308,14 +309,14 @@ impl Wal for EngineLog {
             .filter(|known| !is_retired(known))
         {
             let mut batch =
-                batch::removal(channel, known).map_err(|error| engine_error(&self.folder, &error))?;
+                batch::removal(channel, known).map_err(|error| engine_error(&self.folder, error))?;
             state.commit(&self.engine, &self.folder, &mut batch)?;
             state.channels.remove(channel);
         }
         drop(state);
         let wal = self.wal_dir.join(channel.as_str());
         let removed = remove_folder(&wal).and_then(|()| self.snaps.remove(channel));
-        removed.map_err(|error| io_error(&wal, &error))
+        removed.map_err(|error| io_error(&wal, error))
     }
 }
 
@@ -346,13 +347,13 @@ impl State {
             check_room(folder, batch.approximate_size() + ROOM_BYTES)?;
         }
         let written = guarded(folder, || engine.write(batch, true));
-        self.is_disk_full = matches!(&written, Err(error) if error.is_disk_full);
+        self.is_disk_full = matches!(&written, Err(error) if error.is_disk_full());
         match written {
             Ok(_) => {
                 self.syncs += 1;
                 Ok(())
             }
-            Err(error) if error.is_disk_full => Err(error),
+            Err(error) if error.is_disk_full() => Err(error),
             Err(error) => Err(self.broken.insert(error).clone()),
         }
     }
@@ -375,7 +376,7 @@ fn check_room(folder: &Path, bytes: usize) -> Result<(), LogError> {
         file.sync_data()
     });
     let removed = std::fs::remove_file(&path);
-    written.and(removed).map_err(|error| io_error(folder, &error))
+    written.and(removed).map_err(|error| io_error(folder, error))
 }
 
 /// The log of a node whose log could not be opened: every call gives the reason, so that raft channels are quarantined
@@ -431,7 +432,7 @@ impl Maintenance {
                 }
             }
         });
-        Ok((stop, thread.map_err(|error| at(&folder, error))?))
+        Ok((stop, thread.map_err(|error| LogError::failed(&folder, error))?))
     }
 
     fn run_once(&self) {
@@ -460,7 +461,7 @@ impl Maintenance {
             return; // what it could not purge, it tries again
         };
         drop(panicked);
-        let error = at(&self.folder, "the engine panicked while it tidied up");
+        let error = LogError::failed(&self.folder, "the engine panicked while it tidied up");
         lock(&self.state).broken.get_or_insert(error);
     }
 
@@ -470,93 +471,5 @@ impl Maintenance {
             tracing::error!(%error, "the raft log failed, and its disk takes writes again: restart this node");
             self.needs_restart.get_or_init(|| error.to_string());
         }
-    }
-}
-
-/// Calls the engine. It panics where a sync fails; after that nothing of it may be used.
-fn guarded<T>(folder: &Path, call: impl FnOnce() -> raft_engine::Result<T>) -> Result<T, LogError> {
-    match catch_unwind(AssertUnwindSafe(call)) {
-        Ok(Ok(value)) => Ok(value),
-        Ok(Err(error)) => Err(engine_error(folder, &error)),
-        Err(panic) => {
-            let text = panic.downcast_ref::<String>().map(String::as_str);
-            let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-            let text = text.unwrap_or("without a message");
-            Err(at(folder, panic_reason(text)))
-        }
-    }
-}
-
-/// The engine unwraps the result of a sync, and such a text is for programmers. Clients and operators read this one.
-fn panic_reason(text: &str) -> String {
-    let os_error = text
-        .split_once("message: \"")
-        .and_then(|(_, rest)| rest.split_once('"'));
-    match os_error {
-        Some((message, _)) => format!("the disk failed while the raft log was written: {message}"),
-        None => format!("the engine panicked: {text}"),
-    }
-}
-
-fn engine_error(folder: &Path, error: &raft_engine::Error) -> LogError {
-    let is_disk_full = match error {
-        raft_engine::Error::Io(error) => is_full(error),
-        // Told for a write that did not fit, and only then.
-        raft_engine::Error::TryAgain(_) => true,
-        _ => false,
-    };
-    let is_corrupt = match error {
-        raft_engine::Error::Io(error) => is_corruption(error),
-        raft_engine::Error::Corruption(_) | raft_engine::Error::Codec(_) => true,
-        _ => false,
-    };
-    let text = error.to_string();
-    let is_in_use = text.contains("another instance is using this directory");
-    let reason = if is_in_use {
-        format!("{}: another process has it open", folder.display())
-    } else {
-        format!("{}: {text}", folder.display())
-    };
-    LogError {
-        reason,
-        is_disk_full,
-        is_in_use,
-        is_corrupt,
-    }
-}
-
-/// Whether what is on the disk cannot be read, whoever tries. Missing rights and the like are for an operator to mend.
-fn is_corruption(error: &std::io::Error) -> bool {
-    use std::io::ErrorKind::{InvalidData, IsADirectory, UnexpectedEof};
-    matches!(error.kind(), InvalidData | IsADirectory | UnexpectedEof) || error.raw_os_error() == Some(EIO)
-}
-
-fn is_full(error: &std::io::Error) -> bool {
-    use std::io::ErrorKind::{QuotaExceeded, StorageFull};
-    matches!(error.kind(), StorageFull | QuotaExceeded)
-}
-
-fn io_error(path: &Path, error: &std::io::Error) -> LogError {
-    LogError {
-        is_disk_full: is_full(error),
-        ..at(path, error)
-    }
-}
-
-/// Something that is wrong at a place.
-fn at(path: &Path, what: impl std::fmt::Display) -> LogError {
-    LogError {
-        reason: format!("{}: {what}", path.display()),
-        is_disk_full: false,
-        is_in_use: false,
-        is_corrupt: false,
-    }
-}
-
-/// Damage at a place.
-fn damage(path: &Path, what: impl std::fmt::Display) -> LogError {
-    LogError {
-        is_corrupt: true,
-        ..at(path, what)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use protos::ChannelId;
 use raft::eraftpb::{Entry, EntryType};
@@ -9,18 +10,52 @@ use raft_engine::Engine;
 
 use super::batch::Channel;
 use super::records::{Bounds, InvalidRecord, NAMES, read_bounds, read_checkpoint, read_number, read_record};
-use super::{BOUNDS, CHANNEL, CHECKPOINT, CHECKPOINT_INDEX, Format, NEXT, State, TABLE, damage, guarded};
+use super::{BOUNDS, CHANNEL, CHECKPOINT, CHECKPOINT_INDEX, Format, NEXT, State, TABLE, guarded};
 use crate::wal::{Checkpoint, EntryKind, Identity, LogEntry, LogError, LogState};
 
-/// Reads the table of channels, and the bounds of each. An error: the engine's files are damaged.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReadError {
+    #[error("the table of channels is missing")]
+    MissingTable,
+    #[error("{name}: {source}")]
+    Record { name: String, source: InvalidRecord },
+    #[error("checkpoint at {index}: {source}")]
+    Checkpoint { index: u64, source: raft_engine::Error },
+    #[error("checkpoint at {0}: it is not there")]
+    MissingCheckpoint(u64),
+    #[error("entries {first} to {last}: {source}")]
+    Entries {
+        first: u64,
+        last: u64,
+        source: raft_engine::Error,
+    },
+    #[error("some of the entries {first} to {last} are missing")]
+    MissingEntries { first: u64, last: u64 },
+    #[error("entry {0} has an unknown kind")]
+    UnknownKind(u64),
+}
+
+impl ReadError {
+    pub(super) fn record(name: &str, source: InvalidRecord) -> Self {
+        let name = name.to_owned();
+        Self::Record { name, source }
+    }
+}
+
+fn corrupt(folder: &Path, error: impl std::error::Error + Send + Sync + 'static) -> LogError {
+    let (path, source) = (folder.to_owned(), Arc::new(error));
+    LogError::Corrupt { path, source }
+}
+
+/// Reads the table of channels, and the bounds of each.
 pub(super) fn read_table(engine: &Engine, folder: &Path) -> Result<State, LogError> {
-    let damaged = |what: &str, error: &InvalidRecord| damage(folder, format!("{what}: {error}"));
+    let invalid = |name: &str, error| corrupt(folder, ReadError::record(name, error));
     let next = match engine.get(TABLE, NEXT) {
         None if engine.raft_groups().iter().any(|group| *group != TABLE) => {
-            return Err(damage(folder, "the table of channels is missing"));
+            return Err(corrupt(folder, ReadError::MissingTable));
         }
         None => 1,
-        Some(bytes) => read_number(&bytes).map_err(|error| damaged("table of channels", &error))?,
+        Some(bytes) => read_number(&bytes).map_err(|error| invalid("table of channels", error))?,
     };
     let mut found = Vec::new();
     let end = [CHANNEL, &[u8::MAX]].concat();
@@ -34,14 +69,14 @@ pub(super) fn read_table(engine: &Engine, folder: &Path) -> Result<State, LogErr
     let mut channels = BTreeMap::new();
     for (name, number) in found {
         let name = String::from_utf8_lossy(&name).into_owned();
-        let number = read_number(&number).map_err(|error| damaged(&name, &error))?;
+        let number = read_number(&number).map_err(|error| invalid(&name, error))?;
         if number == 0 {
             continue; // removed
         }
-        let id = ChannelId::parse(&name).map_err(|error| damage(folder, error))?;
+        let id = ChannelId::parse(&name).map_err(|error| corrupt(folder, error))?;
         let bounds = engine.get(2 * number, BOUNDS);
         let bounds = bounds.map_or(Ok(Bounds::default()), |bytes| read_bounds(&bytes));
-        let bounds = bounds.map_err(|error| damaged(&name, &error))?;
+        let bounds = bounds.map_err(|error| invalid(&name, error))?;
         channels.insert(id, Channel { number, bounds });
     }
     Ok(State {
@@ -51,8 +86,7 @@ pub(super) fn read_table(engine: &Engine, folder: &Path) -> Result<State, LogErr
     })
 }
 
-/// Reads everything of one channel; an error in words.
-pub(super) fn read_channel(engine: &Engine, channel: Channel) -> Result<LogState, String> {
+pub(super) fn read_channel(engine: &Engine, channel: Channel) -> Result<LogState, ReadError> {
     let mut state = LogState {
         checkpoint: read_newest_checkpoint(engine, channel)?,
         entries: read_entries(engine, channel)?,
@@ -60,7 +94,7 @@ pub(super) fn read_channel(engine: &Engine, channel: Channel) -> Result<LogState
     };
     for name in NAMES {
         if let Some(record) = engine.get(channel.log(), name.as_bytes()) {
-            read_record(name, &record.into(), &mut state).map_err(|error| format!("{name}: {error}"))?;
+            read_record(name, &record.into(), &mut state).map_err(|error| ReadError::record(name, error))?;
         }
     }
     Ok(state)
@@ -82,47 +116,43 @@ pub(super) fn read_identity(engine: &Engine, channel: Channel) -> Option<Identit
     read_records(engine, channel).identity
 }
 
-fn read_newest_checkpoint(engine: &Engine, channel: Channel) -> Result<Option<Checkpoint>, String> {
-    let counts = engine.get(channel.log(), CHECKPOINT);
-    let counts = counts.map_or(Ok(0), |bytes| read_number(&bytes));
-    let counts = counts.map_err(|error| error.to_string())?;
-    if counts == 0 {
+fn read_newest_checkpoint(engine: &Engine, channel: Channel) -> Result<Option<Checkpoint>, ReadError> {
+    let index = engine.get(channel.log(), CHECKPOINT);
+    let index = index.map_or(Ok(0), |bytes| read_number(&bytes));
+    let index = index.map_err(|error| ReadError::record("checkpoint", error))?;
+    if index == 0 {
         return Ok(None);
     }
     let entry = engine.get_entry::<Format>(channel.checkpoint(), CHECKPOINT_INDEX);
-    let entry = entry.map_err(|error| format!("checkpoint at {counts}: {error}"))?;
+    let entry = entry.map_err(|source| ReadError::Checkpoint { index, source })?;
     let checkpoint = entry.map(|entry| read_checkpoint(&entry.data)).transpose();
-    match checkpoint.map_err(|error| format!("checkpoint at {counts}: {error}"))? {
-        Some(checkpoint) if checkpoint.index == counts => Ok(Some(checkpoint)),
-        _ => Err(format!("checkpoint at {counts}: it is not there")),
+    match checkpoint.map_err(|error| ReadError::record(&format!("checkpoint at {index}"), error))? {
+        Some(checkpoint) if checkpoint.index == index => Ok(Some(checkpoint)),
+        _ => Err(ReadError::MissingCheckpoint(index)),
     }
 }
 
-fn read_entries(engine: &Engine, channel: Channel) -> Result<Vec<LogEntry>, String> {
+fn read_entries(engine: &Engine, channel: Channel) -> Result<Vec<LogEntry>, ReadError> {
     let bounds = channel.bounds;
     if bounds.is_empty() {
         return Ok(Vec::new());
     }
+    let (first, last) = (bounds.first, bounds.next - 1);
     let mut entries = Vec::new();
     engine
         .fetch_entries_to::<Format>(channel.log(), bounds.first, bounds.next, None, &mut entries)
-        .map_err(|error| format!("entries {} to {}: {error}", bounds.first, bounds.next - 1))?;
-    let in_order = (bounds.first..bounds.next).eq(entries.iter().map(|entry| entry.index));
-    if !in_order {
-        return Err(format!(
-            "some of the entries {} to {} are missing",
-            bounds.first,
-            bounds.next - 1
-        ));
+        .map_err(|source| ReadError::Entries { first, last, source })?;
+    if !(first..=last).eq(entries.iter().map(|entry| entry.index)) {
+        return Err(ReadError::MissingEntries { first, last });
     }
     entries.into_iter().map(entry_of_engine).collect()
 }
 
-fn entry_of_engine(entry: Entry) -> Result<LogEntry, String> {
+fn entry_of_engine(entry: Entry) -> Result<LogEntry, ReadError> {
     let kind = match entry.entry_type {
         EntryType::EntryNormal => EntryKind::Normal,
         EntryType::EntryConfChange => EntryKind::ConfChange,
-        EntryType::EntryConfChangeV2 => return Err(format!("entry {} has an unknown kind", entry.index)),
+        EntryType::EntryConfChangeV2 => return Err(ReadError::UnknownKind(entry.index)),
     };
     Ok(LogEntry {
         index: entry.index,

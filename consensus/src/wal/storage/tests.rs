@@ -231,9 +231,9 @@ fn a_gap_is_refused_and_harms_nobody() {
     for bad in [entries(5..=6, 1), entries(1..=9, 1), entries(0..=1, 1), broken] {
         let all = [(channel("ch2"), entries(1..=1, 1)), (channel("ch1"), bad)];
         let error = world.log().write(&all).unwrap_err();
-        assert!(!error.is_disk_full);
+        assert!(!error.is_disk_full());
         assert!(
-            error.reason.contains("log of channel ch1: entries from"),
+            error.to_string().contains("log of channel ch1: entries from"),
             "{error}"
         );
     }
@@ -275,12 +275,12 @@ fn a_second_owner_of_the_folder_is_told_so() {
     let error = world.try_open().unwrap_err();
     assert!(
         error
-            .reason
+            .to_string()
             .ends_with(".raft-engine: another process has it open"),
         "{error}"
     );
-    assert!(error.is_in_use);
-    assert!(!error.is_disk_full);
+    assert!(error.is_in_use());
+    assert!(!error.is_disk_full());
 }
 
 /// Cuts the newest file as a crash in the middle of a write would have left it.
@@ -487,19 +487,23 @@ fn a_crash_before_the_loss_of_all_logs_is_on_record_does_not_hide_it() {
 fn a_log_that_an_operator_can_make_readable_is_not_given_up() {
     let world = World::new();
     let error = std::io::Error::from(std::io::ErrorKind::PermissionDenied);
-    assert!(!engine_error(&world.folder(), &raft_engine::Error::Io(error)).is_corrupt);
+    assert!(matches!(
+        engine_error(&world.folder(), error.into()),
+        LogError::Failed { .. }
+    ));
     let (wal, snap) = (world.root.path().join("wal"), world.root.path().join("snap"));
-    assert!(EngineLog::open(&wal, &snap).unwrap_err().is_in_use);
+    assert!(EngineLog::open(&wal, &snap).unwrap_err().is_in_use());
     assert_eq!(world.files().len(), 1);
 }
 
 #[test]
 fn a_broken_log_says_why_at_every_call() {
-    let error = at(std::path::Path::new("wal"), "permission denied");
-    let broken = BrokenLog(error.clone());
-    assert_eq!(broken.load(&channel("ch1")), Err(error.clone()));
-    assert_eq!(broken.write(&[]), Err(error.clone()));
-    assert_eq!(broken.remove(&channel("ch1")), Err(error));
+    let error = LogError::failed("wal", "permission denied");
+    let broken = BrokenLog(error);
+    let load = broken.load(&channel("ch1")).map(drop);
+    for result in [load, broken.write(&[]), broken.remove(&channel("ch1"))] {
+        assert_eq!(result.unwrap_err().to_string(), "wal: permission denied");
+    }
 }
 
 #[test]
@@ -575,10 +579,13 @@ fn nothing_is_written_after_the_engine_broke() {
     let world = World::new();
     world.write("ch1", entries(1..=1, 1));
     let broken = guarded::<()>(&world.folder(), || panic!("sync failed")).unwrap_err();
-    assert!(broken.reason.ends_with("the engine panicked: sync failed"));
+    assert!(broken.to_string().ends_with("the engine panicked: sync failed"));
     world.log().state().broken = Some(broken.clone());
     let write = [(channel("ch1"), entries(2..=2, 1))];
-    assert_eq!(world.log().write(&write), Err(broken));
+    assert_eq!(
+        world.log().write(&write).unwrap_err().to_string(),
+        broken.to_string()
+    );
     assert_eq!(world.indexes("ch1"), [1]);
 }
 
@@ -590,7 +597,7 @@ fn a_sync_that_fails_is_told_by_what_the_disk_says() {
         sync().unwrap();
         Ok(())
     });
-    let reason = broken.unwrap_err().reason;
+    let reason = broken.unwrap_err().to_string();
     let told = "the disk failed while the raft log was written: Input/output error";
     assert!(reason.ends_with(told), "{reason}");
 }
@@ -602,7 +609,7 @@ fn after_the_engine_broke_a_needs_restart_once_the_disk_takes_writes_again() {
     let maintenance = world.maintenance();
     maintenance.run_once();
     assert_eq!(maintenance.needs_restart.get(), None);
-    world.log().state().broken = Some(at(&world.folder(), "sync failed"));
+    world.log().state().broken = Some(LogError::failed(world.folder(), "sync failed"));
     // The place of the copy is taken: nothing can be written there.
     let copy = world.folder().join("newest.unfinished");
     std::fs::create_dir(&copy).unwrap();

@@ -1,5 +1,6 @@
 //! Applies committed entries, and handles durable blocks.
 
+use bytes::Bytes;
 use prost::Message as _;
 use protos::BlockNumber;
 use protos::block::{Hash, header_hash, is_config_block};
@@ -12,6 +13,23 @@ use crate::raft::core::{Action, RaftCore, RunState, StepContext};
 use crate::support::WriteError;
 use crate::ticket::TicketId;
 use crate::wal::{EntryKind, LogEntry};
+
+/// Why a committed entry cannot become a block of the ledger.
+#[derive(Debug, thiserror::Error)]
+enum EntryError {
+    #[error("is not a block: {0}")]
+    Decode(#[from] prost::DecodeError),
+    #[error("its block has no header")]
+    NoHeader,
+    #[error("the log continues with block {next}, the ledger ends with block {tip}")]
+    Gap { next: u64, tip: u64 },
+    #[error("fork: the log has {}, the ledger has {}", hex::encode(.log), hex::encode(.ledger))]
+    OtherTip { log: Hash, ledger: Hash },
+    #[error("fork: the log links it to {}, and has {} before it", hex::encode(.link), hex::encode(.previous))]
+    BrokenLink { link: Bytes, previous: Hash },
+    #[error("fork: the log links it to {}, the ledger ends with {}", hex::encode(.link), hex::encode(.tip))]
+    NotAfterTip { link: Bytes, tip: Hash },
+}
 
 impl RaftCore {
     pub(in crate::raft::core) fn apply(&mut self, ctx: &mut StepContext<'_>) {
@@ -43,15 +61,15 @@ impl RaftCore {
     }
 
     fn apply_block(&mut self, entry: &LogEntry, ctx: &mut StepContext<'_>) -> Result<(), WriteError> {
-        let failed = |number: u64, reason: String| WriteError {
+        let failed = |number: u64, reason: EntryError| WriteError {
             number: BlockNumber(number),
             reason: format!("entry {}: {reason}", entry.index),
         };
         let next = self.apply.tip.number.0 + 1;
         let block = Block::decode(entry.data.clone());
-        let block = block.map_err(|error| failed(next, format!("is not a block: {error}")))?;
+        let block = block.map_err(|error| failed(next, error.into()))?;
         let Some(header) = block.header.clone() else {
-            return Err(failed(next, "its block has no header".to_owned()));
+            return Err(failed(next, EntryError::NoHeader));
         };
         let (number, hash) = (BlockNumber(header.number), header_hash(&header));
         let link = Link { number, hash };
@@ -225,40 +243,29 @@ pub(in crate::raft::core) fn config_facts(block: &Block) -> Option<ConfigFacts> 
 }
 
 /// Checks a block that the ledger already has for a fork.
-fn check_passed(passed: Option<Link>, tip: Link, header: &BlockHeader, hash: Hash) -> Result<(), String> {
+fn check_passed(passed: Option<Link>, tip: Link, header: &BlockHeader, hash: Hash) -> Result<(), EntryError> {
     if header.number == tip.number.0 && hash != tip.hash {
-        return Err(format!(
-            "fork: the log has {}, the ledger has {}",
-            hex::encode(hash),
-            hex::encode(tip.hash)
-        ));
+        let (log, ledger) = (hash, tip.hash);
+        return Err(EntryError::OtherTip { log, ledger });
     }
     match passed {
         Some(before) if before.number.0 + 1 == header.number && header.previous_hash[..] != before.hash => {
-            Err(format!(
-                "fork: the log links it to {}, and has {} before it",
-                hex::encode(&header.previous_hash),
-                hex::encode(before.hash)
-            ))
+            let (link, previous) = (header.previous_hash.clone(), before.hash);
+            Err(EntryError::BrokenLink { link, previous })
         }
         _ => Ok(()),
     }
 }
 
 /// Checks that a block follows the newest one.
-fn check_next(tip: Link, header: &BlockHeader) -> Result<(), String> {
+fn check_next(tip: Link, header: &BlockHeader) -> Result<(), EntryError> {
     if header.number != tip.number.0 + 1 {
-        return Err(format!(
-            "the log continues with block {}, the ledger ends with block {}",
-            header.number, tip.number.0
-        ));
+        let (next, tip) = (header.number, tip.number.0);
+        return Err(EntryError::Gap { next, tip });
     }
     if header.previous_hash[..] != tip.hash {
-        return Err(format!(
-            "fork: the log links it to {}, the ledger ends with {}",
-            hex::encode(&header.previous_hash),
-            hex::encode(tip.hash)
-        ));
+        let (link, tip) = (header.previous_hash.clone(), tip.hash);
+        return Err(EntryError::NotAfterTip { link, tip });
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ fn each_broken_rule_is_told() {
         for now in good {
             assert_eq!(invariants.check(now), Ok(()));
         }
-        assert_eq!(invariants.check(bad), Err(text.to_owned()));
+        assert_eq!(invariants.check(bad).unwrap_err().to_string(), text);
         assert_eq!(invariants.check(next), Ok(()));
     }
 }

@@ -1,0 +1,78 @@
+//! Converts failures of the engine and the file system into [`LogError`]s.
+
+use std::io::{self, ErrorKind};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::lifecycle::panic_text;
+use crate::wal::LogError;
+
+/// The OS error number for an I/O error, such as a bad sector.
+const EIO: i32 = 5;
+
+#[derive(Debug, thiserror::Error)]
+enum EnginePanic {
+    #[error("the disk failed while the raft log was written: {0}")]
+    Disk(String),
+    #[error("the engine panicked: {0}")]
+    Other(String),
+}
+
+/// Calls the engine. It panics if a sync fails, and must not be used afterwards.
+pub(super) fn guarded<T>(
+    folder: &Path,
+    call: impl FnOnce() -> raft_engine::Result<T>,
+) -> Result<T, LogError> {
+    match catch_unwind(AssertUnwindSafe(call)) {
+        Ok(result) => result.map_err(|error| engine_error(folder, error)),
+        Err(panic) => Err(LogError::failed(folder, parse_panic(panic_text(&*panic)))),
+    }
+}
+
+/// The engine unwraps the result of a sync, so the OS error is available only as debug output.
+fn parse_panic(text: &str) -> EnginePanic {
+    let rest = text.split_once("message: \"");
+    match rest.and_then(|(_, rest)| rest.split_once('"')) {
+        Some((message, _)) => EnginePanic::Disk(message.to_owned()),
+        None => EnginePanic::Other(text.to_owned()),
+    }
+}
+
+/// The engine reports a locked directory only as text.
+fn is_locked(error: &raft_engine::Error) -> bool {
+    let text = error.to_string();
+    text.contains("another instance is using this directory")
+}
+
+pub(super) fn engine_error(folder: &Path, error: raft_engine::Error) -> LogError {
+    use raft_engine::Error::{Codec, Corruption, Io, TryAgain};
+    let (path, source) = (folder.to_owned(), Arc::new(error));
+    match &*source {
+        error if is_locked(error) => LogError::InUse { path },
+        Io(error) if is_full(error) => LogError::DiskFull { path, source },
+        // Returned only for a write that did not fit.
+        TryAgain(_) => LogError::DiskFull { path, source },
+        Io(error) if is_corruption(error) => LogError::Corrupt { path, source },
+        Corruption(_) | Codec(_) => LogError::Corrupt { path, source },
+        _ => LogError::Failed { path, source },
+    }
+}
+
+pub(super) fn io_error(path: &Path, error: io::Error) -> LogError {
+    if !is_full(&error) {
+        return LogError::failed(path, error);
+    }
+    let (path, source) = (path.to_owned(), Arc::new(error));
+    LogError::DiskFull { path, source }
+}
+
+/// Whether the data is unreadable for every user. An operator can fix other errors, such as missing permissions.
+fn is_corruption(error: &io::Error) -> bool {
+    use ErrorKind::{InvalidData, IsADirectory, UnexpectedEof};
+    matches!(error.kind(), InvalidData | IsADirectory | UnexpectedEof) || error.raw_os_error() == Some(EIO)
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
