@@ -199,6 +199,10 @@ impl Node {
         self.raw.raft.prs().conf().voters().contains(id.0)
     }
 
+    pub(super) fn is_single_voter(&self) -> bool {
+        self.voters() == [self.id()]
+    }
+
     /// The last entry that `id` is known to have (raft's `match` index).
     pub(super) fn matched(&self, id: ConsenterId) -> u64 {
         let progress = self.raw.raft.prs().get(id.0);

@@ -13,7 +13,7 @@ use crate::bft::core::Event;
 use crate::bft::opening::{OpenError, current_config, tip};
 use crate::block_source::{BlockSource, read_pulled};
 use crate::meter::BftStep;
-use crate::support::{ConsenterSupport, WriteError};
+use crate::support::{BlockReadError, ConsenterSupport, WriteError};
 
 /// Idle timeout of a fetch that has already received blocks. The core sees the blocks only when the fetch ends, and an
 /// unresponsive orderer would otherwise delay that until the pull timeout.
@@ -37,7 +37,7 @@ pub(super) struct Pull {
 enum Step {
     Fetched(Result<(), WriteError>),
     /// A batch of fetched blocks, and the number of the next block.
-    Read(Result<(Vec<Block>, BlockNumber), String>),
+    Read(Result<(Vec<Block>, BlockNumber), BlockReadError>),
 }
 
 impl Pull {
@@ -101,7 +101,7 @@ impl Pull {
                 events.extend(self.read_next());
                 events
             }
-            Step::Read(Err(reason)) => vec![self.failed(reason)],
+            Step::Read(Err(error)) => vec![self.failed(error.to_string())],
         }
     }
 
@@ -111,7 +111,6 @@ impl Pull {
             return vec![self.caught_up()];
         }
         let read = read_pulled(Arc::clone(&self.support), self.next);
-        let read = read.map(|read| read.map_err(|error| error.to_string()));
         self.running = Some(read.map(Step::Read).boxed());
         Vec::new()
     }

@@ -6,7 +6,10 @@ use prost::Message as _;
 use protos::ConsenterId;
 use protos::wire::etcdraft::ClusterMetadata;
 
-use super::{Notice, RaftCore, StepContext};
+use super::Notice;
+use super::context::{StepContext, View};
+use super::peer_tracker::PeerTracker;
+use super::seen_members::SeenMembers;
 use crate::raft::wire::Outgoing;
 
 /// Ticks for which the leader's list must be stable before it is sent.
@@ -64,7 +67,7 @@ impl ActiveList {
     }
 
     /// Metadata for the next message to `to`, sent once after each change.
-    fn metadata_for(&mut self, to: ConsenterId) -> Bytes {
+    fn metadata_once(&mut self, to: ConsenterId) -> Bytes {
         if self.sent_to.contains(&to) {
             return Bytes::new();
         }
@@ -81,76 +84,93 @@ impl ActiveList {
         self.received = active.to_vec();
         true
     }
-}
 
-impl RaftCore {
     /// `ClusterMetadata` for a message. New members get it with each message until their first response.
-    pub(super) fn metadata_for(&mut self, outgoing: &Outgoing) -> Bytes {
-        if self.node.leads() {
-            if self.voting.seen_members.is_new(outgoing.to) {
-                return self.tracker.active.metadata.clone();
+    pub(super) fn metadata_for(
+        &mut self,
+        view: View<'_>,
+        seen: &SeenMembers,
+        tracker: &mut PeerTracker,
+        outgoing: &Outgoing,
+    ) -> Bytes {
+        if view.node.leads() {
+            if seen.is_new(outgoing.to) {
+                return self.metadata.clone();
             }
-            return self.tracker.active.metadata_for(outgoing.to);
+            return self.metadata_once(outgoing.to);
         }
-        if outgoing.asks_for_vote && self.needs_new_members() {
-            return self.metadata(&self.recently_active());
+        if outgoing.asks_for_vote && tracker.needs_new_members(view, seen) {
+            return Self::encode(view, seen, &tracker.recently_active(view));
         }
         Bytes::new()
     }
 
-    fn metadata(&self, active: &[ConsenterId]) -> Bytes {
+    fn encode(view: View<'_>, seen: &SeenMembers, active: &[ConsenterId]) -> Bytes {
         let metadata = ClusterMetadata {
             active_nodes: active.iter().map(|id| id.0).collect(),
-            taken_part: Some(self.voting.seen_members.to_message(self.node.id())),
+            taken_part: Some(seen.to_message(view.node.id())),
         };
         metadata.encode_to_vec().into()
     }
 
-    pub(super) fn refresh_active(&mut self, ctx: &mut StepContext<'_>) {
-        if !self.node.leads() {
+    pub(super) fn tick(
+        &mut self,
+        view: View<'_>,
+        seen: &mut SeenMembers,
+        tracker: &PeerTracker,
+        ctx: &mut StepContext<'_>,
+    ) {
+        if !view.node.leads() {
             return;
         }
-        let (list, pause) = (self.recently_active(), self.election_ticks());
-        if self.tracker.active.is_due(list.clone(), self.clock.now, pause) {
-            self.mark_later_ids_new();
-            self.refresh_metadata();
+        let (list, pause) = (tracker.recently_active(view), view.clock.election);
+        if self.is_due(list.clone(), view.clock.now, pause) {
+            seen.mark_later_ids_new(view);
+            self.refresh_metadata(view, seen);
             ctx.notice(Notice::ActiveNodes(list));
         }
     }
 
     /// Sends the seen members to all followers again, with the last stable list of active members. That list is empty
     /// at first.
-    pub(super) fn refresh_metadata(&mut self) {
-        if self.node.leads() {
-            self.tracker.active.metadata = self.metadata(&self.tracker.active.sent);
-            self.tracker.active.sent_to.clear();
+    pub(super) fn refresh_metadata(&mut self, view: View<'_>, seen: &SeenMembers) {
+        if view.node.leads() {
+            self.metadata = Self::encode(view, seen, &self.sent);
+            self.sent_to.clear();
         }
     }
 
     /// Handles the leader's list of active members.
-    pub(super) fn take_active(&mut self, from: ConsenterId, active: Vec<u64>, ctx: &mut StepContext<'_>) {
-        if active.is_empty() || self.node.leader() != Some(from) {
+    pub(super) fn receive(
+        &mut self,
+        view: View<'_>,
+        seen: &mut SeenMembers,
+        from: ConsenterId,
+        active: Vec<u64>,
+        ctx: &mut StepContext<'_>,
+    ) {
+        if active.is_empty() || view.node.leader() != Some(from) {
             return;
         }
         let active: Vec<_> = active.into_iter().map(ConsenterId).collect();
-        let own = self.node.id();
+        let own = view.node.id();
         for id in active.iter().filter(|id| **id != own) {
-            self.voting.seen_members.see(*id);
+            seen.see(*id);
         }
-        if self.tracker.active.take(&active) {
+        if self.take(&active) {
             ctx.notice(Notice::ActiveNodesReceived(active));
         }
     }
 
     /// Known active members. Members that the config has removed may still respond, or be in the leader's last list;
     /// they are filtered out.
-    pub(super) fn active(&self) -> Vec<ConsenterId> {
-        let mut active = if self.node.leads() {
-            self.recently_active()
+    pub(super) fn members(&self, view: View<'_>, tracker: &PeerTracker) -> Vec<ConsenterId> {
+        let mut active = if view.node.leads() {
+            tracker.recently_active(view)
         } else {
-            self.tracker.active.received.clone()
+            self.received.clone()
         };
-        active.retain(|id| self.members.ids.contains(id));
+        active.retain(|id| view.members.ids().contains(id));
         active
     }
 }

@@ -1,9 +1,9 @@
 //! Checkpoints and log compaction.
 
-use bytes::Bytes;
-use protos::BlockNumber;
-
-use super::{Notice, RaftCore, StepContext};
+use super::apply::{ApplyState, OpenWrite};
+use super::event::ConfigInForce;
+use crate::raft::node::Node;
+use crate::raft::node::window::Window;
 use crate::wal::{Checkpoint, LogWrite, MembersAt};
 
 /// Used if the config has no interval.
@@ -15,20 +15,42 @@ const INTERVAL_MAX: usize = 64 << 20;
 const KEPT_BYTES: usize = 2 << 20;
 const KEPT_ENTRIES: u64 = 4;
 
-impl RaftCore {
+/// Bytes of blocks written since the last checkpoint.
+#[derive(Debug, Default)]
+pub(super) struct Checkpoints {
+    bytes: usize,
+}
+
+impl Checkpoints {
     /// Counts a durable block, and makes a checkpoint when enough bytes have been written since the last.
+    /// Returns the write that records the checkpoint.
     pub(super) fn count_block(
         &mut self,
-        (index, term): (u64, u64),
-        (number, block): (BlockNumber, Bytes),
-        ctx: &mut StepContext<'_>,
-    ) {
-        self.log.bytes_since_checkpoint += block.len();
-        if !self.is_checkpoint_due(index) {
-            return;
+        written: OpenWrite,
+        node: &mut Node,
+        apply: &ApplyState,
+        config: &ConfigInForce,
+    ) -> Option<LogWrite> {
+        let OpenWrite {
+            number,
+            index,
+            term,
+            entry: block,
+            ..
+        } = written;
+        self.bytes += block.len();
+        let interval = match config.options.snapshot_interval_bytes as usize {
+            0 => INTERVAL_DEFAULT,
+            interval => interval.min(INTERVAL_MAX),
+        };
+        // A member that catches up makes one checkpoint, of the newest block. None is due if the log has a newer snapshot
+        // from the leader.
+        let is_due = self.bytes >= interval && (self.bytes >= INTERVAL_DEFAULT || !apply.has_more_blocks());
+        if !is_due || index <= node.window().base().index {
+            return None;
         }
-        self.log.bytes_since_checkpoint = 0;
-        let voters = self.node.logged_voters();
+        self.bytes = 0;
+        let voters = node.logged_voters();
         let checkpoint = Checkpoint {
             index,
             term,
@@ -36,47 +58,28 @@ impl RaftCore {
             block_number: number,
             block,
         };
-        let base = self.compact(index);
-        let write = LogWrite {
+        let base = compact(node.window_mut(), index);
+        Some(LogWrite {
             members: Some(MembersAt { index, voters }),
             checkpoint: Some(checkpoint),
             compact_below: Some(base),
             ..LogWrite::default()
-        };
-        self.persist(write, ctx);
-        ctx.notice(Notice::CheckpointMade { block: number });
+        })
     }
+}
 
-    /// A member that catches up makes one checkpoint, of the newest block. None is due if the log has a newer snapshot
-    /// from the leader.
-    fn is_checkpoint_due(&self, index: u64) -> bool {
-        let bytes = self.log.bytes_since_checkpoint;
-        bytes >= self.checkpoint_interval()
-            && (bytes >= INTERVAL_DEFAULT || !self.apply.has_more_blocks())
-            && index > self.node.window().base().index
+/// Drops entries that a checkpoint at `index` covers from memory, except the newest. Returns the first index that
+/// the log must keep.
+fn compact(window: &mut Window, index: u64) -> u64 {
+    let ahead: usize = (index + 1..=window.last())
+        .map(|index| window.bytes_at(index))
+        .sum();
+    let mut behind = window.bytes() - ahead;
+    let mut base = window.base().index;
+    while base + KEPT_ENTRIES < index && behind > KEPT_BYTES {
+        base += 1;
+        behind -= window.bytes_at(base);
     }
-
-    fn checkpoint_interval(&self) -> usize {
-        match self.config.options.snapshot_interval_bytes as usize {
-            0 => INTERVAL_DEFAULT,
-            interval => interval.min(INTERVAL_MAX),
-        }
-    }
-
-    /// Drops entries that a checkpoint at `index` covers from memory, except the newest. Returns the first index that
-    /// the log must keep.
-    fn compact(&mut self, index: u64) -> u64 {
-        let window = self.node.window_mut();
-        let ahead: usize = (index + 1..=window.last())
-            .map(|index| window.bytes_at(index))
-            .sum();
-        let mut behind = window.bytes() - ahead;
-        let mut base = window.base().index;
-        while base + KEPT_ENTRIES < index && behind > KEPT_BYTES {
-            base += 1;
-            behind -= window.bytes_at(base);
-        }
-        window.compact(base);
-        base
-    }
+    window.compact(base);
+    base
 }

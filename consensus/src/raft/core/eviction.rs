@@ -2,7 +2,7 @@
 //!
 //! | condition | when it stops |
 //! |---|---|
-//! | raft has removed it from the voters (`member`) | at once |
+//! | raft has removed it from the voters (`ledger`) | at once |
 //! | the config in force has another certificate for it | at once: the others reject its messages |
 //! | the config in force does not list it | after two election timeouts without a leader: the others may have disconnected it before raft's change arrived |
 //! | the newest config of other orderers does not list it | as soon as it has the blocks up to that config |
@@ -15,8 +15,10 @@
 
 use protos::BlockNumber;
 
-use super::event::ConfigInForce;
-use super::{Action, Notice, RaftCore, StepContext};
+use super::context::{StepContext, View};
+use super::peer_tracker::PeerTracker;
+use super::voting::VotingState;
+use super::{Action, Notice};
 use crate::chain::Ended;
 use crate::raft::error::StateError;
 
@@ -60,68 +62,64 @@ impl Eviction {
         }
         is_due
     }
-}
 
-impl RaftCore {
-    /// Called each tick: ends this member, or fetches the newest config, when due.
-    pub(super) fn leave_if_due(&mut self, ctx: &mut StepContext<'_>) {
-        let (now, leaderless) = (self.clock.now, self.tracker.leaderless_for(self.clock.now));
-        let wait_ticks = 2 * self.election_ticks();
-        if self.shutdown.eviction.ends_at.is_some_and(|at| at <= now) {
-            self.end(Ended::OtherType, ctx);
-        } else if !self.is_listed() && leaderless >= wait_ticks {
-            self.leave(ctx);
-        } else if self.shutdown.eviction.asks(now, leaderless, wait_ticks) {
-            let leaderless = self.clock.time_of(leaderless);
+    /// Called each tick: fetches the newest config when due. Returns the reason if this member must end.
+    pub(super) fn tick(
+        &mut self,
+        view: View<'_>,
+        tracker: &PeerTracker,
+        voting: &VotingState,
+        ctx: &mut StepContext<'_>,
+    ) -> Option<Ended> {
+        let (now, leaderless) = (view.clock.now, tracker.leaderless_for(view.clock.now));
+        let wait_ticks = 2 * view.clock.election;
+        if self.ends_at.is_some_and(|at| at <= now) {
+            return Some(Ended::OtherType);
+        } else if !view.is_listed() && leaderless >= wait_ticks {
+            return Some(Ended::NotMember);
+        } else if self.asks(now, leaderless, wait_ticks) {
+            let leaderless = view.clock.time_of(leaderless);
             ctx.notice(Notice::SuspectingEviction { leaderless });
             ctx.push(Action::FetchNewestConfig);
-        } else if self.voting.lacks_log() {
-            self.refresh_config(self.election_ticks(), ctx);
+        } else if voting.lacks_log() {
+            self.refresh_config(view, tracker, view.clock.election, ctx);
         } else if leaderless >= 2 * wait_ticks {
-            self.refresh_config(2 * wait_ticks, ctx);
+            self.refresh_config(view, tracker, 2 * wait_ticks, ctx);
         }
+        None
     }
 
     /// Fetches the newest config while there is no leader, at most once in `interval` ticks.
-    pub(super) fn refresh_config(&mut self, interval: u64, ctx: &mut StepContext<'_>) {
-        let (now, eviction) = (self.clock.now, &mut self.shutdown.eviction);
-        let is_due = eviction.refreshed_at.is_none_or(|at| now - at >= interval);
-        if is_due && !eviction.is_evicted && !self.tracker.has_leader() && !self.apply.is_pulling() {
-            eviction.refreshed_at = Some(now);
+    pub(super) fn refresh_config(
+        &mut self,
+        view: View<'_>,
+        tracker: &PeerTracker,
+        interval: u64,
+        ctx: &mut StepContext<'_>,
+    ) {
+        let now = view.clock.now;
+        let is_due = self.refreshed_at.is_none_or(|at| now - at >= interval);
+        if is_due && !self.is_evicted && !tracker.has_leader() && !view.apply.is_pulling() {
+            self.refreshed_at = Some(now);
             ctx.push(Action::FetchNewestConfig);
         }
     }
 
-    /// Whether the config in force includes this member, under any certificate.
-    pub(super) fn is_listed(&self) -> bool {
-        self.members.ids.contains(&self.node.id())
-    }
-
-    /// Ends this member. Its pending envelopes are saved for when it becomes a member again.
-    pub(super) fn leave(&mut self, ctx: &mut StepContext<'_>) {
-        self.end(Ended::NotMember, ctx);
-    }
-
-    /// A member whose certificate was replaced must restart with the new one. A removed member stays until raft has
-    /// removed it, since its vote may be needed for that.
-    pub(super) fn leave_if_replaced(&mut self, config: &ConfigInForce, ctx: &mut StepContext<'_>) {
-        if self.is_listed() && !config.lists_this_node {
-            self.leave(ctx);
-        }
-    }
-
-    /// Handles the newest config block of the others. Ignored if there is a leader again.
+    /// Handles the newest config block of the others, unless there is a leader again. Returns whether to fetch the blocks
+    /// up to it.
     pub(super) fn compare_with_newest_config(
         &mut self,
+        view: View<'_>,
+        tracker: &PeerTracker,
+        voting: &VotingState,
         number: BlockNumber,
         lists_this_node: Result<bool, StateError>,
         ctx: &mut StepContext<'_>,
-    ) {
-        if self.tracker.has_leader() || self.shutdown.eviction.is_evicted {
-            return;
+    ) -> bool {
+        if tracker.has_leader() || self.is_evicted {
+            return false;
         }
-        let is_suspecting =
-            self.tracker.leaderless_for(self.clock.now) >= self.shutdown.eviction.suspicion_after;
+        let is_suspecting = tracker.leaderless_for(view.clock.now) >= self.suspicion_after;
         match lists_this_node {
             Err(error) => ctx.notice(Notice::UnusableConfig {
                 number,
@@ -131,28 +129,29 @@ impl RaftCore {
                 if is_suspecting {
                     ctx.notice(Notice::StillMember { number });
                 }
-                self.fetch_blocks_through(number, ctx);
+                return true;
             }
-            Ok(_) if !is_suspecting && !self.voting.lacks_log() => {}
+            Ok(_) if !is_suspecting && !voting.lacks_log() => {}
             // The responding orderer may lag behind this member.
-            Ok(_) if number <= self.apply.tip().number => {}
-            Ok(_) if self.apply.is_busy() => {} // repeated later
+            Ok(_) if number <= view.apply.tip().number => {}
+            Ok(_) if view.apply.is_busy() => {} // repeated later
             Ok(_) => {
-                self.shutdown.eviction.is_evicted = true;
+                self.is_evicted = true;
                 ctx.notice(Notice::Evicted { number });
-                self.pull_to_eviction(number, ctx);
             }
         }
+        self.is_evicted
     }
 
     /// Schedules the end after a change of consensus type.
-    pub(super) fn leave_for_other_type(
+    pub(super) fn schedule_end(
         &mut self,
+        view: View<'_>,
         number: BlockNumber,
         kind: String,
         ctx: &mut StepContext<'_>,
     ) {
         ctx.notice(Notice::TypeChanged { number, kind });
-        self.shutdown.eviction.ends_at = Some(self.clock.now + 2 * self.election_ticks());
+        self.ends_at = Some(view.clock.now + 2 * view.clock.election);
     }
 }

@@ -5,7 +5,6 @@
 
 use protos::ConsenterId;
 
-use super::{Action, RaftCore, StepContext};
 use crate::wal::HardState;
 
 /// State at the last check.
@@ -72,22 +71,5 @@ impl Invariants {
         }
         self.hard_state = state;
         Ok(())
-    }
-}
-
-impl RaftCore {
-    /// Ends the chain if an invariant is violated.
-    pub(super) fn check_invariants(&mut self, ctx: &mut StepContext<'_>) {
-        let observed = ObservedState {
-            hard_state: self.node.hard_state(),
-            leader: self.node.leader(),
-            last: self.node.last_index(),
-            applied: self.apply.index(),
-        };
-        if let Err(violation) = self.invariants.check(observed) {
-            let reason = violation.to_string();
-            self.fail_all(&reason, ctx);
-            ctx.push(Action::Broken { reason });
-        }
     }
 }

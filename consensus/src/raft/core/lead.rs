@@ -13,11 +13,17 @@ use prost::Message as _;
 use protos::block::{self, header_hash};
 use protos::{ConfigSeq, ConsenterId, Envelope};
 
-use super::apply::Link;
+use super::apply::{ApplyState, Link};
 use super::config_facts::ConfigFacts;
-use super::pending::Arrival;
-use super::{Action, Notice, RaftCore, StepContext};
+use super::context::{Clock, StepContext, View, view};
+use super::event::ConfigInForce;
+use super::member::Membership;
+use super::peer_tracker::PeerTracker;
+use super::pending::{Arrival, PendingQueue};
+use super::persist::LogWrites;
+use super::{Action, Notice};
 use crate::chain::{Submission, SubmissionKind};
+use crate::raft::node::Node;
 use crate::ticket::TimerToken;
 use crate::transport::ForwardMark;
 use crate::wal::VoterChange;
@@ -42,15 +48,15 @@ pub(super) struct QueuedEnvelope {
 
 #[derive(Debug, Default)]
 pub(super) struct Leadership {
-    pub(super) leading: Option<LeaderState>,
+    leading: Option<LeaderState>,
     /// Transfers under this config for an envelope that changes this member.
-    pub(super) transfers: u32,
+    transfers: u32,
     /// Batch timers armed so far.
     timers: u64,
 }
 
 #[derive(Debug)]
-pub(super) struct LeaderState {
+struct LeaderState {
     term: u64,
     /// The first entry of its term is applied, and the config in force is current.
     is_ready: bool,
@@ -88,23 +94,6 @@ impl LeaderState {
         }
     }
 
-    /// True if nothing is queued or uncommitted.
-    pub(super) fn is_idle(&self) -> bool {
-        self.queue.is_empty()
-            && !self.cutter.is_pending()
-            && self.proposed.is_empty()
-            && self.change_at.is_none()
-    }
-
-    /// Cuts the pending batch without waiting for the timer.
-    pub(super) fn flush_now(&mut self) {
-        self.is_overdue = self.cutter.is_pending();
-    }
-
-    pub(super) fn set_limits(&mut self, limits: blockcutter::BatchLimits) {
-        self.cutter.set_limits(limits);
-    }
-
     /// Accepts numbers once and in order. An empty envelope skips all numbers through its own. A sender with an
     /// outdated id was removed and added again: it forwards its envelopes again once it has the blocks that it missed.
     fn takes(&mut self, from: ConsenterId, mark: ForwardMark, is_empty: bool) -> bool {
@@ -132,32 +121,72 @@ fn first_config(queue: &VecDeque<QueuedEnvelope>) -> usize {
     queue.iter().position(is_config).unwrap_or(queue.len())
 }
 
-impl RaftCore {
+impl Leadership {
+    pub(super) fn leads(&self) -> bool {
+        self.leading.is_some()
+    }
+
+    /// True if nothing is queued or uncommitted.
+    pub(super) fn is_idle(&self) -> bool {
+        self.leading.as_ref().is_none_or(|leading| {
+            let has_envelopes = !leading.queue.is_empty() || leading.cutter.is_pending();
+            !has_envelopes && leading.proposed.is_empty() && leading.change_at.is_none()
+        })
+    }
+
+    /// Cuts the pending batch without waiting for the timer.
+    pub(super) fn flush_now(&mut self) {
+        if let Some(leading) = &mut self.leading {
+            leading.is_overdue = leading.cutter.is_pending();
+        }
+    }
+
+    /// Applies the batch limits of the current config. A new config resets the count of transfers.
+    pub(super) fn reconfigure(&mut self, limits: blockcutter::BatchLimits, is_new: bool) {
+        if let Some(leading) = &mut self.leading {
+            leading.cutter.set_limits(limits);
+        }
+        if is_new {
+            self.transfers = 0;
+        }
+    }
+
+    /// Returns true once in a term, when the leader has applied its first entry and may start to propose.
+    pub(super) fn become_ready(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> bool {
+        let is_due = |leading: &&mut LeaderState| {
+            !leading.is_ready && view.apply.term() == leading.term && !view.apply.is_held()
+        };
+        let Some(leading) = self.leading.as_mut().filter(is_due) else {
+            return false;
+        };
+        leading.is_ready = true;
+        leading.link = view.apply.tip();
+        leading.cutter.set_limits(view.config.batch.limits);
+        let tip = leading.link.number;
+        ctx.notice(Notice::Leading { tip });
+        true
+    }
+
     /// Queues an envelope of this node.
     pub(super) fn queue(&mut self, queued: QueuedEnvelope) {
-        if let Some(leading) = &mut self.leadership.leading {
+        if let Some(leading) = &mut self.leading {
             leading.queue.push_back(queued);
         }
     }
 
-    /// Handles a forwarded envelope. Other implementations do not retransmit, so this node becomes responsible for
-    /// theirs; ours retransmit themselves.
+    /// Queues a numbered envelope of another member, unless it is a duplicate or out of order.
     pub(super) fn forwarded(
         &mut self,
+        view: View<'_>,
         from: ConsenterId,
-        (envelope, config_seq): (Envelope, ConfigSeq),
-        mark: Option<ForwardMark>,
-        ctx: &mut StepContext<'_>,
+        submission: Submission,
+        mark: ForwardMark,
     ) {
-        let submission = Submission::forwarded(envelope, config_seq);
-        let Some(mark) = mark else {
-            return self.take_in(None, submission, ctx);
-        };
-        let Some(leading) = &mut self.leadership.leading else {
+        let Some(leading) = &mut self.leading else {
             return;
         };
         if leading.takes(from, mark, submission.envelope.entry().is_empty()) {
-            let place = if self.members.ids.contains(&from) {
+            let place = if view.members.ids().contains(&from) {
                 leading.queue.len()
             } else {
                 first_config(&leading.queue)
@@ -165,7 +194,7 @@ impl RaftCore {
             let queued = QueuedEnvelope {
                 envelope: submission.envelope,
                 kind: submission.kind,
-                config_seq,
+                config_seq: submission.config_seq,
                 own: None,
             };
             leading.queue.insert(place, queued);
@@ -173,32 +202,53 @@ impl RaftCore {
     }
 
     /// Follows raft's role: creates or drops the leader's state.
-    pub(super) fn update_leader_state(&mut self, ctx: &mut StepContext<'_>) {
-        let term = self.node.leads().then(|| self.node.term());
-        if self.leadership.leading.as_ref().map(|leading| leading.term) == term {
+    pub(super) fn follow_role(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
+        let term = view.node.leads().then(|| view.node.term());
+        if self.leading.as_ref().map(|leading| leading.term) == term {
             return;
         }
         // Envelopes that were not proposed are forwarded again by their owners, including this node.
-        if self
-            .leadership
-            .leading
-            .take()
-            .is_some_and(|leading| leading.timer.is_some())
-        {
+        if self.leading.take().is_some_and(|leading| leading.timer.is_some()) {
             ctx.push(Action::DisarmBatchTimer);
         }
         if let Some(term) = term {
-            let cutter = Receiver::new(self.config.batch.limits);
-            self.leadership.leading = Some(LeaderState::new(term, cutter, self.apply.tip()));
+            let cutter = Receiver::new(view.config.batch.limits);
+            self.leading = Some(LeaderState::new(term, cutter, view.apply.tip()));
         }
     }
 
+    pub(super) fn timer_fired(&mut self, token: TimerToken) {
+        if let Some(leading) = &mut self.leading
+            && leading.timer == Some(token)
+        {
+            leading.timer = None;
+            leading.is_overdue = leading.cutter.is_pending();
+        }
+    }
+}
+
+/// Everything that the leader reads and modifies while it proposes.
+pub(super) struct Proposer<'a> {
+    pub(super) leadership: &'a mut Leadership,
+    pub(super) node: &'a mut Node,
+    pub(super) pending: &'a mut PendingQueue,
+    pub(super) tracker: &'a PeerTracker,
+    pub(super) clock: &'a Clock,
+    pub(super) log: &'a LogWrites,
+    pub(super) apply: &'a ApplyState,
+    pub(super) config: &'a ConfigInForce,
+    pub(super) members: &'a Membership,
+    /// Most blocks that are proposed and not committed.
+    pub(super) inflight_max: usize,
+}
+
+impl Proposer<'_> {
     /// Proposes queued envelopes as far as possible.
-    pub(super) fn lead(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn run(&mut self, ctx: &mut StepContext<'_>) {
         let Some(mut leading) = self.leadership.leading.take() else {
             return;
         };
-        if self.is_leader_ready(&mut leading, ctx) {
+        if leading.is_ready {
             self.follow_progress(&mut leading);
             self.change_members(&mut leading, ctx);
             self.drain(&mut leading, ctx);
@@ -207,23 +257,8 @@ impl RaftCore {
         self.leadership.leading = Some(leading);
     }
 
-    fn is_leader_ready(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) -> bool {
-        let has_own_entry = self.apply.term() == leading.term && !self.apply.is_held();
-        if has_own_entry && !leading.is_ready {
-            leading.is_ready = true;
-            leading.link = self.apply.tip();
-            leading.set_limits(self.config.batch.limits);
-            // Before any block: ids assigned from now on are new.
-            self.mark_later_ids_new();
-            ctx.notice(Notice::Leading {
-                tip: leading.link.number,
-            });
-        }
-        leading.is_ready
-    }
-
     /// Drops committed blocks and applied changes from the list of those in flight.
-    fn follow_progress(&mut self, leading: &mut LeaderState) {
+    fn follow_progress(&self, leading: &mut LeaderState) {
         let commit = self.node.commit();
         while leading.proposed.front().is_some_and(|index| *index <= commit) {
             leading.proposed.pop_front();
@@ -231,6 +266,14 @@ impl RaftCore {
         let is_done = |index: u64| self.apply.index() >= index && !self.apply.awaits_config();
         if leading.change_at.is_some_and(is_done) {
             leading.change_at = None;
+        }
+    }
+
+    /// The next single change of raft's voters towards the config in force.
+    fn next_change(&self) -> Option<VoterChange> {
+        match self.node.missing {
+            Some(gone) => Some(VoterChange::Remove(gone)),
+            None => self.members.next_change(self.node.voters()),
         }
     }
 
@@ -252,12 +295,12 @@ impl RaftCore {
     fn may_order(&self, leading: &LeaderState) -> bool {
         leading.is_ready
             && self.members.is_raft()
-            && leading.proposed.len() < self.inflight_blocks_max()
+            && leading.proposed.len() < self.inflight_max
             && leading.change_at.is_none()
             && !self.apply.is_held()
             && self.node.transferee().is_none()
             && self.node.leads()
-            && !self.apply.pauses_leader(self.is_single_voter())
+            && !self.apply.pauses_leader(self.node.is_single_voter())
             && self.next_change().is_none()
     }
 
@@ -279,7 +322,7 @@ impl RaftCore {
                 queued.config_seq = own.config_seq;
             }
             checks += usize::from(queued.config_seq < self.config.sequence);
-            match self.still_valid(&queued.envelope, queued.kind, queued.config_seq, ctx) {
+            match view!(self).still_valid(&queued.envelope, queued.kind, queued.config_seq, ctx) {
                 Ok(envelope) => {
                     if !self.order(leading, QueuedEnvelope { envelope, ..queued }, ctx) {
                         return;
@@ -292,7 +335,7 @@ impl RaftCore {
 
     fn drop_queued(&mut self, queued: &QueuedEnvelope, reason: String, ctx: &mut StepContext<'_>) {
         if let Some(waiting) = queued.own.and_then(|place| self.pending.remove(place)) {
-            self.drop_all(&[waiting.ticket], reason, ctx);
+            self.pending.drop_all(&[waiting.ticket], reason, ctx);
         } // else its owner revalidates it too
     }
 
@@ -362,41 +405,22 @@ impl RaftCore {
     }
 
     /// Transfers leadership to the active member with the longest log. Returns false after too many attempts.
-    pub(super) fn offer_leadership(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) -> bool {
+    fn offer_leadership(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) -> bool {
         if self.leadership.transfers >= TRANSFERS_MAX || self.node.voters() == [self.node.id()] {
             self.leadership.transfers = 0;
             return false;
         }
         let now = self.clock.now;
-        let pause = self.election_ticks();
+        let pause = self.clock.election;
         if leading.transfer_at.is_none_or(|at| now >= at + pause) && self.node.transferee().is_none() {
             leading.transfer_at = Some(now);
             self.leadership.transfers += 1;
-            if let Some(to) = self.successor() {
+            if let Some(to) = self.tracker.successor(view!(self)) {
                 ctx.notice(Notice::TransferringLeadership { to });
                 self.node.transfer(to);
             }
         }
         true
-    }
-
-    /// The best successor: recently active, and a member of the new config too.
-    pub(super) fn successor(&self) -> Option<ConsenterId> {
-        let own = self.node.id();
-        let heard = self.recently_active();
-        let fit = heard
-            .into_iter()
-            .filter(|id| *id != own && self.node.is_voter(*id) && self.members.ids.contains(id));
-        fit.max_by_key(|id| (self.node.matched(*id), std::cmp::Reverse(*id)))
-    }
-
-    pub(super) fn timer_fired(&mut self, token: TimerToken) {
-        if let Some(leading) = &mut self.leadership.leading
-            && leading.timer == Some(token)
-        {
-            leading.timer = None;
-            leading.is_overdue = leading.cutter.is_pending();
-        }
     }
 
     /// Arms the timer while envelopes are pending. A cut that leaves some does not restart it.

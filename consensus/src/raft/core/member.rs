@@ -11,20 +11,19 @@ use protos::ConsenterId;
 use protos::wire::etcdraft::{BlockMetadata, Consenter};
 
 use super::config_facts::ConfigFacts;
-use super::{Notice, RaftCore, StepContext};
 use crate::consenter::ConsenterMetadata;
 use crate::member::Member;
 use crate::raft::block_metadata::consenter_ids;
 use crate::raft::error::StateError;
 use crate::raft::membership::MemberChange;
-use crate::wal::{LogEntry, LogWrite, MembersAt, VoterChange};
+use crate::wal::VoterChange;
 
 /// Consenters of a config, with their metadata in blocks.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Membership {
-    pub(super) consenters: Vec<Consenter>,
+    consenters: Vec<Consenter>,
     /// In the same order.
-    pub(super) ids: Vec<ConsenterId>,
+    ids: Vec<ConsenterId>,
     next_id: u64,
     /// From the newest block.
     raft_index: u64,
@@ -105,10 +104,7 @@ impl Membership {
 
     /// A member of the config.
     pub(super) fn get(&self, id: ConsenterId) -> Option<Member> {
-        let place = self.ids.iter().position(|known| *known == id)?;
-        self.consenters
-            .get(place)
-            .map(|consenter| Member::from_raft_entry(id, consenter))
+        self.iter().find(|member| member.id == id)
     }
 
     /// For operators: its address if it is in the config, and its id.
@@ -160,46 +156,14 @@ impl Membership {
         let add = new.copied().map(VoterChange::Add);
         add.or(gone.copied().map(VoterChange::Remove))
     }
-}
 
-impl RaftCore {
-    /// Applies a committed membership change.
-    pub(super) fn apply_change(&mut self, entry: &LogEntry, ctx: &mut StepContext<'_>) {
-        let Some(change) = VoterChange::decode(&entry.data) else {
-            return;
-        };
-        self.change_voters(change, entry.index, ctx);
-        if change == VoterChange::Remove(self.node.id()) {
-            self.leave(ctx);
-        }
+    /// In the order of the config.
+    pub(super) fn ids(&self) -> &[ConsenterId] {
+        &self.ids
     }
 
-    /// Changes the voters as of the entry at `index`.
-    pub(super) fn change_voters(&mut self, change: VoterChange, index: u64, ctx: &mut StepContext<'_>) {
-        let before = self.node.logged_voters();
-        self.node.apply_change(change);
-        let voters = self.node.logged_voters();
-        let members = MembersAt {
-            index,
-            voters: voters.clone(),
-        };
-        self.node.window_mut().set_voters(&voters);
-        let write = LogWrite {
-            members: Some(members),
-            ..LogWrite::default()
-        };
-        self.persist(write, ctx);
-        if voters != before {
-            ctx.notice(Notice::MembersChanged { voters });
-        }
-        self.set_peers(ctx);
-    }
-
-    /// The next single change of raft's voters towards the config in force.
-    pub(super) fn next_change(&self) -> Option<VoterChange> {
-        match self.node.missing {
-            Some(gone) => Some(VoterChange::Remove(gone)),
-            None => self.members.next_change(self.node.voters()),
-        }
+    pub(super) fn iter(&self) -> impl Iterator<Item = Member> {
+        let listed = self.ids.iter().zip(&self.consenters);
+        listed.map(|(id, consenter)| Member::from_raft_entry(*id, consenter))
     }
 }

@@ -8,56 +8,50 @@
 //! Written ──> Resolve, checkpoint      ConfigApplied ──> members, limits, checks again
 //! ```
 //!
-//! | module | holds |
+//! Each part owns its state in private fields. It reads shared state through a `View`, and any other part that it
+//! modifies is a `&mut` parameter.
+//!
+//! | part | state |
 //! |---|---|
-//! | [`event`] | input: events and initial state |
-//! | [`action`] | output: actions and notices |
-//! | `open`, `resume`, `rejoin` | startup: with a new log, the existing one, or that of a removed channel |
-//! | `voting`, `seen_members`, `candidates` | whether this member may vote; members that have ever participated |
-//! | `receive` | checks messages and passes them to raft |
-//! | `persist` | log writes, and messages held until these are durable |
-//! | `intake`, `pending` | envelopes of this node until they are seen in a block |
-//! | `forwarding` | forwards them to the leader |
-//! | `saved` | saves pending envelopes at shutdown, and restores them |
-//! | `lead` | the leader: cuts, links and proposes blocks |
-//! | `apply` | committed entries become blocks in the ledger |
-//! | `pull` | snapshots, and blocks fetched from other orderers |
-//! | `member`, `config_facts` | consenter ids, changes of raft's voters |
-//! | `compact` | checkpoints and log compaction |
-//! | `shutdown`, `halt` | state of the core, graceful shutdown |
-//! | `eviction` | stops a member that was removed or replaced, or whose channel has another consensus type |
-//! | `peer_tracker`, `peers`, `active` | the current leader, recently active members, addresses |
-//! | `status` | status for operators |
+//! | `pending` | envelopes of this node until they are seen in a block |
+//! | `forwarding` | envelopes forwarded to the leader; saved at shutdown |
+//! | `lead` | the leader's queue, cutter and proposals |
+//! | `persist`, `compact` | log writes in flight; checkpoints |
+//! | `apply`, `catch_up` | committed entries that become blocks; fetching blocks from other orderers |
+//! | `member` | consenter ids |
+//! | `voting`, `seen_members` | whether this member may vote; members that have ever participated |
+//! | `peer_tracker`, `active`, `refusals` | the leader and the peers; active members; rejected messages |
+//! | `halt`, `eviction` | deadlines of a graceful shutdown, and of a removed member |
 //! | `invariants` | runtime checks of raft's safety rules |
-
-use std::time::Duration;
+//!
+//! `RaftCore` coordinates the parts: here ([`event`]s in, [`action`]s out), and in `open` (startup), `io` (messages and
+//! log writes), `ledger` (blocks and configs), `shutdown` and `status` (read-only queries).
 
 use protos::ChannelId;
 
 pub mod action;
 mod active;
 mod apply;
-mod candidates;
+mod catch_up;
 mod compact;
 mod config_facts;
+mod context;
 pub mod event;
 mod eviction;
 mod forwarding;
 mod halt;
-mod intake;
 mod invariants;
+mod io;
 mod lead;
+mod ledger;
 mod member;
 mod open;
 mod peer_tracker;
-mod peers;
 mod pending;
 mod persist;
-mod pull;
-mod receive;
+mod refusals;
 mod rejoin;
 mod resume;
-mod saved;
 mod seen_members;
 mod shutdown;
 mod status;
@@ -67,114 +61,67 @@ mod voting;
 
 pub use action::{Action, Notice};
 pub use event::{Candidate, ConfigInForce, Event, Origin, Start, Tip};
-pub use intake::Intake;
 pub use open::OpenError;
 pub(super) use resume::find_loss;
+pub use status::Intake;
 
-use crate::chain::Ended;
-use crate::consenter::Members;
-use crate::meter::ChainLoad;
+use crate::chain::{Ended, Submission};
 use crate::raft::node::{Node, Settings, TickResult};
 use crate::support::Revalidate;
-use crate::ticket::{Outcome, TicketError, TicketId};
+use crate::ticket::TicketId;
+use active::ActiveList;
 use apply::ApplyState;
+use compact::Checkpoints;
+use context::{Clock, StepContext, view};
+use eviction::Eviction;
 use forwarding::ForwardQueue;
-use invariants::Invariants;
-use lead::Leadership;
+use halt::HaltProgress;
+use invariants::{Invariants, ObservedState};
+use lead::{Leadership, Proposer};
 use member::Membership;
 use peer_tracker::PeerTracker;
 use pending::PendingQueue;
 use persist::LogWrites;
-use shutdown::{RunState, Shutdown};
+use refusals::Refusals;
+use seen_members::SeenMembers;
+use shutdown::RunState;
 use voting::{VotingState, VotingStatus};
 
 /// A member of one raft channel.
 #[derive(Debug)]
 pub struct RaftCore {
-    setup: Setup,
+    channel: ChannelId,
+    settings: Settings,
     clock: Clock,
-    shutdown: Shutdown,
+    state: RunState,
+    halt: HaltProgress,
+    eviction: Eviction,
     voting: VotingState,
+    seen: SeenMembers,
     node: Node,
     log: LogWrites,
+    checkpoints: Checkpoints,
     apply: ApplyState,
     config: ConfigInForce,
     /// Members of `config`.
     members: Membership,
     tracker: PeerTracker,
+    active: ActiveList,
+    refusals: Refusals,
     pending: PendingQueue,
     forwarding: ForwardQueue,
     leadership: Leadership,
     invariants: Invariants,
 }
 
-/// Settings that never change.
-#[derive(Debug)]
-struct Setup {
-    channel: ChannelId,
-    raft: Settings,
-}
-
-/// Logical time, in ticks.
-#[derive(Debug)]
-struct Clock {
-    /// Ticks since the start.
-    now: u64,
-    /// Length of a tick.
-    tick: Duration,
-}
-
-impl Clock {
-    /// Converts to ticks, rounded up.
-    fn ticks_of(&self, time: Duration) -> u64 {
-        let ticks = time.as_nanos().div_ceil(self.tick.as_nanos().max(1));
-        u64::try_from(ticks).unwrap_or(u64::MAX)
-    }
-
-    fn time_of(&self, ticks: u64) -> Duration {
-        self.tick.saturating_mul(u32::try_from(ticks).unwrap_or(u32::MAX))
-    }
-}
-
-/// Rules in force and resulting actions of one step.
-struct StepContext<'a> {
-    rules: &'a dyn Revalidate,
-    actions: &'a mut Vec<Action>,
-}
-
-impl StepContext<'_> {
-    fn push(&mut self, action: Action) {
-        self.actions.push(action);
-    }
-
-    fn notice(&mut self, notice: Notice) {
-        self.push(Action::Notice(notice));
-    }
-
-    fn notice_given_up(&mut self, count: usize, reason: &str) {
-        if count > 0 {
-            let reason = reason.to_owned();
-            self.notice(Notice::GivenUp { count, reason });
-        }
-    }
-
-    fn resolve(&mut self, tickets: Vec<TicketId>, outcome: Outcome) {
-        if !tickets.is_empty() {
-            self.push(Action::Resolve { tickets, outcome });
-        }
-    }
-
-    fn unknown(&mut self, tickets: Vec<TicketId>, reason: &str) {
-        let reason = reason.to_owned();
-        self.resolve(tickets, Err(TicketError::Unknown { reason }));
-    }
-}
-
 impl RaftCore {
     /// Handles an event and appends the resulting actions. `rules` are those of the config in force.
     pub fn step(&mut self, event: Event, rules: &dyn Revalidate, actions: &mut Vec<Action>) {
-        let ctx = &mut StepContext { rules, actions };
-        match self.shutdown.state {
+        let ctx = &mut StepContext {
+            rules: Some(rules),
+            actions,
+        };
+        match self.state {
             RunState::Running | RunState::Halting => {
                 self.take(event, ctx);
                 self.settle(ctx);
@@ -191,7 +138,7 @@ impl RaftCore {
                 self.log.note_durable(*number);
                 self.report_loss(ctx);
             }
-            Event::Halt => self.halt(),
+            Event::Halt => self.halt.start(view!(self), self.leadership.leads()),
             Event::Tick => {
                 self.clock.now += 1;
                 self.end_if_late(ctx);
@@ -205,10 +152,13 @@ impl RaftCore {
             Event::Tick => self.tick(ctx),
             Event::Submitted { ticket, submission } => self.submitted(ticket, submission, ctx),
             Event::Received { from, message } => self.received(from, message, ctx),
-            Event::SubmitStreamOpened { to, takes_marks } => self.stream_opened(to, takes_marks, ctx),
-            Event::Unsent { to, numbers } => self.unsent(to, &numbers),
+            Event::SubmitStreamOpened { to, takes_marks } => {
+                self.forwarding
+                    .stream_opened(view!(self), &self.pending, to, takes_marks, ctx);
+            }
+            Event::Unsent { to, numbers } => self.forwarding.unsent(view!(self), to, &numbers),
             Event::Unreachable { to } => self.node.unreachable(to),
-            Event::BatchTimerFired { token } => self.timer_fired(token),
+            Event::BatchTimerFired { token } => self.leadership.timer_fired(token),
             Event::Persisted { number } => self.persisted(number, ctx),
             Event::Written { number } => self.written(number, ctx),
             Event::ConfigApplied { number, config } => self.config_applied(number, &config, ctx),
@@ -221,25 +171,47 @@ impl RaftCore {
             Event::NewestConfig {
                 number,
                 lists_this_node,
-            } => self.compare_with_newest_config(number, lists_this_node, ctx),
+            } => {
+                if self.eviction.compare_with_newest_config(
+                    view!(self),
+                    &self.tracker,
+                    &self.voting,
+                    number,
+                    lists_this_node,
+                    ctx,
+                ) {
+                    self.pull_to_config(number, ctx);
+                }
+            }
             Event::CandidateHeight {
                 candidate,
                 height,
                 last_config,
-            } => self.compare_with_candidate(candidate, height, last_config, ctx),
+            } => {
+                if let Some(tip) = self.voting.compare_with_candidate(
+                    view!(self),
+                    &self.tracker,
+                    candidate,
+                    height,
+                    last_config,
+                    ctx,
+                ) {
+                    self.fetch_blocks_through(tip, ctx);
+                }
+            }
             Event::WriteFailed(error) => self.fail(error, ctx),
             Event::TransferLeadership => self.transfer_leadership(ctx),
-            Event::Halt => self.halt(),
+            Event::Halt => self.halt.start(view!(self), self.leadership.leads()),
             Event::AllSubmitted => self.finish(),
         }
     }
 
     /// Repeats these steps until nothing changes. Their order matters.
     fn settle(&mut self, ctx: &mut StepContext<'_>) {
-        while self.shutdown.state.is_active() {
+        while self.state.is_active() {
             // Committed entries can change config and members, which all other steps use.
             self.apply(ctx);
-            if !self.shutdown.state.is_active() {
+            if !self.state.is_active() {
                 break;
             }
             // Voters must be up to date before an election.
@@ -248,11 +220,12 @@ impl RaftCore {
             self.campaign_if_single();
             // The leader's queue must exist before envelopes are forwarded, and its notice precedes that of accepting
             // requests.
-            self.update_leader_state(ctx);
+            self.leadership.follow_role(view!(self), ctx);
             self.track_leader(ctx);
             // Invalid envelopes are dropped before forwarding, and the leader's queue is filled before it cuts.
-            self.recheck(ctx);
-            self.forward_to_leader(ctx);
+            self.pending.recheck(view!(self), ctx);
+            self.forwarding
+                .forward_to_leader(view!(self), &mut self.pending, &mut self.leadership, ctx);
             self.lead(ctx);
             // The messages sent below carry the seen members, so these are written first.
             self.persist_seen_members(ctx);
@@ -262,7 +235,7 @@ impl RaftCore {
                 break;
             }
             self.check_invariants(ctx);
-            if !self.shutdown.state.is_active() {
+            if !self.state.is_active() {
                 break; // nothing that depends on it may be sent
             }
             // Last, so that one write covers all steps above. Newly committed entries are applied in the next round.
@@ -273,91 +246,151 @@ impl RaftCore {
 
     fn tick(&mut self, ctx: &mut StepContext<'_>) {
         self.clock.now += 1;
-        self.tracker.refusals.begin_tick();
+        self.refusals.begin_tick();
         self.end_if_late(ctx);
-        if self.shutdown.state.is_active() {
-            self.leave_if_due(ctx);
+        if self.state.is_active()
+            && let Some(ended) = self.eviction.tick(view!(self), &self.tracker, &self.voting, ctx)
+        {
+            self.end(ended, ctx);
         }
-        if !self.shutdown.state.is_active() {
+        if !self.state.is_active() {
             return;
         }
-        if self.tracker.peers.drops_old(self.clock.now) {
+        if self.tracker.drops_old(self.clock.now) {
             self.set_peers(ctx);
         }
         // Voters without a log read a candidate's config from its ledger (`candidates`).
-        let may_campaign = self.may_campaign() && !self.apply.awaits_config();
+        let may_campaign = self.voting.may_campaign(view!(self)) && !self.apply.awaits_config();
         if self.node.tick(may_campaign) == TickResult::LostQuorum {
-            self.tracker.has_lost_quorum = true;
-            ctx.notice(Notice::QuorumLost);
+            self.tracker.lose_quorum(ctx);
         }
-        self.campaign_first(may_campaign);
-        self.campaign_with_new_members(may_campaign);
-        self.refresh_active(ctx);
-        self.forward_again_if_late(ctx);
-        self.compare_while_leaderless(ctx);
-        self.expire(ctx);
-    }
-
-    /// The first leader of a new channel campaigns every two heartbeats until there is a leader.
-    fn campaign_first(&mut self, may_campaign: bool) {
-        let every = 2 * self.setup.raft.heartbeat_ticks as u64;
         // A running election is not restarted: with high latency it takes longer than two heartbeats.
-        let is_due = self.clock.now.is_multiple_of(every) && !self.node.is_candidate();
-        if self.voting.is_first_leader && may_campaign && is_due {
+        if may_campaign && !self.node.is_candidate() && self.is_campaign_due() {
             self.node.campaign();
         }
+        self.active.tick(view!(self), &mut self.seen, &self.tracker, ctx);
+        self.forwarding
+            .forward_again_if_late(view!(self), &self.pending, ctx);
+        self.tracker.compare_while_leaderless(view!(self), ctx);
+        self.pending.expire(view!(self), ctx);
+    }
+
+    /// Whether to campaign before the election timeout. The first leader of a new channel does every two heartbeats.
+    fn is_campaign_due(&self) -> bool {
+        if self.voting.is_first_leader() {
+            return self.clock.now.is_multiple_of(2 * self.clock.heartbeat);
+        }
+        self.node.leader().is_none() && self.tracker.should_ask_new_members(view!(self), &self.seen)
     }
 
     /// A single member elects itself at once.
     fn campaign_if_single(&mut self) {
-        if self.node.leader().is_none() && self.is_single_voter() && self.may_campaign() {
+        if self.node.leader().is_none()
+            && self.node.is_single_voter()
+            && self.voting.may_campaign(view!(self))
+        {
             self.node.campaign();
         }
     }
 
-    fn election_ticks(&self) -> u64 {
-        self.setup.raft.election_ticks as u64
+    fn submitted(&mut self, ticket: TicketId, submission: Submission, ctx: &mut StepContext<'_>) {
+        assert!(self.accepts(), "a submission was offered while none is taken");
+        self.pending.take_in(view!(self), Some(ticket), submission, ctx);
     }
 
-    fn inflight_blocks_max(&self) -> usize {
-        self.setup.raft.appends_max
+    fn lead(&mut self, ctx: &mut StepContext<'_>) {
+        if self.leadership.become_ready(view!(self), ctx) {
+            // Before any block: ids assigned from now on are new.
+            self.seen.mark_later_ids_new(view!(self));
+        }
+        let mut proposer = Proposer {
+            leadership: &mut self.leadership,
+            node: &mut self.node,
+            pending: &mut self.pending,
+            tracker: &self.tracker,
+            clock: &self.clock,
+            log: &self.log,
+            apply: &self.apply,
+            config: &self.config,
+            members: &self.members,
+            inflight_max: self.settings.appends_max,
+        };
+        proposer.run(ctx);
     }
 
-    /// Member ids in the order of the config in force, and those known to be active.
-    pub fn members(&self) -> Members {
-        Members {
-            ids: self.members.ids.clone(),
-            active: self.active(),
+    fn track_leader(&mut self, ctx: &mut StepContext<'_>) {
+        if !self.tracker.follow(view!(self), ctx) {
+            return;
+        }
+        self.active.forget();
+        if self.tracker.has_leader() {
+            self.voting.leader_found();
+            self.active.refresh_metadata(view!(self), &self.seen);
         }
     }
 
-    /// True while this member leads.
-    pub fn leads(&self) -> bool {
-        self.leadership.leading.is_some()
-    }
-
-    /// Pending work. Iterates over the queues, so do not call it for each event.
-    pub fn load(&self) -> ChainLoad {
-        ChainLoad {
-            mailbox_bytes: 0,
-            pending: self.pending.len() as u64,
-            pending_bytes: self.pending.bytes() as u64,
-            // A single member has no replication lag.
-            behind: if self.is_single_voter() {
-                0
-            } else {
-                self.apply.behind()
-            },
+    /// Updates the transport if the list has changed.
+    fn set_peers(&mut self, ctx: &mut StepContext<'_>) {
+        if let Some(peers) = self
+            .tracker
+            .update_peers(&self.members, &self.node, self.clock.now)
+        {
+            self.active.repeat_notice();
+            ctx.push(Action::SetPeers(peers));
         }
     }
 
-    /// Submissions dropped since the start because of config changes.
-    pub fn dropped(&self) -> u64 {
-        self.pending.dropped
+    /// Sets the status. It is durable before any later message is sent.
+    fn set_voting_status(&mut self, status: VotingStatus, ctx: &mut StepContext<'_>) {
+        let write = self.voting.set_status(status, ctx);
+        self.persist_first(write, ctx);
     }
 
-    /// Messages rejected since the start.
-    pub fn refused(&self) -> u64 {
-        self.tracker.refusals.count()
+    /// Becomes a voter once the log has the leader's commit index and an entry of the leader's term. A new leader's
+    /// commit index may be too low, but its first entry follows all entries that were committed in earlier terms.
+    fn become_voter(&mut self, ctx: &mut StepContext<'_>) {
+        if let VotingStatus::CatchingUp(index) = self.voting.status()
+            && self.node.persisted_index() >= index
+            && self.node.has_entry_of_current_term()
+            && !self.log.holds_snapshot()
+        {
+            self.set_voting_status(VotingStatus::Voter, ctx);
+        }
+    }
+
+    /// Drops a voter that the config has removed but raft has not, if no leader can be elected: that member may have
+    /// stopped already. The committed config block stands for the missing change (ADR 017), which the next leader
+    /// proposes first.
+    fn drop_removed_voter(&mut self, ctx: &mut StepContext<'_>) {
+        let members = self.members.ids();
+        let mut removed = self.node.voters().iter().filter(|id| !members.contains(id));
+        let (Some(gone), None) = (removed.next().copied(), removed.next()) else {
+            return;
+        };
+        // If there are other members, the removed one may still help to elect a leader before it stops itself.
+        let is_last = *members == [self.node.id()];
+        let wait_ticks = if is_last { 0 } else { 2 * self.clock.election };
+        let is_stuck =
+            self.node.leader().is_none() && self.tracker.leaderless_for(self.clock.now) >= wait_ticks;
+        let may_decide = self.voting.status() == VotingStatus::Voter && view!(self).is_listed();
+        if is_stuck && may_decide && !self.apply.is_held() {
+            self.node.drop_voter(gone);
+            self.set_peers(ctx);
+        }
+    }
+
+    /// Ends the chain if an invariant is violated.
+    fn check_invariants(&mut self, ctx: &mut StepContext<'_>) {
+        let observed = ObservedState {
+            hard_state: self.node.hard_state(),
+            leader: self.node.leader(),
+            last: self.node.last_index(),
+            applied: self.apply.index(),
+        };
+        if let Err(violation) = self.invariants.check(observed) {
+            let reason = violation.to_string();
+            self.fail_all(&reason, ctx);
+            ctx.push(Action::Broken { reason });
+        }
     }
 }

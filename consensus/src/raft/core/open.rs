@@ -11,10 +11,12 @@
 
 use bytes::Bytes;
 use protos::block::data_hash;
-use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
+use protos::{BlockNumber, ConsenterId};
 
+use super::active::ActiveList;
 use super::apply::{ApplyItem, ApplyState};
-use super::candidates::VerifiedCandidates;
+use super::compact::Checkpoints;
+use super::context::{Clock, StepContext, view};
 use super::event::Start;
 use super::eviction::Eviction;
 use super::forwarding::ForwardQueue;
@@ -25,19 +27,20 @@ use super::member::Membership;
 use super::peer_tracker::PeerTracker;
 use super::pending::PendingQueue;
 use super::persist::LogWrites;
+use super::refusals::Refusals;
 use super::rejoin::{LogMatch, kept_hard_state, match_log};
-use super::resume::resume;
+use super::resume::{resume, with_remedy};
 use super::seen_members::SeenMembers;
-use super::shutdown::{RunState, Shutdown};
+use super::shutdown::RunState;
 use super::voting::{VotingState, VotingStatus};
-use super::{Action, Clock, RaftCore, Setup, StepContext};
-use crate::consenter::Members;
+use super::{Action, Notice, RaftCore};
 use crate::raft::error::StateError;
 use crate::raft::node::window::{LogPosition, Window};
 use crate::raft::node::{Node, Settings};
-use crate::support::{Revalidate, RevalidateError};
-use crate::wal::VoterChange;
-use crate::wal::{EntryKind, HardState, Identity, LogEntry, LogState, LogWrite, MembersAt};
+use crate::wal::{
+    EntryKind, EnvelopeState, HardState, Identity, LogEntry, LogState, LogWrite, MembersAt, SavedEnvelope,
+    SavedEnvelopes, VoterChange,
+};
 
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -88,12 +91,6 @@ fn status_without_log(start: &Start) -> VotingStatus {
     } else {
         VotingStatus::WithoutLog
     }
-}
-
-/// Ids are never reused, so a higher one is newer.
-fn has_log_of_later_id(start: &Start) -> bool {
-    let identity = start.log.identity.as_ref();
-    match_log(start) == LogMatch::SameChain && identity.is_some_and(|identity| identity.id > start.id)
 }
 
 fn begin_here(start: &Start, settings: &Settings) -> Result<InitialState, OpenError> {
@@ -149,47 +146,36 @@ impl RaftCore {
         let settings = settings(&start);
         let initial = begin(&start, &settings)?;
         let members = Membership::new(start.config.consenters.clone(), &start.tip.metadata)?;
-        let mut apply = ApplyState::new(&start.tip, initial.applied.index, initial.applied.term);
-        if let Some(block) = initial.block {
-            apply.begin_with(block);
-        }
-        if let Some(item) = initial.item {
-            apply.queue(item);
-        }
+        let mut apply = ApplyState::new(&start.tip);
+        apply.resume(initial.applied, initial.block, initial.item);
         let was_retired = start.log.retired.is_some();
         let left = start.log.saved.clone();
         // Envelopes saved in an old copy of the log were ordered since.
         let is_copied = start.log.identity.as_ref().is_some_and(Identity::is_copied);
         let (is_other_id, is_lost) = (initial.is_foreign, is_copied || initial.lost.is_some());
-        let voting = VotingState {
-            status: initial.status,
-            identity: initial.identity,
-            rejoin: (initial.status == VotingStatus::CheckingIfRemoved).then(|| Box::new(start.clone())),
-            is_first_leader: false,
-            seen_members: if initial.is_foreign {
-                SeenMembers::default()
-            } else {
-                SeenMembers::of(&start.log)
-            },
-            refused_vote: None,
-            verified: VerifiedCandidates::default(),
-            has_log_of_later_id: has_log_of_later_id(&start),
+        let voting = VotingState::new(initial.status, initial.identity, &start);
+        let seen = if initial.is_foreign {
+            SeenMembers::default()
+        } else {
+            SeenMembers::of(&start.log)
         };
         let clock = Clock {
             now: 0,
             tick: start.tick,
+            election: settings.election_ticks as u64,
+            heartbeat: settings.heartbeat_ticks as u64,
         };
         let suspicion_after = clock.ticks_of(start.eviction_suspicion);
         let mut core = Self {
-            shutdown: Shutdown {
-                state: RunState::Running,
-                halt: HaltProgress::new(clock.ticks_of(start.halt_time)),
-                eviction: Eviction::new(suspicion_after, settings.election_ticks as u64),
-            },
-            setup: Setup {
-                channel: start.channel,
-                raft: settings,
-            },
+            channel: start.channel,
+            settings,
+            state: RunState::Running,
+            halt: HaltProgress::new(clock.ticks_of(start.halt_time)),
+            eviction: Eviction::new(suspicion_after, clock.election),
+            seen,
+            checkpoints: Checkpoints::default(),
+            active: ActiveList::default(),
+            refusals: Refusals::default(),
             clock,
             voting,
             node: initial.node,
@@ -205,7 +191,7 @@ impl RaftCore {
         };
         let mut actions = Vec::new();
         let ctx = &mut StepContext {
-            rules: &NoRules,
+            rules: None,
             actions: &mut actions,
         };
         core.begin_actions(initial.lost, ctx);
@@ -222,16 +208,38 @@ impl RaftCore {
         Ok((core, actions))
     }
 
+    /// The first actions of a core.
+    fn begin_actions(&mut self, lost: Option<String>, ctx: &mut StepContext<'_>) {
+        self.set_peers(ctx);
+        let voters = self.node.voters().to_vec();
+        self.node.window_mut().set_voters(&voters);
+        if let Some(reason) = lost {
+            return self.lose(reason, ctx);
+        }
+        match self.voting.status() {
+            VotingStatus::CheckingIfNew => ctx.push(Action::CheckIfNew),
+            VotingStatus::CheckingIfRemoved => self.voting.check_if_removed(ctx),
+            _ => {}
+        }
+    }
+
+    /// Makes a snapshot available right after startup: followers may need it before anything more is committed.
+    fn offer_state(&mut self) {
+        if self.apply.index() > 0 && !self.apply.has_snapshot() {
+            self.apply.update_snapshot(&mut self.node);
+        }
+    }
+
     /// Creates the log of a new channel, which is the same on every member. Term and vote are kept, even if the channel
     /// is created again.
     pub(super) fn bootstrap(&mut self, ctx: &mut StepContext<'_>) {
         if !matches!(
-            self.voting.status,
+            self.voting.status(),
             VotingStatus::CheckingIfNew | VotingStatus::CheckingIfRemoved
         ) {
             return;
         }
-        let voters = self.members.ids.clone();
+        let voters = self.members.ids().to_vec();
         let entries: Vec<_> = voters
             .iter()
             .zip(1..)
@@ -245,58 +253,136 @@ impl RaftCore {
             commit: index,
         };
         let window = Window::new(LogPosition::default(), entries.clone(), state, &voters);
-        match Node::new(&self.setup.raft, window, index) {
+        match Node::new(&self.settings, window, index) {
             Ok(node) => self.node = node,
             Err(_) => return, // the same settings made the node before
         }
         self.log.restart(state);
         self.apply.restart(index, 1);
-        if self.voting.status == VotingStatus::CheckingIfNew {
-            self.voting.seen_members.set_known_from(0); // there were no members before
+        if self.voting.status() == VotingStatus::CheckingIfNew {
+            self.seen.set_known_from(0); // there were no members before
         }
-        self.voting.status = VotingStatus::Voter;
-        self.voting.rejoin = None;
-        self.voting.identity.votes_from = 0;
+        self.voting.bootstrap(self.first_leader() == self.node.id());
         let write = LogWrite {
-            identity: Some(self.voting.identity.clone()),
+            identity: Some(self.voting.identity().clone()),
             members: Some(MembersAt { index, voters }),
             entries,
             ..LogWrite::default()
         };
         self.persist_first(write, ctx);
-        self.node.window_mut().set_voters(&self.members.ids);
-        self.voting.is_first_leader = self.first_leader() == self.node.id();
-    }
-
-    /// The log is ahead of the ledger again, so fetched blocks need no record any more.
-    pub(super) fn note_written(&mut self, ctx: &mut StepContext<'_>) {
-        if self.voting.identity.pulled == 0 {
-            return;
-        }
-        self.voting.identity.pulled = 0;
-        self.persist(self.voting.identity_write(), ctx);
+        self.node.window_mut().set_voters(self.members.ids());
     }
 
     /// The first leader of a new channel (`docs/spec/dropin.md` §5).
     fn first_leader(&self) -> ConsenterId {
-        let count = self.members.ids.len().max(1) as u64;
-        let index = first_leader(self.setup.channel.as_str(), count);
+        let count = self.members.ids().len().max(1) as u64;
+        let index = first_leader(self.channel.as_str(), count);
         let at = usize::try_from(index).unwrap_or(0);
-        self.members.ids.get(at).copied().unwrap_or(self.node.id())
+        self.members.ids().get(at).copied().unwrap_or(self.node.id())
     }
 
-    /// The first actions of a core.
-    pub(super) fn begin_actions(&mut self, lost: Option<String>, ctx: &mut StepContext<'_>) {
-        self.set_peers(ctx);
-        let voters = self.node.voters().to_vec();
-        self.node.window_mut().set_voters(&voters);
-        if let Some(reason) = lost {
+    /// Another orderer has blocks: of this node's former chain if `is_known`.
+    pub(super) fn channel_exists(&mut self, is_known: bool, ctx: &mut StepContext<'_>) {
+        let Some(start) = self.voting.take_rejoin() else {
+            return self.voting.join_existing(ctx);
+        };
+        if !is_known {
+            return;
+        }
+        // The log must be kept in all cases below.
+        self.log.keep();
+        let identity = start.log.identity.clone();
+        let Some(identity) = identity.filter(|identity| identity.id == self.node.id()) else {
+            // After the blocks are fetched, this node has the id of the log.
+            return self.leave(ctx);
+        };
+        self.voting
+            .resume(VotingStatus::CheckingIfRemoved, identity.clone());
+        if let Some(reason) = identity.lost.clone() {
             return self.lose(reason, ctx);
         }
-        match self.voting.status {
-            VotingStatus::CheckingIfNew => ctx.push(Action::CheckIfNew),
-            VotingStatus::CheckingIfRemoved => self.check_if_removed(ctx),
-            _ => {}
+        match resume(&start, &identity, &self.settings) {
+            Ok(initial) => self.resume_log(initial, &start, ctx),
+            Err(error) => self.lose(with_remedy(&error), ctx),
+        }
+    }
+
+    /// Removes the record that the channel was removed from this node.
+    fn note_return(&mut self, was_retired: bool, ctx: &mut StepContext<'_>) {
+        if was_retired && !self.log.is_foreign() {
+            let write = LogWrite {
+                returns: true,
+                ..LogWrite::default()
+            };
+            self.persist(write, ctx);
+        }
+    }
+
+    fn resume_log(&mut self, initial: InitialState, start: &super::Start, ctx: &mut StepContext<'_>) {
+        if let Some(reason) = initial.lost {
+            return self.lose(reason, ctx);
+        }
+        let voters = initial.node.voters().to_vec();
+        self.node = initial.node;
+        self.node.window_mut().set_voters(&voters);
+        self.voting.resume(initial.status, self.voting.identity().clone());
+        self.seen = SeenMembers::of(&start.log);
+        self.log.resume(initial.hard_state);
+        self.apply.resume(initial.applied, initial.block, initial.item);
+        let write = LogWrite {
+            identity: Some(self.voting.identity().clone()),
+            checkpoint: start.log.checkpoint.clone(), // so that tools see it
+            returns: true,
+            ..LogWrite::default()
+        };
+        self.persist_first(write, ctx);
+        self.set_peers(ctx);
+    }
+
+    /// Restores the envelopes of the previous run.
+    fn restore_saved(&mut self, left: SavedEnvelopes, ctx: &mut StepContext<'_>) {
+        let waiting = left.waiting();
+        if waiting == 0 {
+            return;
+        }
+        ctx.notice(Notice::TakenUp { waiting });
+        let seen = left.seen;
+        self.forwarding.restore(view!(self), &mut self.pending, left);
+        let tip = self.apply.tip().number;
+        if self.pending.has_forwarded() {
+            self.apply.was_seen(seen);
+        }
+        let number = self.persist(clear_saved(), ctx);
+        self.forwarding.hold_until(number);
+        if self.apply.seen() < tip {
+            self.pull(tip, ctx); // the blocks are in the ledger, and are searched on the way
+        }
+    }
+
+    /// Restores envelopes saved under another raft id. Numbering starts again, since the leader does not know this id.
+    /// Envelopes forwarded under the old id are in a block up to the one that added this node again, or in none.
+    fn restore_under_new_id(&mut self, left: SavedEnvelopes, ctx: &mut StepContext<'_>) {
+        let waiting = left
+            .envelopes
+            .into_iter()
+            .filter(|one| one.state == EnvelopeState::Pending);
+        let anew = SavedEnvelopes {
+            incarnation: self.forwarding.incarnation(),
+            seen: left.seen,
+            envelopes: waiting.map(|one| SavedEnvelope { number: None, ..one }).collect(),
+            ..SavedEnvelopes::default()
+        };
+        self.restore_saved(anew, ctx);
+    }
+
+    /// Drops the saved envelopes after a loss of the log: the record may be outdated, and they could be ordered twice.
+    fn discard_saved(&mut self, left: &SavedEnvelopes, ctx: &mut StepContext<'_>) {
+        let waiting = left.waiting();
+        if waiting > 0 {
+            let reason = "they were accepted by an earlier run, and its raft log cannot be used any more";
+            self.pending
+                .drop_all(&vec![None; waiting], reason.to_owned(), ctx);
+            self.persist(clear_saved(), ctx);
         }
     }
 }
@@ -335,30 +421,9 @@ fn settings(start: &Start) -> Settings {
     }
 }
 
-/// Stands in during startup, when there are no envelopes to check.
-struct NoRules;
-
-impl Revalidate for NoRules {
-    fn config_seq(&self) -> ConfigSeq {
-        ConfigSeq(0)
-    }
-
-    fn revalidate_normal(&self, _envelope: &Envelope) -> Result<(), RevalidateError> {
-        Err(NoRules::refusal())
-    }
-
-    fn revalidate_config(
-        &self,
-        _envelope: &Envelope,
-        _members: &Members,
-    ) -> Result<Envelope, RevalidateError> {
-        Err(NoRules::refusal())
-    }
-}
-
-impl NoRules {
-    fn refusal() -> RevalidateError {
-        let reason = "the chain has just begun".to_owned();
-        RevalidateError { reason }
+fn clear_saved() -> LogWrite {
+    LogWrite {
+        saved: Some(Box::default()),
+        ..LogWrite::default()
     }
 }

@@ -1,30 +1,34 @@
-//! Tracks the leader and recently active members.
+//! Tracks the leader, the addresses and certificates of the peers, and their recent activity.
 
 use std::collections::BTreeMap;
 
 use protos::ConsenterId;
 
-use super::active::ActiveList;
-use super::peers::Peers;
-use super::receive::Refusals;
-use super::{Action, Notice, RaftCore, StepContext};
+use super::context::{StepContext, View};
+use super::member::Membership;
+use super::seen_members::SeenMembers;
+use super::{Action, Notice};
+use crate::raft::node::Node;
+use crate::transport::Peer;
 
 /// What this member knows about the others.
 #[derive(Debug, Default)]
 pub(super) struct PeerTracker {
-    pub(super) peers: Peers,
-    pub(super) active: ActiveList,
-    pub(super) refusals: Refusals,
+    /// None before the first [`Action::SetPeers`].
+    peers: Option<Vec<Peer>>,
+    /// Until this tick, members with replaced certificates are contacted with the old ones: they may not have the new
+    /// config yet.
+    old_until: u64,
     /// Tick of the last message from each member.
     heard: BTreeMap<ConsenterId, u64>,
     /// The last announced leader, and since which tick.
     leader: Option<ConsenterId>,
     leader_since: u64,
     /// This member lost its quorum as leader, and there was no leader since.
-    pub(super) has_lost_quorum: bool,
+    has_lost_quorum: bool,
     /// Tick of the last vote request without a leader, and whether it told new members that they are new.
-    pub(super) asked_at: Option<u64>,
-    pub(super) needs_new_members: bool,
+    asked_at: Option<u64>,
+    needs_new_members: bool,
     /// Tick of the last ledger comparison.
     compared_at: Option<u64>,
 }
@@ -34,7 +38,7 @@ impl PeerTracker {
         self.heard.insert(from, now);
     }
 
-    pub(super) fn was_active_since(&self, id: ConsenterId, since: u64) -> bool {
+    fn was_active_since(&self, id: ConsenterId, since: u64) -> bool {
         self.heard.get(&id).is_some_and(|tick| *tick >= since)
     }
 
@@ -51,86 +55,155 @@ impl PeerTracker {
         }
     }
 
-    /// Stores a new leader and resets what belonged to the previous one.
-    fn follow(&mut self, leader: Option<ConsenterId>, now: u64) {
-        self.leader = leader;
-        self.leader_since = now;
-        self.active.forget();
+    /// Follows raft's leader. Returns whether it has changed.
+    pub(super) fn follow(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> bool {
+        let (from, to) = (self.leader, view.node.leader());
+        if from == to {
+            return false;
+        }
+        self.leader = to;
+        self.leader_since = view.clock.now;
         self.asked_at = None;
         self.needs_new_members = false;
-        self.has_lost_quorum &= leader.is_none();
-    }
-}
-
-impl RaftCore {
-    pub(super) fn track_leader(&mut self, ctx: &mut StepContext<'_>) {
-        let (from, to) = (self.tracker.leader, self.node.leader());
-        if from == to {
-            return;
-        }
-        self.tracker.follow(to, self.clock.now);
+        self.has_lost_quorum &= to.is_none();
         ctx.notice(Notice::LeaderChanged { from, to });
-        let members = self.members.ids.len();
-        if to.is_some() {
-            self.voting.is_first_leader = false;
-            self.voting.refused_vote = None;
-            self.refresh_metadata();
-        } else if members <= 2 {
+        let members = view.members.ids().len();
+        if to.is_none() && members <= 2 {
             ctx.notice(Notice::NoLeader { members });
         }
+        true
+    }
+
+    /// Whether messages from `id` are accepted.
+    pub(super) fn has(&self, id: ConsenterId) -> bool {
+        self.ids().any(|peer| peer == id)
+    }
+
+    fn ids(&self) -> impl Iterator<Item = ConsenterId> {
+        self.peers.iter().flatten().map(|peer| peer.id)
+    }
+
+    pub(super) fn keep_old_until(&mut self, tick: u64) {
+        self.old_until = tick;
+    }
+
+    /// True in the tick in which old certificates expire.
+    pub(super) fn drops_old(&self, now: u64) -> bool {
+        now == self.old_until
+    }
+
+    /// Returns the new list if it has changed. Members stay connected until raft has removed them from its voters.
+    pub(super) fn update_peers(&mut self, members: &Membership, node: &Node, now: u64) -> Option<Vec<Peer>> {
+        let mut peers: Vec<_> = members.iter().filter(|member| member.id != node.id()).collect();
+        for old in self.peers.iter().flatten() {
+            match peers.iter_mut().find(|peer| peer.id == old.id) {
+                Some(listed) if now < self.old_until => listed.clone_from(old),
+                None if node.is_voter(old.id) => peers.push(old.clone()),
+                Some(_) | None => {}
+            }
+        }
+        if self.peers.as_ref() == Some(&peers) {
+            return None;
+        }
+        self.peers = Some(peers.clone());
+        Some(peers)
+    }
+
+    pub(super) fn lose_quorum(&mut self, ctx: &mut StepContext<'_>) {
+        self.has_lost_quorum = true;
+        ctx.notice(Notice::QuorumLost);
     }
 
     /// Members active within an election timeout, this one first.
-    pub(super) fn recently_active(&self) -> Vec<ConsenterId> {
-        let since = self.clock.now.saturating_sub(self.election_ticks());
-        let others = self.tracker.peers.ids();
-        let heard = others.filter(|id| self.tracker.was_active_since(*id, since));
-        std::iter::once(self.node.id()).chain(heard).collect()
+    pub(super) fn recently_active(&self, view: View<'_>) -> Vec<ConsenterId> {
+        let since = view.clock.now.saturating_sub(view.clock.election);
+        let others = self.ids();
+        let heard = others.filter(|id| self.was_active_since(*id, since));
+        std::iter::once(view.node.id()).chain(heard).collect()
     }
 
     /// Number of recently active members, including this one.
-    pub(super) fn answering(&self) -> usize {
-        let heard = self.recently_active();
-        self.members.ids.iter().filter(|id| heard.contains(id)).count()
+    pub(super) fn answering(&self, view: View<'_>) -> usize {
+        let heard = self.recently_active(view);
+        view.members.ids().iter().filter(|id| heard.contains(id)).count()
+    }
+
+    /// The best successor: recently active, and a member of the new config too.
+    pub(super) fn successor(&self, view: View<'_>) -> Option<ConsenterId> {
+        let own = view.node.id();
+        let heard = self.recently_active(view);
+        let fit = heard
+            .into_iter()
+            .filter(|id| *id != own && view.node.is_voter(*id) && view.members.ids().contains(id));
+        fit.max_by_key(|id| (view.node.matched(*id), std::cmp::Reverse(*id)))
     }
 
     /// Compares ledgers, from time to time, with a member whose messages contradict committed entries: the channel may
     /// have forked.
-    pub(super) fn suspect_fork(&mut self, member: ConsenterId, ctx: &mut StepContext<'_>) {
-        let (now, pause) = (self.clock.now, 4 * self.election_ticks());
-        let is_due = self.tracker.compared_at.is_none_or(|at| now - at >= pause);
-        if let Some(with) = self.members.get(member).filter(|_| is_due) {
-            self.tracker.compared_at = Some(now);
+    pub(super) fn suspect_fork(&mut self, view: View<'_>, member: ConsenterId, ctx: &mut StepContext<'_>) {
+        let (now, pause) = (view.clock.now, 4 * view.clock.election);
+        let is_due = self.compared_at.is_none_or(|at| now - at >= pause);
+        if let Some(with) = view.members.get(member).filter(|_| is_due) {
+            self.compared_at = Some(now);
             ctx.push(Action::FindFork { with });
         }
     }
 
     /// Without a leader, compares ledgers with each member in turn. A member that has detected the fork has stopped,
     /// and sends no contradicting messages any more.
-    pub(super) fn compare_while_leaderless(&mut self, ctx: &mut StepContext<'_>) {
-        let (now, pause) = (self.clock.now, 4 * self.election_ticks());
-        if self.tracker.leaderless_for(now) < pause {
+    pub(super) fn compare_while_leaderless(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
+        let (now, pause) = (view.clock.now, 4 * view.clock.election);
+        if self.leaderless_for(now) < pause {
             return;
         }
-        let own = self.node.id();
-        let others: Vec<_> = self.members.ids.iter().filter(|id| **id != own).collect();
+        let own = view.node.id();
+        let others: Vec<_> = view.members.ids().iter().filter(|id| **id != own).collect();
         let turns = usize::try_from(now / pause).unwrap_or_default();
         if let Some(next) = turns.checked_rem(others.len()) {
-            self.suspect_fork(*others[next], ctx);
+            self.suspect_fork(view, *others[next], ctx);
         }
     }
 
     /// Why there is no leader, and whether that is known to be the lack of a quorum.
-    pub(super) fn no_leader_reason(&self) -> (String, bool) {
-        let members = self.members.ids.len();
-        let answering = self.answering();
+    pub(super) fn no_leader_reason(&self, view: View<'_>) -> (String, bool) {
+        let members = view.members.ids().len();
+        let answering = self.answering(view);
         let quorum = members / 2 + 1;
         if answering < quorum {
-            let waited = self.tracker.leaderless_for(self.clock.now);
-            let is_known = self.tracker.has_lost_quorum || waited >= 2 * self.election_ticks();
+            let waited = self.leaderless_for(view.clock.now);
+            let is_known = self.has_lost_quorum || waited >= 2 * view.clock.election;
             let reason = format!("{answering} of {members} consenters answer, {quorum} are needed");
             return (reason, is_known);
         }
         ("an election is under way".to_owned(), false)
+    }
+
+    /// Whether vote requests tell new members that they are new. Only if too few others responded to the last request:
+    /// members that were down may not know all that participated since.
+    pub(super) fn needs_new_members(&mut self, view: View<'_>, seen: &SeenMembers) -> bool {
+        let now = view.clock.now;
+        if self.asked_at != Some(now) {
+            let before = self.asked_at.replace(now);
+            self.needs_new_members = before.is_some_and(|before| self.lacks_responses(view, seen, before));
+        }
+        self.needs_new_members
+    }
+
+    /// Whether less than a majority of raft's voters has participated and responded since then. These may be more than
+    /// the config's members while one is being removed.
+    fn lacks_responses(&self, view: View<'_>, seen: &SeenMembers, since: u64) -> bool {
+        let own = view.node.id();
+        let answers =
+            |id: &&ConsenterId| **id == own || (!seen.is_new(**id) && self.was_active_since(**id, since));
+        let voters = view.node.voters();
+        voters.iter().filter(answers).count() <= voters.len() / 2
+    }
+
+    /// Whether to campaign again with new members, because too few others have responded in time.
+    pub(super) fn should_ask_new_members(&self, view: View<'_>, seen: &SeenMembers) -> bool {
+        let asked = self.asked_at.filter(|_| !self.needs_new_members);
+        let is_due =
+            |at| view.clock.now == at + 2 * view.clock.heartbeat && self.lacks_responses(view, seen, at);
+        asked.is_some_and(is_due) && view.node.voters().iter().any(|id| seen.is_new(*id))
     }
 }

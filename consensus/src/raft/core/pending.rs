@@ -5,14 +5,22 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{BuildHasher, Hasher};
+use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use protos::{BlockNumber, ConfigSeq, Envelope};
 
+use super::Notice;
 use super::config_facts::ConfigFacts;
-use crate::chain::SubmissionKind;
-use crate::ticket::TicketId;
+use super::context::{StepContext, View};
+use crate::chain::{Submission, SubmissionKind};
+use crate::ticket::{TicketError, TicketId};
+
+/// Pending envelopes expire after this time.
+const PENDING_TIME_MAX: Duration = Duration::from_mins(1);
+/// Most own envelopes revalidated per event.
+const RECHECKS_MAX: usize = 64;
 
 /// Position in order of arrival. Never reused.
 pub(super) type Arrival = u64;
@@ -48,9 +56,9 @@ pub(super) struct PendingQueue {
     bytes: usize,
     hasher: FixedState,
     /// Position from which envelopes must be revalidated.
-    pub(super) recheck_from: Option<Arrival>,
+    recheck_from: Option<Arrival>,
     /// Number dropped since the start because of config changes.
-    pub(super) dropped: u64,
+    dropped: u64,
 }
 
 impl PendingQueue {
@@ -98,17 +106,6 @@ impl PendingQueue {
         slots.filter_map(|(place, slot)| Some((place, slot.as_ref()?)))
     }
 
-    pub(super) fn add(
-        &mut self,
-        ticket: Option<TicketId>,
-        envelope: Envelope,
-        kind: SubmissionKind,
-        (config_seq, since): (ConfigSeq, u64),
-    ) {
-        let checked = (envelope, kind, config_seq);
-        self.push(ticket, checked, Some(since), None);
-    }
-
     /// Adds an envelope of an earlier run, which was searched for in blocks up to `forwarded_at`.
     pub(super) fn add_left(
         &mut self,
@@ -146,11 +143,27 @@ impl PendingQueue {
         }));
     }
 
-    /// Starts the expiry of restored envelopes.
-    pub(super) fn count_from(&mut self, tick: u64) {
+    /// Starts the expiry and revalidation of restored envelopes.
+    pub(super) fn start_restored(&mut self, tick: u64) {
         for waiting in self.slots.iter_mut().flatten() {
             waiting.since.get_or_insert(tick);
         }
+        self.recheck_all();
+    }
+
+    pub(super) fn recheck_all(&mut self) {
+        self.recheck_from = Some(self.first);
+    }
+
+    pub(super) fn dropped(&self) -> u64 {
+        self.dropped
+    }
+
+    /// Records that the envelope is passed to a leader while `tip` is the newest block.
+    pub(super) fn mark_forwarded(&mut self, place: Arrival, tip: BlockNumber) -> Option<&PendingEnvelope> {
+        let waiting = self.get_mut(place)?;
+        waiting.forwarded_at.get_or_insert(tip);
+        Some(waiting)
     }
 
     /// Leaves the next position empty.
@@ -166,7 +179,7 @@ impl PendingQueue {
         self.slots.get(self.at(place)?)?.as_ref()
     }
 
-    pub(super) fn get_mut(&mut self, place: Arrival) -> Option<&mut PendingEnvelope> {
+    fn get_mut(&mut self, place: Arrival) -> Option<&mut PendingEnvelope> {
         let at = self.at(place)?;
         self.slots.get_mut(at)?.as_mut()
     }
@@ -234,7 +247,7 @@ impl PendingQueue {
     }
 
     /// Removes envelopes older than `bound` ticks. Returns the tickets of forwarded ones, and of the others.
-    pub(super) fn take_late(&mut self, now: u64, bound: u64) -> [Vec<Option<TicketId>>; 2] {
+    fn take_late(&mut self, now: u64, bound: u64) -> [Vec<Option<TicketId>>; 2] {
         let is_late = |waiting: &PendingEnvelope| waiting.since.is_some_and(|since| now - since > bound);
         // Sorted by age, except restored ones.
         let is_old = |(_, waiting): &(Arrival, &PendingEnvelope)| waiting.since.is_none() || is_late(waiting);
@@ -255,7 +268,7 @@ impl PendingQueue {
         [forwarded, others]
     }
 
-    pub(super) fn take_all(&mut self) -> Vec<PendingEnvelope> {
+    fn take_all(&mut self) -> Vec<PendingEnvelope> {
         self.first = self.end();
         self.by_hash.clear();
         self.bytes = 0;
@@ -263,7 +276,7 @@ impl PendingQueue {
     }
 
     /// Replaces an envelope by its revalidated form.
-    pub(super) fn renew(&mut self, place: Arrival, envelope: Envelope, config_seq: ConfigSeq) {
+    fn renew(&mut self, place: Arrival, envelope: Envelope, config_seq: ConfigSeq) {
         let Some(waiting) = self.get_mut(place) else {
             return;
         };
@@ -271,5 +284,103 @@ impl PendingQueue {
         waiting.config_seq = config_seq;
         let after = waiting.envelope.entry().len();
         self.bytes = self.bytes - before.entry().len() + after;
+    }
+
+    /// Accepts an envelope that this node is responsible for from now on.
+    pub(super) fn take_in(
+        &mut self,
+        view: View<'_>,
+        ticket: Option<TicketId>,
+        submission: Submission,
+        ctx: &mut StepContext<'_>,
+    ) {
+        let Submission {
+            envelope,
+            kind,
+            config_seq,
+        } = submission;
+        match view.still_valid(&envelope, kind, config_seq, ctx) {
+            Ok(envelope) => {
+                let checked = (envelope, kind, config_seq.max(view.config.sequence));
+                self.push(ticket, checked, Some(view.clock.now), None);
+            }
+            Err(error) => self.drop_all(&[ticket], error.reason, ctx),
+        }
+    }
+
+    /// Resolves envelopes that are invalid under the new config and will not be ordered.
+    pub(super) fn drop_all(&mut self, of: &[Option<TicketId>], reason: String, ctx: &mut StepContext<'_>) {
+        if of.is_empty() {
+            return;
+        }
+        self.dropped += of.len() as u64;
+        ctx.notice(Notice::Dropped {
+            reason: reason.clone(),
+        });
+        let tickets = of.iter().copied().flatten().collect();
+        ctx.resolve(tickets, Err(TicketError::Dropped { reason }));
+    }
+
+    /// Revalidates own envelopes after a config change, some at a time. The leader drops invalid ones without notice,
+    /// so their owner must tell the clients.
+    pub(super) fn recheck(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
+        let Some(mut place) = self.recheck_from.map(|place| place.max(self.first())) else {
+            return;
+        };
+        let mut checks = 0;
+        while checks < RECHECKS_MAX && place < self.end() {
+            checks += usize::from(self.recheck_one(view, place, ctx));
+            place += 1;
+        }
+        self.recheck_from = (place < self.end()).then_some(place);
+    }
+
+    /// Returns whether a check was made.
+    fn recheck_one(&mut self, view: View<'_>, place: Arrival, ctx: &mut StepContext<'_>) -> bool {
+        let sequence = view.config.sequence;
+        let stale = self.get(place).filter(|waiting| waiting.config_seq < sequence);
+        let Some(waiting) = stale.cloned() else {
+            return false;
+        };
+        match view.still_valid(&waiting.envelope, waiting.kind, waiting.config_seq, ctx) {
+            Ok(envelope) => self.renew(place, envelope, sequence),
+            Err(error) => {
+                self.remove(place);
+                self.drop_all(&[waiting.ticket], error.reason, ctx);
+            }
+        }
+        true
+    }
+
+    /// Called each tick: drops expired envelopes.
+    pub(super) fn expire(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
+        let bound = view.clock.ticks_of(PENDING_TIME_MAX).max(4 * view.clock.election);
+        let [forwarded, others] = self.take_late(view.clock.now, bound);
+        let reason = format!(
+            "it is not in a block after {} seconds",
+            PENDING_TIME_MAX.as_secs()
+        );
+        ctx.notice_given_up(forwarded.len(), &reason);
+        ctx.unknown(forwarded.into_iter().flatten().collect(), &reason);
+        let reason = format!(
+            "no leader accepted it within {} seconds",
+            PENDING_TIME_MAX.as_secs()
+        );
+        self.drop_all(&others, reason, ctx);
+    }
+
+    /// Resolves all pending envelopes when the chain ends.
+    pub(super) fn fail_all(&mut self, reason: &str, ctx: &mut StepContext<'_>) {
+        let all = self.take_all();
+        ctx.notice_given_up(all.len(), reason);
+        let (forwarded, others): (Vec<_>, Vec<_>) = all
+            .into_iter()
+            .partition(|waiting| waiting.forwarded_at.is_some());
+        ctx.unknown(
+            forwarded.iter().filter_map(|waiting| waiting.ticket).collect(),
+            reason,
+        );
+        let others = others.iter().filter_map(|waiting| waiting.ticket).collect();
+        ctx.resolve(others, Err(TicketError::Halted));
     }
 }

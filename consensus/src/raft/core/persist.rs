@@ -2,13 +2,9 @@
 
 use std::collections::VecDeque;
 
-use super::apply::ApplyItem;
-use super::voting::VotingState;
-use super::{Action, RaftCore, RunState, StepContext};
-use crate::chain::Ended;
-use crate::raft::node::Ready;
+use super::seen_members::SeenMembers;
 use crate::raft::wire::Outgoing;
-use crate::wal::{Checkpoint, HardState, LogWrite, MembersAt};
+use crate::wal::{Checkpoint, HardState, Identity, LogWrite};
 
 /// Numbers log writes, and holds messages until these are durable.
 #[derive(Debug, Default)]
@@ -20,18 +16,17 @@ pub(super) struct LogWrites {
     /// The latest hard state, and whether it is still to be written.
     hard_state: HardState,
     is_hard_state_new: bool,
-    held: VecDeque<HeldMessages>,
+    /// Messages, each with the number of the write that they wait for.
+    held: VecDeque<(u64, HeldMessages)>,
     /// The log on disk belongs to another id; the first write replaces it.
-    pub(super) is_foreign: bool,
-    pub(super) bytes_since_checkpoint: usize,
+    is_foreign: bool,
 }
 
 #[derive(Debug)]
-struct HeldMessages {
-    ready: u64,
-    until: u64,
-    messages: Vec<Outgoing>,
-    snapshot: Option<Checkpoint>,
+pub(super) struct HeldMessages {
+    pub(super) ready: u64,
+    pub(super) messages: Vec<Outgoing>,
+    pub(super) snapshot: Option<Checkpoint>,
 }
 
 impl LogWrites {
@@ -49,8 +44,7 @@ impl LogWrites {
 
     /// Starts a new log with this state.
     pub(super) fn restart(&mut self, hard_state: HardState) {
-        self.hard_state = hard_state;
-        self.is_hard_state_new = true;
+        self.set_hard_state(hard_state);
         self.held.clear();
     }
 
@@ -76,123 +70,58 @@ impl LogWrites {
     }
 
     /// Numbers a write and adds the newest hard state. The first write also replaces the log of a former id.
-    fn issue(&mut self, mut write: LogWrite, voting: &mut VotingState) -> (u64, LogWrite) {
+    pub(super) fn issue(
+        &mut self,
+        mut write: LogWrite,
+        own: &Identity,
+        seen: &mut SeenMembers,
+    ) -> (u64, LogWrite) {
         if std::mem::take(&mut self.is_foreign) {
             write.resets = true;
-            write.identity.get_or_insert_with(|| voting.identity.clone());
+            write.identity.get_or_insert_with(|| own.clone());
             write.members.get_or_insert_default();
             write.hard_state = Some(self.hard_state);
         }
         if std::mem::take(&mut self.is_hard_state_new) {
             write.hard_state = Some(self.hard_state);
         }
-        write.taken_part = voting.seen_members.write(self.hard_state.term).map(Box::new);
+        write.taken_part = seen.write(self.hard_state.term).map(Box::new);
         self.issued += 1;
         (self.issued, write)
     }
 
     /// True while a snapshot is being written to the log.
     pub(super) fn holds_snapshot(&self) -> bool {
-        self.held.iter().any(|held| held.snapshot.is_some())
-    }
-}
-
-impl RaftCore {
-    /// Requests a write. Returns its number.
-    pub(super) fn persist(&mut self, write: LogWrite, ctx: &mut StepContext<'_>) -> u64 {
-        let (number, write) = self.log.issue(write, &mut self.voting);
-        ctx.push(Action::Persist { number, write });
-        number
+        self.held.iter().any(|(_, held)| held.snapshot.is_some())
     }
 
-    /// Like [`persist`](Self::persist), for what must be durable before any later message is sent.
-    pub(super) fn persist_first(&mut self, write: LogWrite, ctx: &mut StepContext<'_>) -> u64 {
-        let number = self.persist(write, ctx);
-        self.log.synced_by = number;
-        number
+    /// Sets the hard state for the next write.
+    pub(super) fn set_hard_state(&mut self, hard_state: HardState) {
+        self.hard_state = hard_state;
+        self.is_hard_state_new = true;
     }
 
-    /// Handles raft's `Ready`: requests writes, and sends or holds messages.
-    pub(super) fn process_ready(&mut self, ctx: &mut StepContext<'_>) {
-        let ready = self.node.take_ready();
-        if let Some(state) = ready.hard_state {
-            self.log.hard_state = state;
-            self.log.is_hard_state_new = true;
-        }
-        let Ready {
-            number: ready,
-            entries,
-            must_sync,
-            snapshot,
-            messages,
-            persisted_messages,
-            committed,
-            ..
-        } = ready;
-        if must_sync {
-            // A new commit index alone is written with the next write; the ledger knows it too.
-            let members = snapshot.as_ref().map(|snapshot| MembersAt {
-                index: snapshot.index,
-                voters: snapshot.voters.clone(),
-            });
-            let write = LogWrite {
-                members,
-                resets: snapshot.is_some(),
-                checkpoint: snapshot.clone(),
-                entries,
-                ..LogWrite::default()
-            };
-            self.persist_first(write, ctx);
-        }
-        self.send(messages, ctx);
-        self.log.held.push_back(HeldMessages {
-            ready,
-            until: self.log.synced_by,
-            messages: persisted_messages,
-            snapshot,
-        });
-        self.apply.take(committed);
-        self.release(ctx);
+    pub(super) fn is_foreign(&self) -> bool {
+        self.is_foreign
     }
 
-    /// The writes through `number` are durable.
-    pub(super) fn persisted(&mut self, number: u64, ctx: &mut StepContext<'_>) {
-        self.log.note_durable(number);
-        self.release(ctx);
-        self.record_pulling(ctx);
+    /// Keeps the log on disk instead of replacing it with the first write.
+    pub(super) fn keep(&mut self) {
+        self.is_foreign = false;
     }
 
-    /// Sends messages whose writes are durable.
-    fn release(&mut self, ctx: &mut StepContext<'_>) {
-        let durable = self.log.durable;
-        while let Some(held) = self.log.held.pop_front_if(|held| held.until <= durable) {
-            self.node.persisted(held.ready);
-            if let Some(snapshot) = held.snapshot {
-                self.apply.queue(ApplyItem::Snapshot(snapshot));
-            }
-            self.send(held.messages, ctx);
-        }
+    /// Makes later messages wait for the last write.
+    pub(super) fn require_sync(&mut self) {
+        self.synced_by = self.issued;
     }
 
-    /// Stops after the loss of the log, since earlier votes may be forgotten. The core ends once that is on record.
-    pub(super) fn lose(&mut self, reason: String, ctx: &mut StepContext<'_>) {
-        let mut identity = self.voting.identity.clone();
-        identity.lost = Some(reason.clone());
-        let write = LogWrite {
-            identity: Some(identity),
-            ..LogWrite::default()
-        };
-        let number = self.persist(write, ctx);
-        self.shutdown.state = RunState::Losing { number, reason };
+    pub(super) fn hold(&mut self, held: HeldMessages) {
+        self.held.push_back((self.synced_by, held));
     }
 
-    /// Ends the core once the loss is on record.
-    pub(super) fn report_loss(&mut self, ctx: &mut StepContext<'_>) {
-        if let RunState::Losing { number, reason } = &self.shutdown.state
-            && self.log.is_durable(*number)
-        {
-            let reason = reason.clone();
-            self.end(Ended::LostLog { reason }, ctx);
-        }
+    /// The next messages whose write is durable.
+    pub(super) fn release(&mut self) -> Option<HeldMessages> {
+        let released = self.held.pop_front_if(|(until, _)| *until <= self.durable);
+        released.map(|(_, held)| held)
     }
 }

@@ -1,17 +1,11 @@
-//! State of the core, and its last write.
+//! Ends the core: graceful shutdown, eviction, loss of the log and failure.
 
-use super::eviction::Eviction;
-use super::halt::HaltProgress;
-use super::{Action, RaftCore, StepContext};
+use super::context::{StepContext, view};
+use super::event::ConfigInForce;
+use super::{Action, Notice, RaftCore};
 use crate::chain::{Ended, Submission};
+use crate::support::WriteError;
 use crate::wal::LogWrite;
-
-#[derive(Debug)]
-pub(super) struct Shutdown {
-    pub(super) state: RunState,
-    pub(super) halt: HaltProgress,
-    pub(super) eviction: Eviction,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RunState {
@@ -35,21 +29,118 @@ impl RunState {
 }
 
 impl RaftCore {
+    /// No more submissions follow: cuts the pending batch at once.
+    pub(super) fn finish(&mut self) {
+        self.state = RunState::Halting;
+        self.leadership.flush_now();
+    }
+
+    /// Called each tick: ends at the deadline. A leader transfers leadership first, and gets some more time for that.
+    pub(super) fn end_if_late(&mut self, ctx: &mut StepContext<'_>) {
+        if !self.halt.is_late(self.clock.now) {
+            return;
+        }
+        if self.leads() && self.halt.extend(self.clock.now) {
+            self.transfer_leadership(ctx);
+        } else {
+            self.end(Ended::Halted, ctx);
+        }
+    }
+
+    /// Ends once nothing is pending and another member leads, or none can.
+    pub(super) fn end_if_finished(&mut self, ctx: &mut StepContext<'_>) {
+        if self.state != RunState::Halting {
+            return;
+        }
+        let is_idle = self.leadership.is_idle();
+        // The vote for a successor must be durable too.
+        let is_quiet = self.apply.is_idle() && self.log.is_synced();
+        if !is_idle || !is_quiet || !self.pending.is_empty() || self.node.transferee().is_some() {
+            return;
+        }
+        if self.node.leads() && self.tracker.successor(view!(self)).is_some() && self.halt.begin_transfer() {
+            self.transfer_leadership(ctx);
+            self.settle(ctx);
+        } else {
+            self.end(Ended::Halted, ctx);
+        }
+    }
+
+    /// Transfers leadership once. The next leader proposes uncommitted envelopes again.
+    pub(super) fn transfer_leadership(&mut self, ctx: &mut StepContext<'_>) {
+        if !self.node.leads() || self.node.transferee().is_some() {
+            return;
+        }
+        if let Some(to) = self.tracker.successor(view!(self)) {
+            ctx.notice(Notice::TransferringLeadership { to });
+            self.node.transfer(to);
+        }
+    }
+
+    /// Ends this member. Its pending envelopes are saved for when it becomes a member again.
+    pub(super) fn leave(&mut self, ctx: &mut StepContext<'_>) {
+        self.end(Ended::NotMember, ctx);
+    }
+
+    /// A member whose certificate was replaced must restart with the new one. A removed member stays until raft has
+    /// removed it, since its vote may be needed for that.
+    pub(super) fn leave_if_replaced(&mut self, config: &ConfigInForce, ctx: &mut StepContext<'_>) {
+        if view!(self).is_listed() && !config.lists_this_node {
+            self.leave(ctx);
+        }
+    }
+
+    /// Stops after the loss of the log, since earlier votes may be forgotten. The core ends once that is on record.
+    pub(super) fn lose(&mut self, reason: String, ctx: &mut StepContext<'_>) {
+        let mut identity = self.voting.identity().clone();
+        identity.lost = Some(reason.clone());
+        let write = LogWrite {
+            identity: Some(identity),
+            ..LogWrite::default()
+        };
+        let number = self.persist(write, ctx);
+        self.state = RunState::Losing { number, reason };
+    }
+
+    /// Ends the core once the loss is on record.
+    pub(super) fn report_loss(&mut self, ctx: &mut StepContext<'_>) {
+        if let RunState::Losing { number, reason } = &self.state
+            && self.log.is_durable(*number)
+        {
+            let reason = reason.clone();
+            self.end(Ended::LostLog { reason }, ctx);
+        }
+    }
+
+    /// Fails the chain because a block cannot be written.
+    pub(super) fn fail(&mut self, error: WriteError, ctx: &mut StepContext<'_>) {
+        self.fail_all(&error.to_string(), ctx);
+        ctx.push(Action::Errored(error));
+    }
+
+    /// Fails the chain. The outcome of pending envelopes is unknown.
+    pub(super) fn fail_all(&mut self, reason: &str, ctx: &mut StepContext<'_>) {
+        ctx.unknown(self.apply.abandon(), reason);
+        self.pending.fail_all(reason, ctx);
+        self.state = RunState::Failed;
+    }
+
     pub(super) fn end(&mut self, ended: Ended, ctx: &mut StepContext<'_>) {
-        self.shutdown.state = RunState::Ended(ended.clone());
+        self.state = RunState::Ended(ended.clone());
         ctx.push(Action::End(ended));
     }
 
     /// The last write, after [`Action::End`], for the next run or a follower. `rest` was accepted and never submitted
     /// to the core.
     pub fn last_write(&self, rest: Vec<Submission>) -> Option<LogWrite> {
-        let RunState::Ended(ended) = &self.shutdown.state else {
+        let RunState::Ended(ended) = &self.state else {
             return None; // the state of the ledger is unknown
         };
+        let left = self.forwarding.save(view!(self), &self.pending, rest);
         match ended {
-            Ended::Halted | Ended::LostLog { .. } | Ended::OtherType => self.save_pending(rest),
+            Ended::Halted | Ended::LostLog { .. } | Ended::OtherType => left,
             Ended::NotMember => {
-                let (left, identity) = (self.save_pending(rest), self.voting.retired_identity());
+                let identity = self.voting.retired_identity();
                 (left.is_some() || identity.is_some()).then(|| LogWrite {
                     identity,
                     ..left.unwrap_or_default()

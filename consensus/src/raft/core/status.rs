@@ -1,31 +1,148 @@
-//! Status of a member for operators.
+//! Read-only queries: status for operators, load, and whether submissions are accepted.
 
-use super::{RaftCore, RunState, VotingStatus};
+use super::RaftCore;
+use super::context::view;
+use super::shutdown::RunState;
+use super::voting::VotingStatus;
 use crate::chain::ClusterStatus;
+use crate::consenter::Members;
+use crate::meter::ChainLoad;
+
+/// Most bytes of pending envelopes, but at least two batches. Sized for links with high latency.
+const PENDING_BYTES_MAX: usize = 16 << 20;
+/// The same for a single member, which waits for its own disk only: one batch is filled, one synced, one queued. More
+/// would only add latency.
+///
+/// A limit in bytes, not in time: slow disks need larger batches.
+const PENDING_ALONE_BYTES_MAX: usize = 8 << 20;
+
+/// Whether the chain accepts submissions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Intake {
+    Open,
+    /// Callers wait: the limit of pending envelopes is reached.
+    Paused,
+    NoLeader {
+        reason: String,
+        /// There is no quorum, so waiting is of little use.
+        known_lost: bool,
+    },
+}
 
 impl RaftCore {
     pub fn status(&self) -> ClusterStatus {
         ClusterStatus {
             id: self.node.id(),
-            members: self.members.ids.clone(),
-            quorum: self.members.ids.len() / 2 + 1,
+            members: self.members.ids().to_vec(),
+            quorum: self.members.ids().len() / 2 + 1,
             term: self.node.term(),
             leader: self.node.leader(),
-            active: self.active(),
-            answering: self.node.leader().is_none().then(|| self.answering()),
+            active: self.active.members(view!(self), &self.tracker),
+            answering: self
+                .node
+                .leader()
+                .is_none()
+                .then(|| self.tracker.answering(view!(self))),
             trouble: self.trouble(),
         }
     }
 
+    /// Member ids in the order of the config in force, and those known to be active.
+    pub fn members(&self) -> Members {
+        Members {
+            ids: self.members.ids().to_vec(),
+            active: self.active.members(view!(self), &self.tracker),
+        }
+    }
+
+    /// True while this member leads.
+    pub fn leads(&self) -> bool {
+        self.leadership.leads()
+    }
+
+    /// Pending work. Iterates over the queues, so do not call it for each event.
+    pub fn load(&self) -> ChainLoad {
+        ChainLoad {
+            mailbox_bytes: 0,
+            pending: self.pending.len() as u64,
+            pending_bytes: self.pending.bytes() as u64,
+            // A single member has no replication lag.
+            behind: if self.node.is_single_voter() {
+                0
+            } else {
+                self.apply.behind()
+            },
+        }
+    }
+
+    /// Submissions dropped since the start because of config changes.
+    pub fn dropped(&self) -> u64 {
+        self.pending.dropped()
+    }
+
+    /// Messages rejected since the start.
+    pub fn refused(&self) -> u64 {
+        self.refusals.count()
+    }
+
+    /// True while a submission may be offered.
+    pub fn accepts(&self) -> bool {
+        self.state == RunState::Running && self.has_room()
+    }
+
+    /// Whether envelopes forwarded by other implementations are accepted. True during shutdown too: their clients have
+    /// got an answer.
+    pub fn has_room(&self) -> bool {
+        self.pending.bytes() < self.pending_bytes_max()
+    }
+
+    fn pending_bytes_max(&self) -> usize {
+        let most = if self.node.is_single_voter() {
+            PENDING_ALONE_BYTES_MAX
+        } else {
+            PENDING_BYTES_MAX
+        };
+        most.max(2 * self.config.batch.limits.preferred_max_bytes())
+    }
+
+    pub fn intake(&self) -> Intake {
+        if self.node.leader().is_none() {
+            let (reason, known_lost) = self.tracker.no_leader_reason(view!(self));
+            let reason = self.trouble().unwrap_or(reason);
+            return Intake::NoLeader { reason, known_lost };
+        }
+        if let Some(reason) = self.outsider_reason() {
+            let reason = reason.to_owned();
+            return Intake::NoLeader {
+                reason,
+                known_lost: false,
+            };
+        }
+        if self.accepts() {
+            return Intake::Open;
+        }
+        Intake::Paused
+    }
+
+    /// Why envelopes of this node would not be ordered although there is a leader.
+    fn outsider_reason(&self) -> Option<&'static str> {
+        if !self.members.ids().contains(&self.node.id()) {
+            return Some("this node is no longer a consenter of the channel");
+        }
+        let has_log =
+            self.voting.status() == VotingStatus::Voter || self.forwarding.target(view!(self)).is_some();
+        (!has_log).then_some("this member has no log yet")
+    }
+
     /// Why this member cannot vote, or the channel is not ordering.
-    pub(super) fn trouble(&self) -> Option<String> {
-        if let RunState::Losing { reason, .. } = &self.shutdown.state {
+    fn trouble(&self) -> Option<String> {
+        if let RunState::Losing { reason, .. } = &self.state {
             return Some(reason.clone());
         }
         if self.apply.is_pulling() {
             return Some("fetching blocks from other orderers".to_owned());
         }
-        if let Some(from) = self.voting.refused_vote {
+        if let Some(from) = self.voting.refused_vote() {
             return Some(format!(
                 "this member has no log and may have forgotten an earlier vote, so it refused its vote to {}: start the \
                  consenters that are down; once there is a leader, remove this member from the channel and add it again",
@@ -33,7 +150,7 @@ impl RaftCore {
             ));
         }
         let is_led = self.node.leader().is_some();
-        let text = match self.voting.status {
+        let text = match self.voting.status() {
             VotingStatus::CheckingIfNew => {
                 "waiting for a majority of the consenters before the first election"
             }
@@ -57,7 +174,7 @@ impl RaftCore {
                 ));
             }
             VotingStatus::Voter if is_led => return None,
-            VotingStatus::Voter => return Some(self.no_leader_reason().0),
+            VotingStatus::Voter => return Some(self.tracker.no_leader_reason(view!(self)).0),
         };
         Some(text.to_owned())
     }

@@ -8,7 +8,7 @@
 //!                └ a block the ledger has: its hash is compared, and it is passed over
 //! ```
 //!
-//! This file has the state, `entries` the steps.
+//! This file has the state, `entries` the handling of one block.
 
 use std::collections::VecDeque;
 
@@ -16,8 +16,10 @@ use bytes::Bytes;
 use protos::BlockNumber;
 use protos::block::Hash;
 
+use super::catch_up::CatchUp;
 use super::event::Tip;
 use super::member::Membership;
+use crate::raft::node::window::LogPosition;
 use crate::ticket::TicketId;
 use crate::wal::{Checkpoint, EntryKind, LogEntry};
 
@@ -58,25 +60,12 @@ pub(super) struct Link {
 
 /// A block that is being written.
 #[derive(Debug)]
-struct OpenWrite {
-    number: BlockNumber,
-    index: u64,
-    term: u64,
-    entry: Bytes,
-    tickets: Vec<TicketId>,
-}
-
-/// State of fetching blocks from other orderers.
-#[derive(Debug, Default, PartialEq)]
-pub(super) enum PullState {
-    #[default]
-    Idle,
-    /// This write records that the ledger may get ahead of the log.
-    Recording {
-        number: u64,
-        through: BlockNumber,
-    },
-    Running,
+pub(super) struct OpenWrite {
+    pub(super) number: BlockNumber,
+    pub(super) index: u64,
+    pub(super) term: u64,
+    pub(super) entry: Bytes,
+    pub(super) tickets: Vec<TicketId>,
 }
 
 #[derive(Debug)]
@@ -87,9 +76,7 @@ pub(super) struct ApplyState {
     open_bytes: usize,
     /// Members after the config block that is being written.
     awaited: Option<Membership>,
-    pub(super) pulling: PullState,
-    /// The snapshot for which blocks are being fetched, if any.
-    pub(super) pulled_for: Option<Checkpoint>,
+    pub(super) catch_up: CatchUp,
     /// A block that others have, to be fetched once no write is open.
     behind: Option<BlockNumber>,
     /// Index and term of the last applied entry.
@@ -107,32 +94,35 @@ pub(super) struct ApplyState {
 }
 
 impl ApplyState {
-    pub(super) fn new(tip: &Tip, index: u64, term: u64) -> Self {
+    pub(super) fn new(tip: &Tip) -> Self {
         Self {
             queue: VecDeque::new(),
             queue_bytes: 0,
             open: VecDeque::new(),
             open_bytes: 0,
             awaited: None,
-            pulling: PullState::Idle,
-            pulled_for: None,
+            catch_up: CatchUp::default(),
             behind: None,
-            index,
-            term,
+            index: 0,
+            term: 0,
             tip: Link {
                 number: tip.number,
                 hash: tip.hash,
             },
             passed: None,
             seen: tip.number,
-            durable: (index, term),
+            durable: (0, 0),
             durable_block: tip.entry.clone(),
         }
     }
 
-    /// Sets the newest block at the applied entry, if it is not the ledger's tip.
-    pub(super) fn begin_with(&mut self, block: Bytes) {
-        self.durable_block = block;
+    /// Continues after `applied`. `block` is the newest block at that entry, if it is not the ledger's tip.
+    pub(super) fn resume(&mut self, applied: LogPosition, block: Option<Bytes>, item: Option<ApplyItem>) {
+        self.restart(applied.index, applied.term);
+        if let Some(block) = block {
+            self.durable_block = block;
+        }
+        self.queue.extend(item);
     }
 
     /// Continues after the entries of a new log. The ledger's tip stays.
@@ -171,7 +161,7 @@ impl ApplyState {
     /// Number of blocks that are known to be committed and not durable here.
     pub(super) fn behind(&self) -> u64 {
         let queued = self.queue.iter().filter(|item| item.is_block()).count() + self.open.len();
-        let snapshot = self.pulled_for.as_ref().map(|checkpoint| checkpoint.block_number);
+        let snapshot = self.catch_up.snapshot().map(|checkpoint| checkpoint.block_number);
         let pulled = snapshot
             .max(self.behind)
             .map_or(0, |number| number.0.saturating_sub(self.tip.number.0));
@@ -185,7 +175,7 @@ impl ApplyState {
 
     /// True while a config block is written or blocks are fetched: the config in force is behind the tip.
     pub(super) fn is_held(&self) -> bool {
-        self.awaited.is_some() || self.pulling != PullState::Idle
+        self.awaited.is_some() || self.is_pulling()
     }
 
     /// True while a config block is being written.
@@ -194,12 +184,12 @@ impl ApplyState {
     }
 
     pub(super) fn is_pulling(&self) -> bool {
-        self.pulling != PullState::Idle
+        self.catch_up.is_active()
     }
 
     /// True while a snapshot is not applied.
     pub(super) fn has_snapshot(&self) -> bool {
-        self.pulled_for.is_some()
+        self.catch_up.snapshot().is_some()
             || self
                 .queue
                 .iter()
@@ -268,7 +258,7 @@ impl ApplyState {
     }
 
     /// The next item that may be applied now.
-    fn next(&mut self) -> Option<ApplyItem> {
+    pub(super) fn next(&mut self) -> Option<ApplyItem> {
         let is_room = self.open.len() < WRITES_OPEN_MAX && self.open_bytes < BYTES_OPEN_MAX;
         let is_free = self.open.is_empty();
         let may = |item: &ApplyItem| match item {
@@ -285,7 +275,7 @@ impl ApplyState {
         item
     }
 
-    fn pass(&mut self, index: u64, term: u64) {
+    pub(super) fn pass(&mut self, index: u64, term: u64) {
         (self.index, self.term) = (index, term);
         if self.open.is_empty() {
             self.durable = (index, term);
@@ -293,7 +283,7 @@ impl ApplyState {
     }
 
     /// Removes the oldest open write, which is durable.
-    fn close(&mut self, number: BlockNumber, is_config: bool) -> OpenWrite {
+    pub(super) fn close(&mut self, number: BlockNumber, is_config: bool) -> OpenWrite {
         let open = self.open.pop_front();
         let awaits = self.open.is_empty() && self.awaited.is_some();
         let Some(open) = open.filter(|open| open.number == number && awaits == is_config) else {
@@ -307,5 +297,19 @@ impl ApplyState {
         };
         self.durable_block = open.entry.clone();
         open
+    }
+
+    /// Removes the open write of a config block, and updates `members` to that config.
+    pub(super) fn close_config(&mut self, number: BlockNumber, members: &mut Membership) -> OpenWrite {
+        let open = self.close(number, true);
+        if let Some(awaited) = self.awaited.take() {
+            *members = awaited;
+        }
+        open
+    }
+
+    /// Drops all open writes. Returns their tickets.
+    pub(super) fn abandon(&mut self) -> Vec<TicketId> {
+        self.open.drain(..).flat_map(|open| open.tickets).collect()
     }
 }

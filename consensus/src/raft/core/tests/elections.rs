@@ -53,7 +53,7 @@ fn two_of_three_elect_a_leader_and_the_third_joins_later() {
     world.tick(3);
     assert_eq!(world.names(3), [["a"]]);
     world.tick(1);
-    assert_eq!(world.core(3).voting.status, VotingStatus::Voter);
+    assert_eq!(world.core(3).voting.status(), VotingStatus::Voter);
     world.assert_no_fork();
 }
 

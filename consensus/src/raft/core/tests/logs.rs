@@ -414,7 +414,7 @@ fn a_member_without_log_neither_votes_nor_campaigns_before_it_has_the_leaders() 
     world.tick(1);
     world.elect();
     world.tick(3);
-    assert_eq!(world.core(empty).voting.status, VotingStatus::Voter);
+    assert_eq!(world.core(empty).voting.status(), VotingStatus::Voter);
     assert_eq!(world.names(empty), [["a"]]);
 }
 

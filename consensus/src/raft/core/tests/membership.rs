@@ -22,7 +22,7 @@ fn a_member_is_added_and_catches_up() {
     world.submit(4, "b");
     world.tick(3);
     assert_eq!(world.names(4), [vec!["a"], vec!["config"], vec!["b"]]);
-    assert_eq!(world.core(4).voting.status, VotingStatus::Voter);
+    assert_eq!(world.core(4).voting.status(), VotingStatus::Voter);
     world.assert_no_fork();
 }
 
@@ -296,7 +296,8 @@ fn a_leader_that_is_to_remove_itself_waits_for_somebody_to_hand_over_to() {
     let others: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
     world.cut.extend(others.iter().map(|other| (*other, leader)));
     let stays = consenters(&others);
-    while world.core(leader).recently_active().len() > 1 {
+    let active = |core: &RaftCore| core.tracker.recently_active(view!(core));
+    while active(world.core(leader)).len() > 1 {
         world.step(leader, Event::Tick);
     }
     assert_eq!(world.core(leader).status().leader, Some(ConsenterId(leader)));

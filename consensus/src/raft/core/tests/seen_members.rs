@@ -114,7 +114,7 @@ fn a_newcomer_that_was_only_asked_how_it_would_vote_is_still_known_as_new() {
     }
     world.start(other).unwrap();
     world.start(4).unwrap();
-    let is_asked = |world: &World| world.core(4).voting.status == VotingStatus::CommitUnknown;
+    let is_asked = |world: &World| world.core(4).voting.status() == VotingStatus::CommitUnknown;
     while !is_asked(&world) {
         world.tick(1);
     }
@@ -158,7 +158,7 @@ fn a_newcomer_counts_from_what_its_ledger_has_where_the_leader_knows_of_less() {
     };
     let from = ConsenterId(leader);
     world.step(3, Event::Received { from, message });
-    assert_eq!(world.core(3).voting.status, VotingStatus::CatchingUp(written));
+    assert_eq!(world.core(3).voting.status(), VotingStatus::CatchingUp(written));
 }
 
 #[test]
@@ -189,23 +189,20 @@ fn a_newcomer_votes_for_the_next_leader_although_it_has_not_caught_up_with_the_f
     let leader = world.leader().unwrap();
     world.start(3).unwrap();
     for _ in 0..10_000 {
-        if matches!(world.core(3).voting.status, VotingStatus::CatchingUp(_)) {
+        if matches!(world.core(3).voting.status(), VotingStatus::CatchingUp(_)) {
             break;
         }
         if !world.sync(3) && !world.deliver() {
             world.step(leader, Event::Tick);
         }
     }
-    assert!(matches!(world.core(3).voting.status, VotingStatus::CatchingUp(_)));
+    assert!(matches!(
+        world.core(3).voting.status(),
+        VotingStatus::CatchingUp(_)
+    ));
     world.crash(leader);
     let other = world.nodes.get_mut(&(3 - leader)).unwrap();
-    other
-        .core
-        .as_mut()
-        .unwrap()
-        .voting
-        .seen_members
-        .see(ConsenterId(3));
+    other.core.as_mut().unwrap().seen.see(ConsenterId(3));
     world.tick(3 * ELECTION);
     assert_orders_soon(&mut world, 3);
 }

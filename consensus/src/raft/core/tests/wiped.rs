@@ -307,11 +307,12 @@ fn member_with_log_behind_ledger_does_not_campaign() {
     world.cut_off(behind);
     world.submit(leader, "a");
     world.tick(3 * ELECTION);
-    assert!(world.core(behind).may_campaign());
+    let may_campaign = |core: &RaftCore| core.voting.may_campaign(view!(core));
+    assert!(may_campaign(world.core(behind)));
     world.cut.clear();
     world.hear_of_config(behind, BlockNumber(1));
     world.run();
-    assert!(!world.core(behind).may_campaign());
+    assert!(!may_campaign(world.core(behind)));
     world.tick(3);
-    assert!(world.core(behind).may_campaign());
+    assert!(may_campaign(world.core(behind)));
 }

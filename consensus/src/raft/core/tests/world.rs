@@ -14,10 +14,11 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope};
 
 pub(super) use super::super::*;
 use super::configs::{config_envelope, consenter, consenters};
+use crate::consenter::Members;
 use crate::support::{BatchConfig, RevalidateError};
 use crate::testing;
 use crate::ticket::TimerToken;
-pub(super) use crate::ticket::{TicketError, TicketId};
+pub(super) use crate::ticket::{Outcome, TicketError, TicketId};
 use crate::transport::Peer;
 pub(super) use crate::transport::{ClusterMessage, ForwardMark, MessageKind};
 pub(super) use crate::wal::LogWrite;
@@ -254,7 +255,11 @@ impl World {
         self.halt(id);
         let node = self.nodes.get_mut(&id).unwrap();
         assert_eq!(node.ended, None);
-        let write = node.core.as_ref().unwrap().save_pending(Vec::new()).unwrap();
+        let core = node.core.as_ref().unwrap();
+        let write = core
+            .forwarding
+            .save(view!(core), &core.pending, Vec::new())
+            .unwrap();
         for (_, write) in node.log_writes.drain(..) {
             node.log.apply(&write);
         }

@@ -20,8 +20,12 @@ use std::collections::BTreeMap;
 
 use protos::{BlockNumber, ConfigSeq, ConsenterId, Height};
 
-use super::event::Candidate;
-use super::{Action, RaftCore, StepContext};
+use super::VotingState;
+use crate::raft::core::Action;
+use crate::raft::core::context::{StepContext, View};
+use crate::raft::core::event::Candidate;
+use crate::raft::core::member::Membership;
+use crate::raft::core::peer_tracker::PeerTracker;
 
 /// Candidates that were found to have this member's config.
 #[derive(Debug, Default)]
@@ -46,60 +50,65 @@ impl VerifiedCandidates {
     }
 }
 
-impl RaftCore {
+impl VotingState {
     /// Whether a vote for the candidate is known to be safe. Starts a comparison if not.
-    pub(super) fn verify_candidate(&mut self, candidate: Candidate, ctx: &mut StepContext<'_>) -> bool {
-        let (verified, sequence) = (&self.voting.verified, self.config.sequence);
+    pub(super) fn verify_candidate(
+        &mut self,
+        view: View<'_>,
+        candidate: Candidate,
+        ctx: &mut StepContext<'_>,
+    ) -> bool {
+        let (verified, sequence) = (&self.verified, view.config.sequence);
         let found = verified.0.get(&candidate.id);
         if let Some(found) = found.filter(|found| found.candidate == candidate && found.sequence == sequence)
         {
             if found.has_applied_members
-                || verified.count_up_to(candidate, sequence) >= self.candidates_needed()
+                || verified.count_up_to(candidate, sequence) >= candidates_needed(view.members)
             {
                 return true;
             }
-            self.refuse_vote(candidate.id, ctx);
+            self.refuse_vote(view, candidate.id, ctx);
         }
-        if let Some(member) = self.members.get(candidate.id) {
+        if let Some(member) = view.members.get(candidate.id) {
             ctx.push(Action::FetchCandidateHeight { candidate, member });
         }
         false
     }
 
-    /// How many candidates must have been compared if the ledger ends with a config block. If that block removed a
-    /// member, this member and k of the 2k others were a majority. Of two members, no third is left to contradict.
-    fn candidates_needed(&self) -> usize {
-        let half = self.members.ids.len() / 2;
-        half + usize::from(half > 1 && self.members.has_removed_any())
-    }
-
-    /// Compares the candidate's ledger with this member's, whose newest config block is `last_config`.
-    pub(super) fn compare_with_candidate(
+    /// Compares the candidate's ledger with this member's, whose newest config block is `last_config`. Returns the
+    /// candidate's newest block if this member must fetch it first.
+    pub(in crate::raft::core) fn compare_with_candidate(
         &mut self,
+        view: View<'_>,
+        tracker: &PeerTracker,
         candidate: Candidate,
         height: Height,
         last_config: BlockNumber,
         ctx: &mut StepContext<'_>,
-    ) {
-        let is_needed = !self.tracker.has_leader() && !self.apply.is_held();
-        let Some(tip) = height.tip().filter(|_| is_needed) else {
-            return;
-        };
-        if tip > self.apply.tip().number {
-            return self.fetch_blocks_through(tip, ctx);
+    ) -> Option<BlockNumber> {
+        let is_needed = !tracker.has_leader() && !view.apply.is_held();
+        let tip = height.tip().filter(|_| is_needed)?;
+        if tip > view.apply.tip().number {
+            return Some(tip);
         }
         if tip < last_config {
-            return self.refuse_vote(candidate.id, ctx);
+            self.refuse_vote(view, candidate.id, ctx);
+            return None;
         }
         let verified = Verified {
             candidate,
-            sequence: self.config.sequence,
+            sequence: view.config.sequence,
             has_applied_members: tip > last_config || last_config == BlockNumber::GENESIS,
         };
-        self.voting.verified.0.insert(candidate.id, verified);
-        self.voting
-            .verified
-            .0
-            .retain(|id, _| self.members.ids.contains(id));
+        self.verified.0.insert(candidate.id, verified);
+        self.verified.0.retain(|id, _| view.members.ids().contains(id));
+        None
     }
+}
+
+/// How many candidates must have been compared if the ledger ends with a config block. If that block removed a member,
+/// this member and k of the 2k others were a majority. Of two members, no third is left to contradict.
+fn candidates_needed(members: &Membership) -> usize {
+    let half = members.ids().len() / 2;
+    half + usize::from(half > 1 && members.has_removed_any())
 }

@@ -9,11 +9,13 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use protos::{ConfigSeq, ConsenterId, Envelope};
 
-use super::lead::QueuedEnvelope;
+use super::Action;
+use super::context::{StepContext, View};
+use super::lead::{Leadership, QueuedEnvelope};
 use super::pending::{Arrival, PendingQueue};
-use super::{Action, RaftCore, StepContext};
-use crate::ticket::TicketError;
 use crate::transport::{ClusterMessage, ForwardMark, MessageKind};
+
+mod saved;
 
 /// Most bytes kept for retransmission. At the limit, forwarding pauses until some are seen in a block.
 const SENT_BYTES_MAX: usize = 32 << 20;
@@ -22,10 +24,10 @@ const SENT_BYTES_MAX: usize = 32 << 20;
 #[derive(Debug, Default)]
 pub(super) struct ForwardQueue {
     /// Unique for each run of the chain.
-    pub(super) incarnation: u64,
+    incarnation: u64,
     /// Number of the write that removes the saved envelopes of the previous run from the log. None once a leader was
     /// found for them.
-    pub(super) left: Option<u64>,
+    left: Option<u64>,
     term: u64,
     /// The next envelope to forward.
     next: Arrival,
@@ -43,14 +45,14 @@ pub(super) struct ForwardQueue {
 }
 
 #[derive(Debug)]
-pub(super) struct ForwardedEnvelope {
-    pub(super) number: u64,
-    pub(super) place: Arrival,
-    pub(super) envelope: Envelope,
-    pub(super) config_seq: ConfigSeq,
-    pub(super) is_seen: bool,
+struct ForwardedEnvelope {
+    number: u64,
+    place: Arrival,
+    envelope: Envelope,
+    config_seq: ConfigSeq,
+    is_seen: bool,
     /// It was certainly not transmitted.
-    pub(super) is_unsent: bool,
+    is_unsent: bool,
 }
 
 impl ForwardQueue {
@@ -72,23 +74,7 @@ impl ForwardQueue {
         };
     }
 
-    /// Continues a term at the position of the previous run.
-    pub(super) fn resume_from(&mut self, (term, next): (u64, Arrival), numbers: u64, resend_ticks: u64) {
-        self.begin(term, next, resend_ticks);
-        self.numbers = numbers;
-    }
-
-    /// Envelopes that may need retransmission, by number.
-    pub(super) fn sent(&self) -> impl Iterator<Item = &ForwardedEnvelope> {
-        self.sent.iter()
-    }
-
-    /// The term, the last number used in it, and the next envelope to forward.
-    pub(super) fn progress(&self) -> (u64, u64, Arrival) {
-        (self.term, self.numbers, self.next)
-    }
-
-    pub(super) fn push(&mut self, sent: ForwardedEnvelope) {
+    fn push(&mut self, sent: ForwardedEnvelope) {
         self.seen += usize::from(sent.is_seen);
         self.sent_bytes += sent.envelope.entry().len();
         self.sent.push_back(sent);
@@ -190,54 +176,62 @@ impl ForwardQueue {
         }
         is_resend_due
     }
-}
 
-impl RaftCore {
+    pub(super) fn incarnation(&self) -> u64 {
+        self.incarnation
+    }
+
+    /// Forwards nothing until the log write of this number is durable.
+    pub(super) fn hold_until(&mut self, number: u64) {
+        self.left = Some(number);
+    }
+
     /// The leader, if it is ready for forwarded envelopes.
-    pub(super) fn forwarding_target(&self) -> Option<ConsenterId> {
-        let leader = self.node.leader()?;
-        if self
-            .forwarding
-            .left
-            .is_some_and(|number| !self.log.is_durable(number))
-        {
+    pub(super) fn target(&self, view: View<'_>) -> Option<ConsenterId> {
+        let leader = view.node.leader()?;
+        if self.left.is_some_and(|number| !view.log.is_durable(number)) {
             return None; // after a crash they would be restored and ordered twice
         }
-        let has_first_entry = self.apply.term() == self.node.term() && !self.apply.is_pulling();
+        let has_first_entry = view.apply.term() == view.node.term() && !view.apply.is_pulling();
         has_first_entry.then_some(leader)
     }
 
     /// Forwards envelopes that were not yet forwarded in this term.
-    pub(super) fn forward_to_leader(&mut self, ctx: &mut StepContext<'_>) {
-        self.forwarding.forget_seen(&self.pending, self.resend_ticks());
-        let Some(leader) = self.forwarding_target() else {
+    pub(super) fn forward_to_leader(
+        &mut self,
+        view: View<'_>,
+        pending: &mut PendingQueue,
+        leadership: &mut Leadership,
+        ctx: &mut StepContext<'_>,
+    ) {
+        self.forget_seen(pending, view.resend_ticks());
+        let Some(leader) = self.target(view) else {
             return;
         };
-        if self.forwarding.left.take().is_some() {
-            self.recheck_saved();
-            self.forward_again(leader, ctx);
+        if self.left.take().is_some() {
+            pending.start_restored(view.clock.now);
+            self.forward_again(view, pending, leader, ctx);
         }
-        if self.forwarding.term != self.node.term() {
-            let (term, first, resend_ticks) = (self.node.term(), self.pending.first(), self.resend_ticks());
-            self.forwarding.begin(term, first, resend_ticks);
+        if self.term != view.node.term() {
+            let (term, first, resend_ticks) = (view.node.term(), pending.first(), view.resend_ticks());
+            self.begin(term, first, resend_ticks);
         }
-        let tip = self.apply.tip().number;
-        while self.forwarding.next < self.pending.end() && self.forwarding.sent_bytes < SENT_BYTES_MAX {
-            let place = self.forwarding.next;
-            self.forwarding.next += 1;
-            if let Some(waiting) = self.pending.get_mut(place) {
-                waiting.forwarded_at.get_or_insert(tip);
+        let tip = view.apply.tip().number;
+        while self.next < pending.end() && self.sent_bytes < SENT_BYTES_MAX {
+            let place = self.next;
+            self.next += 1;
+            if let Some(waiting) = pending.mark_forwarded(place, tip) {
                 let (envelope, config_seq) = (waiting.envelope.clone(), waiting.config_seq);
                 let kind = waiting.kind;
-                if leader == self.node.id() {
-                    self.queue(QueuedEnvelope {
+                if leader == view.node.id() {
+                    leadership.queue(QueuedEnvelope {
                         envelope,
                         kind,
                         config_seq,
                         own: Some(place),
                     });
                 } else {
-                    self.forward(leader, place, envelope, config_seq, ctx);
+                    self.forward(view, leader, place, envelope, config_seq, ctx);
                 }
             }
         }
@@ -245,82 +239,79 @@ impl RaftCore {
 
     fn forward(
         &mut self,
+        view: View<'_>,
         leader: ConsenterId,
         place: Arrival,
         envelope: Envelope,
         config_seq: ConfigSeq,
         ctx: &mut StepContext<'_>,
     ) {
-        self.forwarding.numbers += 1;
+        self.numbers += 1;
         let sent = ForwardedEnvelope {
-            number: self.forwarding.numbers,
+            number: self.numbers,
             place,
             envelope,
             config_seq,
             is_seen: false,
             is_unsent: false,
         };
-        ctx.push(self.forwarding.submit(self.node.id(), leader, &sent));
-        self.forwarding.push(sent);
+        ctx.push(self.submit(view.node.id(), leader, &sent));
+        self.push(sent);
     }
 
     /// Retransmits after a new stream to a peer.
-    pub(super) fn stream_opened(&mut self, to: ConsenterId, takes_marks: bool, ctx: &mut StepContext<'_>) {
+    pub(super) fn stream_opened(
+        &mut self,
+        view: View<'_>,
+        pending: &PendingQueue,
+        to: ConsenterId,
+        takes_marks: bool,
+        ctx: &mut StepContext<'_>,
+    ) {
         if takes_marks {
-            self.forwarding.plain.remove(&to);
+            self.plain.remove(&to);
         } else {
-            self.forwarding.plain.insert(to);
+            self.plain.insert(to);
         }
-        self.forward_again(to, ctx);
+        self.forward_again(view, pending, to, ctx);
     }
 
     /// Marks envelopes that were not transmitted.
-    pub(super) fn unsent(&mut self, to: ConsenterId, numbers: &[u64]) {
-        if self.node.leader() != Some(to) {
+    pub(super) fn unsent(&mut self, view: View<'_>, to: ConsenterId, numbers: &[u64]) {
+        if view.node.leader() != Some(to) {
             return;
         }
-        for sent in &mut self.forwarding.sent {
+        for sent in &mut self.sent {
             sent.is_unsent |= numbers.binary_search(&sent.number).is_ok();
         }
     }
 
-    fn forward_again(&mut self, to: ConsenterId, ctx: &mut StepContext<'_>) {
-        self.forwarding.forget_seen(&self.pending, self.resend_ticks());
-        if self.forwarding_target() == Some(to) && self.forwarding.term == self.node.term() {
-            let again = self.forwarding.submit_again(self.node.id(), to);
+    fn forward_again(
+        &mut self,
+        view: View<'_>,
+        pending: &PendingQueue,
+        to: ConsenterId,
+        ctx: &mut StepContext<'_>,
+    ) {
+        self.forget_seen(pending, view.resend_ticks());
+        if self.target(view) == Some(to) && self.term == view.node.term() {
+            let again = self.submit_again(view.node.id(), to);
             ctx.actions.extend(again);
         }
     }
 
     /// Called each tick: retransmits with exponential backoff.
-    pub(super) fn forward_again_if_late(&mut self, ctx: &mut StepContext<'_>) {
-        let Some(leader) = self
-            .forwarding_target()
-            .filter(|_| !self.forwarding.sent.is_empty())
-        else {
+    pub(super) fn forward_again_if_late(
+        &mut self,
+        view: View<'_>,
+        pending: &PendingQueue,
+        ctx: &mut StepContext<'_>,
+    ) {
+        let Some(leader) = self.target(view).filter(|_| !self.sent.is_empty()) else {
             return;
         };
-        if self.forwarding.is_resend_due(64 * self.election_ticks()) {
-            self.forward_again(leader, ctx);
+        if self.is_resend_due(64 * view.clock.election) {
+            self.forward_again(view, pending, leader, ctx);
         }
-    }
-
-    pub(super) fn resend_ticks(&self) -> u64 {
-        2 * self.election_ticks()
-    }
-
-    /// Resolves all pending envelopes when the chain ends.
-    pub(super) fn fail_pending(&mut self, reason: &str, ctx: &mut StepContext<'_>) {
-        let all = self.pending.take_all();
-        ctx.notice_given_up(all.len(), reason);
-        let (forwarded, others): (Vec<_>, Vec<_>) = all
-            .into_iter()
-            .partition(|waiting| waiting.forwarded_at.is_some());
-        ctx.unknown(
-            forwarded.iter().filter_map(|waiting| waiting.ticket).collect(),
-            reason,
-        );
-        let others = others.iter().filter_map(|waiting| waiting.ticket).collect();
-        ctx.resolve(others, Err(TicketError::Halted));
     }
 }

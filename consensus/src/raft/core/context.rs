@@ -1,0 +1,143 @@
+//! Inputs and outputs that `RaftCore` passes to its parts.
+
+use std::time::Duration;
+
+use protos::{ConfigSeq, Envelope};
+
+use super::apply::ApplyState;
+use super::event::ConfigInForce;
+use super::member::Membership;
+use super::persist::LogWrites;
+use super::{Action, Notice};
+use crate::chain::SubmissionKind;
+use crate::consenter::Members;
+use crate::raft::node::Node;
+use crate::support::{Revalidate, RevalidateError};
+use crate::ticket::{Outcome, TicketError, TicketId};
+
+/// Logical time, in ticks.
+#[derive(Debug)]
+pub(super) struct Clock {
+    /// Ticks since the start.
+    pub(super) now: u64,
+    /// Length of a tick.
+    pub(super) tick: Duration,
+    /// Election timeout, in ticks.
+    pub(super) election: u64,
+    /// Heartbeat interval, in ticks.
+    pub(super) heartbeat: u64,
+}
+
+impl Clock {
+    /// Converts to ticks, rounded up.
+    pub(super) fn ticks_of(&self, time: Duration) -> u64 {
+        let ticks = time.as_nanos().div_ceil(self.tick.as_nanos().max(1));
+        u64::try_from(ticks).unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn time_of(&self, ticks: u64) -> Duration {
+        self.tick.saturating_mul(u32::try_from(ticks).unwrap_or(u32::MAX))
+    }
+}
+
+/// Validation rules and resulting actions of one step.
+pub(super) struct StepContext<'a> {
+    /// None during startup, when there are no envelopes to check.
+    pub(super) rules: Option<&'a dyn Revalidate>,
+    pub(super) actions: &'a mut Vec<Action>,
+}
+
+impl StepContext<'_> {
+    pub(super) fn push(&mut self, action: Action) {
+        self.actions.push(action);
+    }
+
+    pub(super) fn notice(&mut self, notice: Notice) {
+        self.push(Action::Notice(notice));
+    }
+
+    pub(super) fn notice_given_up(&mut self, count: usize, reason: &str) {
+        if count > 0 {
+            let reason = reason.to_owned();
+            self.notice(Notice::GivenUp { count, reason });
+        }
+    }
+
+    pub(super) fn resolve(&mut self, tickets: Vec<TicketId>, outcome: Outcome) {
+        if !tickets.is_empty() {
+            self.push(Action::Resolve { tickets, outcome });
+        }
+    }
+
+    pub(super) fn unknown(&mut self, tickets: Vec<TicketId>, reason: &str) {
+        let reason = reason.to_owned();
+        self.resolve(tickets, Err(TicketError::Unknown { reason }));
+    }
+}
+
+/// Read-only access to the state that most parts depend on.
+#[derive(Clone, Copy)]
+pub(super) struct View<'a> {
+    pub(super) clock: &'a Clock,
+    pub(super) node: &'a Node,
+    pub(super) log: &'a LogWrites,
+    pub(super) apply: &'a ApplyState,
+    pub(super) config: &'a ConfigInForce,
+    pub(super) members: &'a Membership,
+}
+
+/// Creates a [`View`]. Unlike a method, it borrows only these fields, so another field can be modified meanwhile.
+macro_rules! view {
+    ($core:expr) => {
+        $crate::raft::core::context::View {
+            clock: &$core.clock,
+            node: &$core.node,
+            log: &$core.log,
+            apply: &$core.apply,
+            config: &$core.config,
+            members: &$core.members,
+        }
+    };
+}
+pub(super) use view;
+
+impl View<'_> {
+    /// Whether the config in force includes this member, under any certificate.
+    pub(super) fn is_listed(&self) -> bool {
+        self.members.ids().contains(&self.node.id())
+    }
+
+    /// Revalidates an envelope if the config has changed. Returns it as it may be ordered now.
+    pub(super) fn still_valid(
+        &self,
+        envelope: &Envelope,
+        kind: SubmissionKind,
+        config_seq: ConfigSeq,
+        ctx: &StepContext<'_>,
+    ) -> Result<Envelope, RevalidateError> {
+        if config_seq >= self.config.sequence {
+            return Ok(envelope.clone());
+        }
+        let rules = ctx.rules.ok_or_else(|| RevalidateError {
+            reason: "the chain has just begun".to_owned(),
+        })?;
+        match kind {
+            SubmissionKind::Normal => rules.revalidate_normal(envelope).map(|()| envelope.clone()),
+            SubmissionKind::Config => rules.revalidate_config(envelope, &self.members_at_recheck()),
+        }
+    }
+
+    /// Treats all members as alive, so that the leader and the owner of an envelope decide alike. The quorum was
+    /// checked when the update was submitted, and an update of the members is void after another one.
+    fn members_at_recheck(&self) -> Members {
+        let ids = self.members.ids().to_vec();
+        Members {
+            active: ids.clone(),
+            ids,
+        }
+    }
+
+    pub(super) fn resend_ticks(&self) -> u64 {
+        2 * self.clock.election
+    }
+}

@@ -1,0 +1,154 @@
+//! Saves pending envelopes at shutdown, and restores them in the next run.
+//!
+//! Clients have got SUCCESS for them, so a graceful shutdown must not lose any: neither if all members stop at once,
+//! nor if this one is removed and added again. With the state of [`PendingQueue`] and
+//! [`ForwardQueue`] the next run continues the numbering towards the same leader. The record is
+//! removed before any envelope is forwarded, so none is restored twice. A crash after that loses them, as it loses all
+//! that is only accepted (ADR 023).
+
+use std::collections::BTreeMap;
+
+use protos::BlockNumber;
+
+use super::{ForwardQueue, ForwardedEnvelope};
+use crate::block_source::MAYBE_PRUNED;
+use crate::chain::{Submission, SubmissionKind};
+use crate::raft::core::context::{StepContext, View};
+use crate::raft::core::pending::{Arrival, PendingQueue};
+use crate::wal::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes};
+
+impl ForwardQueue {
+    /// The record of pending envelopes; none if there are none.
+    pub(in crate::raft::core) fn save(
+        &self,
+        view: View<'_>,
+        pending: &PendingQueue,
+        rest: Vec<Submission>,
+    ) -> Option<LogWrite> {
+        let left = self.saved_envelopes(pending);
+        let forwarded = left.range(..self.next).count() as u64;
+        let saved = SavedEnvelopes {
+            term: self.term,
+            incarnation: self.incarnation,
+            numbers: self.numbers,
+            forwarded,
+            seen: view.apply.seen(),
+            envelopes: left
+                .into_values()
+                .chain(rest.into_iter().map(never_submitted))
+                .collect(),
+        };
+        (saved.waiting() > 0).then(|| LogWrite {
+            saved: Some(Box::new(saved)),
+            ..LogWrite::default()
+        })
+    }
+
+    fn saved_envelopes(&self, pending: &PendingQueue) -> BTreeMap<Arrival, SavedEnvelope> {
+        let mut left: BTreeMap<_, _> = pending
+            .iter()
+            .map(|(place, waiting)| {
+                let left = SavedEnvelope {
+                    envelope: waiting.envelope.clone(),
+                    kind: waiting.kind,
+                    config_seq: waiting.config_seq,
+                    number: None,
+                    forwarded_at: waiting.forwarded_at,
+                    state: EnvelopeState::Pending,
+                };
+                (place, left)
+            })
+            .collect();
+        for sent in &self.sent {
+            let one = left.entry(sent.place).or_insert_with(|| resolved_envelope(sent));
+            one.number = Some(sent.number);
+        }
+        left
+    }
+
+    /// Restores saved envelopes, and continues the numbering of the previous run.
+    pub(in crate::raft::core) fn restore(
+        &mut self,
+        view: View<'_>,
+        pending: &mut PendingQueue,
+        left: SavedEnvelopes,
+    ) {
+        self.incarnation = left.incarnation;
+        self.begin(left.term, pending.end() + left.forwarded, view.resend_ticks());
+        self.numbers = left.numbers;
+        for one in left.envelopes {
+            self.restore_one(pending, one);
+        }
+    }
+
+    fn restore_one(&mut self, pending: &mut PendingQueue, one: SavedEnvelope) {
+        let place = pending.end();
+        if let Some(number) = one.number {
+            self.push(ForwardedEnvelope {
+                number,
+                place,
+                envelope: one.envelope.clone(),
+                config_seq: one.config_seq,
+                is_seen: one.state == EnvelopeState::Ordered,
+                is_unsent: true, // if it was ordered, it is found in a block first
+            });
+        }
+        if one.state == EnvelopeState::Pending {
+            let checked = (one.envelope, one.kind, one.config_seq);
+            pending.add_left(checked, one.forwarded_at);
+        } else {
+            pending.skip();
+        }
+    }
+
+    /// Gives up forwarded envelopes if blocks before the fetched block `number` were pruned before they were searched.
+    pub(in crate::raft::core) fn give_up_unsearched(
+        &mut self,
+        view: View<'_>,
+        pending: &mut PendingQueue,
+        number: BlockNumber,
+        ctx: &mut StepContext<'_>,
+    ) {
+        if number <= view.apply.seen().next() {
+            return;
+        }
+        let unknown = pending
+            .iter()
+            .filter(|(_, one)| one.forwarded_at.is_some_and(|at| at.next() < number));
+        let places: Vec<_> = unknown.map(|(place, _)| place).collect();
+        let mut tickets = Vec::new();
+        for place in &places {
+            self.note_seen(*place); // so that it is not retransmitted
+            tickets.extend(pending.remove(*place).and_then(|one| one.ticket));
+        }
+        ctx.notice_given_up(places.len(), MAYBE_PRUNED);
+        ctx.unknown(tickets, MAYBE_PRUNED);
+    }
+}
+
+fn never_submitted(submission: Submission) -> SavedEnvelope {
+    SavedEnvelope {
+        envelope: submission.envelope,
+        kind: submission.kind,
+        config_seq: submission.config_seq,
+        number: None,
+        forwarded_at: None,
+        state: EnvelopeState::Pending,
+    }
+}
+
+/// Keeps the number of a resolved envelope, so that there is no gap.
+fn resolved_envelope(sent: &ForwardedEnvelope) -> SavedEnvelope {
+    SavedEnvelope {
+        envelope: sent.envelope.clone(),
+        kind: SubmissionKind::Normal,
+        config_seq: sent.config_seq,
+        number: None,
+        forwarded_at: None,
+        state: if sent.is_seen {
+            EnvelopeState::Ordered
+        } else {
+            EnvelopeState::GivenUp
+        },
+    }
+}

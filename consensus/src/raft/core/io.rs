@@ -1,0 +1,250 @@
+//! Connects raft to the network and the log: checks received messages, requests writes and sends messages.
+
+use bytes::Bytes;
+use prost::Message as _;
+use protos::ConsenterId;
+use protos::wire::etcdraft::{ClusterMetadata, TakenPart};
+
+use super::apply::{ApplyItem, BACKLOG_MAX};
+use super::context::{StepContext, view};
+use super::persist::HeldMessages;
+use super::resume::{LogLoss, with_remedy};
+use super::shutdown::RunState;
+use super::voting::VotingStatus;
+use super::{Action, Notice, RaftCore};
+use crate::chain::Submission;
+use crate::raft::node::Ready;
+use crate::raft::wire::{self, Incoming, MessageClass, Refusal};
+use crate::transport::ClusterMessage;
+use crate::wal::{LogWrite, MembersAt};
+
+impl RaftCore {
+    pub(super) fn received(&mut self, from: ConsenterId, message: ClusterMessage, ctx: &mut StepContext<'_>) {
+        if self.eviction.is_evicted() && !message.is_forgotten() {
+            return;
+        }
+        if !self.tracker.has(from) {
+            return self
+                .refusals
+                .refuse(view!(self), from, "it is not a consenter of the channel", ctx);
+        }
+        self.tracker.record_message(from, self.clock.now);
+        match message {
+            ClusterMessage::Consensus { payload, metadata } => {
+                let metadata = ClusterMetadata::decode(metadata).unwrap_or_else(|_| {
+                    self.refusals
+                        .refuse(view!(self), from, "cluster metadata does not decode", ctx);
+                    ClusterMetadata::default()
+                });
+                self.consensus(from, &payload, metadata.taken_part.as_ref(), ctx);
+                self.active
+                    .receive(view!(self), &mut self.seen, from, metadata.active_nodes, ctx);
+            }
+            ClusterMessage::Submit {
+                envelope,
+                config_seq,
+                mark,
+            } => {
+                let submission = Submission::forwarded(envelope, config_seq);
+                match mark {
+                    Some(mark) => self.leadership.forwarded(view!(self), from, submission, mark),
+                    // Other implementations do not retransmit, so this node becomes responsible for their envelopes.
+                    None => self.pending.take_in(view!(self), None, submission, ctx),
+                }
+            }
+        }
+    }
+
+    fn consensus(
+        &mut self,
+        from: ConsenterId,
+        payload: &Bytes,
+        taken_part: Option<&TakenPart>,
+        ctx: &mut StepContext<'_>,
+    ) {
+        // A message does not tell which of two chains with the same name it belongs to.
+        if self.voting.status() == VotingStatus::CheckingIfRemoved {
+            return;
+        }
+        match wire::read(from, payload, &self.node) {
+            Ok(incoming) => {
+                if incoming.contradicts {
+                    self.tracker.suspect_fork(view!(self), from, ctx);
+                }
+                self.seen
+                    .update(view!(self), &self.voting, from, &incoming, taken_part);
+                if self.may_step(&incoming, ctx) {
+                    self.node.step(incoming);
+                }
+            }
+            Err(Refusal::Lost { commit, last }) => {
+                self.lose(with_remedy(&LogLoss::BehindLeader { commit, last }), ctx);
+            }
+            // Ids are never reused, so a higher one is newer than ours.
+            Err(Refusal::WrongAddressee { to, own }) if to > own => {
+                ctx.notice(Notice::AddressedAs(to));
+                self.leave(ctx);
+            }
+            Err(refusal) => {
+                if refusal.contradicts() {
+                    self.tracker.suspect_fork(view!(self), from, ctx);
+                }
+                // The sender may have been removed and added again in a config that this member lacks.
+                if matches!(refusal, Refusal::WrongSender { claimed, .. } if claimed > from.0) {
+                    self.eviction
+                        .refresh_config(view!(self), &self.tracker, self.clock.election, ctx);
+                }
+                self.refusals.refuse(view!(self), from, &refusal.to_string(), ctx);
+            }
+        }
+    }
+
+    /// Whether raft may process the message now. If not it is dropped; raft sends it again.
+    fn may_step(&mut self, incoming: &Incoming, ctx: &mut StepContext<'_>) -> bool {
+        match incoming.class {
+            MessageClass::Append | MessageClass::Heartbeat | MessageClass::Snapshot => {
+                let is_room = incoming.class == MessageClass::Heartbeat || self.apply.backlog() < BACKLOG_MAX;
+                if is_room {
+                    self.learn_votes_from(incoming, ctx);
+                }
+                is_room
+            }
+            // A member that may have forgotten a vote must not vote.
+            MessageClass::VoteRequest => {
+                let may_vote = self
+                    .voting
+                    .may_vote(view!(self), &self.seen, incoming.candidate(), ctx);
+                if may_vote && self.voting.status() == VotingStatus::WithoutLog {
+                    self.set_voting_status(VotingStatus::CommitUnknown, ctx);
+                }
+                may_vote
+            }
+            // Our own vote must be durable before others are counted.
+            MessageClass::VoteResponse => self.log.is_synced() && self.node.is_all_persisted(),
+            MessageClass::TimeoutNow => self.voting.may_campaign(view!(self)),
+            MessageClass::Response => true,
+        }
+    }
+
+    /// Without a log, the first leader's commit index decides from which entry on this member votes.
+    fn learn_votes_from(&mut self, incoming: &Incoming, ctx: &mut StepContext<'_>) {
+        if !matches!(
+            self.voting.status(),
+            VotingStatus::CheckingIfNew | VotingStatus::WithoutLog | VotingStatus::CommitUnknown
+        ) {
+            return;
+        }
+        let is_told = incoming.class != MessageClass::Heartbeat && incoming.commit > 0;
+        let status = if is_told {
+            // After a restart, a leader's commit index may be behind the ledger.
+            VotingStatus::CatchingUp(incoming.commit.max(self.members.raft_index()))
+        } else {
+            VotingStatus::CommitUnknown
+        };
+        if status != self.voting.status() {
+            self.set_voting_status(status, ctx);
+        }
+    }
+
+    /// Sends raft messages, with cluster metadata from leaders and candidates.
+    fn send(&mut self, messages: Vec<wire::Outgoing>, ctx: &mut StepContext<'_>) {
+        for outgoing in messages {
+            let metadata = match self.state {
+                RunState::Running | RunState::Halting => {
+                    self.active
+                        .metadata_for(view!(self), &self.seen, &mut self.tracker, &outgoing)
+                }
+                RunState::Losing { .. } | RunState::Ended(_) | RunState::Failed => Bytes::new(),
+            };
+            ctx.push(Action::Send {
+                to: outgoing.to,
+                kind: outgoing.kind,
+                message: ClusterMessage::Consensus {
+                    payload: outgoing.payload,
+                    metadata,
+                },
+            });
+        }
+    }
+
+    /// Requests a write. Returns its number.
+    pub(super) fn persist(&mut self, write: LogWrite, ctx: &mut StepContext<'_>) -> u64 {
+        let (number, write) = self.log.issue(write, self.voting.identity(), &mut self.seen);
+        ctx.push(Action::Persist { number, write });
+        number
+    }
+
+    /// Like [`persist`](Self::persist), for what must be durable before any later message is sent.
+    pub(super) fn persist_first(&mut self, write: LogWrite, ctx: &mut StepContext<'_>) {
+        self.persist(write, ctx);
+        self.log.require_sync();
+    }
+
+    /// Persists a changed list once this member participates, and lets a leader distribute it.
+    pub(super) fn persist_seen_members(&mut self, ctx: &mut StepContext<'_>) {
+        if self.seen.is_written() || !self.voting.is_persisted() {
+            return;
+        }
+        self.persist(LogWrite::default(), ctx);
+        self.active.refresh_metadata(view!(self), &self.seen);
+    }
+
+    /// Handles raft's `Ready`: requests writes, and sends or holds messages.
+    pub(super) fn process_ready(&mut self, ctx: &mut StepContext<'_>) {
+        let ready = self.node.take_ready();
+        if let Some(state) = ready.hard_state {
+            self.log.set_hard_state(state);
+        }
+        let Ready {
+            number: ready,
+            entries,
+            must_sync,
+            snapshot,
+            messages,
+            persisted_messages,
+            committed,
+            ..
+        } = ready;
+        if must_sync {
+            // A new commit index alone is written with the next write; the ledger knows it too.
+            let members = snapshot.as_ref().map(|snapshot| MembersAt {
+                index: snapshot.index,
+                voters: snapshot.voters.clone(),
+            });
+            let write = LogWrite {
+                members,
+                resets: snapshot.is_some(),
+                checkpoint: snapshot.clone(),
+                entries,
+                ..LogWrite::default()
+            };
+            self.persist_first(write, ctx);
+        }
+        self.send(messages, ctx);
+        self.log.hold(HeldMessages {
+            ready,
+            messages: persisted_messages,
+            snapshot,
+        });
+        self.apply.take(committed);
+        self.release(ctx);
+    }
+
+    /// The writes through `number` are durable.
+    pub(super) fn persisted(&mut self, number: u64, ctx: &mut StepContext<'_>) {
+        self.log.note_durable(number);
+        self.release(ctx);
+        self.apply.catch_up.start_if_recorded(&self.log, ctx);
+    }
+
+    /// Sends messages whose writes are durable.
+    fn release(&mut self, ctx: &mut StepContext<'_>) {
+        while let Some(held) = self.log.release() {
+            self.node.persisted(held.ready);
+            if let Some(snapshot) = held.snapshot {
+                self.apply.queue(ApplyItem::Snapshot(snapshot));
+            }
+            self.send(held.messages, ctx);
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! Connects raft to the ledger: applies committed entries and configs, and fetches missing blocks.
+
+use protos::BlockNumber;
+use protos::wire::common::Block;
+
+use super::apply::{ApplyItem, OpenWrite, config_facts};
+use super::context::{StepContext, view};
+use super::event::{ConfigInForce, Tip};
+use super::member::Membership;
+use super::voting::VotingStatus;
+use super::{Notice, RaftCore};
+use crate::support::WriteError;
+use crate::wal::{Checkpoint, EntryKind, LogEntry, LogWrite, MembersAt, VoterChange};
+
+impl RaftCore {
+    pub(super) fn apply(&mut self, ctx: &mut StepContext<'_>) {
+        let before = self.apply.index();
+        self.pull_behind(ctx);
+        while self.state.is_active()
+            && let Some(item) = self.apply.next()
+        {
+            match item {
+                ApplyItem::Snapshot(snapshot) => self.apply_snapshot(snapshot, ctx),
+                ApplyItem::Entry(entry) => self.apply_entry(&entry, ctx),
+            }
+        }
+        if self.apply.index() != before {
+            self.node.applied_to(self.apply.index());
+            self.apply.update_snapshot(&mut self.node);
+        }
+    }
+
+    fn apply_entry(&mut self, entry: &LogEntry, ctx: &mut StepContext<'_>) {
+        if entry.kind == EntryKind::ConfChange {
+            self.apply.pass(entry.index, entry.term);
+            self.apply_change(entry, ctx);
+        } else if entry.data.is_empty() {
+            self.apply.pass(entry.index, entry.term);
+        } else if let Err(error) = self.apply.apply_block(
+            &mut self.members,
+            &mut self.pending,
+            &mut self.forwarding,
+            entry,
+            ctx,
+        ) {
+            self.fail(error, ctx);
+        }
+    }
+
+    /// Applies a committed membership change.
+    fn apply_change(&mut self, entry: &LogEntry, ctx: &mut StepContext<'_>) {
+        let Some(change) = VoterChange::decode(&entry.data) else {
+            return;
+        };
+        self.change_voters(change, entry.index, ctx);
+        if change == VoterChange::Remove(self.node.id()) {
+            self.leave(ctx);
+        }
+    }
+
+    /// Changes the voters as of the entry at `index`.
+    fn change_voters(&mut self, change: VoterChange, index: u64, ctx: &mut StepContext<'_>) {
+        let before = self.node.logged_voters();
+        self.node.apply_change(change);
+        let voters = self.node.logged_voters();
+        let members = MembersAt {
+            index,
+            voters: voters.clone(),
+        };
+        self.node.window_mut().set_voters(&voters);
+        let write = LogWrite {
+            members: Some(members),
+            ..LogWrite::default()
+        };
+        self.persist(write, ctx);
+        if voters != before {
+            ctx.notice(Notice::MembersChanged { voters });
+        }
+        self.set_peers(ctx);
+    }
+
+    /// A block of normal envelopes is durable.
+    pub(super) fn written(&mut self, number: BlockNumber, ctx: &mut StepContext<'_>) {
+        let open = self.apply.close(number, false);
+        self.closed(open, ctx);
+    }
+
+    /// A config block is durable and its config in force.
+    pub(super) fn config_applied(
+        &mut self,
+        number: BlockNumber,
+        config: &ConfigInForce,
+        ctx: &mut StepContext<'_>,
+    ) {
+        let open = self.apply.close_config(number, &mut self.members);
+        self.adopt(config, ctx);
+        self.closed(open, ctx);
+        self.leave_if_replaced(config, ctx);
+    }
+
+    /// A config block is durable that changes the consensus type.
+    pub(super) fn type_changed(&mut self, number: BlockNumber, kind: String, ctx: &mut StepContext<'_>) {
+        let open = self.apply.close_config(number, &mut self.members);
+        self.members.leave_raft();
+        self.eviction.schedule_end(view!(self), number, kind, ctx);
+        self.closed(open, ctx);
+    }
+
+    fn closed(&mut self, mut open: OpenWrite, ctx: &mut StepContext<'_>) {
+        self.apply.update_snapshot(&mut self.node);
+        let block = open.number;
+        ctx.resolve(std::mem::take(&mut open.tickets), Ok(block));
+        self.note_written(ctx);
+        if let Some(write) = self
+            .checkpoints
+            .count_block(open, &mut self.node, &self.apply, &self.config)
+        {
+            self.persist(write, ctx);
+            ctx.notice(Notice::CheckpointMade { block });
+        }
+    }
+
+    /// The log is ahead of the ledger again, so fetched blocks need no record any more.
+    fn note_written(&mut self, ctx: &mut StepContext<'_>) {
+        if self.voting.identity().pulled == 0 {
+            return;
+        }
+        let write = self.voting.set_pulled(0);
+        self.persist(write, ctx);
+    }
+
+    /// Applies a new config.
+    fn adopt(&mut self, config: &ConfigInForce, ctx: &mut StepContext<'_>) {
+        let moved = config.sequence > self.config.sequence;
+        self.config.sequence = config.sequence;
+        self.config.batch = config.batch;
+        self.config.options.snapshot_interval_bytes = config.options.snapshot_interval_bytes;
+        self.leadership.reconfigure(config.batch.limits, moved);
+        if moved {
+            self.tracker
+                .keep_old_until(self.clock.now + self.clock.election / 2);
+            self.pending.recheck_all();
+        }
+        self.set_peers(ctx);
+    }
+
+    /// Applies a snapshot: the blocks up to it are fetched into the ledger.
+    fn apply_snapshot(&mut self, snapshot: Checkpoint, ctx: &mut StepContext<'_>) {
+        let through = snapshot.block_number;
+        if through <= self.apply.tip().number {
+            self.finish_snapshot(&snapshot, ctx);
+            return;
+        }
+        self.apply.catch_up.set_snapshot(snapshot);
+        self.pull(through, ctx);
+    }
+
+    /// The ledger has reached the snapshot.
+    fn finish_snapshot(&mut self, snapshot: &Checkpoint, ctx: &mut StepContext<'_>) {
+        self.apply.jump_to(snapshot);
+        self.node.missing = None;
+        self.node.window_mut().set_voters(&snapshot.voters);
+        self.set_peers(ctx);
+    }
+
+    /// Another orderer has block `number`: schedules fetching it if the ledger lacks it.
+    pub(super) fn fetch_blocks_through(&mut self, number: BlockNumber, ctx: &mut StepContext<'_>) {
+        // While it is unknown whether the channel was recreated, these may be blocks of another chain.
+        if number <= self.apply.tip().number || self.voting.status() == VotingStatus::CheckingIfRemoved {
+            return;
+        }
+        if self.voting.has_log_of_later_id() && self.log.is_foreign() {
+            // A write would replace that log. A follower fetches the blocks without one.
+            return self.leave(ctx);
+        }
+        self.voting.join_existing(ctx);
+        self.apply.set_behind(number);
+    }
+
+    /// Fetches blocks that others are known to have, once no write is open.
+    fn pull_behind(&mut self, ctx: &mut StepContext<'_>) {
+        if let Some(through) = self.apply.take_behind() {
+            self.pull(through, ctx);
+        }
+    }
+
+    /// Records that the ledger may get ahead of the log, before blocks are fetched.
+    pub(super) fn pull(&mut self, through: BlockNumber, ctx: &mut StepContext<'_>) {
+        let write = self.voting.set_pulled(u64::MAX);
+        let number = self.persist(write, ctx);
+        self.apply.catch_up.start_after(number, through);
+    }
+
+    /// Fetches the blocks up to the newest config. An evicted member without a log needs no record.
+    pub(super) fn pull_to_config(&mut self, through: BlockNumber, ctx: &mut StepContext<'_>) {
+        if !self.eviction.is_evicted() {
+            return self.fetch_blocks_through(through, ctx);
+        }
+        if self.voting.is_persisted() {
+            return self.pull(through, ctx);
+        }
+        self.apply.catch_up.start(through, ctx);
+    }
+
+    /// The first fetched block that may contain envelopes of this node. A snapshot may replace the entries of these
+    /// blocks, so the driver reports all from there on as [`Event::Pulled`](super::Event::Pulled), before it reports
+    /// the end.
+    pub fn unseen_from(&self) -> Option<BlockNumber> {
+        let has_forwarded = self.pending.has_forwarded();
+        has_forwarded.then(|| BlockNumber(self.apply.seen().0 + 1))
+    }
+
+    /// Searches a fetched block for envelopes of this node.
+    pub(super) fn match_pulled(&mut self, block: &Block, ctx: &mut StepContext<'_>) {
+        let number = BlockNumber(block.header.as_ref().map_or(0, |header| header.number));
+        self.forwarding
+            .give_up_unsearched(view!(self), &mut self.pending, number, ctx);
+        let facts = config_facts(block);
+        let tickets = self.apply.match_block(
+            &mut self.pending,
+            &mut self.forwarding,
+            block,
+            number,
+            facts.as_ref(),
+        );
+        ctx.resolve(tickets, Ok(number));
+    }
+
+    /// Handles the end of fetching.
+    pub(super) fn caught_up(&mut self, tip: &Tip, config: &ConfigInForce, ctx: &mut StepContext<'_>) {
+        if !self.apply.catch_up.finish() {
+            return; // not asked for
+        }
+        if self.eviction.is_evicted() {
+            ctx.notice(Notice::PulledToEviction);
+            return self.leave(ctx);
+        }
+        match Membership::new(config.consenters.clone(), &tip.metadata) {
+            Ok(members) => self.members = members,
+            Err(error) => {
+                let (number, reason) = (tip.number, error.to_string());
+                return self.fail(WriteError { number, reason }, ctx);
+            }
+        }
+        self.apply.set_tip(tip);
+        let write = self.voting.set_pulled(tip.metadata.raft_index);
+        self.persist(write, ctx);
+        self.adopt(config, ctx);
+        if let Some(snapshot) = self.apply.catch_up.take_snapshot() {
+            // Forwarded envelopes that are not in these blocks are in a later one, or in none.
+            self.apply.set_seen(tip.number);
+            self.finish_snapshot(&snapshot, ctx);
+        }
+        self.node.applied_to(self.apply.index());
+        self.apply.update_snapshot(&mut self.node);
+        if config.lists_this_node && !view!(self).is_listed() {
+            return self.leave(ctx); // it was removed and added again, and restarts with its new id
+        }
+        self.leave_if_replaced(config, ctx);
+    }
+}

@@ -1,0 +1,68 @@
+//! Counts rejected messages, and limits how often they are logged.
+
+use std::time::Duration;
+
+use protos::ConsenterId;
+
+use super::Notice;
+use super::context::{StepContext, View};
+
+/// Most rejections logged per tick.
+const NOTICES_MAX: u32 = 4;
+/// Shortest time between two warnings about rejections. A refused leader sends several messages a second.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(super) struct Refusals {
+    count: u64,
+    /// Since the last tick.
+    lately: u32,
+    /// Tick of the last warning.
+    warned_at: Option<u64>,
+}
+
+impl Refusals {
+    pub(super) fn count(&self) -> u64 {
+        self.count
+    }
+
+    pub(super) fn begin_tick(&mut self) {
+        self.lately = 0;
+    }
+
+    /// Counts a rejection. Returns whether to log it.
+    fn add(&mut self) -> bool {
+        self.count += 1;
+        self.lately += 1;
+        self.lately <= NOTICES_MAX
+    }
+
+    /// Whether a warning is due: at most one in `interval` ticks.
+    fn take_warning(&mut self, now: u64, interval: u64) -> bool {
+        let is_due = self.warned_at.is_none_or(|at| now - at >= interval);
+        if is_due {
+            self.warned_at = Some(now);
+        }
+        is_due
+    }
+
+    /// Counts a rejected message, and logs the first ones.
+    pub(super) fn refuse(
+        &mut self,
+        view: View<'_>,
+        from: ConsenterId,
+        reason: &str,
+        ctx: &mut StepContext<'_>,
+    ) {
+        if self.add() {
+            let interval = view.clock.ticks_of(WARNING_INTERVAL);
+            let is_repeated = !self.take_warning(view.clock.now, interval);
+            let reason = reason.to_owned();
+            ctx.notice(Notice::Refused {
+                from,
+                reason,
+                is_repeated,
+            });
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Identity and voting status of a member.
+
+use protos::ConsenterId;
+
+use super::context::{StepContext, View};
+use super::event::{Candidate, Start};
+use super::rejoin::{LogMatch, match_log};
+use super::seen_members::SeenMembers;
+use super::{Action, Notice};
+use crate::raft::node::window::LogPosition;
+use crate::wal::{Identity, LogWrite};
+use candidates::VerifiedCandidates;
+
+mod candidates;
+
+/// Whether this member may vote and campaign, and what it waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum VotingStatus {
+    Voter,
+    /// No log and no blocks: checks whether the channel is new everywhere.
+    CheckingIfNew,
+    /// The log is from before the channel was removed from this node: checks whether the others still have the channel.
+    CheckingIfRemoved,
+    /// No log, although the channel has blocks, and no message from a leader yet.
+    WithoutLog,
+    /// There is a leader, whose commit index is not known yet.
+    CommitUnknown,
+    /// It votes once its log holds this entry, and an entry of the leader's term.
+    CatchingUp(u64),
+}
+
+impl VotingStatus {
+    pub(super) fn of(identity: &Identity) -> Self {
+        match identity.votes_from {
+            0 => Self::Voter,
+            u64::MAX => Self::CommitUnknown,
+            index => Self::CatchingUp(index),
+        }
+    }
+
+    fn votes_from(self) -> u64 {
+        match self {
+            Self::Voter => 0,
+            Self::CatchingUp(index) => index,
+            Self::CheckingIfNew | Self::CheckingIfRemoved | Self::WithoutLog | Self::CommitUnknown => {
+                u64::MAX
+            }
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct VotingState {
+    status: VotingStatus,
+    /// As written to the log.
+    identity: Identity,
+    /// Initial state to continue with if the channel still exists.
+    rejoin: Option<Box<Start>>,
+    /// Campaigns until there is a leader.
+    is_first_leader: bool,
+    /// The last candidate that was refused a vote because this member may have voted already.
+    refused_vote: Option<ConsenterId>,
+    verified: VerifiedCandidates,
+    /// The log on disk belongs to a later id than the ledger gives this node: the ledger has lost blocks.
+    has_log_of_later_id: bool,
+}
+
+impl VotingState {
+    pub(super) fn new(status: VotingStatus, identity: Identity, start: &Start) -> Self {
+        // Ids are never reused, so a higher one is newer.
+        let is_later = start
+            .log
+            .identity
+            .as_ref()
+            .is_some_and(|logged| logged.id > start.id);
+        Self {
+            status,
+            identity,
+            rejoin: (status == VotingStatus::CheckingIfRemoved).then(|| Box::new(start.clone())),
+            is_first_leader: false,
+            refused_vote: None,
+            verified: VerifiedCandidates::default(),
+            has_log_of_later_id: is_later && match_log(start) == LogMatch::SameChain,
+        }
+    }
+
+    pub(super) fn status(&self) -> VotingStatus {
+        self.status
+    }
+
+    pub(super) fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    pub(super) fn is_first_leader(&self) -> bool {
+        self.is_first_leader
+    }
+
+    pub(super) fn refused_vote(&self) -> Option<ConsenterId> {
+        self.refused_vote
+    }
+
+    pub(super) fn has_log_of_later_id(&self) -> bool {
+        self.has_log_of_later_id
+    }
+
+    /// Sets the status. Returns the write that records it.
+    pub(super) fn set_status(&mut self, status: VotingStatus, ctx: &mut StepContext<'_>) -> LogWrite {
+        let from = status.votes_from();
+        (self.status, self.identity.votes_from) = (status, from);
+        ctx.notice(Notice::VotesFrom { from });
+        self.identity_write()
+    }
+
+    /// Sets the raft index up to which the ledger may be ahead of the log. Returns the write that records it.
+    pub(super) fn set_pulled(&mut self, index: u64) -> LogWrite {
+        self.identity.pulled = index;
+        self.identity_write()
+    }
+
+    /// Becomes a voter of a new channel.
+    pub(super) fn bootstrap(&mut self, is_first_leader: bool) {
+        (self.status, self.identity.votes_from) = (VotingStatus::Voter, 0);
+        self.rejoin = None;
+        self.is_first_leader = is_first_leader;
+    }
+
+    /// Ends the check whether a removed channel still exists. The member has no log until it calls `resume`.
+    pub(super) fn take_rejoin(&mut self) -> Option<Box<Start>> {
+        self.rejoin
+            .take()
+            .inspect(|_| self.status = VotingStatus::WithoutLog)
+    }
+
+    /// Continues with the identity of the log on disk.
+    pub(super) fn resume(&mut self, status: VotingStatus, identity: Identity) {
+        (self.status, self.identity) = (status, identity);
+    }
+
+    pub(super) fn leader_found(&mut self) {
+        self.is_first_leader = false;
+        self.refused_vote = None;
+    }
+
+    /// Whether the identity is in the log.
+    pub(super) fn is_persisted(&self) -> bool {
+        !matches!(
+            self.status,
+            VotingStatus::CheckingIfNew | VotingStatus::CheckingIfRemoved | VotingStatus::WithoutLog
+        )
+    }
+
+    /// Whether this member started without a log on an existing channel, and has not caught up yet.
+    pub(super) fn lacks_log(&self) -> bool {
+        matches!(
+            self.status,
+            VotingStatus::WithoutLog | VotingStatus::CommitUnknown | VotingStatus::CatchingUp(_)
+        )
+    }
+
+    /// The identity to write when this node stops being a member: a follower will bring the ledger ahead of the log,
+    /// and the id may return with a new certificate. None without a log.
+    pub(super) fn retired_identity(&self) -> Option<Identity> {
+        let identity = self.identity.clone().followed();
+        identity.filter(|_| self.is_persisted())
+    }
+
+    fn identity_write(&self) -> LogWrite {
+        LogWrite {
+            identity: Some(self.identity.clone()),
+            ..LogWrite::default()
+        }
+    }
+
+    /// This node is new on an existing channel, or has lost its data.
+    pub(super) fn join_existing(&mut self, ctx: &mut StepContext<'_>) {
+        if self.status == VotingStatus::CheckingIfNew {
+            self.status = VotingStatus::WithoutLog;
+            ctx.notice(Notice::ChannelHasBlocks);
+        }
+    }
+
+    pub(super) fn check_if_removed(&self, ctx: &mut StepContext<'_>) {
+        let retired = self.rejoin.as_ref().and_then(|start| start.log.retired.clone());
+        let first = retired.as_ref().and_then(|retired| retired.first);
+        if let (Some(retired), Some(first)) = (retired, first) {
+            ctx.push(Action::CheckIfRemoved {
+                first,
+                members: retired.members,
+            });
+        }
+    }
+
+    /// Whether this member may campaign. raft-rs panics if entries are not persisted or a snapshot is not applied.
+    pub(super) fn may_campaign(&self, view: View<'_>) -> bool {
+        self.status == VotingStatus::Voter
+            && !view.apply.has_snapshot()
+            && !view.log.holds_snapshot()
+            && !self.is_log_behind_ledger(view)
+            && (!view.node.is_single_voter() || (view.log.is_synced() && view.node.is_all_persisted()))
+    }
+
+    /// Whether the ledger has fetched blocks that the log lacks. These are committed, so this member must not lead.
+    fn is_log_behind_ledger(&self, view: View<'_>) -> bool {
+        let window = view.node.window();
+        let is_behind = |last: LogPosition| last.number < view.apply.tip().number.0;
+        self.identity.pulled != 0 && window.place(window.last()).is_some_and(is_behind)
+    }
+
+    /// A member that may have forgotten a vote does not vote, unless it is known to be new or the number of members is
+    /// even (`candidates`). It never votes for a log that ends before the newest block of its own ledger.
+    pub(super) fn may_vote(
+        &mut self,
+        view: View<'_>,
+        seen: &SeenMembers,
+        candidate: Candidate,
+        ctx: &mut StepContext<'_>,
+    ) -> bool {
+        match self.status {
+            VotingStatus::Voter => return true,
+            VotingStatus::CheckingIfNew | VotingStatus::CheckingIfRemoved => return false, // not known yet
+            VotingStatus::WithoutLog | VotingStatus::CommitUnknown | VotingStatus::CatchingUp(_) => {}
+        }
+        let is_new = seen.is_new(view.node.id());
+        let is_even = view.members.ids().len().is_multiple_of(2);
+        if candidate.last_index < view.members.raft_index() || !(is_new || is_even) {
+            self.refuse_vote(view, candidate.id, ctx);
+            return false;
+        }
+        if !is_new && !self.verify_candidate(view, candidate, ctx) {
+            return false;
+        }
+        self.refused_vote = None;
+        true
+    }
+
+    /// Logs the first refusal while there is no leader.
+    fn refuse_vote(&mut self, view: View<'_>, candidate: ConsenterId, ctx: &mut StepContext<'_>) {
+        if view.node.leader().is_none() && self.refused_vote.replace(candidate).is_none() {
+            ctx.notice(Notice::VoteRefused(candidate));
+        }
+    }
+}
