@@ -141,7 +141,7 @@ fn lists_in_a_message_are_limited_before_decoding() {
     let floor = protos::limits::LIST_ELEMENTS_FLOOR;
     for more in [0, 1] {
         let with_block = message(Type::App, |append| {
-            let mut block = block::next(BlockNumber(1), &[], vec![Bytes::new(); floor - 1 + more]);
+            let mut block = block::next(BlockNumber(1), &[0; 32], vec![Bytes::new(); floor - 1 + more]);
             (block.header, block.metadata) = (None, None);
             append.entries.push(Entry {
                 data: Some(block.encode_to_vec().into()),
@@ -166,7 +166,7 @@ fn lists_in_a_message_are_limited_before_decoding() {
         assert_eq!(inputs.map(is_limited), [more == 1; 3]);
     }
     let smallest_entries = message(Type::App, |append| {
-        append.entries = vec![Entry::default(); 2 * floor]
+        append.entries = vec![Entry::default(); 2 * floor];
     });
     assert!(!is_limited(smallest_entries.encode_to_vec()));
 }
